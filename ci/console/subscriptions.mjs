@@ -63,10 +63,22 @@ async function details(node, page, call) {
   await link(page, "nightly/jobs").click();
   const table = (name) => page.getByRole("table", { name });
   await shows(page, "dl", /failed[^]*1 stream parked[^]*2 streams\s+10 bytes[^]*jobs\/\*[^]*<img src=x/);
-  await shows(page, table("Wakes in flight"), /ada\s+jobs\/running/);
-  await shows(page, table("Parked and delayed streams"), /jobs\/broken[^]*parked\s+<img src=x/);
-  await shows(page, table("Cursors"), /jobs\/broken\s+glob\s+0{20}/);
+  await shows(page, table("Wakes in flight"), /ada\s+1/);
+  await shows(page, table("Pending streams"), /jobs\/broken[^]*parked\s+<img src=x[^]*jobs\/running[^]*in wake/);
+  await shows(page, "main", /Other streams\s+None/);
+  for (const stream of ["jobs/broken", "jobs/running"]) assert.equal(await link(page, stream).count(), 1);
   await picture(page, "subscription");
+
+  const press = (name) => page.getByRole("button", { name, exact: true }).click();
+  await press("Pause");
+  await shows(page, "dl", "paused");
+  await press("Retry jobs/broken");
+  await shows(page, table("Pending streams"), /jobs\/broken[^]*\spending\s/);
+  await press("Skip jobs/broken");
+  await press("Skip");
+  await press("Resume");
+  await shows(page, "dl", /active[^]*1 stream\s+5 bytes/);
+  await shows(page, table("Other streams"), /jobs\/broken\s+glob/);
   await page.goBack();
   await shows(page, "tbody", "billing");
 }

@@ -213,7 +213,7 @@ impl Subscribers {
     }
 
     /// The successful response to a request, or the outcome without one.
-    async fn send(&self, request: Builder, body: Bytes) -> Result<Response<Bytes>, Outcome> {
+    pub(super) async fn send(&self, request: Builder, body: Bytes) -> Result<Response<Bytes>, Outcome> {
         let request = request.body(body).map_err(|_| Outcome::NotSent)?;
         let node = self.random_node();
         match self.transport.call(node, request, self.options.deadline).await {
@@ -249,6 +249,7 @@ pub(super) fn parse_wake(body: &Value, token_key: &str) -> Option<Wake> {
         generation: body["generation"].as_u64()?,
         wake_id: body["wake_id"].as_str()?.to_owned(),
         token: body[token_key].as_str()?.to_owned(),
+        has_attempts: body["streams"][0]["attempt"].is_u64(),
         streams,
     })
 }
@@ -310,11 +311,11 @@ fn report_request(
     (request, body.to_string().into())
 }
 
-fn to_stream(method: Method, stream: &str) -> Builder {
+pub(super) fn to_stream(method: Method, stream: &str) -> Builder {
     request(method, format!("/v1/stream/{stream}"))
 }
 
-fn to_subscription(method: Method, id: &str, suffix: &str) -> Builder {
+pub(super) fn to_subscription(method: Method, id: &str, suffix: &str) -> Builder {
     to_stream(method, &format!("__ds/subscriptions/{id}{suffix}")).header("Content-Type", JSON)
 }
 
@@ -322,7 +323,7 @@ fn next_offset(response: &Response<Bytes>) -> Option<u64> {
     text(response.headers(), NEXT_OFFSET)?.parse().ok()
 }
 
-fn offset(value: &Value) -> Option<u64> {
+pub(super) fn offset(value: &Value) -> Option<u64> {
     value.as_str()?.parse().ok()
 }
 

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use serde::Serialize;
 
+use super::jobs::JobEvent;
 use crate::history::Timestamp;
 
 /// The length of every record, in bytes. An offset from another incarnation of a stream is therefore still a record boundary.
@@ -16,6 +17,8 @@ pub(super) const RECORD_LEN: u64 = 16;
 pub struct History {
     /// In the order of their invocations.
     pub(super) events: Vec<Event>,
+    /// The events of the job queue.
+    pub(super) jobs: Vec<JobEvent>,
     /// The periods in which acknowledged writes may have been lost, as positions in the order. The periods between them are eras.
     pub(super) rollbacks: Vec<Range<u64>>,
     /// Whether no lease can have ended early.
@@ -129,6 +132,8 @@ pub(super) struct Wake {
     pub(super) wake_id: String,
     #[serde(skip)]
     pub(super) token: String,
+    /// Whether its streams have attempt numbers.
+    pub(super) has_attempts: bool,
     /// From `acked_offset` to `tail_offset`, for each stream.
     pub(super) streams: BTreeMap<String, Range<u64>>,
 }
@@ -167,13 +172,13 @@ impl History {
         self.count(|event| event.ended_generation().is_some() && !event.acks().is_empty())
     }
 
-    /// JSON lines: the rollbacks, then one event each.
+    /// JSON lines: the rollbacks and the job queue, then one event each.
     ///
     /// # Panics
     /// Never: every part has a JSON form.
     #[must_use]
     pub fn to_json_lines(&self) -> String {
-        let mut lines = vec![serde_json::json!({ "rollbacks": self.rollbacks }).to_string()];
+        let mut lines = vec![serde_json::json!({ "rollbacks": self.rollbacks, "jobs": self.jobs }).to_string()];
         let events = self.events.iter();
         lines.extend(events.map(|event| serde_json::to_string(event).expect("an event has a JSON form")));
         lines.join("\n") + "\n"

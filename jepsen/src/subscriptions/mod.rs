@@ -1,7 +1,7 @@
 //! Subscription workload: writers, and pull-wake workers and webhook receivers that fail, stall and respond late. Once the server
 //! supports pools, they also lose claims, limit the size of a wake, and fail on one stream for good.
 //!
-//! It has its own [`History`] and [`PROPERTIES`], and uses only the streams below `feeds/` and `wakes/`. The server's offsets must be
+//! It has its own [`History`] and [`PROPERTIES`], and uses only the streams below `feeds/`, `batches/` and `wakes/`. The server's offsets must be
 //! numbers of bytes.
 //!
 //! Every record is unique, and a worker acknowledges only what it has read. The history therefore shows which records were handed to a
@@ -10,6 +10,7 @@
 mod api;
 mod checker;
 mod history;
+mod jobs;
 mod managers;
 mod pools;
 mod workers;
@@ -21,12 +22,13 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::{FutureExt, join_all, select};
+use futures_util::future::{FutureExt, join, join_all, select};
 use rand::{Rng, RngExt};
 
 pub use self::checker::{PROPERTIES, Property, check};
 pub use self::history::History;
 use self::history::Wake;
+pub use self::jobs::JOB_QUEUE;
 use self::managers::{Definition, Kind};
 use crate::transport::Transport;
 use crate::workload::RunState;
@@ -120,8 +122,9 @@ impl Subscribers {
             self.write_bursts().boxed(),
             self.write_poison().boxed(),
             self.churn().boxed(),
+            self.manage_jobs().boxed(),
         ];
-        let mut workers = Vec::new();
+        let mut workers = vec![self.run_jobs().boxed(), self.run_jobs().boxed()];
         for definition in &definitions {
             clients.push(self.maintain(definition).boxed());
             let count = if definition.id == pools::PULL_POOL { 4 } else { 2 };
@@ -146,7 +149,7 @@ impl Subscribers {
                 self.write(writers::LAST).await;
                 self.drain(&definitions).await;
             };
-            select(pin!(end), self.transport.sleep(DRAINS_WITHIN)).await;
+            select(pin!(join(end, self.drain_jobs())), self.transport.sleep(DRAINS_WITHIN)).await;
         };
         select(pin!(phases), join_all(workers)).await;
     }

@@ -584,6 +584,8 @@ pub enum SubscriptionStatus {
     Failed,
     /// Its wake was announced again, because no worker has claimed it.
     Unclaimed,
+    /// An operator has stopped its wakes.
+    Paused,
     /// It is deleted, and its watches and links are being removed.
     Deleting,
 }

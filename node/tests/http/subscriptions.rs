@@ -7,6 +7,7 @@
 //! | `webhooks`, `receiver` | deliveries, callbacks, retries and keys; the receiver on loopback |
 //! | `invalid`, `limits` | invalid requests; limits |
 //! | `pools`, `operators` | concurrent wakes and failing streams; changes of subscriptions, cursors and wakes |
+//! | `jobs` | existing data, closes, pausing, and which failures count |
 //! | `permissions`, `quotas` | access rules and wake tokens; quotas |
 //! | `faults` | requests while the disk or the index fails, a group is overloaded, or another request undoes them |
 //! | `cluster` | three nodes, and the loss of one; nodes without the replicas |
@@ -14,6 +15,7 @@
 mod cluster;
 mod faults;
 mod invalid;
+mod jobs;
 mod lifecycle;
 mod limits;
 mod operators;

@@ -14,17 +14,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future;
-use jepsen::subscriptions::{self, Options, Subscribers};
+use jepsen::subscriptions::{self, JOB_QUEUE, Options, Subscribers};
+use jepsen::transport::Transport;
 use jepsen::verdict::CheckResult;
 use jepsen::workload::RunState;
 use net::rt;
+use node::stream::subscription::SubscriptionId;
 use sim::cluster::{Cluster, Exemption};
 
 use self::signatures::Signatures;
 use crate::transport::SimTransport;
 
 /// The properties that need a cluster which makes progress.
-const NEED_PROGRESS: [&str; 3] = [
+const NEED_PROGRESS: [&str; 4] = [
+    "jobs-and-closes-complete",
     "failing-streams-delay-no-other",
     "subscriptions-drain",
     "no-wake-is-lost",
@@ -32,6 +35,9 @@ const NEED_PROGRESS: [&str; 3] = [
 
 /// How often the cluster is polled for a rollback. No restored cluster serves a request so soon.
 const ROLLBACK_POLL: Duration = Duration::from_millis(10);
+
+/// How often the cluster is polled for the leader of the job queue.
+const LEADER_POLL: Duration = Duration::from_millis(100);
 
 /// What the subscribers have found.
 #[derive(Default)]
@@ -66,7 +72,11 @@ pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: R
     let receiver = receiver::listen(endpoint.addr, subscribers.clone(), signatures.clone());
     drop(rt::spawn("webhook receiver", receiver));
 
-    future::select(pin!(follow_rollbacks(&cluster, &subscribers)), pin!(subscribers.run())).await;
+    let observers = future::join(
+        follow_rollbacks(&cluster, &subscribers),
+        follow_failovers(&cluster, &transport, &subscribers),
+    );
+    future::select(pin!(observers), pin!(subscribers.run())).await;
 
     let mut history = subscribers.history();
     if cluster.has_right_clocks() {
@@ -95,6 +105,22 @@ async fn follow_rollbacks(cluster: &Cluster, subscribers: &Subscribers) {
             _ => {}
         }
         was_restoring = is_restoring;
+    }
+}
+
+/// Tells the subscribers when the group of their job queue gets another leader. It never returns.
+async fn follow_failovers(cluster: &Cluster, transport: &SimTransport, subscribers: &Subscribers) {
+    let id = SubscriptionId::parse(JOB_QUEUE).expect("a valid id");
+    let mut last_seen = None;
+    loop {
+        cluster.sleep(LEADER_POLL).await;
+        let leaders = cluster.leaders();
+        if let Some(leader) = leaders[id.group(leaders.len() as u32).index()]
+            && let Some((previous, seen_ns)) = last_seen.replace((leader, transport.now_ns()))
+            && previous != leader
+        {
+            subscribers.record_failover(seen_ns);
+        }
     }
 }
 

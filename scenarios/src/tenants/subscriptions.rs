@@ -1,4 +1,4 @@
-//! A worker with a quota of one subscription and one link, whose token is revoked while it holds a lease.
+//! A worker with a quota of one subscription and one link, whose token is replaced and revoked while it holds a lease.
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
@@ -9,6 +9,7 @@ use sim::cluster::access::USER;
 use super::{CheckError, CheckResult, PACE, Tenants, describe, request, rules};
 
 const TOKEN: &str = "of the worker";
+const FRESH_TOKEN: &str = "of the worker, renewed";
 const WAKE_STREAM: &str = "feed/wakes";
 const JSON: (&str, &str) = ("content-type", "application/json");
 
@@ -16,10 +17,10 @@ const JSON: (&str, &str) = ("content-type", "application/json");
 const CLAIMS_MAX: usize = 20;
 
 /// The rules with the worker's token, for subscriptions whose ids begin with `prefix`.
-fn rules_with_worker(prefix: &str) -> String {
+fn rules_with_worker(prefix: &str, token: &str) -> String {
     let token = NewToken {
         name: "worker",
-        token: TOKEN,
+        token,
         rights: &[Right::Subscribe, Right::Read, Right::Append],
         on: &[format!("__ds/{prefix}"), "feed/".to_owned()],
         expires_ms: None,
@@ -55,7 +56,7 @@ impl Tenants {
         let id = self.new_subscription_id().await?;
         let second = format!("{id}-second");
         self.subscriptions.push(second.clone());
-        let installed = self.install_rules(&rules_with_worker(&id))?;
+        let installed = self.install_rules(&rules_with_worker(&id, TOKEN))?;
         let link = |stream: &str| json!({ "streams": [stream] });
         let without_links =
             json!({ "type": "pull-wake", "wake_stream": WAKE_STREAM, "pattern": format!("feed/{id}/*") });
@@ -86,12 +87,20 @@ impl Tenants {
             .await?;
         self.succeed(&format!("PUT /v1/stream/{stream}"), &[], "a job").await?;
 
-        let installed = self.install_rules(&rules_with_worker(&id))?;
+        let installed = self.install_rules(&rules_with_worker(&id, TOKEN))?;
         let claimed = self.claim(TOKEN, &id).await;
         let wake = self.unless_restarted(&installed, claimed)?;
+        // Without attempt numbers, the cluster does not support `access_token`.
+        let renews = wake["streams"][0]["attempt"].is_u64();
+        if renews {
+            let installed = self.install_rules(&rules_with_worker(&id, FRESH_TOKEN))?;
+            let renewed = self.renew(&id, &wake).await;
+            self.unless_restarted(&installed, renewed)?;
+        }
         self.install_rules(&rules::text())?;
         let acks = json!([{ "stream": stream, "offset": wake["streams"][0]["tail_offset"] }]);
-        let ack = json!({ "wake_id": wake["wake_id"], "generation": wake["generation"], "acks": acks });
+        let mut ack = json!({ "wake_id": wake["wake_id"], "generation": wake["generation"], "acks": acks });
+        ack["access_token"] = json!(renews.then_some(FRESH_TOKEN));
         let token = wake["token"].as_str().unwrap_or_default();
         self.expect(to_subscription(token, "POST", &format!("{id}/ack"), &ack), &[401])
             .await?;
@@ -103,6 +112,20 @@ impl Tenants {
             )));
         }
         self.delete_subscriptions().await
+    }
+
+    /// A renewal accepts a fresh token only of the same client. The lease may have expired meanwhile.
+    async fn renew(&self, id: &str, wake: &Value) -> CheckResult {
+        let wake_token = wake["token"].as_str().unwrap_or_default();
+        for (token, statuses) in [(USER, &[403][..]), (FRESH_TOKEN, &[200, 409])] {
+            let body = json!({ "wake_id": wake["wake_id"], "generation": wake["generation"], "access_token": token });
+            self.expect(
+                to_subscription(wake_token, "POST", &format!("{id}/ack"), &body),
+                statuses,
+            )
+            .await?;
+        }
+        Ok(())
     }
 
     /// The id for the subscription of a check. Those of interrupted checks are deleted first.

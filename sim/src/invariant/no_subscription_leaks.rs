@@ -50,7 +50,7 @@ pub fn no_subscription_leaks(groups: &[Vec<SubscriptionRow>]) -> Option<String> 
                 ));
             }
             SubscriptionRow::Watch(watch) => drop(installed.insert((group, id, &watch.target, watch.version))),
-            SubscriptionRow::Change(change) => {
+            SubscriptionRow::Change(change) | SubscriptionRow::Closure(change) => {
                 return Some(format!(
                     "group {group}: {id} is not notified of a change of {}",
                     change.stream
@@ -82,7 +82,7 @@ fn kind(row: &SubscriptionRow) -> &'static str {
         | SubscriptionRow::Listing { .. }
         | SubscriptionRow::Hold { .. } => "a wake",
         SubscriptionRow::Watch(_) => "a watch",
-        SubscriptionRow::Change(_) => "a change",
+        SubscriptionRow::Change(_) | SubscriptionRow::Closure(_) => "a change",
     }
 }
 
@@ -122,6 +122,7 @@ mod tests {
             exceeded: None,
             purged: None,
             pool: None,
+            control: None,
             generation: 0,
             wake: None,
             attempts: 0,
@@ -160,6 +161,7 @@ mod tests {
             installed_ms: 0,
             is_confirmed,
             start: None,
+            reports_closes: false,
         })
     }
 

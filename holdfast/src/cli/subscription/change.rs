@@ -140,6 +140,21 @@ impl<'a> Change<'a> {
         self.report("retried", result, &summary)
     }
 
+    pub(super) async fn pause(mut self, is_paused: bool) -> Result<(), Failure> {
+        let (route, ended, state) = if is_paused {
+            ("/pause", "paused", "already paused")
+        } else {
+            ("/resume", "resumed", "not paused")
+        };
+        let before = self.peek(None).await?;
+        self.send(Method::POST, route, &json!({})).await?;
+        if !before.is_null() && (before["paused"] == true) == is_paused {
+            let summary = format!("{} was {state}; nothing changed", self.id);
+            return self.report(ended, json!({ "changed": false }), &summary);
+        }
+        self.report(ended, json!({}), &format!("{ended} {}", self.id))
+    }
+
     pub(super) async fn end_wake(mut self, generation: u64) -> Result<(), Failure> {
         self.send(Method::DELETE, &format!("/wakes/{generation}"), &json!({}))
             .await?;

@@ -51,21 +51,29 @@ pub(super) struct WakeLink {
     pub(super) tail_offset: String,
     has_pending: bool,
     pub(super) incarnation: Option<String>,
+    /// `None` if the server supports neither `park` nor `interrupted`.
+    pub(super) attempt: Option<u64>,
+    #[serde(default)]
+    pub(super) closed: bool,
 }
 
-impl WakeLink {
-    fn ack(&self) -> Value {
-        json!({ "stream": self.path, "offset": self.tail_offset })
-    }
+/// The offset up to which a stream is processed.
+#[derive(Serialize)]
+pub(super) struct Ack<'a> {
+    pub(super) stream: &'a str,
+    pub(super) offset: String,
 }
 
-/// A stream whose command has failed.
+/// A stream that was not processed.
 #[derive(Serialize)]
 pub(super) struct Failed<'a> {
     pub(super) stream: &'a str,
     pub(super) error: String,
     /// `None` for the server's backoff.
     pub(super) delay_ms: Option<u64>,
+    pub(super) park: bool,
+    /// Whether the cause lies outside the stream.
+    pub(super) interrupted: bool,
 }
 
 pub(super) struct Lease<'a> {
@@ -106,7 +114,7 @@ impl<'a> Lease<'a> {
         }
     }
 
-    /// The streams that have data.
+    /// The streams that have data or a close.
     pub(super) fn pending(&self) -> impl Iterator<Item = &WakeLink> {
         self.wake.streams.iter().filter(|link| link.has_pending)
     }
@@ -129,15 +137,15 @@ impl<'a> Lease<'a> {
         }
     }
 
-    /// Moves the cursor of a stream to its tail in the wake. Retries without a limit, so it must be raced with [`Self::keep`].
-    pub(super) async fn acknowledge(&self, link: &WakeLink) -> Result<(), Failure> {
-        self.send(json!({ "acks": [link.ack()] })).await.map(drop)
+    /// Moves the cursor of a stream. Retries without a limit, so it must be raced with [`Self::keep`].
+    pub(super) async fn acknowledge(&self, ack: &Ack<'_>) -> Result<(), Failure> {
+        self.send(json!({ "acks": [ack] })).await.map(drop)
     }
 
     /// Acknowledges a last stream, and ends the wake. The server issues another one for whatever is not acknowledged. Returns
     /// whether it delays the failed streams, which earlier versions do not.
-    pub(super) async fn end(&self, last: Option<&WakeLink>, failed: &[Failed<'_>]) -> Result<bool, Failure> {
-        let body = json!({ "acks": Vec::from_iter(last.map(WakeLink::ack)), "failed": failed, "done": true });
+    pub(super) async fn end(&self, last: Option<&Ack<'_>>, failed: &[Failed<'_>]) -> Result<bool, Failure> {
+        let body = json!({ "acks": Vec::from_iter(last), "failed": failed, "done": true });
         match rt::timeout(self.ttl(), self.send(body)).await {
             // It has ended already, perhaps by an attempt whose response was lost.
             Ok(Err(failure)) if failure.code() == "FENCED" => Ok(false),

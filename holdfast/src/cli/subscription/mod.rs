@@ -109,6 +109,16 @@ enum SubscriptionCommand {
         #[arg(value_name = "STREAM")]
         streams: Vec<String>,
     },
+    /// Stop issuing wakes. Wakes in flight continue, and new data stays pending.
+    Pause {
+        /// Subscription id.
+        id: String,
+    },
+    /// Issue wakes again after a pause.
+    Resume {
+        /// Subscription id.
+        id: String,
+    },
     /// End a wake, so that its worker can no longer acknowledge, and another gets its streams.
     EndWake {
         /// Subscription id.
@@ -145,6 +155,12 @@ struct CreateArgs {
     /// Deliver wakes as events in this JSON stream, for workers to claim.
     #[arg(long, value_name = "STREAM", group = "delivery")]
     wake_stream: Option<String>,
+    /// Where each stream starts: now, at its tail; or earliest, with its existing data. Default: now.
+    #[arg(long, value_parser = ["now", "earliest"])]
+    start: Option<String>,
+    /// Also issue a wake when a stream is closed.
+    #[arg(long)]
+    wake_on_close: bool,
     #[command(flatten)]
     settings: SettingArgs,
 }
@@ -156,6 +172,8 @@ impl CreateArgs {
         body["pattern"] = json!(self.pattern);
         body["streams"] = json!(self.streams);
         body["wake_stream"] = json!(self.wake_stream);
+        body["start"] = json!(self.start);
+        body["wake_on_close"] = json!(self.wake_on_close.then_some(true));
         if let Some(fields) = body.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
         }
@@ -167,6 +185,19 @@ impl CreateArgs {
         let request = || Request::put(&target).header(header::CONTENT_TYPE, "application/json");
         let response = retry::call_with_body(server, request, self.body().to_string().into(), io).await?;
         let created: Value = parse(response.body())?;
+        // Earlier versions ignore these fields.
+        let asked = [
+            ("start", self.start.as_deref() == Some("earliest")),
+            ("wake_on_close", self.wake_on_close),
+        ];
+        if asked
+            .iter()
+            .any(|(field, is_asked)| *is_asked && created[field].is_null())
+        {
+            return Err(
+                Failure::unsupported("--start or --wake-on-close").with_hint("the subscription exists without them")
+            );
+        }
         for warning in created["warnings"]
             .as_array()
             .into_iter()
@@ -218,6 +249,8 @@ impl SubscriptionArgs {
             }
             SubscriptionCommand::Skip { id, stream } => Change::of(&server, &id, io).seek(&stream, "now").await,
             SubscriptionCommand::Retry { id, streams } => Change::of(&server, &id, io).retry(&streams).await,
+            SubscriptionCommand::Pause { id } => Change::of(&server, &id, io).pause(true).await,
+            SubscriptionCommand::Resume { id } => Change::of(&server, &id, io).pause(false).await,
             SubscriptionCommand::EndWake { id, generation } => Change::of(&server, &id, io).end_wake(generation).await,
             SubscriptionCommand::Delete { id } => delete(&server, &id, io).await,
             SubscriptionCommand::Work(args) => {

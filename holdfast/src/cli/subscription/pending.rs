@@ -16,7 +16,7 @@ use crate::cli::{
 };
 
 /// How much is read and buffered at once: 4 MiB.
-const CHUNK_BYTES: &str = "4194304";
+const CHUNK_BYTES: u32 = 4 << 20;
 
 /// Reads pending data, one response at a time.
 pub(super) struct PendingData<'a> {
@@ -25,14 +25,19 @@ pub(super) struct PendingData<'a> {
     position: Position,
     /// The offset of the first chunk: the cursor, unless the data there was trimmed.
     pub(super) start: String,
+    /// The offset after the last chunk.
+    pub(super) end: String,
+    /// Whether the first chunk is the only one.
+    is_bounded: bool,
 }
 
 impl<'a> PendingData<'a> {
-    pub(super) fn new(server: &'a Server, link: &'a WakeLink) -> Result<Self, Failure> {
+    pub(super) fn new(server: &'a Server, link: &'a WakeLink, max_bytes: Option<u32>) -> Result<Self, Failure> {
         let stream = target::named_stream(&server.url, &link.path)?;
+        let chunk_bytes = max_bytes.unwrap_or(CHUNK_BYTES).to_string();
         let query = [
             ("before", link.tail_offset.as_str()),
-            ("max_bytes", CHUNK_BYTES),
+            ("max_bytes", chunk_bytes.as_str()),
             // A stale replica may lack the data that the wake announces.
             ("consistency", "linearizable"),
         ];
@@ -42,6 +47,8 @@ impl<'a> PendingData<'a> {
             position: Position::at(target::with_query(&stream, &query)?, link.acked_offset.clone())
                 .in_incarnation(link.incarnation.clone()),
             start: link.acked_offset.clone(),
+            end: link.tail_offset.clone(),
+            is_bounded: max_bytes.is_some(),
         })
     }
 
@@ -69,7 +76,7 @@ impl<'a> PendingData<'a> {
     /// The next chunk, with JSON messages one per line; `None` at the end.
     pub(super) async fn next(&mut self, io: &mut IoStreams) -> Result<Option<Bytes>, Failure> {
         // The protocol's offsets sort as text.
-        if self.position.offset >= self.link.tail_offset {
+        if self.position.offset >= self.end {
             return Ok(None);
         }
         let mut retry = Retry::new(self.server);
@@ -83,6 +90,9 @@ impl<'a> PendingData<'a> {
         self.position.advance(response.headers())?;
         if self.position.offset <= from {
             return Err(Failure::invalid_response("the stream ends before the tail in the wake"));
+        }
+        if self.is_bounded {
+            self.end.clone_from(&self.position.offset);
         }
         if !is_json(response.headers()) {
             return Ok(Some(response.into_body()));

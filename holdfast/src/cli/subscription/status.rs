@@ -17,6 +17,7 @@ const OLDEST_MAX: usize = 10;
 
 #[derive(Deserialize)]
 struct Details {
+    last_ending: Option<String>,
     wakes: Vec<Wake>,
     oldest_streams: Vec<Pending>,
     deferred_streams: Vec<Pending>,
@@ -38,6 +39,8 @@ struct Pending {
     pending_bytes: u64,
     age_ms: Option<u64>,
     failed_attempts: u64,
+    #[serde(default)]
+    interruptions: u64,
     last_error: Option<String>,
     next_attempt_at_ms: Option<u64>,
     parked: bool,
@@ -52,6 +55,7 @@ pub(super) async fn run(server: &Server, id: &str, after: Option<&str>, io: &mut
     let properties = [
         ("status", Some(report.status.to_string())),
         ("last error", report.last_error),
+        ("last wake", details.last_ending),
         ("pending streams", Some(report.pending_streams.to_string())),
         ("pending bytes", Some(report.pending_bytes.to_string())),
         ("backlog age", report.backlog_age_ms.map(age)),
@@ -83,6 +87,7 @@ pub(super) async fn run(server: &Server, id: &str, after: Option<&str>, io: &mut
         "BYTES",
         "AGE",
         "ATTEMPTS",
+        "INTERRUPTIONS",
         "LAST ERROR",
     ];
     print_table(&headings, streams.map(Pending::cells).collect(), io)?;
@@ -106,6 +111,7 @@ impl Pending {
             self.pending_bytes.to_string(),
             optional(self.age_ms.map(age).as_deref()),
             self.failed_attempts.to_string(),
+            self.interruptions.to_string(),
             optional(self.last_error.as_deref()),
         ]
     }

@@ -61,9 +61,25 @@ pub(super) struct WorkArgs {
     /// Delay before a stream whose command failed is tried again: seconds, or 30s, 5m. With --until-idle, the server decides.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds, default_value = "5s")]
     pub(super) retry_delay: u64,
+    /// Kill a command that runs longer than this, and count that as a failure: seconds, or 30s, 5m.
+    #[arg(long, value_name = "DURATION", value_parser = time_limit)]
+    pub(super) timeout: Option<Duration>,
+    /// Park the stream at once if the command exits with this code.
+    #[arg(long, value_name = "CODE", value_parser = units::between(1_u32, 255))]
+    pub(super) park_on: Option<u32>,
+    /// Give a command about this many bytes, and at least one message, so that streams with a backlog take turns.
+    #[arg(long, value_name = "N", value_parser = units::between(1, u32::MAX))]
+    pub(super) max_bytes: Option<u32>,
     /// Command and its arguments. It gets the data on standard input, and the stream's name in SUBSCRIPTION_STREAM.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(super) command: Vec<OsString>,
+}
+
+fn time_limit(text: &str) -> Result<Duration, String> {
+    match units::seconds(text).map_err(|error| error.to_string())? {
+        0 => Err("must be at least 1s".to_owned()),
+        seconds => Ok(Duration::from_secs(seconds.min(u32::MAX.into()))),
+    }
 }
 
 pub(super) struct Worker<'a> {

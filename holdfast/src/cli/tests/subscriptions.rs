@@ -389,6 +389,47 @@ fn an_operator_retries_skips_and_replays_a_parked_stream() {
     });
 }
 
+#[test]
+fn existing_backlogs_take_turns_and_end_with_their_close() {
+    with_server(async |server| {
+        let fixture = Fixture::new(server, "").await;
+        fixture.write("old/a", "-t json", b"[1,2]").await;
+        fixture.write("old/b", "-t json", b"3").await;
+        server.succeed("close old/a", b"").await;
+        fixture
+            .succeed(
+                "create old --pattern old/* --wake-stream wake/jobs --concurrency 2 --start earliest --wake-on-close",
+            )
+            .await;
+        fixture.succeed("pause old").await;
+        assert!(fixture.succeed("status old").await.contains("paused"));
+        assert!(fixture.run("pause old").await.err.contains("nothing changed"));
+        fixture.succeed("resume old").await;
+        let script = Some("echo $(cat) $SUBSCRIPTION_CLOSED >>out");
+        let finished = fixture
+            .run_with("work old --until-idle --max-bytes 1", script, unbounded_channel().1)
+            .await;
+        assert_eq!(fixture.file("out"), "1 false\n3 false\n2 true\n", "{}", finished.err);
+    });
+}
+
+#[test]
+fn a_timeout_counts_as_an_attempt_and_an_exit_code_parks_the_stream() {
+    with_server(async |server| {
+        let fixture = Fixture::new(server, "").await;
+        fixture.write("jobs/a", "", b"data").await;
+        assert_eq!(fixture.run("work jobs -- /nonexistent/program").await.code, 1);
+        let slow = fixture.run("work jobs --until-idle --timeout 1 -- sleep 100").await;
+        assert!(slow.err.contains("exceeded --timeout"), "{}", slow.err);
+        let script = Some("echo $SUBSCRIPTION_ATTEMPT >>out; exit 65");
+        fixture
+            .run_with("work jobs --until-idle --park-on 65", script, unbounded_channel().1)
+            .await;
+        assert_eq!(fixture.file("out"), "2\n");
+        assert!(fixture.succeed("status jobs").await.contains("jobs/a   parked"));
+    });
+}
+
 /// Leaves a background process that holds the FIFO `alive` open, and never ends by itself.
 const HANGS: &str = "mkfifo alive; echo yes >started; sleep 100 >alive & wait";
 

@@ -148,7 +148,8 @@ fn wake(generation: u64, pending: Range<u64>) -> Outcome {
     Outcome::Wake(Wake {
         generation,
         wake_id: format!("w_{generation}"),
-        token: String::new(),
+        token: generation.to_string(),
+        has_attempts: true,
         streams: [(STREAM.to_owned(), pending)].into(),
     })
 }

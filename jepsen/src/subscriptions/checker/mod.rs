@@ -7,12 +7,14 @@ mod fencing;
 mod generations;
 #[cfg(test)]
 mod history_builder;
+mod jobs;
 mod link_start;
 mod links;
 mod maxima;
 mod order;
 mod rejections;
 mod seeks;
+mod single_delivery;
 mod wake_delivery;
 
 use std::collections::BTreeMap;
@@ -29,8 +31,8 @@ pub struct Property {
     pub check: fn(&History) -> Result<(), String>,
 }
 
-/// All properties. A lost wake comes last, because it is often a consequence of another violation.
-pub const PROPERTIES: [Property; 11] = [
+/// All properties. Lost work comes last, because it is often a consequence of another violation.
+pub const PROPERTIES: [Property; 15] = [
     Property {
         name: "generations-grow",
         check: generations::check,
@@ -42,6 +44,18 @@ pub const PROPERTIES: [Property; 11] = [
     Property {
         name: "no-stream-has-two-leases",
         check: exclusion::check,
+    },
+    Property {
+        name: "leases-are-delivered-once",
+        check: single_delivery::check,
+    },
+    Property {
+        name: "only-own-failures-count",
+        check: jobs::check_attempts,
+    },
+    Property {
+        name: "pausing-and-parking-stop-wakes",
+        check: jobs::check_stops,
     },
     Property {
         name: "acks-cover-only-delivered-bytes",
@@ -75,6 +89,10 @@ pub const PROPERTIES: [Property; 11] = [
         name: "no-wake-is-lost",
         check: wake_delivery::check,
     },
+    Property {
+        name: "jobs-and-closes-complete",
+        check: jobs::check_completion,
+    },
 ];
 
 /// Checks all [`PROPERTIES`] of the history of a finished run.
@@ -93,6 +111,11 @@ pub fn check(history: &History) -> Vec<CheckResult> {
 /// Whether the final reads show that every record is acknowledged.
 pub(super) fn is_drained(history: &History) -> bool {
     wake_delivery::check_final_state(history).is_ok()
+}
+
+/// Whether the job queue has no work left, or does not exist.
+pub(super) fn are_jobs_finished(history: &History) -> bool {
+    jobs::check_completion(history).is_ok()
 }
 
 /// The events of each stream and subscription. Their names are distinct.

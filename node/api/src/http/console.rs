@@ -40,6 +40,7 @@ const FILES: &[(&str, &[u8])] = embedded![
     "signin.js",
     "stream.js",
     "subscription.js",
+    "subscription-actions.js",
     "subscriptions.js",
 ];
 

@@ -117,6 +117,7 @@ impl ImageRow {
     pub fn needs_endings(&self) -> bool {
         match self {
             Self::LastDeletion { .. } => true,
+            Self::Subscription(row) => row.log_format() >= super::LOG_FORMAT_ENDINGS,
             _ => self.extension().is_some(),
         }
     }
@@ -144,7 +145,7 @@ pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
     }
     if rows
         .iter()
-        .any(|row| matches!(row, ImageRow::Subscription(row) if row.needs_pools()))
+        .any(|row| matches!(row, ImageRow::Subscription(row) if row.log_format() >= super::LOG_FORMAT_POOLS))
     {
         return versioned::encode(VERSION_POOLS, &(rows, json_modes));
     }

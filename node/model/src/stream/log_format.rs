@@ -78,8 +78,8 @@ impl Command {
             Some(_) => VERSION_EXTERNAL,
         };
         match &self.op {
-            Op::Subscription(op) if op.needs_pools() => VERSION_POOLS,
-            Op::Subscription(_) | Op::WakeEvent => VERSION_SUBSCRIPTIONS,
+            Op::Subscription(op) => op.log_format(),
+            Op::WakeEvent => VERSION_SUBSCRIPTIONS,
             Op::KeepAlive | Op::CloseIdle => VERSION_ENDINGS,
             _ if self.options.lifecycle != LifecycleOptions::default() => VERSION_ENDINGS,
             _ if self.options != WriteOptions::default() => VERSION_HISTORY,

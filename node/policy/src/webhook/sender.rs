@@ -80,6 +80,15 @@ impl DeliveryError {
         }
     }
 
+    /// Whether it is typical of a receiver that has crashed, or of a proxy or platform whose application is down.
+    #[must_use]
+    pub fn may_be_outage(&self) -> bool {
+        match self {
+            Self::Status { status, .. } => matches!(status, 300..=399 | 401 | 403..=405 | 408 | 502..),
+            _ => matches!(self, Self::Http(_)),
+        }
+    }
+
     /// Whether the receiver has rejected the request for its size.
     #[must_use]
     pub fn is_too_large(&self) -> bool {

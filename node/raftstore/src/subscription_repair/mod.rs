@@ -88,16 +88,17 @@ impl Plan {
                 let view = groups.view(group_of(&link.stream, groups.count()));
                 let row = view.row(&link.stream)?.filter(|row| !row.is_tombstone);
                 let current = row.as_deref().and_then(StreamTail::of);
+                let is_closed = row.as_ref().is_some_and(|row| has_close(subscription, row));
                 let acked = match (cursor_repair(link, current), &row) {
-                    (CursorRepair::Keep, _) => continue,
-                    (CursorRepair::Clamp, Some(row)) => link.acked.min(row.tail),
+                    (CursorRepair::Keep, _) if link.close.is_some() == is_closed => continue,
+                    (CursorRepair::Keep | CursorRepair::Clamp, Some(row)) => link.acked.min(row.tail),
                     (CursorRepair::Restart, Some(row)) => {
                         let since_ms = watched_since_ms(&view, subscription, Some(&link.stream))?;
                         first_append_since(&view, row, since_ms)?
                     }
                     (_, None) => Offset(0),
                 };
-                self.set_link(groups, subscription, &link.stream, current, acked);
+                self.set_link(groups, subscription, &link.stream, row.as_deref(), acked);
             }
             if links.len() < PAGE.get() {
                 return Ok(());
@@ -130,8 +131,8 @@ impl Plan {
                     continue;
                 }
                 let acked = first_append_since(view, row, since_ms)?;
-                if acked < row.tail {
-                    self.set_link(groups, subscription, stream, StreamTail::of(row), acked);
+                if acked < row.tail || has_close(subscription, row) {
+                    self.set_link(groups, subscription, stream, Some(row), acked);
                 }
             }
             Ok(())
@@ -143,16 +144,25 @@ impl Plan {
         groups: &Groups,
         subscription: &Subscription,
         stream: &StreamName,
-        current: Option<StreamTail>,
+        row: Option<&StreamRow>,
         acked: Offset,
     ) {
-        let steps = self.subscriptions.entry(subscription.id.group(groups.count()));
-        steps.or_default().push(RestoreStep::SetLink {
+        let steps = self
+            .subscriptions
+            .entry(subscription.id.group(groups.count()))
+            .or_default();
+        steps.push(RestoreStep::SetLink {
             id: subscription.id.clone(),
             stream: stream.clone(),
-            current,
+            current: row.and_then(StreamTail::of),
             acked,
         });
+        if row.is_some_and(|row| has_close(subscription, row)) {
+            steps.push(RestoreStep::CloseLink {
+                id: subscription.id.clone(),
+                stream: stream.clone(),
+            });
+        }
     }
 
     fn put_watches(&mut self, groups: &Groups, subscription: &Subscription) -> io::Result<()> {
@@ -166,16 +176,28 @@ impl Plan {
                 Target::Pattern(_) => groups.ids().collect(),
             };
             for group in watching {
-                self.watches.entry(group).or_default().push(RestoreStep::PutWatch {
+                let steps = self.watches.entry(group).or_default();
+                steps.push(RestoreStep::PutWatch {
                     subscription: subscription.reference(),
                     target: registration.target.clone(),
                     version: registration.version,
                     excluded: subscription.config.wake_stream().cloned(),
                 });
+                if subscription.triggers().closes {
+                    steps.push(RestoreStep::WatchCloses {
+                        subscription: subscription.reference(),
+                        target: registration.target.clone(),
+                    });
+                }
             }
         }
         Ok(())
     }
+}
+
+/// Whether a stream has a close that wakes a subscription.
+fn has_close(subscription: &Subscription, row: &StreamRow) -> bool {
+    subscription.triggers().closes && row.closed.is_some()
 }
 
 /// What becomes of the cursor of a link.
@@ -204,6 +226,9 @@ fn cursor_repair(link: &Link, current: Option<StreamTail>) -> CursorRepair {
 
 /// A time of a stream's group before which no append to `stream`, or to one that matches the pattern, concerned a subscription.
 fn watched_since_ms(view: &GroupView, subscription: &Subscription, stream: Option<&StreamName>) -> io::Result<u64> {
+    if subscription.triggers().existing_data {
+        return Ok(0);
+    }
     let pattern = subscription.config.pattern.clone().map(Target::Pattern);
     let mut since_ms = subscription.created_ms.saturating_sub(CLOCK_SKEW_MS);
     for target in pattern.into_iter().chain(stream.cloned().map(Target::Stream)) {

@@ -83,6 +83,14 @@ pub(super) const KNOWN: &[KnownDifference] = &[
         explains: |case| case.key.ends_with("/incarnation") && case.is_only_ours(),
     },
     KnownDifference {
+        request: "a wake",
+        ours: "has `attempt`, and `lease_ttl_ms` in a webhook",
+        theirs: "no such fields",
+        reason: "handlers bound their work",
+        diverges: false,
+        explains: |case| ["/attempt", "/lease_ttl_ms"].iter().any(|key| case.key.ends_with(key)) && case.is_only_ours(),
+    },
+    KnownDifference {
         request: "acknowledging the offset `-1` while the cursor is at the beginning",
         ours: "200",
         theirs: "409 `INVALID_OFFSET`",

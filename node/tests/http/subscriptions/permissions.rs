@@ -182,6 +182,8 @@ fn operators_need_the_permissions_of_the_creation() {
         for (method, path, body, permitted) in [
             ("PATCH", "s", json!({ "concurrency": 2 }), 204),
             ("POST", "s/retry", json!({}), 200),
+            ("POST", "s/pause", Value::Null, 204),
+            ("POST", "s/resume", Value::Null, 204),
             ("DELETE", "s/wakes/1", Value::Null, 409),
             // It cannot read this stream.
             ("POST", "s/seek", seek, 403),
@@ -235,4 +237,41 @@ fn a_worker_loses_its_lease_with_its_credential() {
             assert_eq!(next.status, if status == 200 { 409 } else { 200 }, "{after}");
         });
     }
+}
+
+#[test]
+fn a_renewal_may_present_another_token_of_the_same_client() {
+    let worker = |secret: &str, year: u32| {
+        let digest = node::access::Digest::of(secret);
+        let rights = "on = \"all\"\nrights = [\"read\", \"subscribe\"]\n";
+        format!("[[token]]\nname = \"worker\"\nsha256 = \"{digest}\"\nexpires = {year}-01-01T00:00:00Z\n{rights}")
+    };
+    with_rules(&worker("old", 2999), async |server: &Server| {
+        let owner = jwt("worker", "subscribe read append create");
+        let config = pull_wake(json!({ "pattern": "chat/*", "max_attempts": 1 }));
+        call_as(server, &owner, "PUT", "s", &config).await.expect(201);
+        send(server, &owner, "PUT", "/v1/stream/chat/a", b"1").await.expect(201);
+        let lease = call_as(server, "old", "POST", "s/claim", &json!({ "worker": "w" }))
+            .await
+            .expect(200);
+        for (rules, token, status) in [
+            (worker("old", 2001), "old", 401),
+            (worker("new", 2999), &owner, 403),
+            (worker("new", 2999), "new", 200),
+            (String::new(), "new", 401),
+            (worker("new", 2999), "new", 409),
+        ] {
+            server.node.access().set_rules(crate::access::rules(&rules));
+            in_wake(server, "s/ack", &lease, json!({ "access_token": token }))
+                .await
+                .expect(status);
+        }
+        let status = call_as(server, &owner, "GET", "s/status", &Value::Null)
+            .await
+            .expect(200);
+        assert!(
+            status["last_ending"] == "revoked" && status["failing_streams"] == 1 && status["parked_streams"] == 0,
+            "{status}"
+        );
+    });
 }

@@ -1,10 +1,14 @@
-//! The authorization of a worker, which ends when the credential of its claim expires, is revoked, or loses a permission.
+//! The authorization of a worker, which ends when its credential expires, is revoked, or loses a permission. A request
+//! may present a fresh access token of the same client instead of that of the claim.
 
 use http::request::Parts;
 
-use super::{super::errors::ApiError, bearer, denial};
+use super::{
+    super::errors::{ApiError, ErrorCode},
+    bearer, denial,
+};
 use crate::{
-    access::{Access, Grant, Right, Target},
+    access::{Access, Account, Denied, Grant, JwtError, Right, Target},
     stream::{
         StreamName,
         subscription::{Claimant, SubscriptionId, WakeView},
@@ -19,7 +23,24 @@ pub(in crate::http) fn of(head: &Parts, grant: &Grant, wake: &WakeView) -> Claim
             .streams
             .iter()
             .all(|entry| grant.allows(Right::Read, Target::stream(&entry.stream))),
+        client: client(grant),
     }
+}
+
+/// The identity that all access tokens of a client share; `None` if it is anonymous.
+fn client(grant: &Grant) -> Option<String> {
+    match &grant.account {
+        Account::Token(name) => Some(format!("token:{name}")),
+        Account::Subject(subject) => Some(format!("sub:{subject}")),
+        Account::Bucket(_) | Account::Anonymous => None,
+    }
+}
+
+/// The rejection of a worker's request.
+pub(in crate::http) struct Rejection {
+    pub(in crate::http) error: ApiError,
+    /// False if the worker may repeat the request with another access token.
+    pub(in crate::http) is_final: bool,
 }
 
 /// Checks that a credential may still work on a subscription, and read the streams that it acknowledges if it could at its claim.
@@ -29,15 +50,27 @@ pub(in crate::http) fn of(head: &Parts, grant: &Grant, wake: &WakeView) -> Claim
 pub(in crate::http) async fn check(
     access: &Access,
     claimant: &Claimant,
+    fresh_token: Option<&str>,
     id: &SubscriptionId,
     acknowledged: &[&StreamName],
     now_ms: u64,
-) -> Result<(), ApiError> {
+) -> Result<(), Rejection> {
     if access.is_open() {
         return Ok(());
     }
-    let grant = access.authenticate(claimant.token.as_deref(), now_ms).await;
-    let grant = grant.map_err(denial::unauthenticated)?;
+    let fresh_token = fresh_token.filter(|_| claimant.client.is_some());
+    let grant = access
+        .authenticate(fresh_token.or(claimant.token.as_deref()), now_ms)
+        .await;
+    let grant = grant.map_err(|denied| Rejection {
+        is_final: fresh_token.is_none() || !matches!(denied, Denied::Expired | Denied::Jwt(JwtError::Expired)),
+        error: denial::unauthenticated(denied),
+    })?;
+    if fresh_token.is_some() && client(&grant) != claimant.client {
+        let error =
+            ErrorCode::Forbidden.with_message("access_token does not belong to the client that claimed the wake");
+        return Err(Rejection { error, is_final: false });
+    }
     let reads = acknowledged
         .iter()
         .filter(|_| claimant.is_reader)
@@ -47,5 +80,8 @@ pub(in crate::http) async fn check(
         .chain(reads);
     required
         .try_for_each(|(right, target)| grant.check(right, target))
-        .map_err(|missing| denial::missing_permission(&missing, claimant.token.is_some()))
+        .map_err(|missing| Rejection {
+            error: denial::missing_permission(&missing, claimant.token.is_some()),
+            is_final: true,
+        })
 }

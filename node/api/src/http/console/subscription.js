@@ -1,6 +1,7 @@
-// The page of one subscription: its configuration, backlog, wakes in flight, failing streams and cursors.
+// The page of one subscription: its configuration, backlog, wakes in flight and streams.
 import { ago, capital, count, counted, duration, element, pageOf, pause, size, table, untilVisible, update, userText } from "./page.js";
 import { get, withQuery } from "./server.js";
+import { actionButton, handleActions } from "./subscription-actions.js";
 
 /**
  * An entry of `/cluster/subscriptions`.
@@ -26,6 +27,8 @@ import { get, withQuery } from "./server.js";
  * A pending stream in a subscription's status.
  * @typedef {object} Pending
  * @property {string} path
+ * @property {string} acked_offset
+ * @property {number} [interruptions]
  * @property {number} pending_bytes
  * @property {number} [age_ms]
  * @property {number} failed_attempts
@@ -47,10 +50,16 @@ import { get, withQuery } from "./server.js";
  * @property {number} [max_attempts]
  * @property {number} [wake_size]
  * @property {string} [description]
+ * @property {string} [start]
+ * @property {boolean} [wake_on_close]
+ * @property {string} [last_ending]
  * @property {Wake[]} wakes
  * @property {Pending[]} oldest_streams
  * @property {Pending[]} deferred_streams
  */
+
+/** @typedef {{path: string, link_type: string, acked_offset: string}} Cursor */
+/** @typedef {{has_more: boolean, next_cursor: string | null}} Paged */
 
 export const REFRESH_MS = 2000;
 
@@ -65,55 +74,56 @@ const CURSORS_REFRESH_MS = 10_000;
  */
 export async function showSubscription(view, id, query, signal) {
   document.title = `${id} · Holdfast`;
-  const [state, cursors] = [element("div"), element("div")];
+  const path = `/v1/stream/__ds/subscriptions/${encodeURIComponent(id)}`;
+  const content = element("div");
   view.append(
     element("p", { class: "path" }, element("a", { href: "#/subscriptions" }, "Subscriptions"), " /"),
-    element("h1", {}, userText(id)), state, cursors);
-  const path = `/v1/stream/__ds/subscriptions/${encodeURIComponent(id)}`;
+    element("h1", {}, userText(id)), handleActions(content, path), content);
   /**
-   * @param {HTMLElement} place
-   * @param {string} route
-   * @param {string} parameter The parameter of this page that holds the cursor.
-   * @param {number} interval
-   * @param {(body: any, pager: HTMLElement) => unknown} render
+   * The last responses, by the parameter of this page that holds their cursor.
+   * @type {{failing?: Report & Details & Paged, after?: {streams: Cursor[]} & Paged}}
    */
-  async function keepShown(place, route, parameter, interval, render) {
-    const after = query.get(parameter);
-    /** @param {string | null} cursor */
-    const pageAt = (cursor) => `${pageOf("subscriptions", id)}${cursor ? `?${new URLSearchParams({ [parameter]: cursor })}` : ""}`;
+  const pages = {};
+  /** @param {keyof typeof pages} parameter */
+  function pager(parameter) {
+    const first = pageOf("subscriptions", id);
+    const next = pages[parameter]?.next_cursor;
+    return element("p", { class: "actions" },
+      query.get(parameter) && element("a", { href: first }, "First page"),
+      next && element("a", { href: `${first}?${new URLSearchParams({ [parameter]: next })}` }, "Next page"));
+  }
+  function render() {
+    const { failing: status, after: cursors } = pages;
+    if (!status) return;
+    const pending = new Map([...status.deferred_streams, ...status.oldest_streams].map((one) => [one.path, one]));
+    const wakes = new Map(status.wakes.map((wake) => [wake.first_stream, wake]));
+    const others = cursors?.streams.filter((cursor) => !pending.has(cursor.path)) ?? [];
+    update(content, element("div", {},
+      element("p", { class: "actions" },
+        status.status === "paused" ? actionButton("resume", "Resume") : actionButton("pause", "Pause"),
+        (status.deferred_streams.length > 0 || status.failed_attempts > 0) && actionButton("retry", "Retry all")),
+      element("section", { "aria-label": "Properties", class: "card" }, element("dl", { class: "tiles" }, properties(status))),
+      section(`Wakes in flight: ${count(status.wakes.length)} of ${count(status.concurrency)}`, wakes.size > 0 && wakeTable(status.wakes)),
+      section("Pending streams", pending.size > 0 && pendingTable([...pending.values()], wakes)),
+      pager("failing"),
+      cursors && [section("Other streams", others.length > 0 && cursorTable(others)), pager("after")]));
+  }
+  /**
+   * @param {string} route
+   * @param {keyof typeof pages} parameter
+   * @param {number} interval
+   */
+  async function poll(route, parameter, interval) {
+    const url = withQuery(`${path}${route}`, { after: query.get(parameter) || undefined });
     for (;;) {
-      const { body } = await get(withQuery(`${path}${route}`, { after: after || undefined }), { as: "json", signal });
-      const pager = element("p", { class: "actions" },
-        after && element("a", { href: pageAt(null) }, "First page"),
-        body.has_more && element("a", { href: pageAt(body.next_cursor) }, "Next page"));
-      update(place, element("div", {}, render(body, pager)));
+      pages[parameter] = (await get(url, { as: "json", signal })).body;
+      render();
       await pause(interval, signal);
       await untilVisible(signal);
     }
   }
   // Apart, so that the status is shown while the group of some stream is down.
-  await Promise.all([
-    keepShown(state, "/status", "failing", REFRESH_MS, statusSections),
-    keepShown(cursors, "", "after", CURSORS_REFRESH_MS, cursorSection),
-  ]);
-}
-
-/**
- * @param {Report & Details} status
- * @param {HTMLElement} pager
- */
-function statusSections(status, pager) {
-  const { wakes, deferred_streams: deferred, oldest_streams: oldest } = status;
-  return [
-    element("section", { "aria-label": "Properties", class: "card" }, element("dl", { class: "tiles" }, properties(status))),
-    section(`Wakes in flight: ${count(wakes.length)} of ${count(status.concurrency)}`, wakes.length > 0 && wakeTable(wakes)),
-    section("Parked and delayed streams", deferred.length > 0 && [
-      pendingTable("Parked and delayed streams", deferred), pager,
-      element("p", { class: "note" }, "Try them again with ", element("code", {}, "holdfast subscription retry"),
-        ", or discard their pending data with ", element("code", {}, "holdfast subscription skip"), "."),
-    ]),
-    section("Oldest pending streams", oldest.length > 0 && pendingTable("Oldest pending streams", oldest)),
-  ];
+  await Promise.all([poll("/status", "failing", REFRESH_MS), poll("", "after", CURSORS_REFRESH_MS)]);
 }
 
 /**
@@ -127,11 +137,13 @@ function properties(status) {
   const rows = [
     ["Status", stateOf(status)],
     ["Last error", errorOf(status)],
+    ["Last wake", status.last_ending],
     ["Backlog", backlogOf(status)],
     ["Type", status.type],
     ["Pattern", status.pattern && userText(status.pattern)],
     ["Webhook", status.webhook && userText(status.webhook.url)],
     ["Wake stream", status.wake_stream && streamLink(status.wake_stream)],
+    ["Also woken by", [status.start && "existing data", status.wake_on_close && "closes"].filter(Boolean).join(", ")],
     ["Lease", duration(status.lease_ttl_ms / 1000)],
     ["Concurrency", count(status.concurrency)],
     ["Streams per wake", status.wake_size && `at most ${count(status.wake_size)}${status.max_streams > status.wake_size ? ` of ${count(status.max_streams)}` : ""}`],
@@ -145,33 +157,41 @@ function properties(status) {
 const wakeTable = (wakes) => table("Wakes in flight", [["Generation", "number"], "Holder", "Streams", "Started", "Lease expires"], wakes.map((wake) => [
   String(wake.generation),
   holderOf(wake.worker),
-  [wake.first_stream && streamLink(wake.first_stream), wake.streams > 1 && element("small", {}, `and ${count(wake.streams - 1)} more`)],
+  count(wake.streams),
   ago(wake.started_at_ms),
   fromNow(wake.lease_expires_at_ms),
 ]), true);
 
 /**
- * @param {string} caption
  * @param {Pending[]} streams
+ * @param {Map<string | undefined, Wake>} wakes By their first stream.
  */
-const pendingTable = (caption, streams) =>
-  table(caption, ["Stream", ["Pending", "number"], "Age", ["Attempts", "number"], "Next attempt", "Last error"], streams.map((stream) => [
-    streamLink(stream.path),
-    size(stream.pending_bytes),
-    stream.age_ms !== undefined && duration(stream.age_ms / 1000),
-    count(stream.failed_attempts),
-    stream.parked ? element("span", { class: "state" }, "parked") : stream.next_attempt_at_ms && fromNow(stream.next_attempt_at_ms),
+function pendingTable(streams, wakes) {
+  const columns = ["Stream", ["Pending", "number"], ["Attempts", "number"], "State", "Last error", "Actions"];
+  return table("Pending streams", columns, streams.map((stream) => [
+    [streamLink(stream.path), element("small", {}, "from ", element("code", {}, stream.acked_offset))],
+    [size(stream.pending_bytes), stream.age_ms >= 1000 && element("small", {}, `for ${duration(stream.age_ms / 1000)}`)],
+    [count(stream.failed_attempts), stream.interruptions > 0 && element("small", {}, counted(stream.interruptions, "interruption"))],
+    streamState(stream, wakes.get(stream.path)),
     errorOf(stream),
+    element("div", { class: "actions" },
+      stream.last_error !== undefined && actionButton("retry", "Retry", stream.path), actionButton("skip", "Skip", stream.path)),
   ]), true);
+}
 
 /**
- * @param {{streams: {path: string, link_type: string, acked_offset: string}[], has_more: boolean}} page
- * @param {HTMLElement} pager
+ * @param {Pending} stream
+ * @param {Wake | undefined} wake
  */
-function cursorSection({ streams, has_more: hasMore }, pager) {
-  const rows = streams.map((link) => [streamLink(link.path), link.link_type, element("code", {}, link.acked_offset)]);
-  return section("Cursors", (rows.length > 0 || hasMore) && [table("Cursors", ["Stream", ["Link", "word"], "Acknowledged offset"], rows, true), pager]);
+function streamState({ parked, next_attempt_at_ms: next }, wake) {
+  if (parked) return element("span", { class: "state" }, "parked");
+  if (wake) return `in wake ${wake.generation}`;
+  return next ? `retrying ${fromNow(next)}` : "pending";
 }
+
+/** @param {Cursor[]} cursors */
+const cursorTable = (cursors) => table("Other streams", ["Stream", ["Link", "word"], "Acknowledged offset"],
+  cursors.map((cursor) => [streamLink(cursor.path), cursor.link_type, element("code", {}, cursor.acked_offset)]), true);
 
 /** @param {string} path */
 function streamLink(path) {
@@ -181,7 +201,7 @@ function streamLink(path) {
 
 /** @param {Report} report */
 export const stateOf = ({ status, failed_attempts: attempts, next_attempt_at_ms: next, parked_streams: parked }) => [
-  element("span", { class: ["failed", "unclaimed"].includes(status) ? "state" : "state ok" }, status),
+  element("span", { class: ["failed", "unclaimed", "paused"].includes(status) ? "state" : "state ok" }, status),
   attempts > 0 && element("small", {}, counted(attempts, "attempt"), next && `; retrying ${fromNow(next)}`),
   parked > 0 && element("small", {}, `${counted(parked, "stream")} parked`),
 ];

@@ -57,7 +57,7 @@ function subscriptionTable(subscriptions) {
 
 /** @param {Report} subscription */
 function lease({ type, status, pending_streams: backlog, wakes_in_flight: wakes, lease_holder: holder, lease_expires_at_ms: expiry }) {
-  if (!expiry) return type === "pull-wake" && backlog > 0 && status !== "failed" && element("span", { class: "note" }, "waiting for a worker");
+  if (!expiry) return type === "pull-wake" && backlog > 0 && !["failed", "paused"].includes(status) && element("span", { class: "note" }, "waiting for a worker");
   return [holderOf(holder), element("small", {}, wakes > 1 ? `and ${count(wakes - 1)} more` : `expires ${fromNow(expiry)}`)];
 }
 

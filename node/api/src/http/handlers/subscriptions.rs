@@ -91,6 +91,7 @@ async fn create(
     let Creation {
         config,
         limits,
+        triggers,
         streams,
         warning,
     } = subscription_body::create(&body)?;
@@ -107,6 +108,7 @@ async fn create(
     let new = NewSubscription {
         config,
         limits,
+        triggers,
         streams,
         base_url: base_url.unwrap_or_default(),
         owner,

@@ -13,7 +13,7 @@ use crate::{
         IncarnationToken, Offset, ReadPosition, StreamName,
         subscription::{
             BATCH_MAX, BadRequest, Changes, Config, Delivery, LEASE_TTL_MS_DEFAULT, Pattern, PoolLimits, StreamFailure,
-            pattern_warning,
+            Triggers, pattern_warning,
         },
     },
 };
@@ -38,12 +38,15 @@ struct CreateBody {
     max_streams: Option<Value>,
     max_attempts: Option<Value>,
     description: Option<String>,
+    start: Option<String>,
+    wake_on_close: Option<bool>,
 }
 
 /// The body of a PUT.
 pub(in crate::http) struct Creation {
     pub(in crate::http) config: Config,
     pub(in crate::http) limits: PoolLimits,
+    pub(in crate::http) triggers: Triggers,
     pub(in crate::http) streams: Vec<StreamName>,
     /// Why the pattern is probably a mistake.
     pub(in crate::http) warning: Option<String>,
@@ -115,6 +118,8 @@ pub(in crate::http) struct WakeBody {
     acks: Option<Vec<AckBody>>,
     done: Option<bool>,
     failed: Option<Vec<FailedStream>>,
+    /// Replaces the access token of the claim.
+    pub(in crate::http) access_token: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -161,10 +166,19 @@ pub(in crate::http) fn create(body: &[u8]) -> Result<Creation, ApiError> {
         max_streams: integer(body.max_streams, BadRequest::MaxStreams)?,
         max_attempts: integer(body.max_attempts, BadRequest::MaxAttempts)?,
     };
+    let triggers = Triggers {
+        existing_data: match body.start.as_deref() {
+            None | Some("now") => false,
+            Some("earliest") => true,
+            Some(_) => return Err(invalid("start must be \"now\" or \"earliest\"")),
+        },
+        closes: body.wake_on_close == Some(true),
+    };
     let streams = stream_paths(&body.streams.unwrap_or_default())?;
     Ok(Creation {
         config,
         limits,
+        triggers,
         streams,
         warning,
     })

@@ -55,6 +55,10 @@ pub(in crate::http) enum OperatorRequest {
     Seek,
     /// POST of `retry`.
     Retry,
+    /// POST of `pause`.
+    Pause,
+    /// POST of `resume`.
+    Resume,
     /// DELETE of `wakes/{generation}`.
     EndWake(u64),
 }
@@ -85,6 +89,8 @@ pub(super) fn request(
         (SubscriptionResource::Status, _) => return Err(not_allowed("GET, HEAD, OPTIONS")),
         (SubscriptionResource::Seek, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Seek),
         (SubscriptionResource::Retry, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Retry),
+        (SubscriptionResource::Pause, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Pause),
+        (SubscriptionResource::Resume, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Resume),
         (SubscriptionResource::Wake(generation), &Method::DELETE) => {
             let generation = generation
                 .parse()

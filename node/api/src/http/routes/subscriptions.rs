@@ -32,6 +32,10 @@ pub(in crate::http) enum SubscriptionResource<'a> {
     Seek,
     /// `retry`
     Retry,
+    /// `pause`
+    Pause,
+    /// `resume`
+    Resume,
     /// `wakes/{generation}`
     Wake(&'a str),
 }
@@ -55,6 +59,8 @@ impl<'a> ReservedPath<'a> {
             (Some("status"), None) => SubscriptionResource::Status,
             (Some("seek"), None) => SubscriptionResource::Seek,
             (Some("retry"), None) => SubscriptionResource::Retry,
+            (Some("pause"), None) => SubscriptionResource::Pause,
+            (Some("resume"), None) => SubscriptionResource::Resume,
             (Some("wakes"), Some(generation)) => SubscriptionResource::Wake(generation),
             _ => return None,
         };

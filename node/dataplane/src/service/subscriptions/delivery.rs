@@ -1,16 +1,21 @@
 //! Delivers a committed wake, as a webhook or as an event in a wake stream, and records the result.
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
-use net::rt::{self, Instant};
+use net::rt::{self, Either, Instant};
 use serde_json::Value;
 
-use super::{FailedStream, Subscriptions, error::SubscriptionError, payload, wakes::CHECK_EVERY};
+use super::{
+    FailedStream, Subscriptions, disruptions::Disruptions, error::SubscriptionError, payload, wakes::CHECK_EVERY,
+};
 use crate::{
     service::quotas::{Admission, NoRoom},
     stream::{
         Command, Op, Outcome, Refusal, StreamName,
-        subscription::{Action, BATCH_MAX, Cause, Delivery, PoolAction, StreamFailure, Subscription, WakeView},
+        subscription::{
+            Action, BATCH_MAX, Cause, Delivery, Lease, PoolAction, StreamFailure, Subscription, SubscriptionId,
+            WakeClaims, WakeView,
+        },
     },
     webhook::{DeliveryError, Reply, WebhookUrl},
 };
@@ -51,6 +56,7 @@ impl Undelivered {
             },
             _ if error.is_unavailable() => Cause::Unavailable { retry_after_ms: 0 },
             _ if error.is_too_large() => Cause::TooLarge,
+            _ if error.may_be_outage() => Cause::Gateway,
             _ => Cause::Handler,
         };
         Self {
@@ -61,13 +67,36 @@ impl Undelivered {
 }
 
 impl Subscriptions {
-    /// The caller holds a slot for a webhook.
-    pub(super) async fn deliver(&self, row: &Subscription, wake: &WakeView) -> Result<(), SubscriptionError> {
-        let delivered = match &row.config.delivery {
-            Delivery::Webhook { url } => self.send_webhook(row, url, wake).await?,
-            Delivery::PullWake { wake_stream } => Some(self.append_event(row, wake_stream, wake).await.map(|()| None)),
+    /// The caller holds a slot for a webhook. `leased` is given for the webhook of an upgraded subscription.
+    pub(super) async fn deliver(
+        &self,
+        row: &Subscription,
+        wake: &WakeView,
+        leased: Option<(&Lease, &Disruptions)>,
+    ) -> Result<(), SubscriptionError> {
+        let leased = leased.filter(|_| self.has_endings());
+        let is_disrupted = || async move {
+            match leased {
+                Some((lease, disruptions)) => Box::pin(self.is_disrupted(row, lease, disruptions)).await,
+                None => false,
+            }
         };
-        let Some(delivered) = delivered else { return Ok(()) };
+        let delivered = match &row.config.delivery {
+            Delivery::PullWake { wake_stream } => self.append_event(row, wake_stream, wake).await.map(|()| None),
+            Delivery::Webhook { url } => {
+                match rt::race(Box::pin(self.post(row, url, wake)), self.expiry(&row.id, wake.claims)).await {
+                    Either::Left(delivered) => delivered,
+                    Either::Right(expired) => match expired? {
+                        None => return Ok(()),
+                        Some(lease) if leased.is_some() => {
+                            self.counters.count_delivery(&row.config.delivery, false);
+                            return self.lapse(&lease, is_disrupted().await).await.map(drop);
+                        }
+                        Some(_) => Err(Undelivered::of_handler("no response before the lease expired")),
+                    },
+                }
+            }
+        };
         self.counters.count_delivery(&row.config.delivery, delivered.is_ok());
         if let Err(Undelivered { error, .. }) = &delivered {
             tracing::debug!(subscription = %row.id, error, "failed to deliver a wake; will retry");
@@ -81,6 +110,11 @@ impl Subscriptions {
                 done: finished.is_some(),
             },
             Err(Undelivered { error, cause }) if is_pooled => {
+                let cause = match cause {
+                    Cause::Handler | Cause::Gateway if is_disrupted().await => Cause::Cluster,
+                    Cause::Gateway if leased.is_none() => Cause::Handler,
+                    cause => cause,
+                };
                 Action::Pool(PoolAction::Rejected { claims, error, cause })
             }
             Err(Undelivered { error, .. }) => Action::Failed {
@@ -96,20 +130,18 @@ impl Subscriptions {
         }
     }
 
-    /// Sends a webhook, and waits for the response as long as the lease lasts. `None`: the wake has ended meanwhile.
-    async fn send_webhook(
+    /// Waits until the lease of a wake expires, and returns it. `None`: the wake has ended before.
+    pub(super) async fn expiry(
         &self,
-        row: &Subscription,
-        url: &str,
-        wake: &WakeView,
-    ) -> Result<Option<Result<Finished, Undelivered>>, SubscriptionError> {
-        let mut request = pin!(self.post(row, url, wake));
+        id: &SubscriptionId,
+        claims: WakeClaims,
+    ) -> Result<Option<Lease>, SubscriptionError> {
         let mut timer_index = None;
         // Also by the monotonic clock: the group's time stands still while it is ahead of this node's.
         let mut give_up = Instant::now();
         loop {
-            let found = self.lease(&row.id, wake.claims.generation)?;
-            let Some((_, lease)) = found.filter(|(now, lease)| lease.claims(now.incarnation) == wake.claims) else {
+            let found = self.lease(id, claims.generation)?;
+            let Some((_, lease)) = found.filter(|(now, lease)| lease.claims(now.incarnation) == claims) else {
                 return Ok(None);
             };
             if timer_index.replace(lease.timer_index) != Some(lease.timer_index) {
@@ -117,18 +149,13 @@ impl Subscriptions {
                     .wake
                     .lease_deadline_ms
                     .unwrap_or(0)
-                    .saturating_sub(self.now_ms(&row.id));
+                    .saturating_sub(self.now_ms(id));
                 give_up = Instant::now() + Duration::from_millis(left_ms);
             }
             if Instant::now() >= give_up {
-                return Ok(Some(Err(Undelivered::of_handler(
-                    "no response before the lease expired",
-                ))));
+                return Ok(Some(lease));
             }
-            let check_at = give_up.min(Instant::now() + CHECK_EVERY);
-            if let Ok(delivered) = rt::timeout_at(check_at, &mut request).await {
-                return Ok(Some(delivered));
-            }
+            rt::sleep_until(give_up.min(Instant::now() + CHECK_EVERY)).await;
         }
     }
 
@@ -142,6 +169,13 @@ impl Subscriptions {
             Ok(Reply::Accepted) => Ok(None),
             Ok(Reply::Done) => Ok(Some(Vec::new())),
             Ok(Reply::DoneExcept(failed)) => match failures_in(wake, failed) {
+                Some(failures)
+                    if !self.has_endings() && failures.iter().any(|failure| failure.disposition.is_some()) =>
+                {
+                    Err(Undelivered::of_handler(
+                        "`park` and `interrupted` are not supported until all nodes are upgraded",
+                    ))
+                }
                 // Without a pool, the wake can only succeed or fail as a whole.
                 Some(failures) if failures.is_empty() || row.pool.is_some() => Ok(Some(failures)),
                 Some(_) => Err(Undelivered::of_handler(

@@ -16,16 +16,19 @@ pub enum SubscriptionError {
     Refused(#[from] SubscriptionRefusal),
     #[error("no stream of the subscription has unacknowledged data")]
     NoPendingWork,
-    #[error(
-        "no stream is ready: those with unacknowledged data are in other wakes, wait after a failure, or are parked"
-    )]
-    NoReadyWork { pending: u64, parked: u64 },
+    #[error("no stream is ready: {}", match .is_paused {
+        true => "the subscription is paused",
+        false => "those with unacknowledged data are in other wakes, wait after a failure, or are parked",
+    })]
+    NoReadyWork { pending: u64, parked: u64, is_paused: bool },
     #[error(
         "the quota of {limit} {key} is full; nothing was changed: delete some, or raise `{key}` in the access rules"
     )]
     QuotaFull { key: &'static str, limit: u64 },
     #[error("not all nodes support worker pools")]
     PoolsUnsupported,
+    #[error("not all nodes support {0}")]
+    EndingsUnsupported(&'static str),
     #[error("the token is not a wake token of this subscription")]
     TokenInvalid,
     #[error("after is not a cursor of this subscription; start again at the first page")]

@@ -24,7 +24,8 @@ use crate::{
     stream::{
         REGISTRY_GROUP, StreamName, StreamRow, group_of,
         subscription::{
-            BATCH_MAX, Link, PageCursor, Secret, SnapshotEntry, Subscription, SubscriptionId, SubscriptionRefusal,
+            BATCH_MAX, EntryDetails, Link, PageCursor, Secret, SnapshotEntry, Subscription, SubscriptionId,
+            SubscriptionRefusal,
         },
     },
 };
@@ -113,6 +114,19 @@ impl Subscriptions {
             streams: page.streams.into_values().collect(),
             key_id,
         })
+    }
+
+    /// A page of the streams that match a subscription's pattern, and the name after which the next page begins.
+    pub(super) async fn matching_page(
+        &self,
+        row: &Subscription,
+        after: Option<&StreamName>,
+        deadline: Instant,
+    ) -> Result<(Vec<SnapshotEntry>, Option<StreamName>), SubscriptionError> {
+        let views = self.router.views(deadline).await?;
+        let matching = matching_streams(&views, row, after).await.map_err(ReadError::from)?;
+        let page = merge(matching, Vec::new());
+        Ok((page.streams.into_values().collect(), page.end))
     }
 
     /// Up to `limit` subscriptions whose ids begin with `prefix` and follow `after`. Each group is read at a moment of its own.
@@ -317,11 +331,15 @@ async fn unlinked(
             .get(&stream)
             .filter(|change| change.incarnation == row.incarnation);
         SnapshotEntry {
-            acked: change.map_or(row.tail, |change| change.from.min(row.tail)),
+            acked: subscription.start_offset(change.map_or(row.tail, |change| change.from.min(row.tail))),
             stream,
             incarnation: row.incarnation,
             is_explicit: false,
             tail: row.tail,
+            details: Some(EntryDetails {
+                failures: 0,
+                is_closed: subscription.triggers().closes && row.closed.is_some(),
+            }),
         }
     };
     Ok(matching.into_iter().map(entry).collect())
@@ -372,6 +390,7 @@ mod tests {
             since_index: 1,
             queued: None,
             progress: None,
+            close: None,
         }
     }
 

@@ -12,10 +12,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Running tasks by key. Dropping the set aborts them.
 pub(super) struct Jobs<K> {
-    running: BTreeMap<K, JoinHandle<()>>,
-    /// The keys of finished tasks: at most one for each entry of `running`.
-    finished: UnboundedReceiver<K>,
-    on_finish: UnboundedSender<K>,
+    /// Each task with its serial number.
+    running: BTreeMap<K, (u64, JoinHandle<()>)>,
+    started: u64,
+    /// The keys and serial numbers of finished tasks.
+    finished: UnboundedReceiver<(K, u64)>,
+    on_finish: UnboundedSender<(K, u64)>,
 }
 
 impl<K: Ord + Clone + Debug + Send + 'static> Jobs<K> {
@@ -23,6 +25,7 @@ impl<K: Ord + Clone + Debug + Send + 'static> Jobs<K> {
         let (on_finish, finished) = unbounded_channel();
         Self {
             running: BTreeMap::new(),
+            started: 0,
             finished,
             on_finish,
         }
@@ -47,36 +50,56 @@ impl<K: Ord + Clone + Debug + Send + 'static> Jobs<K> {
         let on_finish = self.on_finish.clone();
         let job = Box::pin(job);
         let own_key = key.clone();
+        self.started += 1;
+        let serial = self.started;
         let task = rt::spawn(name, async move {
             if let Err(error) = job.await {
                 tracing::debug!(task = name, key = ?own_key, %error, "subscription task failed; will retry");
                 rt::sleep(RETRY_PAUSE).await;
             }
             // Fails only if the set is dropped.
-            on_finish.send(own_key).ok();
+            on_finish.send((own_key, serial)).ok();
         });
-        let replaced = self.running.insert(key, task);
+        let replaced = self.running.insert(key, (serial, task));
         debug_assert!(replaced.is_none(), "two tasks `{name}` run for one key");
+    }
+
+    /// Aborts the tasks whose keys are not selected.
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&K) -> bool) {
+        self.running.retain(|key, (_, task)| {
+            let is_kept = is_kept(key);
+            if !is_kept {
+                task.abort();
+            }
+            is_kept
+        });
+    }
+
+    /// Frees a key, unless its task was aborted and another has taken it.
+    fn free(&mut self, (key, serial): (K, u64)) {
+        if self.running.get(&key).is_some_and(|(running, _)| *running == serial) {
+            self.running.remove(&key);
+        }
     }
 
     /// Frees the keys of finished tasks.
     pub(super) fn reap(&mut self) {
-        while let Ok(key) = self.finished.try_recv() {
-            self.running.remove(&key);
+        while let Ok(task) = self.finished.try_recv() {
+            self.free(task);
         }
     }
 
     /// Waits until a task has finished, and frees its key. Cancel-safe.
     pub(super) async fn finished(&mut self) {
-        if let Some(key) = self.finished.recv().await {
-            self.running.remove(&key);
+        if let Some(task) = self.finished.recv().await {
+            self.free(task);
         }
     }
 }
 
 impl<K> Drop for Jobs<K> {
     fn drop(&mut self) {
-        self.running.values().for_each(JoinHandle::abort);
+        self.running.values().for_each(|(_, task)| task.abort());
     }
 }
 

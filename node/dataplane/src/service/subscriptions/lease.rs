@@ -3,7 +3,9 @@
 //! A request that a linearizable read already shows to be futile is rejected without a log entry. The state machine makes
 //! the same checks again, and only those are binding.
 
-use net::rt::Instant;
+use std::time::Duration;
+
+use net::rt::{self, Instant};
 
 use super::{
     Found, StreamInfo, Subscriptions,
@@ -15,10 +17,13 @@ use crate::expect_outcome;
 use crate::stream::{
     StreamName,
     subscription::{
-        Ack, Action, BadRequest, Claimant, Link, Operation, PoolAction, StreamFailure, Subscription, SubscriptionId,
-        SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId, WakeView,
+        Ack, Action, BadRequest, Claimant, ControlAction, Link, Operation, PoolAction, StreamFailure, Subscription,
+        SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId, WakeView,
     },
 };
+
+/// How often a claim checks whether the leader has ended an expired lease.
+const EXPIRY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A wake that a worker has claimed.
 pub struct Claimed {
@@ -30,7 +35,9 @@ pub struct Claimed {
 
 impl Claimed {
     /// Makes the wake token valid only as long as this credential is. Nodes before log format 9 would reject such a token.
-    pub fn bind(&mut self, claimant: &Claimant) {
+    pub fn bind(&mut self, mut claimant: Claimant) {
+        let has_endings = self.wake.streams.iter().any(|entry| entry.details.is_some());
+        claimant.client.take_if(|_| !has_endings);
         if self.row.pool.is_some() {
             self.wake.token = claimant.bind(&self.wake.token, &self.row.secret);
         }
@@ -79,12 +86,30 @@ impl Subscriptions {
             return Err(BadRequest::Worker.into());
         }
         self.require_upgrade().await?;
+        loop {
+            match Box::pin(self.claim_now(id, &worker, deadline)).await {
+                Err(SubscriptionError::Refused(SubscriptionRefusal::Expiring))
+                    if Instant::now() + EXPIRY_POLL_INTERVAL < deadline =>
+                {
+                    rt::sleep(EXPIRY_POLL_INTERVAL).await
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn claim_now(
+        &self,
+        id: &SubscriptionId,
+        worker: &str,
+        deadline: Instant,
+    ) -> Result<Claimed, SubscriptionError> {
         let (mut row, mut candidates) = self.claimable(id, deadline).await?;
-        let mut wake = self.try_claim(id, &worker, &candidates, deadline).await?;
+        let mut wake = self.try_claim(id, worker, &candidates, deadline).await?;
         if wake.is_none() {
             self.flush_outboxes(&row, deadline).await?;
             (row, candidates) = self.claimable(id, deadline).await?;
-            wake = self.try_claim(id, &worker, &candidates, deadline).await?;
+            wake = self.try_claim(id, worker, &candidates, deadline).await?;
         }
         if let Some(wake) = wake {
             let streams = StreamInfo::of(&wake.streams, self.router.identify(&wake.streams).await);
@@ -93,10 +118,12 @@ impl Subscriptions {
         if !candidates.is_empty() {
             row = self.router.subscription(id, deadline).await?;
         }
+        let is_paused = row.is_paused();
         Err(match row.pool.filter(|_| row.pending_links > 0) {
             Some(pool) => SubscriptionError::NoReadyWork {
                 pending: row.pending_links,
                 parked: pool.parked_links,
+                is_paused,
             },
             None => SubscriptionError::NoPendingWork,
         })
@@ -205,10 +232,17 @@ impl Subscriptions {
         bearer: &Bearer,
         acks: Vec<Ack>,
         failures: Option<Vec<StreamFailure>>,
+        is_release: bool,
         deadline: Instant,
     ) -> Result<bool, SubscriptionError> {
         let claims = bearer.claims;
+        if failures.iter().flatten().any(|failure| failure.disposition.is_some()) {
+            self.require_endings("park and interrupted").await?;
+        }
         let action = match failures {
+            Some(failures) if is_release && bearer.row.triggers().closes => {
+                Action::Control(ControlAction::Release { claims, failures })
+            }
             Some(failures) if !failures.is_empty() && bearer.takes_failures() => {
                 Action::Pool(PoolAction::Finish { claims, acks, failures })
             }
@@ -222,13 +256,25 @@ impl Subscriptions {
         Ok(expect_outcome!(acked, SubscriptionOutcome::Acked { next_wake } => next_wake)?)
     }
 
-    /// Ends the wake of a worker whose credential is no longer valid. If that fails, its lease expires.
-    pub async fn revoke(&self, bearer: &Bearer, deadline: Instant) {
-        let ending = self.operate(&bearer.row, Operation::EndWake(bearer.claims.generation), deadline);
-        if bearer.is_in_flight
-            && let Err(error) = ending.await
-        {
-            tracing::debug!(subscription = %bearer.row.id, %error, "failed to end the wake of a revoked worker");
+    /// Records that the credential of a worker was rejected, which ends its wake if it `is_final`. If that fails, the
+    /// lease expires.
+    pub async fn deny(&self, bearer: &Bearer, is_final: bool, deadline: Instant) {
+        let (row, claims) = (&bearer.row, bearer.claims);
+        let recorded = match self.has_endings() {
+            _ if !bearer.is_in_flight => return,
+            true => {
+                self.router
+                    .act(
+                        &row.id,
+                        Action::Control(ControlAction::Deny { claims, is_final }),
+                        deadline,
+                    )
+                    .await
+            }
+            false => self.operate(row, Operation::EndWake(claims.generation), deadline).await,
+        };
+        if let Err(error) = recorded {
+            tracing::debug!(subscription = %row.id, %error, "failed to record the denial of a worker");
         }
     }
 }

@@ -13,13 +13,17 @@ use crate::expect_outcome;
 use crate::stream::{
     StreamName,
     subscription::{
-        Action, Config, CreateSubscription, Delivery, Limit, Origin, Owner, Phase, PoolAction, PoolLimits,
-        Registration, RegistrationState, Secret, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, Target,
+        Action, Config, ControlAction, CreateSubscription, Delivery, Limit, Origin, Owner, Phase, PoolAction,
+        PoolLimits, Registration, RegistrationState, Secret, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal,
+        Target, Triggers,
     },
 };
 
 /// How long a request waits for a cleanup that does not change its response, but frees capacity for the next request.
 const CLEANUP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How long a request links existing streams before it leaves the rest to the leader.
+const BACKFILL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause between attempts to create a subscription whose predecessor is still being deleted.
 const DELETING_PAUSE: Duration = Duration::from_millis(25);
@@ -28,6 +32,7 @@ const DELETING_PAUSE: Duration = Duration::from_millis(25);
 pub struct NewSubscription {
     pub config: Config,
     pub limits: PoolLimits,
+    pub triggers: Triggers,
     /// The explicit streams.
     pub streams: Vec<StreamName>,
     /// The beginning of its callback URL.
@@ -51,6 +56,7 @@ impl Subscriptions {
         let NewSubscription {
             config,
             limits,
+            triggers,
             streams,
             base_url,
             owner,
@@ -67,6 +73,9 @@ impl Subscriptions {
             self.sender.check_url(url)?;
         }
         self.require_upgrade().await?;
+        if triggers != Triggers::default() {
+            self.require_endings("start and wake_on_close").await?;
+        }
         if limits != PoolLimits::default() {
             self.require_pools().await?;
         }
@@ -80,7 +89,15 @@ impl Subscriptions {
                 is_direct: self.is_direct(&create.base_url),
                 owner,
             };
-            Action::Pool(PoolAction::Create { create, limits, origin })
+            match self.has_endings() {
+                true => Action::Control(ControlAction::Create {
+                    create,
+                    limits,
+                    origin,
+                    triggers,
+                }),
+                false => Action::Pool(PoolAction::Create { create, limits, origin }),
+            }
         } else {
             Action::Create(create)
         };
@@ -105,6 +122,12 @@ impl Subscriptions {
         drop(turn);
         let activated = self.activate(id, incarnation, deadline).await;
         self.conclude(id, activated, deadline).await?;
+        if triggers.existing_data {
+            let linking = Box::pin(self.backfill(id, || deadline));
+            if !matches!(rt::timeout(BACKFILL_TIMEOUT, linking).await, Ok(Ok(()))) {
+                tracing::debug!(subscription = %id, "existing streams will be linked in the background");
+            }
+        }
         Ok(is_new)
     }
 

@@ -6,16 +6,19 @@
 //! | `lifecycle`, `lease`, `inspect` | requests: create, delete and link; claim, acknowledge and release; describe and list |
 //! | `operator`, `quota`, `turns` | requests of operators; quotas on subscriptions and links; their locks |
 //! | `scheduler`, `jobs` | which tasks a group's leader runs, and when |
-//! | `watches` | installing, checking and removing watches |
+//! | `watches`, `backfill` | installing, checking and removing watches; linking existing streams |
 //! | `outbox` | notifying subscriptions of changed streams |
 //! | `wakes`, `timers` | issuing and expiring wakes; their timers while the time of a group stands still |
+//! | `disruptions` | whether a failover or an outage may have broken a wake |
 //! | `delivery`, `payload`, `base_url` | delivering wakes; their JSON; the URL for callbacks |
 //! | `keys` | the keys that sign webhooks |
 //! | `router`, `queries` | reads and writes in any group; the reads themselves |
 //! | `figures`, `error` | metrics; why a request fails |
 
+mod backfill;
 mod base_url;
 mod delivery;
+mod disruptions;
 mod error;
 pub mod figures;
 pub mod inspect;
@@ -56,7 +59,7 @@ use super::{
 use crate::{
     access::Access,
     cluster::ClusterMembership,
-    stream::{LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionId},
+    stream::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionId},
     webhook::Sender,
 };
 use figures::{Counters, Figures};
@@ -73,6 +76,7 @@ pub struct Subscriptions {
     access: Arc<Access>,
     quotas: Arc<Quotas>,
     turns: turns::Turns,
+    unsent: wakes::Unsent,
     entropy: Arc<dyn Entropy>,
     counters: Counters,
 }
@@ -98,6 +102,7 @@ impl Subscriptions {
             access,
             quotas,
             turns: turns::Turns::default(),
+            unsent: wakes::Unsent::default(),
             entropy,
         }
     }
@@ -118,6 +123,20 @@ impl Subscriptions {
     async fn require_pools(&self) -> Result<(), SubscriptionError> {
         let upgraded = log_format::wait_for(&self.membership, LOG_FORMAT_POOLS).await;
         upgraded.map_err(|UpgradeUnfinished| SubscriptionError::PoolsUnsupported)
+    }
+
+    /// Whether all members can read the commands of log format 10.
+    fn has_endings(&self) -> bool {
+        self.membership.log_format() >= LOG_FORMAT_ENDINGS
+    }
+
+    /// Waits until all members support these features of log format 10.
+    ///
+    /// # Errors
+    /// If some member does not.
+    pub async fn require_endings(&self, features: &'static str) -> Result<(), SubscriptionError> {
+        let upgraded = log_format::wait_for(&self.membership, LOG_FORMAT_ENDINGS).await;
+        upgraded.map_err(|UpgradeUnfinished| SubscriptionError::EndingsUnsupported(features))
     }
 
     /// The time of a subscription's group, as far as this node knows it, in Unix milliseconds.

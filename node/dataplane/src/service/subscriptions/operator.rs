@@ -11,7 +11,8 @@ use crate::expect_outcome;
 use crate::stream::{
     StreamName,
     subscription::{
-        Action, BATCH_MAX, Changes, Operation, PoolAction, Queue, Subscription, SubscriptionId, SubscriptionOutcome,
+        Action, BATCH_MAX, Changes, ControlAction, Operation, PoolAction, Queue, Subscription, SubscriptionId,
+        SubscriptionOutcome,
     },
 };
 
@@ -83,6 +84,17 @@ impl Subscriptions {
                 deadline,
             )
             .await
+    }
+
+    /// Stops or resumes the issuing of wakes. Like [`Self::operate`], it is proposed once.
+    ///
+    /// # Errors
+    /// See [`SubscriptionError`].
+    pub async fn pause(&self, row: &Subscription, is_paused: bool, deadline: Instant) -> Result<(), SubscriptionError> {
+        self.require_endings("pause and resume").await?;
+        let incarnation = row.incarnation;
+        let pause = Action::Control(ControlAction::Pause { incarnation, is_paused });
+        self.router.act_once(&row.id, pause, deadline).await.map(drop)
     }
 
     /// Ends the backoff of a subscription, and makes these failing streams ready, or else all deferred ones. Returns how many.

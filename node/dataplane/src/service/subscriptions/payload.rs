@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::stream::{
     IncarnationToken, StreamName,
-    subscription::{BadRequest, DELAY_MS_MAX, ERROR_BYTES_MAX, SnapshotEntry, StreamFailure, SubscriptionId, WakeView},
+    subscription::{
+        BadRequest, DELAY_MS_MAX, Disposition, ERROR_BYTES_MAX, SnapshotEntry, StreamFailure, SubscriptionId, WakeView,
+    },
 };
 
 /// All but the unreserved characters of RFC 3986.
@@ -22,6 +24,10 @@ pub struct StreamInfo {
     has_pending: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     incarnation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attempt: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    closed: bool,
 }
 
 impl StreamInfo {
@@ -32,8 +38,10 @@ impl StreamInfo {
             link_type: if entry.is_explicit { "explicit" } else { "glob" },
             acked_offset: entry.acked.to_string(),
             tail_offset: entry.tail.to_string(),
-            has_pending: entry.tail > entry.acked,
+            has_pending: entry.is_pending(),
             incarnation: token.map(|token| token.to_string()),
+            attempt: entry.details.map(|details| u64::from(details.failures) + 1),
+            closed: entry.is_closed(),
         };
         entries.iter().zip(tokens).map(info).collect()
     }
@@ -46,6 +54,8 @@ pub struct FailedStream {
     pub stream: Option<String>,
     pub delay_ms: Option<u64>,
     pub error: Option<String>,
+    pub park: Option<bool>,
+    pub interrupted: Option<bool>,
 }
 
 impl FailedStream {
@@ -55,6 +65,11 @@ impl FailedStream {
         if self.delay_ms > Some(DELAY_MS_MAX) {
             return Err(BadRequest::Delay.to_string());
         }
+        let disposition = match (self.park == Some(true), self.interrupted == Some(true)) {
+            (false, is_interrupted) => is_interrupted.then_some(Disposition::Interrupted),
+            (true, false) if self.delay_ms.is_none() => Some(Disposition::Park),
+            (true, _) => return Err("failed: park cannot be combined with delay_ms or interrupted".to_owned()),
+        };
         let stream = self
             .stream
             .map(|path| StreamName::flat(path.trim_matches('/')))
@@ -62,6 +77,7 @@ impl FailedStream {
         Ok(StreamFailure {
             stream: stream.map_err(|bad| format!("failed: {bad}"))?,
             delay_ms: self.delay_ms,
+            disposition,
             // The rest would not be stored, and need not be in the log.
             error: self.error.map(|error| error.chars().take(ERROR_BYTES_MAX).collect()),
         })
@@ -76,6 +92,7 @@ struct Webhook<'a> {
     streams: Vec<StreamInfo>,
     callback_url: String,
     callback_token: &'a str,
+    lease_ttl_ms: u64,
 }
 
 #[derive(Serialize)]
@@ -103,6 +120,7 @@ pub(super) fn webhook(
         streams: StreamInfo::of(&wake.streams, tokens),
         callback_url: format!("{base_url}/v1/stream/__ds/subscriptions/{segment}/callback"),
         callback_token: &wake.token,
+        lease_ttl_ms: wake.lease_ttl_ms,
     };
     to_json(&body).into()
 }
@@ -152,6 +170,7 @@ mod tests {
                 is_explicit: false,
                 acked: Offset(2),
                 tail: Offset(10),
+                details: None,
             }],
         }
     }
@@ -180,6 +199,7 @@ mod tests {
             }],
             "callback_url": "https://example.com/v1/stream/__ds/subscriptions/a%2Fb%20%3F-1/callback",
             "callback_token": "token",
+            "lease_ttl_ms": 1000,
         });
         assert_eq!(body, expected);
     }

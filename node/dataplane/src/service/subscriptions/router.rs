@@ -261,7 +261,7 @@ impl Router {
                     _ => None,
                 };
             }
-            unknown.retain(|at| tokens[*at].is_none() && entries[*at].tail > entries[*at].acked);
+            unknown.retain(|at| tokens[*at].is_none() && entries[*at].is_pending());
         }
         tokens
     }

@@ -8,7 +8,7 @@ use std::{iter, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use net::rt::{self, Quantum};
 
-use super::{Subscriptions, jobs::Jobs, wakes::Reserved};
+use super::{Subscriptions, disruptions::Disruptions, jobs::Jobs, wakes::Reserved};
 use crate::{
     ids::GroupId,
     replication::Leader,
@@ -44,20 +44,14 @@ enum Job {
 }
 
 /// The tasks that the state of a group calls for at this time.
-fn due_jobs(catalog: &SubscriptionCatalog, now_ms: u64, has_pools: bool) -> impl Iterator<Item = Job> {
+fn due_jobs(catalog: &SubscriptionCatalog, now_ms: u64, log_format: u8) -> impl Iterator<Item = Job> {
     let due = catalog.timers().take_while(move |(due_ms, ..)| *due_ms <= now_ms);
     iter::empty()
         .chain((catalog.outbox_rows() > 0).then_some(Job::Drain))
         .chain(catalog.unconfirmed().next().map(|_| Job::CheckWatches))
         .chain(catalog.unsettled().cloned().map(Job::Settle))
         .chain(due.map(|(_, id, timer)| Job::Due(id.clone(), timer)))
-        .chain(
-            catalog
-                .outdated()
-                .take_while(move |_| has_pools)
-                .cloned()
-                .map(Job::Upgrade),
-        )
+        .chain(catalog.outdated(log_format).cloned().map(Job::Upgrade))
 }
 
 /// The leases and backoffs that end after this time.
@@ -68,7 +62,7 @@ fn timer_jobs(catalog: &SubscriptionCatalog, now_ms: u64) -> impl Iterator<Item 
 
 /// Whether a leader has nothing to do, now or later. An outdated subscription waits for the negotiation of its log format.
 fn is_idle(catalog: &SubscriptionCatalog) -> bool {
-    due_jobs(catalog, u64::MAX, true).next().is_none()
+    due_jobs(catalog, u64::MAX, u8::MAX).next().is_none()
 }
 
 /// Runs the tasks of subscriptions, until it is dropped.
@@ -81,33 +75,39 @@ impl Subscriptions {
     async fn serve(self: Arc<Self>, group: GroupId) {
         let groups = &self.leaders.groups;
         let view = groups.view(group);
+        let disruptions = Arc::new(Disruptions::new(self.leaders.clone(), group));
+        let mut jobs = Jobs::new();
         loop {
             let seen = view.subscription_writes();
             if view.subscription_catalog(is_idle) {
                 view.wait_for_subscription_writes(seen).await;
             } else if groups.leader(group) == Leader::ThisNode {
-                self.lead(group).await;
+                disruptions.reset();
+                self.lead(group, &mut jobs, &disruptions).await;
+                // The next leader does not send a webhook again, so this node still records the responses.
+                jobs.retain(|job| self.has_endings() && matches!(job, Job::Due(_, Timer::Lease(_))));
             } else {
                 rt::sleep(FOLLOWER_PAUSE).await;
+                disruptions.record();
             }
         }
     }
 
     /// Runs the tasks of a group until none is left or scheduled, or this node no longer leads it.
-    async fn lead(self: &Arc<Self>, group: GroupId) {
+    async fn lead(self: &Arc<Self>, group: GroupId, jobs: &mut Jobs<Job>, disruptions: &Arc<Disruptions>) {
         let groups = &self.leaders.groups;
         let view = groups.view(group);
-        let mut jobs = Jobs::new();
         let reserved = Reserved::default();
         while groups.leader(group) == Leader::ThisNode {
             jobs.reap();
+            disruptions.monitor();
             let seen = view.subscription_writes();
             let now_ms = groups.now_ms(group);
             let is_frozen = now_ms > groups.wall_clock_ms().saturating_add(FROZEN_AHEAD_MS);
-            let has_pools = self.has_pools();
+            let log_format = self.membership.log_format();
             let (due, next_ms) = view.subscription_catalog(|catalog| {
                 let timers = is_frozen.then(|| timer_jobs(catalog, now_ms)).into_iter().flatten();
-                let due = due_jobs(catalog, now_ms, has_pools).chain(timers);
+                let due = due_jobs(catalog, now_ms, log_format).chain(timers);
                 let due = due.filter(|job| !jobs.is_running(job));
                 (
                     due.take(STARTS_MAX.get()).collect::<Vec<_>>(),
@@ -121,7 +121,7 @@ impl Subscriptions {
                 .filter(|id| !jobs.is_running(&Job::Due(id.clone(), Timer::Wake)));
             let finished: Vec<_> = issuers.filter(|_| is_complete).collect();
             for job in due {
-                self.start(&mut jobs, group, job, &reserved);
+                self.start(jobs, group, job, &reserved, disruptions);
             }
             // Each wake of these has taken its slot by now, unless it was never issued or has ended.
             finished.iter().for_each(|id| reserved.release(id));
@@ -140,7 +140,14 @@ impl Subscriptions {
         }
     }
 
-    fn start(self: &Arc<Self>, jobs: &mut Jobs<Job>, group: GroupId, job: Job, reserved: &Reserved) {
+    fn start(
+        self: &Arc<Self>,
+        jobs: &mut Jobs<Job>,
+        group: GroupId,
+        job: Job,
+        reserved: &Reserved,
+        disruptions: &Arc<Disruptions>,
+    ) {
         let this = self.clone();
         match job.clone() {
             Job::Drain => jobs.start(job, "subscriptions: drain", this.drain(group)),
@@ -150,7 +157,11 @@ impl Subscriptions {
             Job::Due(id, Timer::Wake) => jobs.start(job, "subscriptions: wake", this.advance(id, reserved.clone())),
             Job::Due(id, Timer::Lease(generation)) => {
                 let slot = reserved.take(&id, generation);
-                jobs.start(job, "subscriptions: lease", this.attend(id, generation, slot));
+                jobs.start(
+                    job,
+                    "subscriptions: lease",
+                    this.attend(id, generation, slot, disruptions.clone()),
+                );
             }
             Job::Due(id, Timer::Retry) => jobs.start(job, "subscriptions: requeue", this.requeue(id)),
             Job::Frozen(id, timer) => jobs.start(job, "subscriptions: timer", this.time_out(id, timer)),

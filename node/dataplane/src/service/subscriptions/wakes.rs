@@ -1,24 +1,26 @@
 //! Issues and expires wakes, on the leader of a subscription's group.
 //!
-//! A wake is committed before it is delivered, and its delivery is recorded afterwards. So a new leader delivers it again,
-//! with the same id and generation. The wakes of a webhook are delivered by a task each, once the subscription is upgraded.
+//! A wake is committed before it is delivered, and its delivery is recorded afterwards. A new leader appends an
+//! unrecorded wake event again. A webhook carries a lease, so only the node that has issued it sends it, once; any other
+//! waits for the end of that lease.
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use net::rt::{self, Mutex, Quantum};
+use net::rt::{self, Instant, Mutex, Quantum};
 
 use super::{
     Subscriptions,
+    disruptions::Disruptions,
     error::SubscriptionError,
     queries::{Granted, Undelivered},
-    router::failure,
+    router::{Freshness, failure},
 };
 use crate::{
     replication::{GroupView, SubscriptionView},
     stream::subscription::{
-        Action, BATCH_MAX, Delivery, Lease, Link, PoolAction, Subscription, SubscriptionId, SubscriptionOutcome,
-        WakeId, WakeStep, WakeView,
+        Action, BATCH_MAX, ControlAction, Delivery, LEASE_TTL_MS, Lease, Link, Operation, PoolAction, Subscription,
+        SubscriptionId, SubscriptionOutcome, WakeId, WakeStep, WakeView,
     },
     webhook::Slot,
 };
@@ -28,6 +30,12 @@ pub(super) const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The pause after a step that changed nothing, so that a stale replica or a clock that went back causes no busy loop.
 const IDLE_PAUSE: Duration = Duration::from_millis(20);
+
+/// A leader that finds an expired lease so late was not running in time, in milliseconds.
+const EXPIRY_LATE_MS: u64 = 1000;
+
+/// How long the groups of a failed wake have to show that they are available.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The most wakes that one command issues.
 const ISSUED_MAX: Quantum = Quantum::new(1..=64);
@@ -49,6 +57,32 @@ impl Reserved {
     pub(super) fn release(&self, id: &SubscriptionId) {
         let unused = self.0.acquire().remove(id);
         drop(unused);
+    }
+}
+
+/// The webhooks that this node has proposed to issue, and has not begun to send.
+#[derive(Default)]
+pub(super) struct Unsent(Mutex<BTreeMap<WakeId, Instant>>);
+
+impl Unsent {
+    fn add(&self, ids: &[WakeId]) {
+        let now = Instant::now();
+        let mut unsent = self.0.acquire();
+        // Some were never issued.
+        unsent.retain(|_, until| *until > now);
+        unsent.extend(
+            ids.iter()
+                .map(|id| (*id, now + Duration::from_millis(*LEASE_TTL_MS.end()))),
+        );
+    }
+
+    fn contains(&self, id: WakeId) -> bool {
+        self.0.acquire().contains_key(&id)
+    }
+
+    /// Returns whether the caller may send this webhook.
+    fn take(&self, id: WakeId) -> bool {
+        self.0.acquire().remove(&id).is_some()
     }
 }
 
@@ -83,17 +117,72 @@ impl Subscriptions {
         id: SubscriptionId,
         generation: u64,
         slot: Option<Slot>,
+        disruptions: Arc<Disruptions>,
     ) -> Result<(), SubscriptionError> {
         let has_advanced = match self.lease(&id, generation)? {
-            Some((_, lease)) if lease.wake.is_expired(self.now_ms(&id)) => {
+            Some((row, lease)) if lease.wake.is_expired(self.now_ms(&id)) => {
                 drop(slot);
-                Box::pin(self.expire(&id, Action::Pool(PoolAction::Expire { generation }))).await?
+                let is_late = lease.wake.is_expired(self.now_ms(&id).saturating_sub(EXPIRY_LATE_MS));
+                let is_interrupted = self.has_endings()
+                    && (is_late
+                        || !lease.wake.is_delivered
+                        || Box::pin(self.is_disrupted(&row, &lease, &disruptions)).await);
+                Box::pin(self.lapse(&lease, is_interrupted)).await?
             }
-            Some((row, lease)) if !lease.wake.is_delivered => Box::pin(self.deliver_lease(&row, &lease, slot)).await?,
+            Some((row, lease)) if !lease.wake.is_delivered && self.unsent.contains(lease.wake.id) => {
+                Box::pin(self.deliver_lease(&row, &lease, slot, &disruptions)).await?
+            }
+            Some((row, lease)) if !lease.wake.is_delivered => {
+                drop(slot);
+                Box::pin(self.outwait(&row, &lease)).await?
+            }
             _ => false,
         };
         pause_unless(has_advanced).await;
         Ok(())
+    }
+
+    /// Waits for the end of a lease whose webhook may have been sent, and whose response this node will not get.
+    async fn outwait(&self, row: &Subscription, lease: &Lease) -> Result<bool, SubscriptionError> {
+        match self.expiry(&row.id, lease.claims(row.incarnation)).await? {
+            None => Ok(true),
+            Some(expired) if self.has_endings() => self.lapse(&expired, true).await,
+            Some(_) => self
+                .operate(row, Operation::EndWake(lease.generation), self.step_deadline())
+                .await
+                .map(|_| true),
+        }
+    }
+
+    /// Ends a lease that has expired, unless it has been renewed since.
+    pub(super) async fn lapse(&self, lease: &Lease, is_interrupted: bool) -> Result<bool, SubscriptionError> {
+        let (generation, timer_index) = (lease.generation, lease.timer_index);
+        let action = match self.has_endings() {
+            true => Action::Control(ControlAction::Lapse {
+                generation,
+                timer_index,
+                is_interrupted,
+            }),
+            false => Action::Pool(PoolAction::Expire { generation }),
+        };
+        self.expire(&lease.id, action).await
+    }
+
+    /// Whether the cluster may have kept the consumer of a wake from reading or acknowledging its streams.
+    pub(super) async fn is_disrupted(&self, row: &Subscription, lease: &Lease, disruptions: &Disruptions) -> bool {
+        let deadline = Instant::now() + PROBE_TIMEOUT;
+        let granted = Granted(lease.claims(row.incarnation));
+        let Ok(Some((_, wake))) = self.router.read_subscription(&row.id, granted, deadline).await else {
+            return true;
+        };
+        let streams: Vec<_> = wake
+            .streams
+            .iter()
+            .filter(|entry| entry.is_pending())
+            .map(|entry| &entry.stream)
+            .collect();
+        let found = self.router.streams(&streams, Freshness::Linearizable, deadline).await;
+        found.iter().any(Result::is_err) || disruptions.overlap(lease)
     }
 
     /// The leader's task for a subscription with deferred links that are due.
@@ -109,11 +198,14 @@ impl Subscriptions {
 
     /// The leader's task for a subscription of an earlier log format.
     pub(super) async fn upgrade(self: Arc<Self>, id: SubscriptionId) -> Result<(), SubscriptionError> {
-        let is_direct = self.row(&id)?.is_some_and(|row| self.is_direct(&row.base_url));
-        self.router
-            .act_in_pool(&id, PoolAction::Upgrade { is_direct }, self.step_deadline())
-            .await
-            .map(drop)
+        let upgrade = match self.row(&id)? {
+            Some(row) if row.pool.is_none() => Action::Pool(PoolAction::Upgrade {
+                is_direct: self.is_direct(&row.base_url),
+            }),
+            Some(_) if self.has_endings() => Action::Control(ControlAction::Upgrade),
+            _ => return Ok(()),
+        };
+        self.router.act(&id, upgrade, self.step_deadline()).await.map(drop)
     }
 
     /// This node's replica of a subscription's group, which it leads.
@@ -209,7 +301,7 @@ impl Subscriptions {
         let Some(wake) = wake.filter(|wake| wake.claims.incarnation == row.incarnation) else {
             return Ok(false);
         };
-        self.deliver(&row, &wake).await.map(|()| true)
+        self.deliver(&row, &wake, None).await.map(|()| true)
     }
 
     async fn issue(&self, row: &Subscription) -> Result<Option<WakeView>, SubscriptionError> {
@@ -245,6 +337,7 @@ impl Subscriptions {
         let wake_ids: Vec<WakeId> = slots.keys().map(|_| WakeId(self.entropy.bytes())).collect();
         let observed = self.router.observe(&self.upcoming(&row.id, wake_ids.len())?).await;
         reserved.0.acquire().entry(row.id.clone()).or_default().extend(slots);
+        self.unsent.add(&wake_ids);
         let issue = PoolAction::Issue {
             after_generation: row.generation,
             wake_ids,
@@ -269,12 +362,13 @@ impl Subscriptions {
         Ok(links.unwrap_or_default())
     }
 
-    /// Delivers a wake of an upgraded subscription. It has no slot yet if an earlier leader issued it.
+    /// Delivers a wake of an upgraded subscription. It has no slot yet if an earlier task failed before sending it.
     async fn deliver_lease(
         &self,
         row: &Subscription,
         lease: &Lease,
         mut slot: Option<Slot>,
+        disruptions: &Disruptions,
     ) -> Result<bool, SubscriptionError> {
         if slot.is_none() {
             let is_running = |_: &Subscription| {
@@ -284,14 +378,17 @@ impl Subscriptions {
             slot = self.wait_for_slot(row, is_running).await?;
         }
         let Some(_slot) = slot else { return Ok(false) };
-        // A new leader's replica may not show yet that it was delivered.
+        // A deposed leader's replica may not show that the wake has ended.
         let granted = Granted(lease.claims(row.incarnation));
         match self
             .router
             .read_subscription(&row.id, granted, self.step_deadline())
             .await?
         {
-            Some((lease, wake)) if !lease.wake.is_delivered => self.deliver(row, &wake).await.map(|()| true),
+            Some((lease, wake)) if self.unsent.take(lease.wake.id) => self
+                .deliver(row, &wake, Some((&lease, disruptions)))
+                .await
+                .map(|()| true),
             _ => Ok(false),
         }
     }

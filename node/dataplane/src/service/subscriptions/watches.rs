@@ -33,10 +33,14 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 type Results = Vec<BTreeMap<GroupId, WatchResult>>;
 
 impl Subscriptions {
-    /// The leader's task for a subscription that has watches to install or remove, or is deleted.
+    /// The leader's task for a subscription that has watches to install or remove or streams to link, or is deleted.
     pub(super) async fn take_over(self: Arc<Self>, id: SubscriptionId) -> Result<(), SubscriptionError> {
         rt::sleep(TAKEOVER_AFTER).await;
-        self.settle_all(&id, |_| true, || self.step_deadline()).await
+        self.settle_all(&id, |_| true, || self.step_deadline()).await?;
+        if self.row(&id)?.is_some_and(|row| row.backfill().is_some()) {
+            Box::pin(self.backfill(&id, || self.step_deadline())).await?;
+        }
+        Ok(())
     }
 
     /// Settles the selected registrations of a subscription, and then purges it if it is deleted. `deadline` gives that of

@@ -22,10 +22,12 @@ struct Rows<'a> {
 #[must_use]
 pub fn inconsistency(rows: &[SubscriptionRow]) -> Option<String> {
     let mut all: BTreeMap<&SubscriptionId, Rows<'_>> = BTreeMap::new();
-    for row in rows
-        .iter()
-        .filter(|row| !matches!(row, SubscriptionRow::Watch(_) | SubscriptionRow::Change(_)))
-    {
+    for row in rows.iter().filter(|row| {
+        !matches!(
+            row,
+            SubscriptionRow::Watch(_) | SubscriptionRow::Change(_) | SubscriptionRow::Closure(_)
+        )
+    }) {
         let own = all.entry(row.owner()).or_default();
         match row {
             SubscriptionRow::Subscription(subscription) => own.subscription = Some(subscription),

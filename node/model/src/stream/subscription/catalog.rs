@@ -8,6 +8,7 @@ use super::pool::Lease;
 use super::row::{Phase, Subscription, SubscriptionRow, Target, Watch};
 use super::trie::Trie;
 use super::view::{RowSource, View};
+use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS};
 
 /// Rows that are read at once while a catalog is loaded.
 const PAGE_ROWS: usize = 1024;
@@ -24,8 +25,8 @@ pub struct SubscriptionCatalog {
     backlogs: BTreeSet<(u64, SubscriptionId)>,
     timers: BTreeSet<(u64, SubscriptionId, Timer)>,
     leases: BTreeMap<(SubscriptionId, u64), Lease>,
-    /// The subscriptions that have no pool yet.
-    outdated: BTreeSet<SubscriptionId>,
+    /// The subscriptions of earlier log formats, by the format of their next upgrade.
+    outdated: BTreeSet<(u8, SubscriptionId)>,
     unsettled: BTreeSet<SubscriptionId>,
     pub(super) stream_watches: u64,
     pub(super) pattern_watches: u64,
@@ -129,9 +130,12 @@ impl SubscriptionCatalog {
         self.leases.len() as u64
     }
 
-    /// The subscriptions that are yet to be upgraded to log format 9.
-    pub fn outdated(&self) -> impl Iterator<Item = &SubscriptionId> {
-        self.outdated.iter()
+    /// The subscriptions that can be upgraded at this log format.
+    pub fn outdated(&self, log_format: u8) -> impl Iterator<Item = &SubscriptionId> {
+        self.outdated
+            .iter()
+            .take_while(move |(next, _)| *next <= log_format)
+            .map(|(_, id)| id)
     }
 
     /// The earliest [`Subscription::backlog_since_ms`].
@@ -196,7 +200,7 @@ impl SubscriptionCatalog {
         match row {
             SubscriptionRow::Subscription(subscription) => self.record_subscription(subscription, direction),
             SubscriptionRow::Watch(watch) => self.record_watch(watch, direction),
-            SubscriptionRow::Change(_) => direction.count(&mut self.outbox_rows, 1),
+            SubscriptionRow::Change(_) | SubscriptionRow::Closure(_) => direction.count(&mut self.outbox_rows, 1),
             SubscriptionRow::Lease(lease) => {
                 let key = (lease.id.clone(), lease.generation);
                 direction.update(
@@ -231,8 +235,11 @@ impl SubscriptionCatalog {
         }
         match &subscription.pool {
             _ if subscription.phase == Phase::Deleting => {}
-            None => direction.update(&mut self.outdated, subscription.id.clone()),
+            None => direction.update(&mut self.outdated, (LOG_FORMAT_POOLS, subscription.id.clone())),
             Some(pool) => {
+                if subscription.control.is_none() {
+                    direction.update(&mut self.outdated, (LOG_FORMAT_ENDINGS, subscription.id.clone()));
+                }
                 direction.count(&mut self.parked_links, pool.parked_links);
                 if let Some(retry_ms) = pool.retry_ms() {
                     direction.update(&mut self.timers, (retry_ms, subscription.id.clone(), Timer::Retry));

@@ -51,7 +51,9 @@ impl Key {
             SubscriptionRow::Pending { id, index, stream } => Self::place(id, Queue::Ready, *index, stream),
             SubscriptionRow::Snapshot { id, .. } => Self::snapshot(id),
             SubscriptionRow::Watch(row) => Self::watch(&row.subscription, &row.target),
-            SubscriptionRow::Change(row) => Self::change(&row.subscription, &row.stream),
+            SubscriptionRow::Change(row) | SubscriptionRow::Closure(row) => {
+                Self::change(&row.subscription, &row.stream)
+            }
             SubscriptionRow::Lease(row) => Self::lease(&row.id, row.generation),
             SubscriptionRow::Listing { id, generation, .. } => Self::listing(id, *generation),
             SubscriptionRow::Hold { id, stream, .. } => Self::hold(id, stream),

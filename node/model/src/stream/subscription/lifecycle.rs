@@ -14,7 +14,7 @@ use super::limits::{
 };
 use super::op::{CreateSubscription, Settlement};
 use super::outcome::{BadRequest, Limit, SubscriptionOutcome, SubscriptionRefusal, WatchResult};
-use super::pool::{Origin, Pool, PoolLimits};
+use super::pool::{Backfill, Control, Origin, Pool, PoolLimits, Triggers};
 use super::row::{Config, Delivery, Phase, Registration, RegistrationState, Subscription, SubscriptionRow, Target};
 use super::transaction::{Attempt, Transaction, refuse};
 use super::view::RowSource;
@@ -101,6 +101,7 @@ impl<S: RowSource> Transaction<'_, S> {
         id: &SubscriptionId,
         create: &CreateSubscription,
         pool: Option<(PoolLimits, &Origin)>,
+        triggers: Option<Triggers>,
         found: Option<&Subscription>,
     ) -> Attempt<S> {
         let limits = pool.map(|(limits, _)| limits).unwrap_or_default();
@@ -111,7 +112,9 @@ impl<S: RowSource> Transaction<'_, S> {
             let incarnation = found.incarnation;
             return match found.phase {
                 Phase::Deleting => refuse(SubscriptionRefusal::Deleting),
-                _ if !create.confirms(found, limits) => refuse(SubscriptionRefusal::AlreadyExists),
+                _ if !create.confirms(found, limits) || found.triggers() != triggers.unwrap_or_default() => {
+                    refuse(SubscriptionRefusal::AlreadyExists)
+                }
                 _ if found.secret == create.secret => Ok(SubscriptionOutcome::Created { incarnation }),
                 _ => Ok(SubscriptionOutcome::Exists { incarnation }),
             };
@@ -144,6 +147,13 @@ impl<S: RowSource> Transaction<'_, S> {
             queue_head: incarnation,
             purged: None,
             pool: pool.map(|(limits, origin)| Box::new(Pool::new(limits, origin.clone(), self.now_ms))),
+            control: triggers.map(|triggers| {
+                Box::new(Control {
+                    triggers,
+                    backfill: (triggers.existing_data && create.config.pattern.is_some()).then(Backfill::default),
+                    ..Control::default()
+                })
+            }),
         };
         if pool.is_some() {
             subscription.config.pattern = subscription.config.pattern.map(|pattern| pattern.with_default_bucket());

@@ -8,7 +8,7 @@ use super::key::Key;
 use super::limits::EXPLICIT_LINKS_MAX;
 use super::op::{Notification, Observation};
 use super::outcome::{Limit, SubscriptionOutcome, SubscriptionRefusal};
-use super::row::{Link, Phase, RegistrationState, Subscription, SubscriptionRow, Target};
+use super::row::{Close, Link, Phase, RegistrationState, Subscription, SubscriptionRow, Target};
 use super::transaction::{Attempt, Transaction, refuse};
 use super::view::RowSource;
 use crate::stream::name::StreamName;
@@ -28,6 +28,7 @@ impl Link {
             since_index: index,
             queued: None,
             progress: None,
+            close: None,
         }
     }
 
@@ -47,6 +48,7 @@ impl Link {
             acked: tail.map_or(Offset(0), |tail| from.min(tail)),
             tail: tail.unwrap_or_default(),
             since_index: index,
+            close: None,
             ..self
         }
     }
@@ -119,7 +121,8 @@ impl<S: RowSource> Transaction<'_, S> {
     ) -> Result<(), S::Error> {
         if let Some(old) = self.view().link(&subscription.id, stream)? {
             let (incarnation, from) = start.unwrap_or_default();
-            let link = old.clone().updated(incarnation, from, start.map(|_| from), self.index);
+            let acked = subscription.start_offset(from);
+            let link = old.clone().updated(incarnation, acked, start.map(|_| from), self.index);
             self.replace_link(subscription, Some(&old), Some(link))?;
         }
         Ok(())
@@ -142,22 +145,14 @@ impl<S: RowSource> Transaction<'_, S> {
     }
 
     fn notify_one(&mut self, subscription: &mut Subscription, notification: &Notification) -> Result<(), S::Error> {
-        let Observation {
-            stream,
-            incarnation,
-            tail,
-        } = &notification.observed;
+        let stream = &notification.observed.stream;
         let old = self.view().link(&subscription.id, stream)?;
         // The watch of an earlier link to this stream reports appends from before the present one.
         let is_linked = old
             .as_ref()
             .is_some_and(|old| old.explicit == Some(notification.version));
         if is_linked || subscription.config.matches(stream) {
-            let link = old
-                .clone()
-                .unwrap_or_else(|| Link::new(subscription, stream, self.index));
-            let link = link.updated(*incarnation, notification.from, *tail, self.index);
-            self.replace_link(subscription, old.as_ref(), Some(link))?;
+            self.update_link(subscription, old.as_ref(), &notification.observed, notification.from)?;
         }
         Ok(())
     }
@@ -167,12 +162,28 @@ impl<S: RowSource> Transaction<'_, S> {
     pub(super) fn observe(&mut self, subscription: &mut Subscription, observed: &Observation) -> Result<(), S::Error> {
         let found = self.view().link(&subscription.id, &observed.stream)?;
         if let Some(old) = found.filter(Link::has_cursor) {
-            let link = old
-                .clone()
-                .updated(observed.incarnation, Offset(0), observed.tail, self.index);
-            self.replace_link(subscription, Some(&old), Some(link))?;
+            self.update_link(subscription, Some(&old), observed, Offset(0))?;
         }
         Ok(())
+    }
+
+    /// Creates or updates a link. `from` is the offset of the first append that its watch has reported.
+    pub(super) fn update_link(
+        &mut self,
+        subscription: &mut Subscription,
+        old: Option<&Link>,
+        observed: &Observation,
+        from: Offset,
+    ) -> Result<(), S::Error> {
+        let from = subscription.start_offset(from);
+        let link = old
+            .cloned()
+            .unwrap_or_else(|| Link::new(subscription, &observed.stream, self.index));
+        let mut link = link.updated(observed.incarnation, from, observed.tail, self.index);
+        if observed.is_closed && link.incarnation == observed.incarnation && !link.is_missing {
+            link.close.get_or_insert(Close::Pending);
+        }
+        self.replace_link(subscription, old, Some(link))
     }
 
     /// Writes or deletes a link, and updates the queues and the subscription's counts. A ready link without a place in the queue

@@ -65,12 +65,12 @@ pub use op::{
 pub use outcome::{BadAck, BadRequest, Limit, SubscriptionOutcome, SubscriptionRefusal, WakeView, WatchResult};
 pub use pattern::{BadPattern, Pattern};
 pub use pool::{
-    Cause, Changes, Lease, Operation, Origin, Owner, PARKED, Pool, PoolAction, PoolLimits, Progress, Queue, QueueState,
-    StreamFailure,
+    Backfill, Cause, Changes, Control, ControlAction, Disposition, EndReason, Failures, Lease, Operation, Origin,
+    Owner, PARKED, Pool, PoolAction, PoolLimits, Progress, Queue, QueueState, StreamFailure, Triggers,
 };
 pub use row::{
-    Change, Config, Delivery, Holder, Link, Phase, Registration, RegistrationState, SnapshotEntry, Subscription,
-    SubscriptionRow, Target, Wake, WakeStep, Watch,
+    Change, Close, Config, Delivery, EntryDetails, Holder, Link, Phase, Registration, RegistrationState, SnapshotEntry,
+    Subscription, SubscriptionRow, Target, Wake, WakeStep, Watch,
 };
 pub use spelling::pattern_warning;
 pub use token::{Claimant, Secret, WakeClaims, WakeId};

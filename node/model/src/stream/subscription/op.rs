@@ -3,14 +3,16 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::extension::extended;
 use super::id::{SubscriptionId, SubscriptionRef};
 use super::outcome::WatchResult;
-use super::pool::PoolAction;
+use super::pool::{Cause, ControlAction, PoolAction, Triggers};
 use super::row::{Config, Link, Registration, RegistrationState, Subscription, Target, Watch};
 use super::token::{Secret, WakeClaims, WakeId};
 use super::view::StreamTail;
 use crate::ids::GroupId;
 use crate::stream::command::{Command, Op};
+use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS};
 use crate::stream::name::{StreamName, group_of};
 use crate::stream::offset::Offset;
 
@@ -117,6 +119,28 @@ pub enum Action {
     },
     /// An action that needs log format 9.
     Pool(PoolAction),
+    /// An action that needs log format 10.
+    Control(ControlAction),
+}
+
+impl Action {
+    /// The oldest log format whose nodes can apply it.
+    pub(super) fn log_format(&self) -> u8 {
+        match self {
+            Self::Pool(PoolAction::Finish { failures, .. } | PoolAction::Responded { failures, .. })
+                if failures.iter().any(|failure| failure.disposition.is_some()) =>
+            {
+                LOG_FORMAT_ENDINGS
+            }
+            Self::Pool(PoolAction::Rejected {
+                cause: Cause::Gateway | Cause::Cluster,
+                ..
+            })
+            | Self::Control(_) => LOG_FORMAT_ENDINGS,
+            Self::Pool(_) => LOG_FORMAT_POOLS,
+            _ => LOG_FORMAT_SUBSCRIPTIONS,
+        }
+    }
 }
 
 /// [`Action::Create`].
@@ -145,14 +169,21 @@ pub struct Ack {
 
 /// A fact about one incarnation of a stream. It stays true however late it arrives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Observation {
     /// The stream.
     pub stream: StreamName,
     /// The incarnation.
     pub incarnation: u64,
     /// It has reached this tail; `None`: it is deleted.
+    #[serde(skip)]
     pub tail: Option<Offset>,
+    /// Whether it is closed at that tail. Only subscriptions that are woken by closes are told.
+    #[serde(skip)]
+    pub is_closed: bool,
 }
+
+extended!(Observation, tail, is_closed);
 
 impl Observation {
     /// What a linearizable read of a link's stream has found. The read must begin after the link was read.
@@ -162,6 +193,7 @@ impl Observation {
             stream: link.stream.clone(),
             incarnation: current.map_or(link.incarnation, |current| current.incarnation),
             tail: current.map(|current| current.tail),
+            is_closed: false,
         }
     }
 }
@@ -237,17 +269,28 @@ pub enum WatchAction {
     },
     /// Delete it, unless its version is later.
     Remove,
+    /// As `Install`, for a watch that [reports closes](Watch::reports_closes).
+    InstallWithCloses {
+        /// [`Watch::excluded`].
+        excluded: Option<StreamName>,
+        /// Whether an earlier close of an explicit stream is reported, too.
+        existing_data: bool,
+    },
 }
 
 impl Registration {
     /// The step that settles it: an installation, or a removal.
     #[must_use]
     pub fn step(&self, subscription: &Subscription) -> WatchStep {
+        let excluded = subscription.config.wake_stream().cloned();
+        let Triggers { existing_data, closes } = subscription.triggers();
         let action = match self.state {
-            RegistrationState::Installing | RegistrationState::Installed => WatchAction::Install {
-                excluded: subscription.config.wake_stream().cloned(),
-            },
             RegistrationState::Removing => WatchAction::Remove,
+            _ if closes => WatchAction::InstallWithCloses {
+                excluded,
+                existing_data,
+            },
+            _ => WatchAction::Install { excluded },
         };
         WatchStep {
             subscription: subscription.reference(),
@@ -322,6 +365,20 @@ pub enum RestoreStep {
         /// The cursor; an offset past the tail means the tail.
         acked: Offset,
     },
+    /// After `PutWatch`: make that watch report closes.
+    WatchCloses {
+        /// The owner of the watch.
+        subscription: SubscriptionRef,
+        /// What is watched.
+        target: Target,
+    },
+    /// After `SetLink`: make the close of that link pending.
+    CloseLink {
+        /// The owner of the link.
+        id: SubscriptionId,
+        /// The closed stream.
+        stream: StreamName,
+    },
 }
 
 impl SubscriptionOp {
@@ -339,10 +396,25 @@ impl SubscriptionOp {
         Command::new(name, Op::Subscription(self), Bytes::new())
     }
 
-    /// Whether only a node that reads log format 9 can apply it.
+    /// The oldest log format whose nodes can apply it.
     #[must_use]
-    pub fn needs_pools(&self) -> bool {
-        matches!(self, Self::Act(_, action) if matches!(**action, Action::Pool(_)))
+    pub fn log_format(&self) -> u8 {
+        let has_closes = match self {
+            Self::Act(_, action) => return action.log_format(),
+            Self::Notify(notifications) => notifications.iter().any(|one| one.observed.is_closed),
+            Self::Notified(_) => false,
+            Self::Watch(steps) => steps
+                .iter()
+                .any(|step| matches!(step.action, WatchAction::InstallWithCloses { .. })),
+            Self::Restore(steps) => steps
+                .iter()
+                .any(|step| matches!(step, RestoreStep::WatchCloses { .. } | RestoreStep::CloseLink { .. })),
+        };
+        if has_closes {
+            LOG_FORMAT_ENDINGS
+        } else {
+            LOG_FORMAT_SUBSCRIPTIONS
+        }
     }
 
     /// Whether it may go into the log of this group, of so many.
@@ -364,8 +436,10 @@ impl SubscriptionOp {
             Self::Watch(steps) => Box::new(steps.iter().filter_map(move |step| watched(&step.target))),
             Self::Restore(steps) => Box::new(steps.iter().filter_map(move |step| match step {
                 RestoreStep::ClearWatches => None,
-                RestoreStep::PutWatch { target, .. } => watched(target),
-                RestoreStep::Reset { id, .. } | RestoreStep::SetLink { id, .. } => Some(id.name()),
+                RestoreStep::PutWatch { target, .. } | RestoreStep::WatchCloses { target, .. } => watched(target),
+                RestoreStep::Reset { id, .. } | RestoreStep::SetLink { id, .. } | RestoreStep::CloseLink { id, .. } => {
+                    Some(id.name())
+                }
             })),
         }
     }

@@ -130,6 +130,9 @@ pub enum SubscriptionRefusal {
     /// `INVALID_REQUEST`.
     #[error("{0}")]
     Invalid(BadRequest),
+    /// A claim has to wait until the leader has ended an expired lease, because only the leader knows why it expired.
+    #[error("an expired lease has not been ended yet; retry later")]
+    Expiring,
 }
 
 impl SubscriptionRefusal {

@@ -3,7 +3,7 @@
 use super::id::SubscriptionId;
 use super::key::Key;
 use super::op::RestoreStep;
-use super::row::{Link, Phase, Subscription, SubscriptionRow, Target, Watch};
+use super::row::{Close, Link, Phase, Subscription, SubscriptionRow, Target, Watch};
 use super::transaction::Transaction;
 use super::view::{RowSource, StreamTail};
 use crate::stream::name::StreamName;
@@ -38,7 +38,21 @@ impl<S: RowSource> Transaction<'_, S> {
                     installed_ms: self.now_ms,
                     is_confirmed: true,
                     start: current.map(|current| (current.incarnation, current.tail)),
+                    reports_closes: false,
                 }));
+            }
+            RestoreStep::WatchCloses { subscription, target } => {
+                if let Some(mut watch) = self.view().watch(subscription, target)? {
+                    watch.reports_closes = true;
+                    self.put(SubscriptionRow::Watch(watch));
+                }
+            }
+            RestoreStep::CloseLink { id, stream } => {
+                if let (Some(mut subscription), Some(old)) = (self.restored(id)?, self.view().link(id, stream)?) {
+                    let close = Some(Close::Pending);
+                    self.replace_link(&mut subscription, Some(&old), Some(Link { close, ..old.clone() }))?;
+                    self.save(subscription)?;
+                }
             }
             RestoreStep::Reset { id, secret, generation } => {
                 if let Some(mut subscription) = self.restored(id)? {

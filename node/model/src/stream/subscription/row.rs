@@ -4,12 +4,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::extension::extended;
+use super::extension::{End, extended};
 use super::id::{SubscriptionId, SubscriptionRef};
 use super::outcome::Limit;
 use super::pattern::Pattern;
-use super::pool::{Lease, Pool, PoolLimits, Progress, Queue};
+use super::pool::{Control, Lease, Pool, PoolLimits, Progress, Queue};
 use super::token::{Secret, WakeClaims, WakeId};
+use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS};
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 use crate::stream::versioned::{self, BadFormat};
@@ -17,8 +18,11 @@ use crate::stream::versioned::{self, BadFormat};
 /// Version byte of a row.
 const VERSION: u8 = 1;
 
-/// Version byte of a row that [needs log format 9](SubscriptionRow::needs_pools).
+/// Version byte of a row that needs log format 9.
 const VERSION_POOLS: u8 = 2;
+
+/// Version byte of a row that needs log format 10.
+const VERSION_ENDINGS: u8 = 3;
 
 /// Any row of this module. It is stored under [`SubscriptionRow::key`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +84,8 @@ pub enum SubscriptionRow {
         /// The link's stream.
         stream: StreamName,
     },
+    /// Replaces a [`SubscriptionRow::Change`] when the stream is closed, if the watch reports closes.
+    Closure(Change),
 }
 
 impl SubscriptionRow {
@@ -92,7 +98,7 @@ impl SubscriptionRow {
             Self::Link(row) => &row.id,
             Self::Lease(row) => &row.id,
             Self::Watch(row) => &row.subscription.id,
-            Self::Change(row) => &row.subscription.id,
+            Self::Change(row) | Self::Closure(row) => &row.subscription.id,
             Self::Pending { id, .. }
             | Self::Snapshot { id, .. }
             | Self::Listing { id, .. }
@@ -101,23 +107,40 @@ impl SubscriptionRow {
         }
     }
 
-    /// Whether only a node that reads log format 9 can decode it.
+    /// The oldest log format whose nodes can decode it.
     #[must_use]
-    pub fn needs_pools(&self) -> bool {
+    pub fn log_format(&self) -> u8 {
         match self {
-            Self::Subscription(subscription) => subscription.pool.is_some(),
-            Self::Link(link) => link.progress.is_some(),
-            Self::Registration(_) | Self::Pending { .. } | Self::Snapshot { .. } | Self::Watch(_) | Self::Change(_) => {
-                false
-            }
-            Self::Lease(_) | Self::Listing { .. } | Self::Hold { .. } | Self::Place { .. } => true,
+            Self::Subscription(subscription) if subscription.control.is_some() => LOG_FORMAT_ENDINGS,
+            Self::Subscription(subscription) if subscription.pool.is_some() => LOG_FORMAT_POOLS,
+            Self::Link(link) if link.close.is_some() => LOG_FORMAT_ENDINGS,
+            Self::Link(Link {
+                progress: Some(progress),
+                ..
+            }) => progress.failures.map_or(LOG_FORMAT_POOLS, |_| LOG_FORMAT_ENDINGS),
+            Self::Closure(_) => LOG_FORMAT_ENDINGS,
+            Self::Watch(watch) if watch.reports_closes => LOG_FORMAT_ENDINGS,
+            Self::Listing { entries, .. } if entries.iter().any(|entry| entry.details.is_some()) => LOG_FORMAT_ENDINGS,
+            Self::Lease(_) | Self::Listing { .. } | Self::Hold { .. } | Self::Place { .. } => LOG_FORMAT_POOLS,
+            Self::Subscription(_)
+            | Self::Link(_)
+            | Self::Registration(_)
+            | Self::Pending { .. }
+            | Self::Snapshot { .. }
+            | Self::Watch(_)
+            | Self::Change(_) => LOG_FORMAT_SUBSCRIPTIONS,
         }
     }
 
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        versioned::encode(if self.needs_pools() { VERSION_POOLS } else { VERSION }, self)
+        let version = match self.log_format() {
+            LOG_FORMAT_ENDINGS => VERSION_ENDINGS,
+            LOG_FORMAT_POOLS => VERSION_POOLS,
+            _ => VERSION,
+        };
+        versioned::encode(version, self)
     }
 
     /// Reads the stored form.
@@ -127,7 +150,7 @@ impl SubscriptionRow {
     pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
         let version = bytes
             .first()
-            .map_or(VERSION, |found| VERSION_POOLS.min(*found).max(VERSION));
+            .map_or(VERSION, |found| VERSION_ENDINGS.min(*found).max(VERSION));
         versioned::decode("subscription row", version, bytes)
     }
 }
@@ -246,9 +269,12 @@ pub struct Subscription {
     /// `None` until it is upgraded to log format 9.
     #[serde(skip)]
     pub pool: Option<Box<Pool>>,
+    /// `None` until it is upgraded to log format 10.
+    #[serde(skip)]
+    pub control: Option<Box<Control>>,
 }
 
-extended!(Subscription, purged, pool);
+extended!(Subscription, purged, pool, control);
 
 /// A wake in flight. Outside a [`Lease`], its generation is the subscription's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -347,7 +373,7 @@ impl Subscription {
     #[must_use]
     pub fn due_ms(&self) -> Option<u64> {
         if let Some(pool) = &self.pool {
-            let has_work = self.phase == Phase::Active && pool.possible_wakes() > 0;
+            let has_work = self.phase == Phase::Active && !self.is_paused() && pool.possible_wakes() > 0;
             return has_work.then_some(self.next_attempt_ms.max(pool.paused_until_ms));
         }
         match &self.wake {
@@ -368,10 +394,10 @@ impl Subscription {
         })
     }
 
-    /// Whether the leader has to install or remove watches for it, or to purge it.
+    /// Whether the leader has to install or remove watches for it, to link existing streams, or to purge it.
     #[must_use]
     pub fn is_unsettled(&self) -> bool {
-        self.unsettled > 0 || self.phase == Phase::Deleting
+        self.unsettled > 0 || self.backfill().is_some() || self.phase == Phase::Deleting
     }
 }
 
@@ -434,15 +460,27 @@ pub struct Link {
     /// While it is pending, if it has changed since the upgrade of its subscription.
     #[serde(skip)]
     pub progress: Option<Progress>,
+    /// `Some` if the stream is closed at `tail`, and the subscription is woken by closes.
+    #[serde(skip)]
+    pub close: Option<Close>,
 }
 
-extended!(Link, queued, progress);
+extended!(Link, queued, progress, close);
+
+/// The state of the close of a linked stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Close {
+    /// It causes wakes.
+    Pending,
+    /// A wake that listed it has finished the stream.
+    Acknowledged,
+}
 
 impl Link {
-    /// Whether the stream has data that is not acknowledged.
+    /// Whether the stream has data or a close that is not acknowledged.
     #[must_use]
     pub fn is_pending(&self) -> bool {
-        self.tail > self.acked
+        self.tail > self.acked || self.close == Some(Close::Pending)
     }
 
     /// Whether it has a cursor. A new explicit link gets one when its watch is installed.
@@ -454,6 +492,7 @@ impl Link {
 
 /// A link in the snapshot of a wake.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredEntry", into = "StoredEntry")]
 pub struct SnapshotEntry {
     /// The stream.
     pub stream: StreamName,
@@ -465,10 +504,61 @@ pub struct SnapshotEntry {
     pub acked: Offset,
     /// [`Link::tail`].
     pub tail: Offset,
+    /// `None` before log format 10.
+    pub details: Option<EntryDetails>,
+}
+
+/// What log format 10 adds to a [`SnapshotEntry`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EntryDetails {
+    /// [`Progress::own_failures`].
+    pub failures: u32,
+    /// Whether the close of the stream is pending.
+    pub is_closed: bool,
+}
+
+impl SnapshotEntry {
+    /// Whether it lists a pending close.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.details.is_some_and(|details| details.is_closed)
+    }
+
+    /// Whether it lists data or a close.
+    #[must_use]
+    pub fn is_pending(&self) -> bool {
+        self.tail > self.acked || self.is_closed()
+    }
+}
+
+/// The encoding of a [`SnapshotEntry`]. A `bool` is encoded like an `Option<()>`, so `is_explicit` can be extended.
+#[derive(Serialize, Deserialize)]
+struct StoredEntry(StreamName, u64, End<(), EntryDetails, ()>, Offset, Offset);
+
+impl From<SnapshotEntry> for StoredEntry {
+    fn from(entry: SnapshotEntry) -> Self {
+        let extension = End::new(entry.is_explicit.then_some(()), entry.details, ());
+        Self(entry.stream, entry.incarnation, extension, entry.acked, entry.tail)
+    }
+}
+
+impl From<StoredEntry> for SnapshotEntry {
+    fn from(StoredEntry(stream, incarnation, extension, acked, tail): StoredEntry) -> Self {
+        let (explicit, details, ()) = extension.into_fields();
+        Self {
+            stream,
+            incarnation,
+            is_explicit: explicit.is_some(),
+            acked,
+            tail,
+            details,
+        }
+    }
 }
 
 /// Makes a stream's group record changes for a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Watch {
     /// The subscription.
     pub subscription: SubscriptionRef,
@@ -485,8 +575,14 @@ pub struct Watch {
     /// Whether the subscription is known to have wanted it after it was installed, and so will remove it.
     pub is_confirmed: bool,
     /// For a stream that existed at installation: its incarnation, and where the link starts.
+    #[serde(skip)]
     pub start: Option<(u64, Offset)>,
+    /// Whether the close of a stream is a change. That needs log format 10.
+    #[serde(skip)]
+    pub reports_closes: bool,
 }
+
+extended!(Watch, start, reports_closes);
 
 /// An entry of the outbox: a stream has grown or was deleted, and the subscription may not know. The stream's row tells
 /// which, so further appends leave this row alone.

@@ -85,6 +85,9 @@ pub struct Claimant {
     pub token: Option<String>,
     /// Whether that permitted it to read the streams of the wake. Otherwise it reads them with another token.
     pub is_reader: bool,
+    /// The client whose other access tokens may replace `token`. Nodes before log format 10 cannot decode it.
+    #[serde(skip)]
+    pub client: Option<String>,
 }
 
 impl fmt::Debug for Claimant {
@@ -97,10 +100,11 @@ impl Claimant {
     /// A wake token that contains this credential, and reveals neither it nor `token`.
     #[must_use]
     pub fn bind(&self, token: &str, secret: &Secret) -> String {
-        format!(
-            "{BOUND_PREFIX}{}",
-            secret.seal("wake", versioned::encode(1, &(token, self)))
-        )
+        let bytes = match &self.client {
+            None => versioned::encode(1, &(token, self)),
+            Some(client) => versioned::encode(2, &(token, self, client)),
+        };
+        format!("{BOUND_PREFIX}{}", secret.seal("wake", bytes))
     }
 
     /// The claims of any wake token, and its credential if it has one; `None` unless it was made with this secret.
@@ -109,8 +113,17 @@ impl Claimant {
         let Some(sealed) = token.strip_prefix(BOUND_PREFIX) else {
             return Some((WakeClaims::verify(token, secret)?, None));
         };
-        let (token, claimant): (String, Self) =
-            versioned::decode("wake token", 1, &secret.open("wake", sealed)?).ok()?;
+        let bytes = secret.open("wake", sealed)?;
+        let (token, claimant): (String, Self) = match versioned::decode("wake token", 2, &bytes) {
+            Ok((token, claimant, client)) => (
+                token,
+                Self {
+                    client: Some(client),
+                    ..claimant
+                },
+            ),
+            Err(_) => versioned::decode("wake token", 1, &bytes).ok()?,
+        };
         Some((WakeClaims::verify(&token, secret)?, Some(claimant)))
     }
 }

@@ -7,9 +7,10 @@ use super::id::SubscriptionId;
 use super::key::Key;
 use super::op::{Action, SubscriptionOp};
 use super::outcome::{SubscriptionOutcome, SubscriptionRefusal};
-use super::pool::PoolAction;
+use super::pool::{ControlAction, PoolAction};
 use super::row::{Phase, Subscription, SubscriptionRow};
 use super::view::{RowSource, View};
+use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS};
 
 /// Writes that are not stored yet. Later commands of the same batch see them.
 #[derive(Debug, Default)]
@@ -108,9 +109,20 @@ impl<'a, S: RowSource> Transaction<'a, S> {
     fn act(&mut self, id: &SubscriptionId, action: &Action) -> Attempt<S> {
         let found = self.view().subscription(id)?;
         let mut subscription = match (action, found) {
-            (Action::Create(create), found) => return self.create(id, create, None, found.as_ref()),
+            (Action::Create(create), found) => return self.create(id, create, None, None, found.as_ref()),
             (Action::Pool(PoolAction::Create { create, limits, origin }), found) => {
-                return self.create(id, create, Some((*limits, origin)), found.as_ref());
+                return self.create(id, create, Some((*limits, origin)), None, found.as_ref());
+            }
+            (
+                Action::Control(ControlAction::Create {
+                    create,
+                    limits,
+                    origin,
+                    triggers,
+                }),
+                found,
+            ) => {
+                return self.create(id, create, Some((*limits, origin)), Some(*triggers), found.as_ref());
             }
             (Action::Purge, found) => return Ok(self.purge(found)?),
             (Action::Settle { .. }, Some(found)) => found,
@@ -118,11 +130,12 @@ impl<'a, S: RowSource> Transaction<'a, S> {
             (Action::Delete, _) => return Ok(SubscriptionOutcome::Done),
             _ => return refuse(SubscriptionRefusal::NotFound),
         };
-        if let (Action::Pool(action), None) = (action, &subscription.pool) {
-            self.upgrade(
-                &mut subscription,
-                matches!(action, PoolAction::Upgrade { is_direct: true }),
-            )?;
+        if action.log_format() >= LOG_FORMAT_POOLS && subscription.pool.is_none() {
+            let is_direct = matches!(action, Action::Pool(PoolAction::Upgrade { is_direct: true }));
+            self.upgrade(&mut subscription, is_direct)?;
+        }
+        if action.log_format() >= LOG_FORMAT_ENDINGS {
+            subscription.control.get_or_insert_default();
         }
         let outcome = self.act_on(&mut subscription, action)?;
         self.save(subscription)?;

@@ -37,6 +37,12 @@ pub trait RowSource {
     /// # Errors
     /// When the storage fails.
     fn stream(&self, stream: &StreamName) -> Result<Option<StreamTail>, Self::Error>;
+
+    /// Whether a stream of the group exists and is closed.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    fn is_closed(&self, stream: &StreamName) -> Result<bool, Self::Error>;
 }
 
 /// What subscriptions need to know of a stream.
@@ -77,6 +83,15 @@ macro_rules! only {
     };
 }
 pub(super) use only;
+
+/// An entry of the outbox, and whether it reports a close.
+fn outbox_entry(row: SubscriptionRow) -> Option<(Change, bool)> {
+    match row {
+        SubscriptionRow::Change(change) => Some((change, false)),
+        SubscriptionRow::Closure(change) => Some((change, true)),
+        _ => None,
+    }
+}
 
 impl<'a, S: RowSource> View<'a, S> {
     /// A view of stored rows.
@@ -160,7 +175,10 @@ impl<'a, S: RowSource> View<'a, S> {
 
     /// An entry of the outbox.
     pub fn change(&self, subscription: &SubscriptionRef, stream: &StreamName) -> Result<Option<Change>, S::Error> {
-        Ok(self.get(&Key::change(subscription, stream))?.and_then(only!(Change)))
+        Ok(self
+            .get(&Key::change(subscription, stream))?
+            .and_then(outbox_entry)
+            .map(|(change, _)| change))
     }
 
     /// A page of the outbox, by subscription and stream: of one subscription, or of all.
@@ -172,8 +190,8 @@ impl<'a, S: RowSource> View<'a, S> {
     ) -> Result<Vec<Notification>, S::Error> {
         let prefix = of.map_or_else(Key::changes, Key::changes_of);
         let after = after.map(|(subscription, stream)| Key::change(subscription, stream));
-        let changes = self.page(&prefix, after, limit)?.filter_map(only!(Change));
-        let notification = |change: Change| {
+        let changes = self.page(&prefix, after, limit)?.filter_map(outbox_entry);
+        let notification = |(change, is_closed): (Change, bool)| {
             let tail = self.tail(&change)?;
             Ok(Notification {
                 subscription: change.subscription,
@@ -181,6 +199,7 @@ impl<'a, S: RowSource> View<'a, S> {
                     stream: change.stream,
                     incarnation: change.incarnation,
                     tail,
+                    is_closed,
                 },
                 from: change.from,
                 version: change.version,
@@ -262,6 +281,7 @@ impl From<Link> for SnapshotEntry {
             incarnation: link.incarnation,
             acked: link.acked,
             tail: link.tail,
+            details: None,
         }
     }
 }

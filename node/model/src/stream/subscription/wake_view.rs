@@ -5,8 +5,8 @@ use super::id::SubscriptionId;
 use super::key::Key;
 use super::limits::{BATCH_MAX, SNAPSHOT_BYTES_MAX};
 use super::outcome::{BadRequest, SubscriptionRefusal, WakeView};
-use super::pool::{Lease, Queue};
-use super::row::{Link, SnapshotEntry, Subscription, SubscriptionRow, Target};
+use super::pool::{Lease, Progress, Queue};
+use super::row::{Close, EntryDetails, Link, SnapshotEntry, Subscription, SubscriptionRow, Target};
 use super::token::WakeClaims;
 use super::view::{RowSource, View, only};
 use crate::stream::name::StreamName;
@@ -16,6 +16,23 @@ const SNAPSHOT_ENTRY_BYTES: usize = 136;
 
 /// Bytes of an incarnation token in a snapshot.
 const TOKEN_BYTES: usize = 33;
+
+/// Bytes of the [`EntryDetails`] in a snapshot.
+const DETAILS_BYTES: usize = 35;
+
+impl Subscription {
+    /// A link as its next wake lists it.
+    pub(super) fn entry(&self, link: &Link) -> SnapshotEntry {
+        let details = EntryDetails {
+            failures: link.progress.as_ref().map_or(0, Progress::own_failures),
+            is_closed: link.close == Some(Close::Pending),
+        };
+        SnapshotEntry {
+            details: self.control.is_some().then_some(details),
+            ..link.clone().into()
+        }
+    }
+}
 
 impl Link {
     /// The most streams in a wake that lists it.
@@ -114,7 +131,8 @@ impl<S: RowSource> View<'_, S> {
                 links.extend(self.link(&subscription.id, &stream)?.filter(|link| !link.is_pending()));
             }
         }
-        let entry_bytes = SNAPSHOT_ENTRY_BYTES + pool.map_or(0, |_| TOKEN_BYTES);
+        let details_bytes = subscription.control.as_ref().map_or(0, |_| DETAILS_BYTES);
+        let entry_bytes = SNAPSHOT_ENTRY_BYTES + pool.map_or(0, |_| TOKEN_BYTES) + details_bytes;
         let (mut count, mut bytes) = (0, 0);
         let fitting = links.into_iter().take_while(|link| {
             let path = link.stream.path();
@@ -143,11 +161,14 @@ impl<S: RowSource> View<'_, S> {
                 _ => Ok(self.candidates(subscription)?),
             });
         };
-        // The claim ends expired leases first, which may make any pending link ready.
+        // Expired leases are ended first, which may make any pending link ready.
         if catalog
             .leases(&subscription.id)
             .any(|lease| lease.wake.is_expired(now_ms))
         {
+            if subscription.control.is_some() && !subscription.has_ready_work(now_ms) {
+                return Ok(Err(SubscriptionRefusal::Expiring));
+            }
             let mut links = self.candidates(subscription)?;
             links.extend(self.queued(subscription, Queue::Backlog, None, usize::from(links.is_empty()))?);
             return Ok(Ok(links));

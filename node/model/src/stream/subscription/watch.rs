@@ -35,20 +35,8 @@ impl<S: RowSource> Transaction<'_, S> {
             (Some(deleted), _) if continued.is_none() => (deleted.incarnation, deleted.tail, true),
             _ => return Ok(()),
         };
-        let mut matched: Vec<(SubscriptionRef, u64)> = Vec::new();
-        if self.catalog.stream_watches > 0 {
-            let watches = self.view().watches_of(stream)?;
-            matched.extend(watches.into_iter().map(|watch| (watch.subscription, watch.version)));
-        }
-        if includes_patterns {
-            let watches = self.catalog.patterns.matching(stream);
-            matched.extend(
-                watches
-                    .into_iter()
-                    .map(|watch| (watch.subscription.clone(), watch.version)),
-            );
-        }
-        for (subscription, version) in matched {
+        let is_concerned = |watch: &Watch| includes_patterns || matches!(watch.target, Target::Stream(_));
+        for (subscription, version) in self.matching_watches(stream, is_concerned)? {
             let recorded = self.view().change(&subscription, stream)?;
             if recorded.is_none_or(|change| change.incarnation != incarnation) {
                 self.put(SubscriptionRow::Change(Change {
@@ -63,6 +51,60 @@ impl<S: RowSource> Transaction<'_, S> {
             }
         }
         self.commit()
+    }
+
+    /// Records for each matching watch that reports closes that this entry has closed a stream. It follows
+    /// [`Self::stream_changed`].
+    ///
+    /// # Errors
+    /// When the storage fails, or a row is corrupt. The group must stop then.
+    pub fn stream_closed(mut self, stream: &StreamName, end: StreamTail) -> Result<(), S::Error> {
+        for (subscription, version) in self.matching_watches(stream, |watch| watch.reports_closes)? {
+            self.record_close(subscription, version, stream, (end.incarnation, end.tail))?;
+        }
+        self.commit()
+    }
+
+    /// The subscription and version of each selected watch that matches a stream.
+    fn matching_watches(
+        &self,
+        stream: &StreamName,
+        is_selected: impl Fn(&Watch) -> bool,
+    ) -> Result<Vec<(SubscriptionRef, u64)>, S::Error> {
+        let explicit = match self.catalog.stream_watches {
+            0 => Vec::new(),
+            _ => self.view().watches_of(stream)?,
+        };
+        let watches = explicit.iter().chain(self.catalog.patterns.matching(stream));
+        Ok(watches
+            .filter(|watch| is_selected(watch))
+            .map(|watch| (watch.subscription.clone(), watch.version))
+            .collect())
+    }
+
+    /// The entry gets a new index, so the receipt of an earlier notification does not clear it.
+    fn record_close(
+        &mut self,
+        subscription: SubscriptionRef,
+        version: u64,
+        stream: &StreamName,
+        (incarnation, tail): (u64, Offset),
+    ) -> Result<(), S::Error> {
+        let recorded = self
+            .view()
+            .change(&subscription, stream)?
+            .filter(|change| change.incarnation == incarnation);
+        let (from, since_ms) = recorded.map_or((tail, self.now_ms), |change| (change.from, change.since_ms));
+        self.put(SubscriptionRow::Closure(Change {
+            subscription,
+            stream: stream.clone(),
+            incarnation,
+            from,
+            version,
+            index: self.index,
+            since_ms,
+        }));
+        Ok(())
     }
 
     /// Deletes an entry of the outbox if the stream is as it was reported. Otherwise the rest is still to be reported.
@@ -105,8 +147,8 @@ impl<S: RowSource> Transaction<'_, S> {
                 ..watch
             },
             (WatchAction::Remove | WatchAction::Confirm { .. }, _) => return Ok(WatchResult::Removed),
-            (WatchAction::Install { .. }, Some(watch)) if watch.version == step.version => watch,
-            (WatchAction::Install { excluded }, earlier) => {
+            (_, Some(watch)) if watch.version == step.version => watch,
+            (WatchAction::Install { excluded } | WatchAction::InstallWithCloses { excluded, .. }, earlier) => {
                 if earlier.is_none() {
                     if let Some(limit) = self.reached_limit(&step.target, *patterns)? {
                         return Ok(WatchResult::Rejected(limit));
@@ -121,6 +163,7 @@ impl<S: RowSource> Transaction<'_, S> {
                     index: self.index,
                     installed_ms: self.now_ms,
                     is_confirmed: false,
+                    reports_closes: matches!(step.action, WatchAction::InstallWithCloses { .. }),
                     start: match &step.target {
                         Target::Stream(stream) => self.start_watching(&step.subscription, stream)?,
                         Target::Pattern(_) => None,
@@ -128,6 +171,15 @@ impl<S: RowSource> Transaction<'_, S> {
                 }
             }
         };
+        if let WatchAction::InstallWithCloses {
+            existing_data: true, ..
+        } = step.action
+            && let (Target::Stream(stream), Some(start)) = (&watch.target, watch.start)
+            && watch.index == self.index
+            && self.source.is_closed(stream)?
+        {
+            self.record_close(watch.subscription.clone(), watch.version, stream, start)?;
+        }
         let result = WatchResult::Installed {
             index: watch.index,
             start: watch.start,

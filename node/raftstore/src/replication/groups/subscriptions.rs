@@ -33,7 +33,7 @@ fn wrong_total(rows: &[SubscriptionRow], catalog: &SubscriptionCatalog) -> Optio
     let found = [
         count(|row| matches!(row, SubscriptionRow::Subscription(_))),
         count(|row| matches!(row, SubscriptionRow::Watch(_))),
-        count(|row| matches!(row, SubscriptionRow::Change(_))),
+        count(|row| matches!(row, SubscriptionRow::Change(_) | SubscriptionRow::Closure(_))),
     ];
     let counted = [catalog.subscriptions(), catalog.watches(), catalog.outbox_rows()];
     (found != counted)

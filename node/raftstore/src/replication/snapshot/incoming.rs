@@ -25,10 +25,7 @@ use crate::replication::{
     },
     transport::runs::{ColdRun, Run},
 };
-use crate::stream::{
-    BadFormat, ImageRow, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, ObjectId,
-    Offset, decode_rows,
-};
+use crate::stream::{BadFormat, ImageRow, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, ObjectId, Offset, decode_rows};
 
 /// A snapshot that is being received, or has been.
 pub(crate) struct IncomingSnapshot {
@@ -190,11 +187,7 @@ impl IncomingSnapshot {
                     batch.put(rows.history_key(), history.encode());
                 }
                 ImageRow::Subscription(row) => {
-                    self.require_log_format(if row.needs_pools() {
-                        LOG_FORMAT_POOLS
-                    } else {
-                        LOG_FORMAT_SUBSCRIPTIONS
-                    })?;
+                    self.require_log_format(row.log_format())?;
                     batch.put(rows.subscription_key(&row.key()), row.encode());
                 }
             }

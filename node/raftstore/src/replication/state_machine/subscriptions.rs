@@ -35,6 +35,14 @@ impl<'a> SubscriptionSource<'a> {
             changed: None,
         }
     }
+
+    fn read_stream<T>(&self, stream: &StreamName, read: fn(&StreamRow) -> Option<T>) -> io::Result<Option<T>> {
+        if let Some(changed) = self.changed.and_then(|changed| changed.get(stream)) {
+            return Ok(changed.row.as_deref().and_then(read));
+        }
+        let row = self.rows.get(&self.rows.stream_key(stream), StreamRow::decode)?;
+        Ok(row.as_ref().and_then(read))
+    }
 }
 
 impl RowSource for SubscriptionSource<'_> {
@@ -60,12 +68,17 @@ impl RowSource for SubscriptionSource<'_> {
     }
 
     fn stream(&self, stream: &StreamName) -> io::Result<Option<StreamTail>> {
-        if let Some(changed) = self.changed.and_then(|changed| changed.get(stream)) {
-            return Ok(changed.row.as_deref().and_then(StreamTail::of));
-        }
-        let row = self.rows.get(&self.rows.stream_key(stream), StreamRow::decode)?;
-        Ok(row.as_ref().and_then(StreamTail::of))
+        self.read_stream(stream, StreamTail::of)
     }
+
+    fn is_closed(&self, stream: &StreamName) -> io::Result<bool> {
+        Ok(self.read_stream(stream, final_tail)?.is_some())
+    }
+}
+
+/// The tail of a stream that is closed.
+fn final_tail(row: &StreamRow) -> Option<StreamTail> {
+    StreamTail::of(row).filter(|_| row.closed.is_some())
 }
 
 impl Rows<'_> {
@@ -115,7 +128,13 @@ impl Changes<'_> {
         let is_wake_event = matches!(command.op, Op::WakeEvent);
         self.transact(state, index, |transaction| {
             transaction.stream_changed(&command.stream, before, after, is_wake_event)
-        })
+        })?;
+        match new.and_then(final_tail) {
+            Some(end) if old.and_then(final_tail) != Some(end) => self.transact(state, index, |transaction| {
+                transaction.stream_closed(&command.stream, end)
+            }),
+            _ => Ok(()),
+        }
     }
 
     fn transact<T>(

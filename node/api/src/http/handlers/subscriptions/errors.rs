@@ -13,14 +13,14 @@ use crate::{
         log_format::UpgradeUnfinished,
         subscriptions::{SubscriptionError, keys::KeysError},
     },
-    stream::{LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal},
+    stream::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal},
 };
 
 pub(super) fn failed(error: SubscriptionError, head: &Parts) -> ApiError {
     match error {
         SubscriptionError::Refused(refusal) => refused(refusal),
         SubscriptionError::NoPendingWork => ErrorCode::NoPendingWork.with_message(error.to_string()),
-        SubscriptionError::NoReadyWork { pending, parked } => ErrorCode::NoPendingWork
+        SubscriptionError::NoReadyWork { pending, parked, .. } => ErrorCode::NoPendingWork
             .with_message(error.to_string())
             .with_field("pending_streams", pending)
             .with_field("parked_streams", parked),
@@ -31,6 +31,7 @@ pub(super) fn failed(error: SubscriptionError, head: &Parts) -> ApiError {
         SubscriptionError::PoolsUnsupported => {
             unsupported("worker pools and changes of subscriptions", LOG_FORMAT_POOLS)
         }
+        SubscriptionError::EndingsUnsupported(features) => unsupported(features, LOG_FORMAT_ENDINGS),
         SubscriptionError::TokenInvalid => invalid_wake_token(),
         SubscriptionError::CursorInvalid => ErrorCode::BadQuery.with_message(error.to_string()),
         SubscriptionError::UrlRejected(rejected) => ErrorCode::WebhookUrlRejected.with_message(rejected.to_string()),
@@ -53,7 +54,7 @@ fn refused(refusal: SubscriptionRefusal) -> ApiError {
     let code = match refusal {
         SubscriptionRefusal::NotFound => ErrorCode::SubscriptionNotFound,
         SubscriptionRefusal::AlreadyExists => ErrorCode::SubscriptionExists,
-        SubscriptionRefusal::Deleting => ErrorCode::Backpressure,
+        SubscriptionRefusal::Deleting | SubscriptionRefusal::Expiring => ErrorCode::Backpressure,
         SubscriptionRefusal::Limit(_) => ErrorCode::SubscriptionLimit,
         SubscriptionRefusal::Fenced => ErrorCode::Fenced,
         SubscriptionRefusal::InvalidOffset { .. } => ErrorCode::InvalidOffset,

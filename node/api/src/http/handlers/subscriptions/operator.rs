@@ -1,4 +1,4 @@
-//! The requests of operators: change a subscription, move a cursor, retry streams, and end a wake.
+//! The requests of operators: change or pause a subscription, move a cursor, retry streams, and end a wake.
 
 use bytes::Bytes;
 use http::{StatusCode, request::Parts};
@@ -46,6 +46,14 @@ pub(super) async fn operate(
             // Before the lookup, whose errors reveal the offsets of the stream.
             context.check_subscription(None, std::slice::from_ref(&cursor.stream))?;
             return seek(cx, head, &row, cursor).await;
+        }
+        OperatorRequest::Pause | OperatorRequest::Resume => {
+            let is_paused = request == OperatorRequest::Pause;
+            subscriptions
+                .pause(&row, is_paused, cx.deadline())
+                .await
+                .map_err(failed)?;
+            return Ok(response::no_content());
         }
         OperatorRequest::Retry => {
             let retried = subscriptions.retry(&row, subscription_body::retry(&body)?, cx.deadline());

@@ -11,7 +11,7 @@ use crate::{
     },
     stream::{
         StreamName,
-        subscription::{Delivery, Lease, Link, Pattern, Phase, SnapshotEntry, Subscription},
+        subscription::{Delivery, Lease, Link, Pattern, Phase, Progress, SnapshotEntry, Subscription},
     },
     timestamp,
 };
@@ -53,6 +53,7 @@ pub(super) fn status(subscriptions: &Subscriptions, status: Status) -> Value {
     let details = json!({
         "description": row.config.description,
         "wake_size": row.pool.as_ref().map(|pool| pool.wake_size.min(pool.limits.streams_per_wake())),
+        "last_ending": row.control.as_ref().and_then(|control| control.last_ending),
         "wakes": leases.iter().map(wake).collect::<Value>(),
         "oldest_streams": streams(&oldest),
         "deferred_streams": streams(&deferred),
@@ -80,6 +81,9 @@ fn configuration(row: &Subscription) -> Value {
         "lease_ttl_ms": row.config.lease_ttl_ms,
         "max_streams": row.limits().max_streams,
         "max_attempts": row.limits().max_attempts,
+        "start": row.triggers().existing_data.then_some("earliest"),
+        "wake_on_close": row.triggers().closes.then_some(true),
+        "paused": row.is_paused().then_some(true),
         "created_at": timestamp::format(row.created_ms),
     })
 }
@@ -113,6 +117,7 @@ fn link(entry: &SnapshotEntry) -> Value {
 
 fn pending(link: &Link, now_ms: u64) -> Value {
     let progress = link.progress.as_ref();
+    let failures = progress.and_then(|progress| progress.failures);
     let is_parked = progress.is_some_and(|progress| progress.is_parked());
     without_nulls(json!({
         "path": link.stream.path(),
@@ -120,7 +125,10 @@ fn pending(link: &Link, now_ms: u64) -> Value {
         "tail_offset": link.tail.to_string(),
         "pending_bytes": link.tail.0 - link.acked.0,
         "age_ms": progress.map(|progress| now_ms.saturating_sub(progress.since_ms)),
-        "failed_attempts": progress.map_or(0, |progress| progress.attempts),
+        "failed_attempts": progress.map_or(0, Progress::own_failures),
+        "interruptions": failures.map(|failures| failures.excused),
+        "last_ending": failures.map(|failures| failures.last_ending),
+        "closed": link.close.map(|_| true),
         "last_error": progress.and_then(|progress| progress.last_error.as_ref()),
         "next_attempt_at_ms": progress.and_then(|progress| progress.retry_ms).filter(|_| !is_parked),
         "parked": is_parked,
@@ -130,7 +138,7 @@ fn pending(link: &Link, now_ms: u64) -> Value {
 fn wake(lease: &Lease) -> Value {
     without_nulls(json!({
         "generation": lease.generation,
-        "worker": lease.wake.holder.as_ref().map(|holder| &holder.worker),
+        "worker": lease.worker(),
         "started_at_ms": lease.wake.issued_ms,
         "lease_expires_at_ms": lease.wake.lease_deadline_ms,
         "streams": lease.streams,
@@ -170,6 +178,8 @@ fn report(row: Subscription, now_ms: u64) -> SubscriptionReport {
     let is_unclaimed = row.attempts == 0 && pool.is_some_and(|pool| pool.lacks_workers());
     let status = match row.phase {
         Phase::Installing => SubscriptionStatus::Installing,
+        Phase::Active if row.is_paused() => SubscriptionStatus::Paused,
+        Phase::Active if row.backfill().is_some() => SubscriptionStatus::Installing,
         Phase::Active if is_unclaimed => SubscriptionStatus::Unclaimed,
         Phase::Active => delivery_status(&row),
         Phase::Deleting => SubscriptionStatus::Deleting,

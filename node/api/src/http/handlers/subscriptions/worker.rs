@@ -29,7 +29,7 @@ pub(super) async fn claim(
     let claimed = cx.node.subscriptions.claim(id, worker, cx.deadline()).await;
     let mut claimed = claimed.map_err(|error| errors::failed(error, head))?;
     if let Some(grant) = &context.grant {
-        claimed.bind(&claimant::of(head, grant, &claimed.wake));
+        claimed.bind(claimant::of(head, grant, &claimed.wake));
     }
     Ok(response::json(StatusCode::OK, &views::lease(&claimed)))
 }
@@ -61,20 +61,35 @@ pub(super) async fn report(
     let wake = body.wake()?;
     let cursors = if is_release { Vec::new() } else { body.acks()? };
     let streams: Vec<_> = cursors.iter().map(|cursor| &cursor.stream).collect();
+    let fresh_token = body.access_token.as_deref();
+    if fresh_token.is_some() {
+        subscriptions
+            .require_endings("renewals with access_token")
+            .await
+            .map_err(failed)?;
+    }
     if let Some(credential) = &worker.claimant
-        && let Err(denied) = claimant::check(&cx.node.access, credential, id, &streams, cx.clock.now_ms()).await
+        && let Err(denied) = claimant::check(
+            &cx.node.access,
+            credential,
+            fresh_token,
+            id,
+            &streams,
+            cx.clock.now_ms(),
+        )
+        .await
     {
-        if denied.status.is_client_error() {
-            subscriptions.revoke(&worker, cx.deadline()).await;
+        if denied.error.status.is_client_error() {
+            subscriptions.deny(&worker, denied.is_final, cx.deadline()).await;
         }
-        return Err(denied);
+        return Err(denied.error);
     }
     worker.check(wake).map_err(failed)?;
     let found = subscriptions.streams(&streams, cx.deadline()).await.map_err(failed)?;
     let acks = cursors::acks(cx, &worker, cursors, found).await?;
     let recorded = failures.as_ref().map_or(0, Vec::len) * usize::from(worker.takes_failures());
     let next_wake = subscriptions
-        .ack(&worker, acks, failures, cx.deadline())
+        .ack(&worker, acks, failures, is_release, cx.deadline())
         .await
         .map_err(failed)?;
     if is_release {

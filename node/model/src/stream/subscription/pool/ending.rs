@@ -3,10 +3,12 @@
 //! A wake *fails* if it moves no cursor. The cause may be its size, one of its streams, or the consumer as a whole, so:
 //!
 //! - The next wakes are smaller, and those of the same streams are halved until the one that fails is alone.
-//! - A stream that fails alone, or that the worker names, is deferred, and parked after `max_attempts`.
+//! - A stream that fails alone, or that the worker names, is deferred. It is parked after `max_attempts` failures of
+//!   [its own](super::blame).
 //! - The subscription pauses if the receiver is unavailable, or briefly if more wakes fail than one stream explains.
 
-use super::op::{Cause, StreamFailure};
+use super::blame::{Blame, EndReason};
+use super::op::{Cause, Disposition, StreamFailure};
 use super::row::{Lease, PARKED, Progress};
 use crate::stream::name::StreamName;
 use crate::stream::subscription::backoff::{backoff_ms, stored_error};
@@ -26,6 +28,10 @@ pub(super) enum Ending<'a> {
     /// Its delivery has failed.
     Rejected(&'a str, Cause),
     Expired,
+    /// Its lease has expired during a failover or an outage of the cluster.
+    Interrupted,
+    /// The access token of its worker was rejected.
+    Revoked,
     /// An operator, a deletion or a restore has ended it.
     Cancelled,
 }
@@ -37,6 +43,8 @@ impl<'a> Ending<'a> {
             Self::Reported([]) | Self::Cancelled => "the wake ended without an acknowledgement",
             Self::Reported(_) => "a worker reported that a stream has failed",
             Self::Rejected(error, _) => error,
+            Self::Interrupted => "the lease expired during a failover or an outage of the cluster",
+            Self::Revoked => "the access token of the worker has expired or is no longer accepted",
             Self::Expired if lease.wake.is_delivered => "the lease expired without an acknowledgement",
             Self::Expired => "the lease expired before the webhook responded",
         }
@@ -78,7 +86,7 @@ impl Subscription {
 /// A link that is pending at the end of a wake that listed it.
 struct Leftover<'a> {
     link: Link,
-    /// Whether the cursor is before the tail in the wake.
+    /// Whether the cursor is before the tail in the wake, or the wake lists its close.
     is_unfinished: bool,
     /// The consumer's report that it has failed.
     failure: Option<&'a StreamFailure>,
@@ -93,15 +101,25 @@ struct Verdict {
     suspects_streams: bool,
     /// Whether it is due to the only unfinished stream.
     blames_stream: bool,
+    /// Whether it is due to neither the streams nor the consumer.
+    is_external: bool,
 }
 
 impl Verdict {
     fn of(lease: &Lease, ending: Ending<'_>, leftovers: &[Leftover<'_>]) -> Self {
         let unfinished = leftovers.iter().filter(|leftover| leftover.is_unfinished).count();
         let has_failed = unfinished > 0 && !lease.has_progress && !matches!(ending, Ending::Cancelled);
+        let is_external = matches!(
+            ending,
+            Ending::Interrupted | Ending::Revoked | Ending::Rejected(_, Cause::Cluster)
+        );
         let (shrinks, suspects_streams) = match ending {
             Ending::Reported([]) => (has_failed, has_failed),
-            Ending::Reported(_) | Ending::Cancelled => (false, false),
+            Ending::Reported(_)
+            | Ending::Cancelled
+            | Ending::Interrupted
+            | Ending::Revoked
+            | Ending::Rejected(_, Cause::Cluster) => (false, false),
             Ending::Rejected(_, Cause::Unavailable { .. }) => (true, false),
             Ending::Rejected(_, Cause::TooLarge) if lease.streams > 1 => (true, false),
             Ending::Rejected(..) | Ending::Expired => (unfinished > 0, has_failed),
@@ -111,6 +129,7 @@ impl Verdict {
             shrinks,
             suspects_streams,
             blames_stream: suspects_streams && unfinished == 1,
+            is_external: is_external && has_failed,
         }
     }
 }
@@ -143,12 +162,14 @@ impl<S: RowSource> Transaction<'_, S> {
             verdict.suspects_streams && !is_explained,
         );
 
+        let reason = ending.reason(verdict.has_failed);
         let retry = Retry {
             now_ms: self.now_ms,
             max_attempts: subscription.upgraded().limits.max_attempts,
             // A worker that is replaced releases its wake, or lets it expire. Its successor need not wait.
             free_attempts: u32::from(!subscription.config.is_webhook()),
             jitter: jitter(lease),
+            index: subscription.control.is_some().then_some(self.index),
         };
         for Leftover {
             link,
@@ -156,25 +177,23 @@ impl<S: RowSource> Transaction<'_, S> {
             failure,
         } in leftovers
         {
-            self.reschedule(subscription, &link, |progress| match failure {
-                Some(failure) => retry.defer(
-                    progress,
-                    failure.error.as_deref().unwrap_or(UNSPECIFIED),
-                    failure.delay_ms,
-                ),
-                None if !is_unfinished => {}
-                None if verdict.blames_stream => {
+            let blame =
+                (is_unfinished && verdict.blames_stream).then(|| self.blame(subscription, lease, ending, &link));
+            self.reschedule(subscription, &link, |progress| match (failure, blame) {
+                (Some(failure), _) => retry.report(progress, failure),
+                (None, Some(blame)) => {
                     progress.wake_size = 1;
-                    retry.defer(progress, ending.error(lease), None);
+                    retry.defer(progress, blame, reason, ending.error(lease), None);
                 }
-                None if verdict.suspects_streams => {
-                    progress.wake_size = progress.wake_size.min(lease.streams.div_ceil(2))
-                }
+                _ if !is_unfinished => {}
+                _ if verdict.is_external => retry.defer(progress, Blame::Elsewhere, reason, ending.error(lease), None),
+                _ if verdict.suspects_streams => progress.wake_size = progress.wake_size.min(lease.streams.div_ceil(2)),
                 // The worker may have skipped it without saying so. If that goes on, it ends up alone.
-                None if matches!(ending, Ending::Reported(_)) => progress.wake_size = progress.wake_size.div_ceil(2),
-                None => {}
+                _ if matches!(ending, Ending::Reported(_)) => progress.wake_size = progress.wake_size.div_ceil(2),
+                _ => {}
             })?;
         }
+        self.record_ending(subscription, lease, ending, reason);
         Ok(())
     }
 
@@ -194,7 +213,7 @@ impl<S: RowSource> Transaction<'_, S> {
             if let Some(link) = self.view().link(&lease.id, &entry.stream)?.filter(Link::is_pending) {
                 // A newer link is of another incarnation, or an operator has moved it.
                 let is_listed = link.since_index <= lease.wake.snapshot_index;
-                let is_unfinished = is_listed && link.acked < entry.tail;
+                let is_unfinished = is_listed && (link.acked < entry.tail || entry.is_closed());
                 let failure = StreamFailure::of(failures, &entry.stream);
                 let failure = failure.filter(|failure| is_unfinished || (is_listed && failure.stream.is_some()));
                 leftovers.push(Leftover {
@@ -255,18 +274,36 @@ struct Retry {
     /// So many failures cause no backoff.
     free_attempts: u32,
     jitter: u16,
+    /// Since log format 10: the log index with which failures are recorded.
+    index: Option<u64>,
 }
 
 impl Retry {
-    fn defer(&self, progress: &mut Progress, error: &str, delay_ms: Option<u64>) {
+    fn report(&self, progress: &mut Progress, failure: &StreamFailure) {
+        let (blame, reason) = match failure.disposition {
+            Some(Disposition::Interrupted) => (Blame::Elsewhere, EndReason::Interrupted),
+            Some(Disposition::Park) | None => (Blame::Stream, EndReason::Failed),
+        };
+        let error = failure.error.as_deref().unwrap_or(UNSPECIFIED);
+        self.defer(progress, blame, reason, error, failure.delay_ms);
+        if failure.disposition == Some(Disposition::Park) {
+            progress.retry_ms = Some(PARKED);
+        }
+    }
+
+    fn defer(&self, progress: &mut Progress, blame: Blame, reason: EndReason, error: &str, delay_ms: Option<u64>) {
+        if let Some(index) = self.index {
+            progress.record(blame, reason, index);
+        }
         progress.attempts = progress.attempts.saturating_add(1);
         progress.last_error = Some(stored_error(error));
         let backoff = match progress.attempts - self.free_attempts {
             0 => 0,
             attempts => backoff_ms(attempts, self.jitter),
         };
+        let is_exhausted = self.max_attempts.is_some_and(|limit| progress.own_failures() >= limit);
         progress.retry_ms = match delay_ms.unwrap_or(backoff) {
-            _ if self.max_attempts.is_some_and(|limit| progress.attempts >= limit) => Some(PARKED),
+            _ if is_exhausted && blame == Blame::Stream => Some(PARKED),
             0 => None,
             delay_ms => Some(self.now_ms.saturating_add(delay_ms)),
         };

@@ -10,15 +10,18 @@ use super::row::Lease;
 use crate::stream::subscription::key::Key;
 use crate::stream::subscription::transaction::{Attempt, refuse};
 use crate::stream::subscription::{
-    ANNOUNCE_AGAIN_MS, Ack, BACKOFF_MS_MAX, BATCH_MAX, BadAck, BadRequest, DELAY_MS_MAX, Holder, Link, Observation,
-    Phase, RowSource, SnapshotEntry, Subscription, SubscriptionOutcome, SubscriptionRefusal, SubscriptionRow,
-    Transaction, Wake, WakeClaims, WakeId, WakeStep,
+    ANNOUNCE_AGAIN_MS, Ack, BACKOFF_MS_MAX, BATCH_MAX, BadAck, BadRequest, Close, DELAY_MS_MAX, Holder, Link,
+    Observation, Phase, RowSource, SnapshotEntry, Subscription, SubscriptionOutcome, SubscriptionRefusal,
+    SubscriptionRow, Transaction, Wake, WakeClaims, WakeId, WakeStep,
 };
 
 impl Subscription {
     /// Whether a wake can begin at this time.
     pub(in crate::stream::subscription) fn has_ready_work(&self, now_ms: u64) -> bool {
-        let pool = self.pool.as_ref().filter(|_| self.phase == Phase::Active);
+        let pool = self
+            .pool
+            .as_ref()
+            .filter(|_| self.phase == Phase::Active && !self.is_paused());
         pool.is_some_and(|pool| pool.possible_wakes() > 0 && pool.paused_until_ms <= now_ms)
     }
 
@@ -101,8 +104,12 @@ impl<S: RowSource> Transaction<'_, S> {
                 return self.lease_outcome(subscription, lease);
             }
         }
-        for lease in &expired {
-            self.end_lease(subscription, lease, Ending::Expired)?;
+        if subscription.control.is_none() {
+            for lease in &expired {
+                self.end_lease(subscription, lease, Ending::Expired)?;
+            }
+        } else if !expired.is_empty() && !subscription.has_ready_work(self.now_ms) {
+            return refuse(SubscriptionRefusal::Expiring);
         }
         if subscription.upgraded().vacancies() == 0 {
             let mut leases = self.catalog.leases(&subscription.id);
@@ -167,7 +174,8 @@ impl<S: RowSource> Transaction<'_, S> {
             first: links.first().map(|link| link.stream.clone()),
         };
         self.renew(subscription, &mut lease);
-        self.store_lease(subscription, &lease, links.iter().cloned().map(Into::into).collect());
+        let entries = links.iter().map(|link| subscription.entry(link)).collect();
+        self.store_lease(subscription, &lease, entries);
         for link in links.iter().filter(|_| !lease.is_exclusive) {
             self.put(SubscriptionRow::Hold {
                 id: link.id.clone(),
@@ -243,6 +251,7 @@ impl<S: RowSource> Transaction<'_, S> {
         failures: Option<&[StreamFailure]>,
     ) -> Attempt<S> {
         let mut lease = self.valid_lease(subscription, claims)?;
+        self.record_answer(subscription, &lease);
         if acks.len() > BATCH_MAX {
             return refuse(SubscriptionRefusal::Invalid(BadRequest::TooManyStreams));
         }
@@ -261,6 +270,7 @@ impl<S: RowSource> Transaction<'_, S> {
             self.put(SubscriptionRow::Lease(Box::new(lease)));
             return Ok(SubscriptionOutcome::Acked { next_wake: false });
         };
+        lease.has_progress |= self.ack_closes(subscription, &lease, failures)?;
         self.finish(subscription, &lease, failures)
     }
 
@@ -272,6 +282,7 @@ impl<S: RowSource> Transaction<'_, S> {
         failures: Option<&[StreamFailure]>,
     ) -> Attempt<S> {
         let mut lease = self.valid_lease(subscription, claims)?;
+        self.record_answer(subscription, &lease);
         let Some(failures) = failures else {
             subscription.attempts = 0;
             lease.wake.is_delivered = true;
@@ -281,10 +292,42 @@ impl<S: RowSource> Transaction<'_, S> {
         let mut entries = self.view().listing(&lease.id, lease.generation)?;
         entries.retain(|entry| StreamFailure::of(failures, &entry.stream).is_none());
         lease.has_progress |= self.ack_entries(subscription, entries, lease.wake.snapshot_index)?;
+        lease.has_progress |= self.ack_closes(subscription, &lease, failures)?;
         self.finish(subscription, &lease, failures)
     }
 
-    fn finish(&mut self, subscription: &mut Subscription, lease: &Lease, failures: &[StreamFailure]) -> Attempt<S> {
+    /// Acknowledges the closes that a wake lists, of the streams that it has finished. Returns whether there was one.
+    fn ack_closes(
+        &mut self,
+        subscription: &mut Subscription,
+        lease: &Lease,
+        failures: &[StreamFailure],
+    ) -> Result<bool, S::Error> {
+        if !subscription.triggers().closes {
+            return Ok(false);
+        }
+        let mut has_acked = false;
+        for entry in self.view().listing(&lease.id, lease.generation)? {
+            if entry.is_closed()
+                && StreamFailure::of(failures, &entry.stream).is_none()
+                && let Some(old) = self.view().link(&lease.id, &entry.stream)?
+                && old.since_index <= lease.wake.snapshot_index
+                && old.acked == old.tail
+            {
+                let close = Some(Close::Acknowledged);
+                self.replace_link(subscription, Some(&old), Some(Link { close, ..old.clone() }))?;
+                has_acked = true;
+            }
+        }
+        Ok(has_acked)
+    }
+
+    pub(super) fn finish(
+        &mut self,
+        subscription: &mut Subscription,
+        lease: &Lease,
+        failures: &[StreamFailure],
+    ) -> Attempt<S> {
         if failures.len() > BATCH_MAX {
             return refuse(SubscriptionRefusal::Invalid(BadRequest::TooManyStreams));
         }
@@ -311,7 +354,9 @@ impl<S: RowSource> Transaction<'_, S> {
         } else {
             pool.possible_wakes() > 0
         };
-        Ok(SubscriptionOutcome::Acked { next_wake })
+        Ok(SubscriptionOutcome::Acked {
+            next_wake: next_wake && !subscription.is_paused(),
+        })
     }
 
     pub(super) fn rejected(
@@ -360,7 +405,7 @@ impl<S: RowSource> Transaction<'_, S> {
     }
 
     /// Fences a command whose wake has ended, or whose lease has expired.
-    fn valid_lease(&self, subscription: &Subscription, claims: &WakeClaims) -> Attempt<S, Lease> {
+    pub(super) fn valid_lease(&self, subscription: &Subscription, claims: &WakeClaims) -> Attempt<S, Lease> {
         match self.view().lease_of(subscription, claims)? {
             Some(lease) if !lease.wake.is_expired(self.now_ms) => Ok(lease),
             _ => refuse(SubscriptionRefusal::Fenced),

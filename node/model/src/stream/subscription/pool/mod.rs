@@ -9,8 +9,11 @@
 //! | `queue` | the queues of links |
 //! | `lease` | issuing and claiming wakes; their leases |
 //! | `ending` | the end of a wake: the size of the next one, backoff and parking |
+//! | `control`, `blame` | since log format 10: its state and commands; which failures count towards parking |
 //! | `operator` | the upgrade of a subscription, and changes by operators |
 
+mod blame;
+mod control;
 mod ending;
 mod lease;
 mod op;
@@ -18,7 +21,9 @@ mod operator;
 mod queue;
 mod row;
 
-pub use op::{Cause, Changes, Operation, PoolAction, StreamFailure};
+pub use blame::{EndReason, Failures};
+pub use control::{Backfill, Control, ControlAction, Triggers};
+pub use op::{Cause, Changes, Disposition, Operation, PoolAction, StreamFailure};
 pub use row::{Lease, Origin, Owner, PARKED, Pool, PoolLimits, Progress, Queue, QueueState};
 
 use super::op::Action;
@@ -72,6 +77,7 @@ impl<S: RowSource> Transaction<'_, S> {
                 Ok(SubscriptionOutcome::Done)
             }
             Action::Pool(action) => self.apply_pool_action(subscription, action),
+            Action::Control(action) => self.apply_control_action(subscription, action),
             // `Expire`, if it was proposed before the upgrade. The lease has a timer of its own now.
             _ => Ok(SubscriptionOutcome::Done),
         }

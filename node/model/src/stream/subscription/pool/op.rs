@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::row::{Origin, PoolLimits};
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
+use crate::stream::subscription::extension::extended;
 use crate::stream::subscription::{Ack, CreateSubscription, Observation, StreamTail, WakeClaims, WakeId};
 
 /// An action on one subscription. Each first upgrades a subscription of log format 7.
@@ -87,13 +88,29 @@ pub enum PoolAction {
 
 /// A worker's report that it could not process a stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct StreamFailure {
     /// `None`: every stream that the wake leaves unfinished.
     pub stream: Option<StreamName>,
     /// How long the stream waits; `None` for the usual backoff.
     pub delay_ms: Option<u64>,
     /// Why.
+    #[serde(skip)]
     pub error: Option<String>,
+    /// `None` for an ordinary failure. The others need log format 10.
+    #[serde(skip)]
+    pub disposition: Option<Disposition>,
+}
+
+extended!(StreamFailure, error, disposition);
+
+/// What a worker asks for a failed stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Disposition {
+    /// Park it now.
+    Park,
+    /// Do not count the attempt, because the cause lies elsewhere.
+    Interrupted,
 }
 
 /// What is to blame for a failed delivery.
@@ -108,6 +125,10 @@ pub enum Cause {
     TooLarge,
     /// The handler has failed, perhaps because of one of the streams.
     Handler,
+    /// Since log format 10: the request may not have reached a handler, or the receiver has crashed.
+    Gateway,
+    /// Since log format 10: the request has failed during a failover or an outage of the cluster.
+    Cluster,
 }
 
 /// A request of an operator.

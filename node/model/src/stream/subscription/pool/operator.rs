@@ -7,8 +7,8 @@ use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 use crate::stream::subscription::transaction::{Attempt, refuse};
 use crate::stream::subscription::{
-    BATCH_MAX, BadAck, BadRequest, Config, Delivery, Link, RowSource, StreamTail, Subscription, SubscriptionOutcome,
-    SubscriptionRefusal, Transaction,
+    BATCH_MAX, BadAck, BadRequest, Close, Config, Delivery, Link, RowSource, StreamTail, Subscription,
+    SubscriptionOutcome, SubscriptionRefusal, Transaction,
 };
 
 impl Changes {
@@ -127,6 +127,13 @@ impl<S: RowSource> Transaction<'_, S> {
         let link = Link {
             acked: offset,
             since_index: self.index,
+            close: link.close.map(|_| {
+                if offset < link.tail {
+                    Close::Pending
+                } else {
+                    Close::Acknowledged
+                }
+            }),
             ..link
         };
         Ok(self.replace_link(subscription, old.as_ref(), Some(link))?)
@@ -145,6 +152,7 @@ impl<S: RowSource> Transaction<'_, S> {
             {
                 self.reschedule(subscription, &link, |progress| {
                     progress.attempts = 0;
+                    progress.failures = None;
                     progress.last_error = None;
                     progress.retry_ms = None;
                 })?;

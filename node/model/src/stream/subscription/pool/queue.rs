@@ -154,7 +154,8 @@ impl<S: RowSource> Transaction<'_, S> {
                 break;
             };
             if let Some(link) = self.view().link(&subscription.id, &stream)? {
-                self.reschedule(subscription, &link, |progress| progress.retry_ms = None)?;
+                let postponed_ms = self.isolate(subscription, &link)?;
+                self.reschedule(subscription, &link, |progress| progress.retry_ms = postponed_ms)?;
             }
             after = Some((retry_ms, stream));
         }

@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::blame::Failures;
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
+use crate::stream::subscription::extension::extended;
 use crate::stream::subscription::{
     BATCH_MAX, BadRequest, CONCURRENCY_MAX, Config, HELD_MAX, SubscriptionId, Wake, WakeClaims,
 };
@@ -208,6 +210,7 @@ impl Pool {
 
 /// The history of a pending link of an upgraded subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Progress {
     /// None of its pending data was notified before this time.
     pub since_ms: u64,
@@ -215,13 +218,19 @@ pub struct Progress {
     pub mark: (Offset, u64),
     /// The most streams in a wake that lists it. Each failed wake halves it, until the stream that fails is alone.
     pub wake_size: u32,
-    /// Its failures since the cursor last moved.
+    /// Its failures since the cursor last moved, whatever their cause.
     pub attempts: u32,
     /// Why the last attempt failed.
     pub last_error: Option<String>,
     /// While it is deferred: when it is ready again, or [`PARKED`].
+    #[serde(skip)]
     pub retry_ms: Option<u64>,
+    /// `None` unless it has failed since the upgrade to log format 10.
+    #[serde(skip)]
+    pub failures: Option<Failures>,
 }
+
+extended!(Progress, retry_ms, failures);
 
 impl Progress {
     pub(super) fn new(since_ms: u64, mark: (Offset, u64)) -> Self {
@@ -232,6 +241,7 @@ impl Progress {
             attempts: 0,
             last_error: None,
             retry_ms: None,
+            failures: None,
         }
     }
 
@@ -265,6 +275,12 @@ pub struct Lease {
 }
 
 impl Lease {
+    /// The name of its worker; `None` for a webhook.
+    #[must_use]
+    pub fn worker(&self) -> Option<&str> {
+        self.wake.holder.as_ref().map(|holder| holder.worker.as_str())
+    }
+
     /// The claims of its token, in this incarnation of its subscription.
     #[must_use]
     pub fn claims(&self, incarnation: u64) -> WakeClaims {

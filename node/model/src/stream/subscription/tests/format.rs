@@ -238,12 +238,63 @@ fn the_commands_and_rows_of_pools_keep_their_format() {
     let block = encode_rows(&rows);
     assert_eq!((block[0], decode_rows(&block)), (4, Ok(rows)));
     let claimant = Claimant {
+        client: None,
         token: Some("t".into()),
         is_reader: true,
     };
     lines.push(format!("token {}", claimant.bind(&wake.token, &SECRET)));
     let found = lines.join("\n");
     assert!(found == include_str!("golden-pools.txt").trim_end(), "now:\n{found}");
+}
+
+/// Golden, as above.
+#[test]
+fn the_commands_and_rows_of_log_format_10_keep_their_format() {
+    let mut cluster = Cluster::controlled(pull(Some("*"), &[]), &["a", "b"]);
+    cluster.close("a");
+    cluster.notify(&cluster.outbox());
+    let (wake, failing) = (cluster.claim(), cluster.claim());
+    let failure = |disposition| StreamFailure {
+        disposition: Some(disposition),
+        ..pool::failed("b", None)
+    };
+    cluster.finish(&failing, vec![failure(Disposition::Interrupted)]);
+    let (claims, failures) = (wake.claims, vec![failure(Disposition::Park)]);
+    let actions = [
+        Action::Pool(PoolAction::Responded { claims, failures }),
+        Action::Pool(PoolAction::Rejected {
+            claims,
+            error: "e".into(),
+            cause: Cause::Cluster,
+        }),
+        Action::Control(ControlAction::Upgrade),
+        Action::Control(ControlAction::Pause {
+            incarnation: 1,
+            is_paused: true,
+        }),
+        Action::Control(ControlAction::Deny { claims, is_final: true }),
+        Action::Control(ControlAction::Lapse {
+            generation: 2,
+            timer_index: 3,
+            is_interrupted: true,
+        }),
+    ];
+    let mut commands = Vec::from(actions.map(|action| SubscriptionOp::act(id(), action)));
+    commands.push(SubscriptionOp::Notify(cluster.outbox()).into_command());
+    let mut lines = Vec::new();
+    for command in commands {
+        let (meta, body) = command.encode();
+        lines.push(format!("command {}", hex(&meta)));
+        assert_eq!((meta[0], Command::decode(&meta, body)), (10, Ok(command)));
+    }
+    for group in [&cluster.home, &cluster.streams] {
+        lines.extend(group.stored.rows.values().map(|value| format!("row {}", hex(value))));
+        let rows: Vec<ImageRow> = group.rows().into_iter().map(ImageRow::Subscription).collect();
+        let block = encode_rows(&rows);
+        assert_eq!((block[0], decode_rows(&block)), (5, Ok(rows)));
+    }
+    let found = lines.join("\n");
+    assert!(found == include_str!("golden-control.txt").trim_end(), "now:\n{found}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests of the subscription state machine, on two groups in memory: one with the subscription, one with the streams.
 
 mod audit;
+mod control;
 mod format;
 mod lifecycle;
 mod link;
@@ -10,7 +11,7 @@ mod pool;
 mod pool_model;
 mod wake;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -58,6 +59,8 @@ fn webhook(pattern: &str) -> CreateSubscription {
 struct Stored {
     rows: BTreeMap<Vec<u8>, Bytes>,
     streams: BTreeMap<StreamName, StreamTail>,
+    /// The incarnations that are closed.
+    closed: BTreeSet<u64>,
 }
 
 impl RowSource for Stored {
@@ -74,6 +77,12 @@ impl RowSource for Stored {
 
     fn stream(&self, stream: &StreamName) -> Result<Option<StreamTail>, BadFormat> {
         Ok(self.streams.get(stream).copied())
+    }
+
+    fn is_closed(&self, stream: &StreamName) -> Result<bool, BadFormat> {
+        Ok(self
+            .stream(stream)?
+            .is_some_and(|current| self.closed.contains(&current.incarnation)))
     }
 }
 

@@ -23,6 +23,7 @@ pub(super) fn failed(path: &str, delay_ms: Option<u64>) -> StreamFailure {
         stream: Some(name(path)),
         delay_ms,
         error: Some(format!("{path} is broken")),
+        disposition: None,
     }
 }
 
@@ -70,7 +71,7 @@ impl Cluster {
         *self.row().pool.expect("upgraded")
     }
 
-    fn progress(&self, path: &str) -> Progress {
+    pub(super) fn progress(&self, path: &str) -> Progress {
         self.link_row(path).and_then(|link| link.progress).expect("pending")
     }
 
@@ -79,7 +80,7 @@ impl Cluster {
     }
 
     /// Issues one webhook, if one is due.
-    fn post(&mut self) -> Option<WakeView> {
+    pub(super) fn post(&mut self) -> Option<WakeView> {
         let (after_generation, wake_ids) = (self.row().generation, vec![self.fresh_id()]);
         self.act(Action::Pool(PoolAction::Issue {
             after_generation,
@@ -91,7 +92,7 @@ impl Cluster {
         Some(view.granted(&row, &lease).expect("readable"))
     }
 
-    fn reject(&mut self, wake: &WakeView, cause: Cause) {
+    pub(super) fn reject(&mut self, wake: &WakeView, cause: Cause) {
         let (claims, error) = (wake.claims, "no".to_owned());
         assert_eq!(
             self.act(Action::Pool(PoolAction::Rejected { claims, error, cause })),
@@ -99,7 +100,7 @@ impl Cluster {
         );
     }
 
-    fn accept(&mut self, wake: &WakeView) {
+    pub(super) fn accept(&mut self, wake: &WakeView) {
         let outcome = self.act(Action::Delivered {
             claims: wake.claims,
             done: true,
@@ -435,6 +436,7 @@ fn a_pattern_that_names_the_default_bucket_matches_its_short_paths() {
 fn a_token_with_a_credential_hides_it_and_needs_its_secret() {
     let WakeView { claims, token, .. } = pull_pool(PoolLimits::default(), &["a"]).claim();
     let claimant = Claimant {
+        client: None,
         token: Some("access".to_owned()),
         is_reader: true,
     };
