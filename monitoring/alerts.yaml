@@ -380,6 +380,17 @@ groups:
             accumulates in the journal.
           runbook: docs/cold.md#what-can-go-wrong
 
+      # Aggregated by cluster and over time, so that a change of leader does not reset `for`.
+      - alert: HoldfastAuditFailed
+        expr: max by (job) (max_over_time(holdfast_cold_audit_failed[2m])) > 0
+        for: 15m
+        labels:
+          severity: page
+        annotations:
+          summary: The object store of {{ $labels.job }} has failed its audit
+          description: Objects are missing, or the backup cannot be read or written. A restore may fail or lose data.
+          runbook: docs/object-store.md#audit
+
       # Only leaders know how far their groups are backed up, and a new one doesn't while the cold store fails.
       - alert: HoldfastBackupBehind
         expr: >-

@@ -595,6 +595,22 @@ tests:
                 Requests have failed at a rate of 1 per second for 15 minutes. Cold data cannot be read, and new data accumulates in the
                 journal.
               runbook: docs/cold.md#what-can-go-wrong
+  # An object stays missing while the leader changes; another cluster rewrites its backup.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_cold_audit_failed{job="holdfast",instance="a:4437",group="0"}', values: '1x8 stale' }
+      - { series: 'holdfast_cold_audit_failed{job="holdfast",instance="b:4437",group="0"}', values: '_x9 0 1x20' }
+      - { series: 'holdfast_cold_audit_failed{job="holdfast-2",instance="c:4437",group="0"}', values: '1x3 0x20' }
+    alert_rule_test:
+      - { eval_time: 12m, alertname: HoldfastAuditFailed, exp_alerts: [] }
+      - eval_time: 17m
+        alertname: HoldfastAuditFailed
+        exp_alerts:
+          - exp_labels: { severity: page, job: holdfast }
+            exp_annotations:
+              summary: The object store of holdfast has failed its audit
+              description: Objects are missing, or the backup cannot be read or written. A restore may fail or lose data.
+              runbook: docs/object-store.md#audit
   # The backup of group 0 stops, and its new leader knows of none; that of group 1 is two minutes old.
   - interval: 1m
     input_series:

@@ -78,6 +78,8 @@ pub const STEPS: &[Step] = &[
         .installs(&["ci/typescript/run install"]),
     Step::new("ecosystem", "the official state package, and the requests of Electric Agents and the official proxy", |shell| script(shell, "ci/ecosystem/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .installs(&["ci/ecosystem/run install"]),
+    Step::new("stores", "tiering, the audit and a restore on MinIO and SeaweedFS", stores).needs(SERVER).after(&["monitoring"]).in_background()
+        .only_in_full(&["ci/s3/stores", "storage/s3/src/"]).installs(&["ci/s3/stores install"]),
     Step::new("python", "the built Python client: lints, types, installation, tests, and its example in a browser", |shell| script(shell, "ci/python/run")).needs(SERVER).after(&["ecosystem"]).in_background()
         .installs(&["ci/python/run install"]),
     Step::new("python-faults", "both APIs of the Python client and its README in the black-box suite", |shell| with_server(shell)?.run(&["ci/python/run", "faults"])).needs(SERVER).after(&["python"]).in_background()
@@ -87,7 +89,7 @@ pub const STEPS: &[Step] = &[
     Step::new("client-runtimes", "the same suite in Bun, Deno and workerd", client_runtimes).needs(SERVER).after(&["tools", "clients"]).in_background()
         .only_in_full(&["clients/typescript/src/"]).installs(&["ci/clients/run install bun deno workerd"]),
     // It fills disks as fast as it can, so only simulations run beside it.
-    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "monitoring", "examples", "typescript", "ecosystem", "python", "python-faults"]).in_background()
+    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "monitoring", "stores", "examples", "typescript", "ecosystem", "python", "python-faults"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
         .only_in_full(&["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),
@@ -214,6 +216,12 @@ fn differential(shell: &Shell) -> Result<()> {
     let shell = shell.with("DIFFERENTIAL", builds::test_binary(&shell, "--test", "differential")?);
     let shell = shell.with("CLI", builds::test_binary(&shell, "--bin", "holdfast")?);
     shell.run(&["ci/differential/run", "--seeds", "300"])
+}
+
+fn stores(shell: &Shell) -> Result<()> {
+    let shell = with_server(shell)?;
+    let shell = shell.with("KILL9", builds::test_binary(&shell, "--test", "kill9")?);
+    shell.run(&["ci/s3/stores"])
 }
 
 fn cluster(shell: &Shell) -> Result<()> {

@@ -33,7 +33,7 @@ pub(crate) async fn set_aside(disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<(
     quarantine::set_aside(disk.clone()).await.map_err(failed)?;
     let text = format!(
         "quarantined the corrupt data in {}; this node is now rebuilt from its peers. Delete that directory \
-         afterwards",
+         only after `holdfast cluster status` reports a healthy cluster",
         aside.display()
     );
     let fields = json!({ "folder": aside });

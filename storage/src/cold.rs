@@ -29,6 +29,15 @@ pub trait ColdStore: Send + Sync + 'static {
     /// Those of the store.
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>>;
 
+    /// As [`ColdStore::list`] without a prefix, but with the objects of other programs, whose names need not be valid
+    /// keys. The caller can then skip ranges of them.
+    ///
+    /// # Errors
+    /// Those of the store.
+    fn list_unfiltered(&self, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
+        self.list("", after, limit)
+    }
+
     /// Removes an object. A missing object isn't an error.
     ///
     /// # Errors

@@ -136,11 +136,18 @@ mod in_a_bucket {
                 moved(server).await;
             }
             wait_for_backup(&servers).await;
+            check_audit(&moto, &servers[0], &first).await;
+            wait_for_backup(&servers).await;
             let before = load.verify().await;
             servers.iter_mut().for_each(Server::kill);
             for server in &servers {
                 fs::remove_dir_all(server.data_dir()).unwrap();
             }
+
+            // A supervisor restarts the nodes.
+            servers.iter_mut().for_each(|server| server.start().unwrap());
+            until_page_has(&servers[1], "/readyz/cluster", "holds a backup of cluster").await;
+            servers.iter_mut().for_each(Server::kill);
 
             let verified = holdfast(&["backup", "verify", "--config", &first, "--streams", "--json"]).await;
             verified.assert(0, &[]);
@@ -164,15 +171,13 @@ mod in_a_bucket {
             }
             println!("{after}");
 
-            // Again, with a single node.
+            // Again, with a single node that restores by itself.
             wait_for_backup(&servers).await;
             servers.iter_mut().for_each(Server::kill);
             let alone = &mut servers[0];
             alone.settings.unset("cluster.routes");
             alone.settings.set("server.data_dir", folder.path().join("alone"));
-            let file = alone.write_config().unwrap();
-            let restored = holdfast(&["restore", "--config", &file]).await;
-            restored.assert(0, &[]);
+            alone.settings.set("cold.existing_backup", "restore");
             alone.start_ready().unwrap();
             assert_eq!(load.verify_at(&authorities[..1]).await, before);
         });
@@ -210,10 +215,47 @@ mod in_a_bucket {
         .await;
     }
 
+    async fn until_page_has(server: &Server, path: &str, text: &str) {
+        eventually(text, async || {
+            let response = get(&client(), &format!("{}{path}", server.url())).await;
+            let page = response
+                .map(|it| String::from_utf8_lossy(it.body()).into_owned())
+                .unwrap_or_default();
+            ensure(page.contains(text), page)
+        })
+        .await;
+    }
+
+    /// Deletes the backup, which must be rewritten, and for a moment the cold data, which the status must report.
+    async fn check_audit(moto: &Moto, server: &Server, config: &str) {
+        let bucket = S3ColdStore::open(moto.options("lost")).await.unwrap();
+        let mut copies = Vec::new();
+        for key in bucket.list_unfiltered(None, 10_000).await.unwrap() {
+            // The garbage collector may have deleted it.
+            if key.contains("/group-")
+                && let Ok(bytes) = bucket.get_range(&key, 0..1 << 30).await
+            {
+                bucket.delete(&key).await.unwrap();
+                copies.push((key, bytes));
+            } else if key.contains("/record/") {
+                bucket.delete(&key).await.unwrap();
+            }
+        }
+        until_page_has(server, "/cluster/nodes", "is missing from the object store").await;
+        for (key, bytes) in copies {
+            bucket.put_if_absent(&key, vec![bytes]).await.unwrap();
+        }
+        eventually("the backup is rewritten", async || {
+            let verified = holdfast(&["backup", "verify", "--config", config]).await;
+            ensure(verified.stdout.contains("The backup is complete"), verified.stdout)
+        })
+        .await;
+    }
+
     /// Removes an object for a moment: `backup verify` must name it.
     async fn check_missing_object(moto: &Moto, config: &str) {
         let bucket = S3ColdStore::open(moto.options("lost")).await.expect("the bucket");
-        let names = bucket.list("", None, 1000).await.expect("the names");
+        let names = bucket.list_unfiltered(None, 10_000).await.expect("the names");
         let key = names.iter().find(|key| key.contains("/group-")).expect("an object");
         let whole = bucket.get_range(key, 0..1 << 30).await.expect("the object");
         bucket.delete(key).await.expect("it goes");

@@ -23,7 +23,7 @@ pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_holdfast");
 
 /// The variables that the configurations of the tests refer to.
 const SECRETS: [(&str, &str); 3] = [
-    ("KILL9_SECRET", "secret"),
+    ("KILL9_SECRET", "secret-key"),
     ("KILL9_CLUSTER_SECRET", "that all nodes of the cluster have"),
     ("KILL9_OTHER_SECRET", "that no other node of the cluster has"),
 ];

@@ -39,6 +39,7 @@ rows! {
     StartupAwaitRoutes "startup_await_routes" "A route is unreachable or conflicts, or another node must bootstrap.",
     StartupAwaitMembers "startup_await_members" "A quarantine or a witness shows that the cluster exists.",
     StartupListen "startup_listen" "The bootstrap node listens for members.",
+    StartupAwaitRestore "startup_await_restore" "The S3 bucket holds a backup of the cluster, or cannot be searched.",
     StartupBootstrap "startup_bootstrap" "The node bootstraps a cluster.",
 
     RepairFromPeer "repair_from_peer" "A corrupt record is rewritten from a copy.",

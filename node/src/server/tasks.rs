@@ -116,6 +116,7 @@ async fn join_cluster(service: Arc<Service>, lifecycle: Arc<Lifecycle>, entropy:
             groups,
             membership,
             store,
+            existing_backup: service.config.cold.existing_backup,
             filled,
             entropy,
         }),
@@ -136,7 +137,9 @@ async fn join_cluster(service: Arc<Service>, lifecycle: Arc<Lifecycle>, entropy:
 /// Stops this node when a restored or recovered cluster has taken over its objects.
 async fn watch_owner(service: Arc<Service>, lifecycle: Arc<Lifecycle>, store: Arc<Store>) {
     let every = objects::heartbeat_every(service.config.cold.record_every);
-    let may_be_ours = |data| service.membership.awaits_roster() || service.membership.is_member_directory(data);
+    let membership = &service.membership;
+    // An earlier generation is the last one if the record of this one was deleted.
+    let may_be_ours = |generation, data| generation < membership.restore_count() || membership.may_be_owner(data);
     let because = objects::wait_for_new_owner(store, every, may_be_ours).await;
     tracing::error!(because, "the cluster was restored elsewhere");
     lifecycle.end(FatalError::TakenOver(because));

@@ -19,6 +19,7 @@
 //! | `subscriptions`, `webhook_keys` | pull-wake and webhook subscriptions; the keys that sign webhooks |
 //! | `expiry` | expiry and retention |
 //! | `cold_data`, `tiering` | data in an object store; single rounds of tiering and garbage collection |
+//! | `backup` | the audit of the object store, empty nodes on a used store, and restored copies |
 //! | `access`, `quotas` | rights and limits |
 //! | `authorization` | private responses, missing permissions, and the end of a live read's authorization |
 //! | `permissions`, `own_permissions` | exact names and templates; the permissions of a request's token |
@@ -34,6 +35,7 @@
 mod access;
 mod admin;
 mod authorization;
+mod backup;
 mod buckets;
 mod budgets;
 mod catch_up;

@@ -34,7 +34,7 @@ use crate::{
     three_nodes::{configs, end, until_status},
 };
 
-const DATA: &[u8] = b"acknowledged data";
+pub(crate) const DATA: &[u8] = b"acknowledged data";
 
 pub(crate) fn use_bucket(config: &mut Config) {
     config.cold.backend = ColdBackend::S3;
@@ -91,13 +91,13 @@ async fn without_replicas(node: &Environment, disk: MemoryDisk) -> Environment {
 }
 
 /// Creates the stream `a` with [`DATA`], as soon as its group has a leader.
-async fn write(server: &Server) {
+pub(crate) async fn write(server: &Server) {
     let put = async || server.call("PUT", "a", &TEXT, &DATA.repeat(1000)).await;
     until("the stream is created", async || put().await.status().is_success()).await;
 }
 
 /// Waits until the backup of this generation has all entries that are applied now. Files of other writers do not count.
-async fn until_backed_up(server: &Server, store: &FaultyStore, generation: u64) {
+pub(crate) async fn until_backed_up(server: &Server, store: &FaultyStore, generation: u64) {
     let (groups, cluster) = (server.node.groups(), server.node.status().membership.cluster.unwrap().0);
     let applied: Vec<_> = groups
         .ids()
@@ -263,6 +263,7 @@ fn a_backup_is_used_only_if_it_is_complete_and_of_the_same_generation() {
         let bootstrap = RestoringBootstrap {
             groups: service.groups.clone(),
             membership: service.membership.clone(),
+            existing_backup: config.cold.existing_backup,
             store: service.cold.clone(),
             entropy: lost.entropy.clone(),
             filled: Some(BTreeMap::new()).into(),

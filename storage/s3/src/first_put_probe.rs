@@ -53,6 +53,10 @@ impl ColdStore for ProbedOnFirstPut {
         self.cold.list(prefix, after, limit)
     }
 
+    fn list_unfiltered(&self, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
+        self.cold.list_unfiltered(after, limit)
+    }
+
     fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {
         self.cold.delete(key)
     }

@@ -48,6 +48,15 @@ const PREFIX_LEN_MAX: usize = 1024 - 1 - KEY_LEN_MAX;
 /// Larger than any object. Stores use signed 64-bit offsets.
 const OFFSET_MAX: u64 = i64::MAX as u64;
 
+/// Which names a listing returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Listing {
+    /// Valid keys, whose order is checked.
+    Keys,
+    /// All names. Their order is not checked, because stores with real directories list `a/b` before `a.txt`.
+    Unfiltered,
+}
+
 /// A [`ColdStore`] in a bucket. It needs a tokio runtime, unless [`S3ColdStore::with_config`] got another client and timer.
 pub struct S3ColdStore {
     client: Client,
@@ -174,7 +183,13 @@ impl S3ColdStore {
         }
     }
 
-    async fn keys(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<String>, ColdError> {
+    async fn keys(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+        listing: Listing,
+    ) -> Result<Vec<String>, ColdError> {
         let prefix = format!("{}{prefix}", self.prefix);
         let mut last = after.map(|after| format!("{}{after}", self.prefix));
         let mut keys = Vec::new();
@@ -192,7 +207,8 @@ impl S3ColdStore {
             let response = request.send().await;
             let response = response.map_err(|error| self.address.error(&error, "ListObjectsV2", &prefix))?;
             for full in response.contents().iter().filter_map(|object| object.key()) {
-                let is_next = full.starts_with(&prefix) && last.as_deref().is_none_or(|last| full > last);
+                let is_sorted = listing == Listing::Unfiltered || last.as_deref().is_none_or(|last| full > last);
+                let is_next = full.starts_with(&prefix) && is_sorted;
                 let Some(key) = full.strip_prefix(&self.prefix).filter(|_| is_next) else {
                     let text = format!(
                         "ListObjectsV2 of {prefix} in S3 bucket {}: {full} follows {last:?}; the object store must \
@@ -202,7 +218,7 @@ impl S3ColdStore {
                     return Err(cold_error(io::ErrorKind::InvalidData, text));
                 };
                 // Other objects, for example the folder markers of consoles, aren't part of this store.
-                if check_key(key).is_ok() {
+                if listing == Listing::Unfiltered || check_key(key).is_ok() {
                     keys.push(key.to_owned());
                 }
                 last = Some(full.to_owned());
@@ -242,7 +258,12 @@ impl ColdStore for S3ColdStore {
 
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
         let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
-        Box::pin(async move { self.keys(&prefix, after.as_deref(), limit).await })
+        Box::pin(async move { self.keys(&prefix, after.as_deref(), limit, Listing::Keys).await })
+    }
+
+    fn list_unfiltered(&self, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
+        let after = after.map(str::to_owned);
+        Box::pin(async move { self.keys("", after.as_deref(), limit, Listing::Unfiltered).await })
     }
 
     fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {

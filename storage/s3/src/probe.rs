@@ -1,6 +1,6 @@
 //! Probe of a store: whether it fulfils the contract of the trait `ColdStore`. It runs once, at the start of a node.
 
-use std::{io, time::Duration};
+use std::{io, ops::Range, time::Duration};
 
 use aws_sdk_s3::config::AsyncSleep;
 use bytes::Bytes;
@@ -13,16 +13,21 @@ use super::{S3ColdStore, body::Pieces, error::cold_error, put::PutOutcome};
 const WRITERS: usize = 8;
 const ROUNDS: usize = 3;
 
+/// Suffixes of the keys that are listed, and those of them that are deleted first: more than fit into a page.
+const LISTED: [&str; 7] = ["/a/0", "/a/1", "/a/2", "/b/0", "/c/0", "/c/1", "/d"];
+const DELETED: Range<usize> = 1..4;
+const PAGE_KEYS: usize = 2;
+
 /// Attempts of a throttled request, and the pause before the second one. Each further pause is twice as long: 12.7 s in all.
 const THROTTLED_ATTEMPTS_MAX: u32 = 8;
 const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
 
 impl S3ColdStore {
     /// Checks that the bucket exists, that the credentials may write, read, list and delete objects, and that concurrent puts of one
-    /// name store only one object. Throttled requests are retried.
+    /// name store only one object. It also checks paged listings. Throttled requests are retried.
     ///
     /// `name` must not have been used for a probe of this bucket; letters, digits, `_` and `-`. The probe writes the objects
-    /// `probe-<name>-<round>` and deletes them. After a crash they remain, and can be deleted at any time.
+    /// `probe-<name>-*` and deletes them. After a crash they remain, and can be deleted at any time.
     ///
     /// # Errors
     /// [`io::ErrorKind::Unsupported`] if an object may be overwritten: this store must not be used. Otherwise those of the store.
@@ -33,7 +38,54 @@ impl S3ColdStore {
             let deleted = self.retry_throttled(0, || self.delete(&key)).await;
             result.and(deleted)?;
         }
+        let prefix = format!("probe-{name}-list");
+        let keys = LISTED.map(|suffix| format!("{prefix}{suffix}"));
+        let result = self.probe_listings(&prefix, &keys).await;
+        result.and(self.delete_all(&keys).await)
+    }
+
+    /// Lists pages that begin before, at and after deleted keys, which a versioned bucket keeps as delete markers.
+    async fn probe_listings(&self, prefix: &str, keys: &[String]) -> Result<(), ColdError> {
+        let puts = keys
+            .iter()
+            .map(|key| self.retry_throttled(0, move || self.put_if_absent(key, vec![Bytes::from_static(b"listed")])));
+        for put in join_all(puts).await {
+            // A retry after a lost response finds its own object.
+            if !matches!(put, Err(ColdError::Exists)) {
+                put?;
+            }
+        }
+        let deleted = &keys[DELETED];
+        self.delete_all(deleted).await?;
+        let mut starts = vec![None];
+        starts.extend(keys.iter().map(|key| Some(key.as_str())));
+        let mut pages = Vec::new();
+        for &after in &starts {
+            pages.push(self.retry_throttled(0, move || self.list(prefix, after, PAGE_KEYS)));
+        }
+        let pages = join_all(pages).await;
+        for (after, page) in starts.into_iter().zip(pages) {
+            let remaining = keys
+                .iter()
+                .filter(|key| Some(key.as_str()) > after && !deleted.contains(key));
+            let expected: Vec<String> = remaining.take(PAGE_KEYS).cloned().collect();
+            let defect = match page {
+                Ok(page) if page == expected => continue,
+                Ok(page) => format!(
+                    "the page after {} is {page:?} instead of {expected:?}",
+                    after.unwrap_or(prefix)
+                ),
+                Err(ColdError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => error.to_string(),
+                Err(error) => return Err(error),
+            };
+            return Err(self.unfit(&format!("its paged listings are incorrect ({defect})")));
+        }
         Ok(())
+    }
+
+    async fn delete_all(&self, keys: &[String]) -> Result<(), ColdError> {
+        let deletions = keys.iter().map(|key| self.retry_throttled(0, move || self.delete(key)));
+        join_all(deletions).await.into_iter().collect()
     }
 
     /// Checks that multipart uploads don't overwrite objects either. `name` as for [`S3ColdStore::probe`], which comes first.

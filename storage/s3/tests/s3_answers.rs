@@ -492,7 +492,10 @@ fn bucket(may_write: impl Fn(usize) -> bool) -> impl Fn(&Received) -> Reply {
                 answer("200 OK", "", "")
             }
             "GET" if request.path().trim_end_matches('/') == "/bucket" => {
-                let keys: Vec<String> = objects.keys().map(|path| path["/bucket/".len()..].to_owned()).collect();
+                let query = |name| request.query(name).unwrap_or_default().replace("%2F", "/");
+                let keys = objects.keys().map(|path| path["/bucket/".len()..].to_owned());
+                let keys = keys.filter(|key| key.starts_with(&query("prefix")) && *key > query("start-after"));
+                let keys: Vec<String> = keys.take(query("max-keys").parse().unwrap()).collect();
                 listed(&keys, None)
             }
             "GET" => match objects.get(request.path()) {
@@ -613,8 +616,8 @@ async fn a_store_that_is_probed_late_gets_no_object_before_the_probe_succeeds() 
     }
     assert_eq!(
         objects(&fake),
-        (27, 2),
-        "a single probe: three rounds of eight, and one more put in each"
+        (34, 2),
+        "a single probe: three rounds of eight, one more put in each, and seven keys to list"
     );
 }
 
@@ -630,31 +633,42 @@ async fn a_probe_with_a_used_name_fails_and_deletes_the_object() {
 
 #[tokio::test]
 async fn the_probe_tolerates_a_lost_response() {
-    let lost = AtomicUsize::new(0);
-    let inner: Mutex<Option<Vec<u8>>> = Mutex::default();
+    let (puts, reply) = (AtomicUsize::new(0), bucket(|writes| writes < 1));
     let fake = ScriptedStore::new(move |_, request| {
-        let mut object = inner.lock().unwrap();
-        match (request.method(), &*object) {
-            ("PUT", Some(_)) => refuse("412 Precondition Failed", "PreconditionFailed"),
-            ("PUT", None) => {
-                *object = Some(request.body.clone());
-                match lost.fetch_add(1, Ordering::Relaxed) {
-                    0 => Reply::Answer(Vec::new()),
-                    _ => answer("200 OK", "", ""),
-                }
-            }
-            ("GET", Some(_)) if request.query("list-type").is_some() => {
-                listed(&[request.query("prefix").unwrap().to_owned()], None)
-            }
-            ("GET", Some(body)) => answer("200 OK", "", std::str::from_utf8(body).unwrap()),
-            _ => {
-                *object = None;
-                answer("204 No Content", "", "")
-            }
-        }
+        let response = reply(request);
+        // The first put, and one for the listings.
+        let is_lost = request.method() == "PUT" && matches!(puts.fetch_add(1, Ordering::Relaxed), 0 | 30);
+        if is_lost { Reply::Answer(Vec::new()) } else { response }
     })
     .await;
     open(fake.options()).await.probe("one").await.unwrap();
+}
+
+#[tokio::test]
+async fn the_probe_rejects_a_store_with_incorrect_pages() {
+    // The page after a key: it repeats that key, ends at a delete marker, or has a deleted key.
+    for page in [&["a/0", "c/0"][..], &[], &["a/1", "c/0"]] {
+        let reply = bucket(|writes| writes < 1);
+        let page = Vec::from_iter(page.iter().map(|key| format!("probe-one-list/{key}")));
+        let fake = ScriptedStore::new(move |_, request| match request.query("start-after") {
+            Some(after) if after.ends_with("a%2F0") => listed(&page, None),
+            _ => reply(request),
+        })
+        .await;
+        let cold = open(fake.options()).await;
+        let error = cold.probe("one").await.unwrap_err();
+        assert_eq!(FailureCause::of(&error), FailureCause::Unsafe, "{error}");
+        assert!(error.to_string().contains("paged listings"), "{error}");
+        assert_eq!(cold.list("", None, 9).await.unwrap(), [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn an_unfiltered_listing_does_not_page_through_foreign_names() {
+    let fake = ScriptedStore::new(|_, _| listed(&["a/b c".into(), "a.txt".into()], Some(1))).await;
+    let names = open(fake.options()).await.list_unfiltered(None, 2).await.unwrap();
+    assert_eq!(names, ["a/b c", "a.txt"]);
+    assert_eq!(fake.requests().len(), 1);
 }
 
 #[tokio::test]

@@ -138,6 +138,9 @@ const METRICS: &[Metric<Node>] = metric_table! {
     Gauge "holdfast_cold_recorded_entries"
         "Last log index in the backup plus 1, for groups that this node leads."
         |node| node.backed_up_entries();
+    Gauge "holdfast_cold_audit_failed"
+        "1 if referenced objects are missing, or the backup is incomplete or failing, for groups that this node leads."
+        |node| node.failed_audits();
     Gauge "holdfast_cold_cache_bytes" "Size of the memory cache for objects, in bytes."
         |node| Samples::optional(node.service.cold.as_ref().map(|store| store.cached_bytes()));
 
@@ -243,6 +246,19 @@ impl Node {
             (labels("pull-wake", "delivered"), figures.wake_events_delivered),
             (labels("pull-wake", "failed"), figures.wake_events_failed),
         ])
+    }
+
+    fn failed_audits(&self) -> Samples {
+        let Some(store) = &self.service.cold else {
+            return Samples::optional(None::<u64>);
+        };
+        let groups = &self.service.groups;
+        let led = groups.ids().filter(|group| groups.leading_term(*group).is_some());
+        Samples::labelled(led.map(|group| {
+            let audit = store.audit(group);
+            let has_failed = audit.backup.is_some() || audit.objects.has_failed();
+            (vec![("group", group.to_string())], u64::from(has_failed))
+        }))
     }
 
     fn backed_up_entries(&self) -> Samples {

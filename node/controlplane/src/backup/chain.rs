@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::format::{SectionContent, StateName, sections_in};
+use super::format::{SectionContent, StateName, file_prefix, sections_in};
 use crate::ids::GroupId;
+use crate::objects::{Store, StoreError};
 
 /// The backup files of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,6 +58,16 @@ impl Chain {
 }
 
 impl BackupFiles {
+    /// Lists them, for a restore or an audit.
+    pub(super) async fn list(store: &Store, cluster: u128) -> Result<Self, StoreError> {
+        Ok(Self::among(cluster, store.names(&file_prefix(cluster), None).await?))
+    }
+
+    /// Whether this generation of the cluster has written any of them.
+    pub(super) fn has_generation(&self, generation: u64) -> bool {
+        self.files.iter().any(|file| file.generation == generation)
+    }
+
     /// Finds them among names; others are ignored.
     #[must_use]
     pub fn among(cluster: u128, names: impl IntoIterator<Item = String>) -> Self {

@@ -3,6 +3,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `worker` | the worker: when a group is written to the backup |
+//! | `worker::audit` | whether the store still has what was written |
 //! | `format` | the format of its files |
 //! | `chain` | what can be restored, by the names of the files |
 //! | `heartbeat` | shows in the object store that the cluster runs, so that it isn't restored meanwhile |

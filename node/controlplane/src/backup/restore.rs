@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `error` | why a backup cannot be read or restored |
 //! | `found` | the clusters in a bucket, and up to when their groups are backed up |
+//! | `guard` | keeps empty nodes from bootstrapping a new cluster over their backup |
 //! | `offline` | groups that run without a node |
 //! | `reader` | reads a backup |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
@@ -15,6 +16,7 @@
 
 mod error;
 mod found;
+mod guard;
 pub(crate) mod offline;
 mod reader;
 mod replay;
@@ -87,27 +89,44 @@ pub async fn prepare(
         None if settings.cluster_name.is_empty() => owner.groups,
         configured => configured.unwrap_or(GROUPS_DEFAULT),
     };
-    if owner.groups != groups {
-        return Err(RestoreError::GroupCount {
-            cluster,
-            stored: owner.groups,
-            configured: groups,
-        });
-    }
+    check_groups(cluster, &owner, groups)?;
     settings.groups = Some(groups);
-    let membership = ClusterMembership::open(disk, settings.clone())
+    let membership = ClusterMembership::open(disk, settings)
         .await
         .map_err(|error| match error {
             IdentityError::Mismatch(Mismatch::OtherGroups { .. }) => RestoreError::ForeignDirectory,
             error => error.into(),
         })?;
+    take_over(store, &membership, cluster, (last, owner), now_ms, progress).await
+}
+
+fn check_groups(cluster: UniqueId, owner: &Owner, configured: u32) -> Result<(), RestoreError> {
+    match owner.groups {
+        stored if stored == configured => Ok(()),
+        stored => Err(RestoreError::GroupCount {
+            cluster,
+            stored,
+            configured,
+        }),
+    }
+}
+
+/// Succeeds the last owner of a cluster that no longer runs, and records the restore in the data directory.
+async fn take_over(
+    store: Arc<Store>,
+    membership: &ClusterMembership,
+    cluster: UniqueId,
+    (last, owner): (u64, Owner),
+    now_ms: u64,
+    progress: &mut dyn Progress,
+) -> Result<Found, RestoreError> {
     membership.may_restore()?;
     wait_for_silence(&store, cluster, progress).await?;
     let found = found::found(&store, cluster, &owner, progress).await?;
     let ours = Owner {
         data: membership.status().data.0,
-        cluster_name: settings.cluster_name,
-        groups,
+        cluster_name: membership.status().cluster_name,
+        groups: owner.groups,
         at_ms: now_ms,
     };
     let generation = last + 1;

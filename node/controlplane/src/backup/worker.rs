@@ -8,15 +8,18 @@
 //! A state is written again when the log after it has grown to several times its size, or has many pieces. So backups
 //! are a small multiple of what was appended, and a restore never reads more.
 
+mod audit;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use net::rng::RngStream;
 use net::rt::{self, Instant, Quantum};
 use rand::RngExt;
 
-use super::chain::{BackupFiles, Chain};
-use super::format::{FileBuilder, Section, SectionContent, StateName, file_prefix};
+use super::chain::BackupFiles;
+use super::format::{FileBuilder, Section, SectionContent, StateName};
 use crate::ids::GroupId;
 use crate::objects::{Put, Store, StoreError};
 use crate::service::Service;
@@ -40,6 +43,9 @@ const READ_BYTES: Quantum = Quantum::new(2048..=1 << 20);
 /// shared file is kept for all its groups.
 const ROUNDS_PER_STATE: u32 = 256;
 
+/// The longest pause between two checks whether an audit is due.
+const POLL: Duration = Duration::from_secs(2);
+
 /// Why a round of the backup was abandoned.
 #[derive(Debug, thiserror::Error)]
 enum BackupError {
@@ -50,11 +56,13 @@ enum BackupError {
 }
 
 /// How far one group is backed up.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct GroupProgress {
     term: u64,
     /// The first entry that is not backed up; none while no state is.
     next: Option<u64>,
+    /// What `next` was before backup files were lost.
+    next_before_loss: Option<u64>,
     state_bytes: u64,
     /// Bytes of a state whose last part is still to come.
     partial_state_bytes: u64,
@@ -68,35 +76,26 @@ struct GroupProgress {
 /// Backs up the groups that this node leads, until it is dropped. Apart from tiering, which may take long.
 pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng: RngStream) {
     let every = service.config.cold.record_every;
+    let poll = POLL.min(service.config.cold.sweep_every);
     let mut worker = BackupWorker {
         service,
         store,
         rng,
         generation: None,
+        audited_at: None,
+        verified_at: Instant::now(),
         groups: BTreeMap::new(),
         obsolete: BTreeMap::new(),
     };
+    let mut next_round = Instant::now() + every;
     loop {
-        rt::sleep(every.mul_f64(worker.rng.random_range(0.8..1.2))).await;
-        let Some(cluster) = worker.store.cluster().filter(|_| worker.store.is_verified()) else {
-            continue;
-        };
-        let (began, groups) = (Instant::now(), &worker.service.groups);
-        let applied: Vec<_> = groups.ids().map(|group| groups.applied(group)).collect();
-        if let Err(because) = worker.round(cluster).await {
-            tracing::warn!(because = because.to_string(), "backup failed; will retry");
+        rt::sleep_until(next_round.min(Instant::now() + poll)).await;
+        let is_due = Instant::now() >= next_round;
+        if let Some(cluster) = worker.store.cluster() {
+            worker.step(cluster, is_due).await;
         }
-        // Also for groups that wrote nothing: garbage collection depends on it, and a new leader has no report yet.
-        for (group, group_progress) in &worker.groups {
-            let next = group_progress.next.unwrap_or(0);
-            let is_complete = applied[group.index()].is_some_and(|applied| applied.index < next);
-            worker.store.update_report(*group, |report| {
-                report.recorded_entries = next;
-                report.backed_up_until = is_complete.then_some(began).or(report.backed_up_until);
-            });
-        }
-        for group in worker.service.groups.ids() {
-            worker.retain_log(group);
+        if is_due {
+            next_round = Instant::now() + every.mul_f64(worker.rng.random_range(0.8..1.2));
         }
     }
 }
@@ -107,6 +106,10 @@ struct BackupWorker {
     rng: RngStream,
     /// See [`Store::generation`]; none before it was read.
     generation: Option<u64>,
+    /// When the last audit ended; `None` after a failure.
+    audited_at: Option<Instant>,
+    /// When the store was last seen to be verified, or the node started.
+    verified_at: Instant,
     /// The groups that this node leads.
     groups: BTreeMap<GroupId, GroupProgress>,
     /// Files that no group needs, and since when this is known.
@@ -114,8 +117,41 @@ struct BackupWorker {
 }
 
 impl BackupWorker {
+    /// Audits the backup and adds to it, as far as either is due, and publishes the result.
+    async fn step(&mut self, cluster: u128, is_round_due: bool) {
+        let (began, groups) = (Instant::now(), self.service.groups.clone());
+        let applied: Vec<_> = groups.ids().map(|group| groups.applied(group)).collect();
+        let audited = self.audit(cluster).await;
+        let writes = match &audited {
+            Ok(is_behind) => *is_behind || is_round_due,
+            Err(BackupError::Store(StoreError::TakenOver { .. })) => false,
+            // Uploads may work while listings fail.
+            Err(_) => is_round_due,
+        };
+        let mut result = audited.map(drop);
+        if writes && self.store.is_verified() {
+            result = result.and(self.round(cluster).await);
+        }
+        if let Err(because) = &result {
+            tracing::warn!(because = because.to_string(), "backup failed; will retry");
+            self.audited_at = None;
+        }
+        // Also for groups that wrote nothing: garbage collection depends on it, and a new leader has no report yet.
+        for (group, group_progress) in &self.groups {
+            let next = group_progress.next.unwrap_or(0);
+            let is_complete = result.is_ok() && applied[group.index()].is_some_and(|applied| applied.index < next);
+            self.store.update_report(*group, |report| {
+                report.recorded_entries = next;
+                report.backed_up_until = is_complete.then_some(began).or(report.backed_up_until);
+            });
+        }
+        for group in groups.ids() {
+            self.publish_audit(group, result.as_ref().err());
+            self.retain_log(group);
+        }
+    }
+
     async fn round(&mut self, cluster: u128) -> Result<(), BackupError> {
-        self.refresh_groups(cluster).await?;
         let led: Vec<GroupId> = self.groups.keys().copied().collect();
         let (mut file, mut without_log) = (FileBuilder::default(), Vec::new());
         for group in &led {
@@ -139,56 +175,9 @@ impl BackupWorker {
         Ok(())
     }
 
-    /// Finds out which groups this node leads, and how far the new ones are backed up.
-    async fn refresh_groups(&mut self, cluster: u128) -> Result<(), BackupError> {
-        let terms: BTreeMap<GroupId, u64> = self
-            .service
-            .groups
-            .ids()
-            .filter_map(|group| Some((group, self.service.groups.leading_term(group)?)))
-            .collect();
-        self.groups
-            .retain(|group, group_progress| terms.get(group) == Some(&group_progress.term));
-        if terms.len() == self.groups.len() {
-            return Ok(());
-        }
-        let generation = match self.generation {
-            Some(known) => known,
-            None => {
-                let membership = &self.service.membership;
-                self.store
-                    .generation(cluster, |data| membership.is_member_directory(data))
-                    .await?
-            }
-        };
-        self.generation = Some(generation);
-        let backup_files = self.list_files(cluster).await?;
-        for (group, term) in terms {
-            self.groups.entry(group).or_insert_with(|| {
-                // A backup from before a restore is not continued.
-                let chain = if backup_files.generation(group) == Some(generation) {
-                    backup_files.chain(group)
-                } else {
-                    Chain::default()
-                };
-                GroupProgress {
-                    term,
-                    next: chain.end().map(|end| end + 1),
-                    // Their length is unknown, their number is known.
-                    state_bytes: 0,
-                    partial_state_bytes: 0,
-                    log_bytes: 0,
-                    log_rounds: chain.log.len().try_into().unwrap_or(u32::MAX),
-                    rest: (0, 0),
-                }
-            });
-        }
-        Ok(())
-    }
-
     /// Lists the backup, and the files that no group needs.
     async fn list_files(&mut self, cluster: u128) -> Result<BackupFiles, BackupError> {
-        let backup_files = BackupFiles::among(cluster, self.store.names(&file_prefix(cluster), None).await?);
+        let backup_files = BackupFiles::list(&self.store, cluster).await?;
         let now = Instant::now();
         let obsolete = backup_files.obsolete().map(|key| {
             let since = self.obsolete.get(key).copied().unwrap_or(now);

@@ -7,6 +7,8 @@
 //! Garbage stays for a grace period, for readers that are under way and nodes that lag. The period is measured by this
 //! leader from when it first saw the garbage, so that no clock matters. And it stays until the backup no longer refers
 //! to it, or a restored cluster would miss it.
+//!
+//! The same listing audits the group: every object that it references must exist.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,7 +23,7 @@ use super::local_space::GarbageTiming;
 use crate::ids::GroupId;
 use crate::objects::Store;
 use crate::objects::key_of;
-use crate::objects::{ToDelete, first_listed};
+use crate::objects::{ObjectAudit, ToDelete, first_listed};
 use crate::service::Service;
 use crate::stream::ObjectId;
 
@@ -31,6 +33,9 @@ const AT_ONCE: Quantum = Quantum::new(1..=8);
 /// How long the barrier may take.
 const DEADLINE: Duration = Duration::from_secs(5);
 
+/// The longest pause between two listings while objects are missing, so that the status soon shows their return.
+const RECHECK: Duration = Duration::from_secs(60);
+
 /// The garbage of one group, as its leader knows it in one term.
 #[derive(Debug, Default)]
 pub struct GarbageCollector {
@@ -38,6 +43,8 @@ pub struct GarbageCollector {
     listed_at: Option<Instant>,
     /// How long that took.
     listing: Duration,
+    /// Whether it lacked referenced objects.
+    has_missing: bool,
     /// The least free space at a listing since there was no garbage. What was found on a low disk goes early, also once other groups
     /// have made space.
     least_space: Option<Space>,
@@ -50,8 +57,9 @@ pub struct GarbageCollector {
 impl GarbageCollector {
     /// Whether it is time to list the objects.
     pub(super) fn is_due(&self, service: &Service) -> bool {
+        let limit = if self.has_missing { RECHECK } else { Duration::MAX };
         self.listed_at
-            .is_none_or(|listed_at| listed_at.elapsed() >= self.timing(service).sweep_every)
+            .is_none_or(|listed_at| listed_at.elapsed() >= self.timing(service).sweep_every.min(limit))
     }
 
     fn timing(&self, service: &Service) -> GarbageTiming {
@@ -164,7 +172,14 @@ impl GarbageCollector {
     ) -> Result<(), TieringError> {
         self.least_space = self.space(service);
         let began = Instant::now();
-        let stored = store.objects_of(group).await?;
+        // Before the listing, which may lack objects that are uploaded meanwhile.
+        let mut unlisted = service.groups.view(group).objects();
+        let stored = store.objects_of(group).await.inspect_err(|error| {
+            store.update_audit(group, |audit| audit.objects = ObjectAudit::Failed(error.to_string()));
+        })?;
+        for object in &stored {
+            unlisted.remove(object);
+        }
         self.listing = began.elapsed();
         // After the list, and before the rows: each object uploaded by now is either an open name or in the rows.
         let unsettled = service.names.unsettled(group, term);
@@ -188,6 +203,25 @@ impl GarbageCollector {
             .into_iter()
             .map(|object| (object, before.get(&object).copied().unwrap_or((now, applied))))
             .collect();
+        let missing = unlisted.into_keys().filter(|object| in_use.contains_key(object));
+        self.publish_audit(store, group, &missing.collect::<Vec<_>>());
         Ok(())
+    }
+
+    fn publish_audit(&mut self, store: &Store, group: GroupId, missing: &[ObjectId]) {
+        let Some(cluster) = store.cluster() else { return };
+        self.has_missing = !missing.is_empty();
+        let finding = missing.first().map_or(ObjectAudit::Complete, |first| {
+            let (count, first) = (missing.len() as u64, key_of(cluster, group, *first));
+            tracing::error!(
+                event = "objects_missing",
+                group = group.0,
+                count,
+                first,
+                "referenced objects are missing from the object store"
+            );
+            ObjectAudit::Missing { count, first }
+        });
+        store.update_audit(group, |audit| audit.objects = finding);
     }
 }

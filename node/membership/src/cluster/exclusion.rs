@@ -4,15 +4,19 @@ use std::io;
 
 use net::rt;
 
-use super::{ClusterMembership, rejection::Excluded, startup::Peer};
+use super::{ClusterMembership, DeclaredStore, object_stores::StoreName, rejection::Excluded, startup::Peer};
+use crate::config::NodeRole;
 use crate::identity::{Exclusion, UniqueId};
 use crate::peer::HandshakePolicy;
 
 impl ClusterMembership {
     /// Stops this node if a member of its cluster, or of the one that it asks to join, shows that it is excluded.
     pub(super) fn stop_if_excluded_by(&self, peer: &Peer) {
-        let superseded = self.is_superseded_by(peer).then_some(Exclusion::IsSuperseded);
-        let Some(exclusion) = superseded.or(peer.extension.exclusion) else {
+        let exclusion = match self.has_other_history(peer) {
+            true => self.is_superseded_by(peer).then_some(Exclusion::IsSuperseded),
+            false => peer.extension.exclusion,
+        };
+        let Some(exclusion) = exclusion else {
             return;
         };
         let (mine, theirs) = (self.hello(), &peer.hello);
@@ -26,23 +30,51 @@ impl ClusterMembership {
         }
     }
 
-    /// Whether a peer belongs to this node's cluster as it was restored or recovered without this node.
-    fn is_superseded_by(&self, peer: &Peer) -> bool {
-        // A directory that had left the cluster cannot supersede it.
-        if self.observed().admission.has_left(peer.hello.data) {
-            return false;
-        }
+    /// Whether a restore or a forced recovery separates this node from a peer with the same cluster id.
+    fn has_other_history(&self, peer: &Peer) -> bool {
         let identity = self.identity();
-        let (Some(ours), Some(theirs), Some(restore)) =
-            (&identity.bootstrap, &peer.hello.bootstrap, peer.extension.restore)
-        else {
+        let (Some(ours), Some(theirs)) = (&identity.bootstrap, &peer.hello.bootstrap) else {
             return false;
         };
-        let is_later = identity.restore.is_none_or(|own| own.count < restore.count);
         // A member that joined under an earlier version may lack the counter; if the peer does not list it yet, it still lists the peer.
         let is_apart = theirs.member_with(identity.data) != Some(identity.member_id)
             && ours.member_with(peer.hello.data) != Some(peer.hello.member_id);
-        ours.cluster == theirs.cluster && is_later && is_apart
+        ours.cluster == theirs.cluster && identity.restore != peer.extension.restore && is_apart
+    }
+
+    /// Whether the other history of a peer began with a forced recovery of one of this node's fellow members. A restore
+    /// proves nothing, because its source may have been a copy of the S3 bucket.
+    fn is_superseded_by(&self, peer: &Peer) -> bool {
+        let (mine, theirs) = (self.hello(), &peer.hello);
+        let Some(restore) = peer
+            .extension
+            .restore
+            .filter(|restore| restore.count > self.restore_count())
+        else {
+            return false;
+        };
+        let mut observed = self.observed();
+        // A directory that had left the cluster cannot supersede it.
+        if observed.admission.has_left(theirs.data) {
+            return false;
+        }
+        observed.reported_restore = Some(restore.origin);
+        let own_store = observed.store.as_ref().unwrap_or(&StoreName::Private);
+        let their_store = own_store.compare(peer.extension.store.as_ref());
+        let is_copy = mine.cluster_name != theirs.cluster_name || their_store == DeclaredStore::OtherName;
+        // A recovery keeps the directory of its survivor. A restore uses only new directories, and needs a backup.
+        let mut members = theirs.bootstrap.iter().flat_map(|record| record.members.values());
+        let has_survivor = mine
+            .bootstrap
+            .is_some_and(|ours| members.any(|it| ours.member_with(it.data).is_some()));
+        let has_no_backup = observed.profile.role != NodeRole::Edge && !self.0.settings.has_bucket;
+        !is_copy && (has_survivor || has_no_backup)
+    }
+
+    /// Whether the owner of the S3 bucket with this id may be this node's cluster.
+    pub fn may_be_owner(&self, owner: UniqueId) -> bool {
+        let is_reported = self.observed().reported_restore == Some(owner);
+        self.awaits_roster() && !is_reported || self.is_member_directory(owner)
     }
 
     /// Stops this node.

@@ -16,6 +16,7 @@ use super::{
     rejection::Excluded,
     startup::{Data, Peer, Responses, Step},
 };
+use crate::decision_row::DecisionRow;
 use crate::identity::{BootstrapRecord, Member, UniqueId};
 use crate::ids::{GroupId, MemberId};
 use crate::peer::{HandshakePolicy, Peers};
@@ -25,6 +26,9 @@ const ROUND: Duration = Duration::from_millis(250);
 
 /// The longest pause between two questions to a route that does not answer, once the node serves.
 const ROUTE_PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The pause between two searches of the S3 bucket for a backup.
+const BACKUP_CHECK_PAUSE: Duration = Duration::from_secs(5);
 
 const LISTENING: &str = "this node is listening for members of an existing cluster before it bootstraps a new one";
 
@@ -44,6 +48,14 @@ pub trait GroupBootstrap: Send + Sync {
     /// # Errors
     /// What failed; the node cannot go on.
     fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), GroupError>>;
+
+    /// Checks that a new cluster would hide no backup. It may prepare the restore of one instead.
+    ///
+    /// # Errors
+    /// Why the node must wait. The check is then repeated.
+    fn check_backup(&self) -> BoxFuture<'_, Result<(), GroupError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 }
 
 /// How a node has joined its cluster.
@@ -116,7 +128,11 @@ impl ClusterMembership {
     pub async fn join_cluster(&self, peers: &Peers, groups: &dyn GroupBootstrap) -> Result<Joined, BootstrapError> {
         self.persist().await?;
         let mut listening_since: Option<Instant> = None;
-        let mut responses = Responses::default();
+        let mut next_backup_check = Instant::now();
+        let mut responses = Responses {
+            may_have_backup: self.0.settings.has_bucket,
+            ..Responses::default()
+        };
         loop {
             if let Some(excluded) = self.excluded() {
                 self.disable_directory(&excluded).await;
@@ -155,6 +171,20 @@ impl ClusterMembership {
                     self.wait_for(obstacles).await;
                     responses.asked = None;
                 }
+                Step::CheckBackup => {
+                    if Instant::now() >= next_backup_check {
+                        let obstacle = groups.check_backup().await.err().map(|error| error.to_string());
+                        next_backup_check = Instant::now() + BACKUP_CHECK_PAUSE;
+                        responses.may_have_backup = obstacle.is_some();
+                        self.set_backup_obstacle(obstacle);
+                    }
+                    let obstacle = self.observed().backup_obstacle.clone();
+                    if let Some(obstacle) = obstacle {
+                        DecisionRow::StartupAwaitRestore.record();
+                        self.wait_for(vec![obstacle]).await;
+                    }
+                    responses.asked = None;
+                }
                 Step::Listen => {
                     listening_since.get_or_insert_with(Instant::now);
                     self.wait_for(vec![LISTENING.into()]).await;
@@ -173,6 +203,18 @@ impl ClusterMembership {
         self.update_log_format();
         drop(rt::spawn("routes", self.clone().follow_routes(peers.clone())));
         Ok(Joined::Serving)
+    }
+
+    /// Tells operators and peers why the S3 bucket keeps this node from bootstrapping the cluster.
+    pub fn set_backup_obstacle(&self, obstacle: Option<String>) {
+        let mut observed = self.observed();
+        if observed.backup_obstacle != obstacle
+            && let Some(obstacle) = &obstacle
+        {
+            tracing::warn!(event = "bootstrap_blocked", "{obstacle}");
+        }
+        observed.waiting_for = Vec::from_iter(obstacle.clone());
+        observed.backup_obstacle = obstacle;
     }
 
     /// Stores the record of a new cluster.

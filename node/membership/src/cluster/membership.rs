@@ -98,6 +98,10 @@ pub(super) struct Observed {
     pub(super) exclusion: Option<Exclusion>,
     /// What the bootstrap waits for.
     pub(super) waiting_for: Vec<String>,
+    /// Why the S3 bucket keeps this node from bootstrapping the cluster.
+    pub(super) backup_obstacle: Option<String>,
+    /// The origin of a later restore that a peer has reported, and that only the object store can confirm.
+    pub(super) reported_restore: Option<UniqueId>,
     /// This node's object store.
     pub(super) store: Option<StoreName>,
     /// Whether this start has put its mark there.
@@ -314,6 +318,11 @@ impl ClusterMembership {
     /// The last restore or forced recovery of the cluster.
     pub fn last_restore(&self) -> Option<Restore> {
         self.0.restore.get().copied()
+    }
+
+    /// The restore counter: 0 if the cluster was never restored or recovered.
+    pub fn restore_count(&self) -> u64 {
+        self.last_restore().map_or(0, |restore| restore.count)
     }
 
     /// Whether this node belongs to a cluster.

@@ -221,6 +221,7 @@ impl HandshakePolicy for ClusterMembership {
                 witnesses.unwrap_or_default(),
             )
         };
+        let backup_obstacle = self.observed().backup_obstacle.clone().filter(|_| !is_member);
         let profile = self.profile();
         let is_closed = self.is_closed();
         let identity = self.identity();
@@ -233,6 +234,7 @@ impl HandshakePolicy for ClusterMembership {
             is_marked: Some(is_marked),
             witnesses,
             not_admitted,
+            backup_obstacle,
             profile,
             layout: identity.first_layout().cloned(),
             is_closed,

@@ -9,7 +9,7 @@ pub enum Excluded {
     /// Its node was removed or replaced, or its addition was cancelled.
     #[error(
         "the data directory {data} no longer belongs to cluster {cluster}: its node was removed or replaced, or its addition was \
-         cancelled. Delete the directory if you do not need its data"
+         cancelled. Keep the directory until you have verified that no data is missing"
     )]
     Removed {
         /// The id of the directory.
@@ -20,7 +20,8 @@ pub enum Excluded {
     /// It is an older copy of the node's directory.
     #[error(
         "the data directory of node {node} is an older copy, or another process uses a copy of it, so it may lack acknowledged writes. \
-         Start the node with its latest directory, or start it with an empty one and run `holdfast cluster replace {node}`"
+         Start the node with its latest directory, or keep this one, start it with an empty one \
+         and run `holdfast cluster replace {node}`"
     )]
     OlderCopy {
         /// The node.
@@ -56,7 +57,8 @@ pub enum Rejection {
     /// A single node would take the name of an existing cluster.
     #[error(
         "this data directory belongs to a single node, but the node at {address} reports that cluster `{cluster_name}` already exists: \
-         two histories cannot be merged. To join that cluster, start node {node} with an empty data directory"
+         two histories cannot be merged. To join that cluster, move this directory aside and start node {node} \
+         with an empty data directory"
     )]
     ClusterExists {
         /// This node.
@@ -69,7 +71,7 @@ pub enum Rejection {
     /// It was prepared for a restore, but a running cluster lists it as a member.
     #[error(
         "node {node} cannot restore a cluster: node {peer} belongs to cluster {cluster}, which lists node {node} as a member. To \
-         restore, start all other nodes with empty data directories; to join that cluster, delete the data directory of this node"
+         restore, move the data directories of all other nodes aside; to join that cluster, move that of this node aside"
     )]
     RestoreByMember {
         /// This node.

@@ -80,6 +80,17 @@ pub enum ColdBackend {
     S3,
 }
 
+/// What empty nodes do if their S3 bucket holds a backup of their cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExistingBackup {
+    /// They wait for an operator.
+    Wait,
+    /// They restore it.
+    Restore,
+    /// They bootstrap a new, empty cluster beside it.
+    Ignore,
+}
+
 /// What happens to connections without encryption where there could be one with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlainConnections {

@@ -36,8 +36,8 @@ mod validate;
 use draft::Draft;
 
 pub use choices::{
-    CacheScope, ClientCaExempt, ColdBackend, LogFormat, NodeRole, OnSnapshot, PlainConnections, ReadConsistency,
-    S3Addressing, S3Encryption, WriteRouting,
+    CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogFormat, NodeRole, OnSnapshot, PlainConnections,
+    ReadConsistency, S3Addressing, S3Encryption, WriteRouting,
 };
 pub use class::{is_conflict, shared_duration};
 pub use problem::{ConfigProblem, Location};

@@ -9,8 +9,8 @@ use std::time::Duration;
 use super::{
     BODY_MAX, Config, VERSION, VOTERS_DEFAULT,
     choices::{
-        CacheScope, ClientCaExempt, ColdBackend, LogFormat, NodeRole, OnSnapshot, PlainConnections, ReadConsistency,
-        S3Addressing, S3Encryption, WriteRouting,
+        CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogFormat, NodeRole, OnSnapshot, PlainConnections,
+        ReadConsistency, S3Addressing, S3Encryption, WriteRouting,
     },
     class::Class,
     format::{Boolean, List, Number, OneOf, Optional, Secret, Size, Text, Time},
@@ -391,7 +391,7 @@ settings! {
         /// Appends and snapshot parts of at least this size are uploaded directly to the object store, and the log holds only a
         /// reference. 0B disables it.
         reference: u64 = 4 * MIB, Size(0..=512 * MIB), Local;
-        /// How often a leader garbage-collects unreferenced objects.
+        /// How often a leader audits the object store and garbage-collects unreferenced objects.
         sweep_every: Duration = mins(10), Time(ms(100)..=days(7)), Local;
         /// How long an unreferenced object is kept for reads in flight and for lagging nodes. With "local", it is shortened to
         /// seconds while less than 30% of the disk is free.
@@ -399,6 +399,10 @@ settings! {
         /// How often a leader backs up its group, with `cold.backend = "s3"`. A lost cluster can be restored to its last backup.
         /// 0s disables backups; nodes must agree only on that.
         record_every: Duration = secs(30), Time(Duration::ZERO..=hours(24)), SameSwitch;
+        /// What an empty bootstrap node does if the S3 bucket holds a backup of its cluster.
+        existing_backup: ExistingBackup = ExistingBackup::Wait, OneOf(&[
+            ("wait", ExistingBackup::Wait), ("restore", ExistingBackup::Restore), ("ignore", ExistingBackup::Ignore),
+        ]), Local;
         /// Size of the memory cache for objects.
         cache: u64 = 64 * MIB, Size(0..=256 * GIB), Local;
         /// Size of the disk cache for objects, in the directory `cold-cache`. A restart empties it. 0B disables it.

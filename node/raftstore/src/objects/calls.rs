@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use net::rt::{self, Instant, Quantum};
 use serde::de::DeserializeOwned;
+use storage::disk::Fut;
 use storage::error::ColdError;
 
 use super::envelope::Kind;
@@ -15,7 +16,7 @@ use crate::ids::GroupId;
 use crate::stream::ObjectId;
 
 /// Names listed at once.
-const PAGE: Quantum = Quantum::new(4..=1000);
+pub(super) const PAGE: Quantum = Quantum::new(4..=1000);
 
 /// The longest file that is read whole, in bytes: owners and heartbeats. No more than a block, since larger reads get
 /// more time before they count as slow.
@@ -108,10 +109,17 @@ impl Store {
     /// # Errors
     /// If the object store is unreachable, or rejects the request.
     pub async fn page(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<String>, StoreError> {
+        self.retry_listing(|| self.backend.list(prefix, after, limit)).await
+    }
+
+    pub(super) async fn retry_listing<'a>(
+        &self,
+        list: impl Fn() -> Fut<'a, Result<Vec<String>, ColdError>>,
+    ) -> Result<Vec<String>, StoreError> {
         let mut backoff = retries(Instant::now() + self.options.patience);
         loop {
             count(&self.traffic.lists, 1);
-            let because = match rt::timeout_at(backoff.deadline, self.backend.list(prefix, after, limit)).await {
+            let because = match rt::timeout_at(backoff.deadline, list()).await {
                 Ok(Ok(page)) => return Ok(page),
                 Ok(Err(error)) => self.count_failure(StoreError::failed(error)),
                 Err(rt::Elapsed) => return Err(self.count_failure(StoreError::TimedOut)),

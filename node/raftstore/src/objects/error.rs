@@ -70,6 +70,15 @@ pub enum StoreError {
     /// The store may not be the one that the other members use.
     #[error("this node has not verified that it uses the object store of its cluster")]
     Unverified,
+    /// The store may be that of the original from whose copy this cluster was restored.
+    #[error(
+        "the objects are owned by generation {generation} of the cluster, which precedes its last restore or recovery; \
+         correct `s3.bucket`, `s3.prefix` or `s3.endpoint`"
+    )]
+    EarlierOwner {
+        /// The generation of that owner.
+        generation: u64,
+    },
     /// A restored cluster has taken over the objects.
     #[error("the objects are owned by another cluster, which was restored from them (generation {generation})")]
     TakenOver {

@@ -13,6 +13,8 @@
 //! | `cache`, `disk_cache` | blocks in memory and on the node's own disk |
 //! | `names` | names of objects, and those of them that a command of unknown outcome may refer to |
 //! | `garbage_report` | what will be deleted or rewritten, for operators |
+//! | `audit` | what a restore of a group would lack, for operators |
+//! | `discovery` | the clusters in a store that other programs may share |
 //! | `owner`, `claim` | which cluster the objects belong to |
 //! | `marks` | objects by which nodes recognise that they use the same store |
 //!
@@ -20,11 +22,13 @@
 //! [`Tiered`](crate::stream::Tiered) is committed, and only then, when the index is durable, may the segments of the journal
 //! go. A crash in between leaves an object that nothing refers to, never a hole.
 
+mod audit;
 mod blocking;
 mod blocks;
 mod cache;
 mod calls;
 mod claim;
+mod discovery;
 mod disk_cache;
 mod envelope;
 mod error;
@@ -37,6 +41,7 @@ mod packing;
 mod refetch;
 mod store;
 
+pub use audit::{Audit, ObjectAudit};
 pub use blocking::Blocking;
 pub use calls::Put;
 pub use claim::Owner;

@@ -116,15 +116,23 @@ impl Store {
             return Ok(());
         };
         let claiming = claimed.get_or_try_init(|| async {
-            if self.owner(cluster).await?.is_none() {
+            match self.owner(cluster).await? {
                 // If the name is taken, another node has claimed it.
-                self.claim_generation(cluster, *generation, owner).await?;
+                None => self.claim_generation(cluster, *generation, owner).await.map(drop),
+                Some((stored, _)) => self.check_not_earlier(stored),
             }
-            Ok(())
         });
         match rt::timeout_at(until, claiming).await {
             Ok(claimed) => claimed.copied(),
             Err(rt::Elapsed) => Err(StoreError::ClaimTimedOut),
+        }
+    }
+
+    /// Keeps a restored copy from changing the objects of its original.
+    fn check_not_earlier(&self, generation: u64) -> Result<(), StoreError> {
+        match &self.ownership_claim {
+            Some(claim) if generation < claim.generation => Err(StoreError::EarlierOwner { generation }),
+            _ => Ok(()),
         }
     }
 
@@ -150,7 +158,9 @@ impl Store {
     pub async fn generation(&self, cluster: u128, is_ours: impl Fn(UniqueId) -> bool) -> Result<u64, StoreError> {
         match self.owner(cluster).await? {
             None => Ok(0),
-            Some((generation, owner)) if !is_taken_over(generation, &owner, is_ours) => Ok(generation),
+            Some((generation, owner)) if !is_taken_over(generation, &owner, is_ours) => {
+                self.check_not_earlier(generation).map(|()| generation)
+            }
             Some((generation, _)) => Err(StoreError::TakenOver { generation }),
         }
     }
@@ -187,13 +197,14 @@ pub fn packed(kind: Kind, head: &impl Serialize) -> Packed {
     }
 }
 
-/// Waits until the objects of this node's cluster belong to another, and returns the reason to end.
-pub async fn wait_for_new_owner(store: Arc<Store>, every: Duration, is_ours: impl Fn(UniqueId) -> bool) -> String {
+/// Waits until the objects of this node's cluster belong to another, and returns the reason to end. `is_ours` is
+/// given the generation and the id of an owner.
+pub async fn wait_for_new_owner(store: Arc<Store>, every: Duration, is_ours: impl Fn(u64, UniqueId) -> bool) -> String {
     loop {
         rt::sleep(every).await;
         let Some(cluster) = store.cluster() else { continue };
         match store.owner(cluster).await {
-            Ok(Some((generation, owner))) if is_taken_over(generation, &owner, &is_ours) => {
+            Ok(Some((generation, owner))) if is_taken_over(generation, &owner, |data| is_ours(generation, data)) => {
                 return format!(
                     "cluster {} was restored elsewhere from its backup (generation {generation}), and this node \
                      belongs to the old cluster. Stop all nodes of the old cluster, and keep their data directories \
@@ -300,7 +311,7 @@ mod tests {
         net_testkit::run(async {
             let store = store();
             let ends = async || {
-                let waiting = wait_for_new_owner(store.clone(), Duration::from_millis(1), |_| false);
+                let waiting = wait_for_new_owner(store.clone(), Duration::from_millis(1), |_, _| false);
                 rt::timeout(Duration::from_millis(500), waiting).await.is_ok()
             };
             assert_eq!(store.claim_generation(7, 0, &owner(1)).await, Ok(true));
@@ -426,7 +437,7 @@ mod tests {
             let store = store();
             store.claim_generation(7, 0, &owner(1)).await.unwrap();
             let wait_for_new_owner =
-                wait_for_new_owner(store.clone(), Duration::from_millis(1), |data| data == UniqueId(1));
+                wait_for_new_owner(store.clone(), Duration::from_millis(1), |_, data| data == UniqueId(1));
             let waited = rt::timeout(Duration::from_secs(5), async {
                 let restoring = async {
                     rt::sleep(Duration::from_millis(20)).await;

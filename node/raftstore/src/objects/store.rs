@@ -20,6 +20,7 @@ use storage::disk::Disk;
 use storage::error::ColdError;
 use tokio::sync::Semaphore;
 
+use super::audit::{Audit, ObjectAudit};
 use super::cache::{BlockId, Cache};
 use super::claim::OwnershipClaim;
 use super::disk_cache::DiskCache;
@@ -160,6 +161,7 @@ pub(crate) struct State {
     pub(super) in_flight: BTreeMap<BlockId, InFlight>,
     /// The garbage reports of the groups that this node leads.
     report: BTreeMap<GroupId, GarbageReport>,
+    pub(super) audits: BTreeMap<GroupId, Audit>,
 }
 
 /// A call that fetches consecutive blocks.
@@ -190,6 +192,7 @@ impl Store {
             cache: Cache::new(options.cache_bytes),
             in_flight: BTreeMap::new(),
             report: BTreeMap::new(),
+            audits: BTreeMap::new(),
         };
         Self {
             backend,
@@ -258,6 +261,7 @@ impl Store {
     /// Removes the garbage report of a group that this node no longer leads.
     pub fn remove_report(&self, group: GroupId) {
         self.state().report.remove(&group);
+        self.update_audit(group, |audit| audit.objects = ObjectAudit::Pending);
     }
 
     /// The first entry of a group that is not in the backup, as far as this node has seen as its leader.

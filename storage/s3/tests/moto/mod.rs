@@ -18,7 +18,7 @@ use crate::ports::free_port;
 
 static RUNNING: Mutex<Weak<Moto>> = Mutex::new(Weak::new());
 
-/// The endpoint of another store, with the bucket `bucket`, the key `key` and the secret `secret`: see `ci/ceph/run`.
+/// The endpoint of another store, with the bucket `bucket`, the key `key` and the secret `secret-key`: see `ci/ceph/run`.
 const ENDPOINT: &str = "TEST_S3_ENDPOINT";
 
 /// The prefix there, so that runs don't interfere.
@@ -133,7 +133,7 @@ impl Moto {
             endpoint: Some(self.endpoint.clone()),
             path_style: true,
             access_key_id: Some("key".to_owned()),
-            secret_access_key: Some("secret".to_owned().into()),
+            secret_access_key: Some("secret-key".to_owned().into()),
             ..S3Options::new("bucket")
         }
     }

@@ -9,7 +9,7 @@ use super::reader::BackupReader;
 use super::{Progress, RestoreError};
 use crate::identity::UniqueId;
 use crate::ids::GroupId;
-use crate::objects::{Owner, Store, StoreError};
+use crate::objects::{Owner, Store};
 
 /// The backup of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -73,31 +73,18 @@ pub fn timestamp(ms: u64) -> String {
 
 /// The wanted cluster, or the only one there.
 pub(super) async fn choose(store: &Store, wanted: Option<UniqueId>) -> Result<UniqueId, RestoreError> {
-    let found = clusters(store).await?;
+    if let Some(wanted) = wanted
+        && store.holds_cluster(wanted.0).await?
+    {
+        return Ok(wanted);
+    }
+    let found = store.clusters().await?;
     match (wanted, found.as_slice()) {
         (_, []) => Err(RestoreError::NoCluster),
-        (Some(wanted), all) if all.contains(&wanted) => Ok(wanted),
         (Some(wanted), _) => Err(RestoreError::ClusterNotFound { wanted, found }),
         (None, [only]) => Ok(*only),
         (None, _) => Err(RestoreError::AmbiguousCluster { found }),
     }
-}
-
-/// The clusters with objects in a store.
-async fn clusters(store: &Store) -> Result<Vec<UniqueId>, StoreError> {
-    let (mut found, mut after) = (Vec::new(), None::<String>);
-    while let Some(name) = store.page("", after.as_deref(), 1).await?.pop() {
-        let cluster = name
-            .split_once('/')
-            .and_then(|(first, _)| first.parse::<UniqueId>().ok());
-        after = Some(match cluster {
-            // The next name after all of this cluster.
-            Some(cluster) => format!("{cluster}0"),
-            None => name,
-        });
-        found.extend(cluster);
-    }
-    Ok(found)
 }
 
 /// The last owner of a cluster's objects.

@@ -10,7 +10,7 @@ use net::rt::Mutex;
 use super::{GroupFound, RestoreError};
 use crate::ids::GroupId;
 use crate::{
-    backup::{BackupFiles, Chain, Head, Piece, Section, backup_frames, backup_head, file_prefix},
+    backup::{BackupFiles, Chain, Head, Piece, Section, backup_frames, backup_head},
     objects::Store,
 };
 
@@ -28,10 +28,9 @@ pub(crate) struct BackupReader {
 impl BackupReader {
     /// Lists the backup.
     pub(crate) async fn open(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, RestoreError> {
-        let names = store.names(&file_prefix(cluster), None).await?;
         Ok(Arc::new(Self {
             store: store.clone(),
-            backup_files: BackupFiles::among(cluster, names),
+            backup_files: BackupFiles::list(store, cluster).await?,
             heads: Mutex::default(),
         }))
     }

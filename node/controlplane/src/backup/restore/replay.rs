@@ -14,8 +14,10 @@ use net::rt::{self, Quantum};
 use tokio::sync::Mutex;
 
 use super::RestoreError;
+use super::guard;
 use super::reader::BackupReader;
 use crate::cluster::{ClusterMembership, GroupBootstrap, GroupError};
+use crate::config::ExistingBackup;
 use crate::ids::{GroupId, MemberId};
 use crate::objects::Store;
 use crate::replication::{Groups, Restoration};
@@ -51,6 +53,7 @@ pub struct RestoringBootstrap {
     pub groups: Groups,
     pub membership: ClusterMembership,
     pub store: Option<Arc<Store>>,
+    pub existing_backup: ExistingBackup,
     pub entropy: Arc<dyn Entropy>,
     /// The groups that wait for their members, once all are filled.
     pub filled: Mutex<Option<FilledGroups>>,
@@ -63,6 +66,14 @@ impl GroupBootstrap for RestoringBootstrap {
             Some(_) => Box::pin(std::future::ready(Ok(self.groups.has_members(group)))),
             None => self.groups.is_initialised(group),
         }
+    }
+
+    fn check_backup(&self) -> BoxFuture<'_, Result<(), GroupError>> {
+        Box::pin(async move {
+            let Some(store) = &self.store else { return Ok(()) };
+            let now_ms = self.groups.now_ms(GroupId(0));
+            Ok(guard::check(store, &self.membership, self.existing_backup, now_ms).await?)
+        })
     }
 
     fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), GroupError>> {

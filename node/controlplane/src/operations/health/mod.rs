@@ -6,6 +6,7 @@
 //! | `verdict` | judges the reports: pure |
 //! | `agreement` | settings and object stores that differ between members: pure |
 //! | `routes` | configured nodes that have not joined |
+//! | `audit` | what leaders have found missing in the object store: pure |
 //! | `outage` | which groups accept no writes, and whether only this node is affected: pure |
 //! | `placement` | tolerated zone failures, and the progress of moves: pure |
 //! | `metrics` | placement in `/metrics` |
@@ -14,6 +15,7 @@
 //! Nothing here touches the object store.
 
 mod agreement;
+mod audit;
 mod metrics;
 mod outage;
 mod placement;

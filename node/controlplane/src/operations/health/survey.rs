@@ -17,6 +17,7 @@ use super::routes::Routes;
 use crate::ids::{GroupId, MemberId};
 use crate::{
     admin_api::DiskCondition,
+    objects::{Audit, ObjectAudit},
     peer::{Message, NotExecuted},
     replication::Leader,
     service::Service,
@@ -92,6 +93,9 @@ pub(super) struct ReplicaReport {
     /// The age of the group's backup, if it leads the group and has completed one since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) backup_age_ms: Option<u64>,
+    /// Its findings in the object store, if it leads the group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) audit: Option<Audit>,
     /// How many entries are committed, if the request lacked that and a quorum confirms this member as the leader.
     pub(super) committed: Option<u64>,
     /// Another member that it has just confirmed as the leader, and how many entries are committed, if the request lacked that.
@@ -332,12 +336,25 @@ async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, 
         .cold
         .as_ref()
         .and_then(|store| store.report(group)?.backed_up_until);
+    let mut audit = service
+        .cold
+        .as_ref()
+        .filter(|_| leader == Leader::ThisNode)
+        .map(|store| store.audit(group));
+    if let Some(audit) = audit.as_mut().filter(|_| view.tier_sizes().objects == 0) {
+        audit.objects = ObjectAudit::Complete;
+    }
+    let lacks_objects = audit
+        .as_ref()
+        .is_some_and(|audit| matches!(audit.objects, ObjectAudit::Missing { .. }));
+    let backed_up_until = backed_up_until.filter(|_| !lacks_objects);
     ReplicaReport {
         // A released replica has a position, but none of the data.
         applied: if status.is_released { 0 } else { applied },
         hot_bytes: Some(view.tier_sizes().hot_bytes),
         incoming_bytes: status.incoming_bytes,
         backup_age_ms: backed_up_until.map(|until| until.elapsed().as_millis() as u64),
+        audit,
         committed: confirmed.filter(|_| leader == Leader::ThisNode).map(|index| index + 1),
         relayed: match leader {
             Leader::Other { node } => confirmed.map(|index| (node, index + 1)),

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{
     agreement::disagreements,
+    audit,
     outage::availability,
     survey::{MemberReport, Survey},
 };
@@ -53,6 +54,7 @@ pub(super) fn verdict(survey: &Survey, roster: &Roster, as_wanted: &[bool]) -> C
         .map(|(member, it)| (member.node(), &it.configuration));
     let disagreements = disagreements(&configurations.collect());
     problems.extend(disagreements.problems);
+    problems.extend(audit::problems(survey));
     let broken_links = broken_links(survey).into_iter();
     problems.extend(broken_links.map(|(from, to)| format!("node {} cannot reach node {}", from.node(), to.node())));
     if let Some(groups) = groups_where(survey, |group| !as_wanted[group]) {
@@ -154,7 +156,7 @@ fn intact_members(survey: &Survey, group: usize) -> BTreeSet<MemberId> {
 }
 
 /// "group 2" or "groups 0, 2". `None`: there is none.
-fn groups_where(survey: &Survey, holds: impl Fn(usize) -> bool) -> Option<String> {
+pub(super) fn groups_where(survey: &Survey, holds: impl Fn(usize) -> bool) -> Option<String> {
     let groups = (0..survey.groups.len()).filter(|group| holds(*group));
     let groups: Vec<String> = groups.map(|group| group.to_string()).collect();
     match groups.len() {
@@ -245,5 +247,10 @@ fn warnings(survey: &Survey, roster: &Roster) -> Vec<String> {
         let number = member.node();
         format!("node {number} avoids leadership: its disk is slow, or it has recently lacked the object store")
     });
-    few_voters.into_iter().chain(earlier).chain(impaired).collect()
+    few_voters
+        .into_iter()
+        .chain(earlier)
+        .chain(impaired)
+        .chain(audit::warning(survey))
+        .collect()
 }

@@ -64,6 +64,8 @@ pub(super) struct Responses {
     pub(super) witnesses: BTreeMap<NodeId, String>,
     /// Whether the step has been [`Step::Listen`] for long enough.
     pub(super) has_listened: bool,
+    /// Whether the S3 bucket may hold a backup of the cluster: no [`Step::CheckBackup`] has succeeded yet.
+    pub(super) may_have_backup: bool,
     /// The result of the last [`Step::ConfirmQuorum`].
     pub(super) quorum: Option<Result<(), String>>,
     /// How long the node has been waiting for responses.
@@ -91,6 +93,8 @@ pub(super) enum Step {
     Wait(Vec<String>),
     /// The same, when only the time is missing in which members of an existing cluster would connect to one of the nodes.
     Listen,
+    /// Search the S3 bucket for a backup that a new cluster would hide, and wait while there is one.
+    CheckBackup,
     /// Store the record of a new cluster with these members.
     Create(BTreeMap<MemberId, Member>),
     /// Initialise the groups that are not, then store that all are.
@@ -109,7 +113,7 @@ pub enum Denied {
     NoPeers,
     /// The data of an earlier quarantine is still there.
     #[error(
-        "this node was rebuilt before, so its disk may be failing; replace the disk or delete `damaged` in the data directory, then \
+        "this node was rebuilt before, so its disk may be failing; replace the disk or move `damaged` out of the data directory, then \
          restart the node"
     )]
     Occupied,
@@ -157,7 +161,10 @@ pub(super) fn decide(directory: &Directory, settings: &MembershipSettings, respo
         (Data::Corrupt { has_quarantine }, _) => with_corrupt_data(&identity, has_quarantine, responses),
         (Data::Open, Some(_)) if identity.bootstrapped => Step::Serve,
         (Data::Open, Some(record)) => Step::Initialise(record.clone()),
-        (Data::Open, None) => without_a_cluster(&identity, settings, responses),
+        (Data::Open, None) => match without_a_cluster(&identity, settings, responses) {
+            Step::Create(_) if responses.may_have_backup && identity.restored.is_none() => Step::CheckBackup,
+            step => step,
+        },
     }
 }
 
@@ -166,7 +173,7 @@ pub(super) fn row_of(step: &Step, directory: &Directory, responses: &Responses) 
     let has_witness =
         !responses.witnesses.is_empty() || responses.peers().any(|(_, it)| !it.extension.witnesses.is_empty());
     Some(match step {
-        Step::Ask(_) | Step::ConfirmQuorum => return None,
+        Step::Ask(_) | Step::ConfirmQuorum | Step::CheckBackup => return None,
         Step::Mismatch(_) => DecisionRow::StartupMismatch,
         Step::Refuse(Rejection::AlreadyRunning { .. }) => DecisionRow::StartupClone,
         Step::Refuse(Rejection::ClusterExists { .. }) => DecisionRow::StartupNameTaken,
@@ -296,6 +303,11 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
             0,
             format!("node {} has not bootstrapped the cluster yet", me.bootstrap_node_id),
         );
+        obstacles.extend(
+            responses
+                .peers()
+                .filter_map(|(_, peer)| peer.extension.backup_obstacle.clone()),
+        );
     }
     if !has_member {
         obstacles.extend(unsupported_role(settings, responses));
@@ -363,7 +375,7 @@ fn existed(me: &Hello, witness: NodeId, address: &str) -> String {
     let (node, name) = (me.member_id, &me.cluster_name);
     format!(
         "node {witness} at {address} reports that cluster `{name}` already exists, so no second one is bootstrapped. If the directory of \
-         node {node} is lost, run `holdfast cluster replace {node}`. To start over, stop all nodes, empty their data directories, and \
+         node {node} is lost, run `holdfast cluster replace {node}`. To start over, stop all nodes, move their data directories aside, and \
          start them again"
     )
 }

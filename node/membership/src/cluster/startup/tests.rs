@@ -92,6 +92,16 @@ fn the_bootstrap_node_creates_the_cluster_when_all_have_answered_and_none_has_on
 }
 
 #[test]
+fn only_a_restore_creates_a_cluster_before_the_search_for_a_backup() {
+    let responses = Responses {
+        may_have_backup: true,
+        ..answers([Ok(hello(2)), Ok(hello(3))])
+    };
+    assert_eq!(step(identity(1), &responses), Step::CheckBackup);
+    assert_eq!(step(restoring(), &responses), Step::Create(members(&[1, 2, 3])));
+}
+
+#[test]
 fn a_route_may_lead_to_the_node_itself_and_two_routes_to_one_node() {
     let all = answers([Ok(hello(1)), Ok(hello(2)), Ok(hello(2)), Ok(hello(3))]);
     assert_eq!(step(identity(1), &all), Step::Create(members(&[1, 2, 3])));
@@ -420,6 +430,7 @@ impl Case {
             quorum: self
                 .quorum
                 .map(|is_confirmed| is_confirmed.then_some(()).ok_or("no leader".into())),
+            may_have_backup: false,
             waited: self.waited,
         };
         let directory = Directory {

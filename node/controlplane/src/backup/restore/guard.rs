@@ -1,0 +1,92 @@
+//! Bootstrap guard: a new cluster over the backup of a lost one would report that acknowledged streams do not exist.
+
+use std::sync::Arc;
+
+use super::{RestoreError, check_groups, found, take_over};
+use crate::backup::file_prefix;
+use crate::cluster::ClusterMembership;
+use crate::config::ExistingBackup;
+use crate::identity::UniqueId;
+use crate::ids::NodeId;
+use crate::objects::{Store, StoreError};
+
+/// Why no cluster is bootstrapped.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Obstacle {
+    #[error("cannot search the S3 bucket for a backup of this cluster: {0}")]
+    Search(#[from] StoreError),
+    #[error(
+        "the S3 bucket holds a backup of cluster {cluster}, so no new cluster is bootstrapped. Restart node {node} \
+         with `cold.existing_backup = \"restore\"` to restore it, or with \"ignore\" to start empty; see \
+         docs/backup.md#restore-a-lost-cluster"
+    )]
+    Backup { cluster: UniqueId, node: NodeId },
+    #[error(
+        "the S3 bucket holds backups that may belong to this cluster, so no new cluster is bootstrapped: {clusters:?}. \
+         Stop node {node} and run `holdfast restore --cluster ID`, or restart it with \
+         `cold.existing_backup = \"ignore\"` to start empty"
+    )]
+    Ambiguous { clusters: Vec<UniqueId>, node: NodeId },
+    #[error("cannot restore the backup of cluster {cluster}: {error}")]
+    Restore {
+        cluster: UniqueId,
+        error: Box<RestoreError>,
+    },
+}
+
+/// Succeeds if the node may bootstrap its cluster: empty, or from a backup whose restore is now prepared.
+pub(super) async fn check(
+    store: &Arc<Store>,
+    membership: &ClusterMembership,
+    policy: ExistingBackup,
+    now_ms: u64,
+) -> Result<(), Obstacle> {
+    if policy == ExistingBackup::Ignore {
+        return Ok(());
+    }
+    let status = membership.status();
+    let (mut named, mut unnamed) = (Vec::new(), Vec::new());
+    for cluster in store.clusters().await? {
+        if store.page(&file_prefix(cluster.0), None, 1).await?.is_empty() {
+            continue;
+        }
+        match store.owner(cluster.0).await? {
+            Some((_, owner)) if owner.cluster_name == status.cluster_name => named.push(cluster),
+            Some((_, owner)) if !owner.cluster_name.is_empty() => {}
+            // A cluster that grew from a single node had no name when it claimed its objects.
+            _ => unnamed.push(cluster),
+        }
+    }
+    let node = status.node_id;
+    match (&named[..], &unnamed[..]) {
+        ([], []) => Ok(()),
+        (&[cluster], []) if policy == ExistingBackup::Wait => Err(Obstacle::Backup { cluster, node }),
+        (&[cluster], []) => {
+            let prepared = prepare(store, membership, cluster, now_ms).await.map_err(Box::new);
+            prepared.map_err(|error| Obstacle::Restore { cluster, error })
+        }
+        _ => Err(Obstacle::Ambiguous {
+            clusters: [named, unnamed].concat(),
+            node,
+        }),
+    }
+}
+
+async fn prepare(
+    store: &Arc<Store>,
+    membership: &ClusterMembership,
+    cluster: UniqueId,
+    now_ms: u64,
+) -> Result<(), RestoreError> {
+    let (generation, owner) = found::owner(store, cluster).await?;
+    check_groups(cluster, &owner, membership.groups())?;
+    // Reports an incomplete backup without the wait for heartbeats.
+    found::found(store, cluster, &owner, &mut ()).await?;
+    membership.set_backup_obstacle(Some(format!(
+        "checking that cluster {cluster} no longer runs, before its backup is restored"
+    )));
+    let found = take_over(store.clone(), membership, cluster, (generation, owner), now_ms, &mut ()).await?;
+    let as_of = found::timestamp(found.groups.iter().map(|group| group.at_ms).min().unwrap_or_default());
+    tracing::warn!(event = "automatic_restore", %cluster, as_of, "restoring the backup; later writes are lost");
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! Findings of the audit: what a restore of a group would lack. The group's leader keeps them up to date.
+
+use serde::{Deserialize, Serialize};
+
+use super::store::Store;
+use crate::ids::GroupId;
+
+/// The findings about one group. Members exchange them as JSON.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Audit {
+    /// What is wrong with the backup, as the predicate of a sentence. From the backup worker.
+    pub backup: Option<String>,
+    /// From the garbage collector.
+    pub objects: ObjectAudit,
+}
+
+/// Whether the objects that a group references exist.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ObjectAudit {
+    /// This leader has not listed them yet.
+    #[default]
+    Pending,
+    /// All of them exist.
+    Complete,
+    /// Some do not.
+    Missing {
+        /// How many.
+        count: u64,
+        /// The key of the first one.
+        first: String,
+    },
+    /// The listing failed with this error.
+    Failed(String),
+}
+
+impl ObjectAudit {
+    /// Whether objects are missing, or cannot be listed.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        matches!(self, Self::Missing { .. } | Self::Failed(_))
+    }
+}
+
+impl Store {
+    /// The findings about a group. They are meaningful only on its leader.
+    #[must_use]
+    pub fn audit(&self, group: GroupId) -> Audit {
+        self.state().audits.get(&group).cloned().unwrap_or_default()
+    }
+
+    /// Updates the findings about a group.
+    pub fn update_audit(&self, group: GroupId, change: impl FnOnce(&mut Audit)) {
+        change(self.state().audits.entry(group).or_default());
+    }
+}

@@ -1,0 +1,292 @@
+//! The audit of the object store, empty nodes on a used store, and restored copies.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use net::rt;
+use node::{
+    config::{Cold, Config, ExistingBackup},
+    server::Environment,
+};
+use node_testkit::time::until;
+use storage::cold::ColdStore;
+
+use crate::{
+    doubles::FaultyStore,
+    recovery::{DATA, until_backed_up, use_bucket, write},
+    server::{Server, environment, single_node, within},
+    three_nodes::{configs, end, three_in, until_status},
+};
+
+fn audited(config: &mut Config) {
+    use_bucket(config);
+    config.cold.sweep_every = Duration::from_millis(300);
+    config.cold.every = Duration::from_millis(50);
+    config.cold.hot_age = Duration::from_millis(100);
+    config.cold.patience = Duration::from_millis(200);
+}
+
+fn on(store: &Arc<FaultyStore>) -> Environment {
+    Environment {
+        cold: Some(store.clone()),
+        ..environment()
+    }
+}
+
+async fn start_empty(store: &Arc<FaultyStore>, policy: ExistingBackup) -> Server {
+    let mut config = single_node();
+    audited(&mut config);
+    config.cold.existing_backup = policy;
+    Server::start(config, on(store)).await
+}
+
+async fn backed_up_node() -> (Server, Arc<FaultyStore>) {
+    let store = Arc::default();
+    let server = start_empty(&store, ExistingBackup::Wait).await;
+    write(&server).await;
+    until("the data is tiered", async || server.node.groups().has_objects()).await;
+    until_backed_up(&server, &store, 0).await;
+    (server, store)
+}
+
+/// The objects whose keys contain `part`. Unreachable ones are empty.
+async fn objects(store: &FaultyStore, part: &str) -> Vec<(String, Bytes)> {
+    let mut found = Vec::new();
+    for key in store.list("", None, 1000).await.unwrap() {
+        if key.contains(part) {
+            found.push((
+                key.clone(),
+                store.get_range(&key, 0..u64::MAX).await.unwrap_or_default(),
+            ));
+        }
+    }
+    found
+}
+
+async fn delete(store: &FaultyStore, part: &str) -> Vec<(String, Bytes)> {
+    let deleted = objects(store, part).await;
+    assert!(!deleted.is_empty(), "{part}");
+    for (key, _) in &deleted {
+        store.delete(key).await.unwrap();
+    }
+    deleted
+}
+
+async fn put(store: &FaultyStore, objects: Vec<(String, Bytes)>) {
+    for (key, bytes) in objects {
+        store.put_if_absent(&key, vec![bytes]).await.unwrap();
+    }
+}
+
+async fn until_problem(server: &Server, part: &str) {
+    until(part, async || {
+        server.node.cluster_health().await.problems.concat().contains(part)
+    })
+    .await;
+}
+
+async fn until_healthy(server: &Server) {
+    until("the cluster is healthy", async || {
+        server.node.cluster_health().await.is_healthy
+    })
+    .await;
+}
+
+async fn until_waiting(server: &Server, part: &str) {
+    until(part, async || {
+        server.node.status().membership.waiting_for.concat().contains(part)
+    })
+    .await;
+    assert_eq!(server.node.status().membership.cluster, None);
+}
+
+async fn text_at(server: &Server, path: &str) -> String {
+    String::from_utf8_lossy(server.call_at("GET", path, &[], b"").await.body()).into_owned()
+}
+
+#[test]
+fn lost_backup_files_and_ownership_records_are_rewritten_in_every_generation() {
+    within(async {
+        let (mut server, store) = backed_up_node().await;
+        for (generation, lost) in (0..).zip(["/l", "/s", "/record/"]) {
+            until_backed_up(&server, &store, generation).await;
+            let owner = format!("/owner/{generation:016x}");
+            delete(&store, &owner).await;
+            delete(&store, lost).await;
+            until_backed_up(&server, &store, generation).await;
+            until("the owner is rewritten", async || {
+                !objects(&store, &owner).await.is_empty()
+            })
+            .await;
+            until_healthy(&server).await;
+            assert!(server.node.fatal().now_or_never().is_none());
+            end(vec![server]).await;
+            server = start_empty(&store, ExistingBackup::Restore).await;
+            until_status(&server, "/readyz/cluster", 200).await;
+            assert_eq!(server.read("a").await, DATA.repeat(1000));
+        }
+        end(vec![server]).await;
+    });
+}
+
+#[test]
+fn a_missing_object_is_reported_until_it_returns() {
+    within(async {
+        let (server, store) = backed_up_node().await;
+        let failed_audits = async || {
+            let metrics = text_at(&server, "/metrics").await;
+            metrics
+                .lines()
+                .filter(|it| it.starts_with("holdfast_cold_audit_failed") && it.ends_with(" 1"))
+                .count()
+        };
+        let lost = delete(&store, "/group-").await;
+        until_problem(&server, &lost[0].0).await;
+        assert_eq!(failed_audits().await, 1);
+        assert_eq!(
+            text_at(&server, "/cluster/nodes")
+                .await
+                .matches("backup_age_ms")
+                .count(),
+            3
+        );
+        put(&store, lost).await;
+        until_healthy(&server).await;
+        assert_eq!(failed_audits().await, 0);
+        end(vec![server]).await;
+    });
+}
+
+#[test]
+fn a_backup_that_cannot_be_rewritten_is_reported_and_has_no_age() {
+    within(async {
+        let (server, store) = backed_up_node().await;
+        store.unreachable.set("/record/", 0);
+        delete(&store, "/record/").await;
+        until_problem(&server, "is incomplete").await;
+        assert!(
+            text_at(&server, "/cluster/nodes")
+                .await
+                .matches("backup_age_ms")
+                .count()
+                < 4
+        );
+        store.unreachable.clear();
+        until_backed_up(&server, &store, 0).await;
+        until_healthy(&server).await;
+        store.unreachable.set("/owner/", 0);
+        until_problem(&server, "the backup of all groups is failing").await;
+        end(vec![server]).await;
+    });
+}
+
+#[test]
+fn an_empty_node_bootstraps_beside_a_backup_only_if_told_to() {
+    within(async {
+        let (server, store) = backed_up_node().await;
+        let cluster = server.node.status().membership.cluster.unwrap().to_string();
+        let expect_wait = async |policy, reason: &str| {
+            let empty = start_empty(&store, policy).await;
+            until_waiting(&empty, reason).await;
+            end(vec![empty]).await;
+        };
+        expect_wait(ExistingBackup::Restore, "is still running").await;
+        end(vec![server]).await;
+        expect_wait(ExistingBackup::Wait, &cluster).await;
+        store.unreachable.set("/owner/", 0);
+        expect_wait(ExistingBackup::Wait, "cannot search").await;
+        store.unreachable.clear();
+        delete(&store, "/s").await;
+        expect_wait(ExistingBackup::Restore, "no complete backup").await;
+
+        let second = start_empty(&store, ExistingBackup::Ignore).await;
+        write(&second).await;
+        until_backed_up(&second, &store, 0).await;
+        end(vec![second]).await;
+        expect_wait(ExistingBackup::Restore, "--cluster ID").await;
+    });
+}
+
+#[test]
+fn all_nodes_name_the_backup_of_the_single_node_from_which_they_may_have_grown() {
+    within(async {
+        let (server, store) = backed_up_node().await;
+        let cluster = server.node.status().membership.cluster.unwrap().to_string();
+        end(vec![server]).await;
+        let mut servers = Vec::new();
+        for config in configs(audited) {
+            servers.push(Server::start(config, on(&store)).await);
+        }
+        for server in &servers {
+            until_waiting(server, &cluster).await;
+        }
+        end(servers).await;
+    });
+}
+
+#[test]
+fn neither_a_restored_copy_nor_another_cluster_disturbs_the_original() {
+    within(async {
+        let (store, copied) = (Arc::default(), Arc::<FaultyStore>::default());
+        let originals = three_in(|| on(&store), audited).await;
+        write(&originals[0]).await;
+        until_backed_up(&originals[0], &store, 0).await;
+        put(&copied, objects(&store, "/").await).await;
+        let (mut config, directory) = (configs(audited).remove(0), on(&copied));
+        config.cold.existing_backup = ExistingBackup::Restore;
+        config.cluster.as_mut().unwrap().routes.clear();
+        let copy = Server::start(config.clone(), directory.clone()).await;
+        until_status(&copy, "/readyz/cluster", 200).await;
+        assert_eq!(copy.read("a").await, DATA.repeat(1000));
+        end(vec![copy]).await;
+
+        // It gets the routes and the store of the original.
+        let routes = originals
+            .iter()
+            .map(|it| it.node.service().config.advertised().to_owned());
+        config.cluster.as_mut().unwrap().routes = routes.collect();
+        let copy = Server::start(
+            config,
+            Environment {
+                cold: Some(store.clone()),
+                ..directory
+            },
+        )
+        .await;
+        until_problem(&copy, "owned by generation 0").await;
+        let other = start_empty(&store, ExistingBackup::Wait).await;
+        write(&other).await;
+        rt::sleep(Duration::from_secs(2)).await;
+        assert!(originals.iter().all(|it| it.node.fatal().now_or_never().is_none()));
+        until_healthy(&originals[0]).await;
+        end(originals.into_iter().chain([copy, other]).collect()).await;
+    });
+}
+
+/// The rates in `docs/object-store.md`, with all intervals a hundredth of their defaults.
+#[test]
+fn an_idle_node_sends_the_documented_requests() {
+    within(async {
+        let mut config = single_node();
+        audited(&mut config);
+        let period = Cold::default().sweep_every / 100;
+        config.cold.sweep_every = period;
+        let server = Server::start(config, environment()).await;
+        let traffic = || server.node.service().cold.as_ref().unwrap().traffic().now();
+        rt::sleep(period / 2).await;
+        let before = traffic();
+        rt::sleep(period).await;
+        let after = traffic();
+        let sent = [
+            after.puts - before.puts,
+            after.deletes - before.deletes,
+            after.gets - before.gets,
+            after.lists - before.lists,
+        ];
+        for (sent, documented) in sent.into_iter().zip([60, 60, 60 + 1, 60 + 4 + 2]) {
+            assert!(sent.abs_diff(documented) <= 1, "{before:?} {after:?}");
+        }
+        end(vec![server]).await;
+    });
+}
