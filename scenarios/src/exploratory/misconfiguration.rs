@@ -38,6 +38,15 @@ pub(super) fn misconfiguration(source: &RngSource) -> Scenario {
     with_light_load("misconfiguration", shape, procedures)
 }
 
+pub(super) fn backup_loss(source: &RngSource) -> Scenario {
+    let mut procedures = faults(["lose-objects", "restart-empty", "start-restored-copy"]);
+    procedures.shuffle(&mut source.stream("backup loss"));
+    Scenario {
+        has_ledger: true,
+        ..with_light_load("backup-loss", Shape::of(3, 2).with_cold(), procedures.into())
+    }
+}
+
 pub(super) fn corrupt_recovery() -> Scenario {
     let recovery = faults(["reconfigure", "force-recovery anyone"]);
     Scenario {

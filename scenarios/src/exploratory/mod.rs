@@ -211,6 +211,8 @@ scenarios! {
         "a leader's disk stalls, a majority is down, a quarantine is denied, and the journal of a stopped node is inspected";
     "misconfiguration" = misconfiguration::misconfiguration,
         "Raft timeouts and object stores differ between nodes; empty and stale nodes must not create a second history";
+    "backup-loss" = misconfiguration::backup_loss,
+        "objects vanish from the store, a supervisor restarts empty nodes, and a restored copy meets its original";
     "corrupt-recovery" = |_| misconfiguration::corrupt_recovery(),
         "a forced recovery, in some seeds from two directories with different corrupt records";
     "impeded-joins" = |_| misconfiguration::impeded_joins(),

@@ -117,6 +117,7 @@ pub(super) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::Reconfigure
         | Fault::AddBucket
         | Fault::Restore { .. }
+        | Fault::RestartEmpty
         | Fault::ForceRecovery(_)
         | Fault::Misconfigure(_)
         | Fault::ChangeTimeouts(_)
@@ -143,6 +144,8 @@ pub(super) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::PauseOperation
         | Fault::JoinWithOtherStore
         | Fault::StartStranger
+        | Fault::StartRestoredCopy
+        | Fault::LoseObjects
         | Fault::CloneNode(_)
         | Fault::StartFormerMember
         | Fault::DenyQuarantine(_)

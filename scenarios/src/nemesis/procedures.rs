@@ -84,6 +84,9 @@ impl Procedures {
                 Fault::Restore { nodes: restored },
             ),
             (when(self.may_roll_back && nodes > 1, 3), Fault::ForceRecovery(anyone())),
+            (when(self.may_roll_back && self.has_backup, 1), Fault::RestartEmpty),
+            (when(self.has_backup, 1), Fault::LoseObjects),
+            (when(is_redundant && self.has_backup, 1), Fault::StartRestoredCopy),
             (1, Fault::Misconfigure(anyone())),
             (when(is_redundant, 2), Fault::CloneNode(anyone())),
             (when(self.has_former_member, 4), Fault::StartFormerMember),
@@ -118,6 +121,7 @@ impl Procedures {
                 self.has_many_voters = *nodes > 3;
                 self.nodes = *nodes;
             }
+            Fault::RestartEmpty => self.follow(&Fault::Restore { nodes: self.nodes }),
             Fault::ForceRecovery(_) => {
                 self.has_former_member = true;
                 self.has_many_voters = false;

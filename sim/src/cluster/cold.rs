@@ -202,7 +202,8 @@ impl Cluster {
         }
         // No node runs that could delete anything, or name the cluster.
         let Some(cluster) = running else { return Ok(()) };
-        let stored = self.0.cold.objects().keys();
+        let mut stored = self.0.cold.objects().keys();
+        stored.extend(self.state().lifecycle.vanished.iter().cloned());
         if self.has_backup()
             && let Some(key) = unowned_object(&stored)
         {

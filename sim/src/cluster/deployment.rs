@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node::Environment;
-use node::config::{Cluster as ClusterSection, ColdBackend, Config, NodeRole};
+use node::config::{Cluster as ClusterSection, ColdBackend, Config, ExistingBackup, NodeRole};
 use node::ids::NodeId;
 use node::stream::LOG_FORMAT;
 use storage::cold::ColdStore;
@@ -29,6 +29,7 @@ pub(super) struct Deployment {
     /// The node that takes itself for the bootstrap node, and has no `cluster.routes`.
     pub(super) without_routes: Option<u32>,
     pub(super) backend: ColdBackend,
+    pub(super) existing_backup: ExistingBackup,
     /// Whether sizes and intervals differ from those of the [`Shape`].
     pub(super) is_retuned: bool,
     /// The learner that was made a storage node, for a forced recovery.
@@ -42,6 +43,7 @@ impl Deployment {
             bootstrap_node: 1,
             without_routes: None,
             backend: shape.config.cold.backend,
+            existing_backup: shape.config.cold.existing_backup,
             is_retuned: false,
             promoted: None,
         }
@@ -117,6 +119,12 @@ impl Cluster {
             NodeRole::Storage | NodeRole::Learner => deployment.backend,
         };
         let has_routes = deployment.without_routes != Some(id);
+        // The search for a backup would hide whether a node without routes finds its cluster.
+        config.cold.existing_backup = if has_routes {
+            deployment.existing_backup
+        } else {
+            ExistingBackup::Ignore
+        };
         let others = self.deployed().into_iter().filter(|other| has_routes && *other != id);
         let routes: Vec<String> = others.map(|other| self.machine(other).authority()).collect();
         let bootstrap_node = if routes.is_empty() {

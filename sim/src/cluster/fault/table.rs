@@ -409,6 +409,18 @@ faults! { |cluster|
         nodes: u32 = "to {}",
     } = "restore", healed by NOTHING, Procedure => cluster.queue("restore the cluster", cluster.clone().restore(*nodes));
 
+    /// All disks are lost, and a supervisor restarts the nodes. They must wait until their backup is restored.
+    RestartEmpty = "restart-empty", healed by NOTHING, Procedure
+        => cluster.queue("restart empty nodes", cluster.clone().restart_empty_nodes());
+
+    /// Backup files, ownership records or cold data vanish from the object store. They must be rewritten or reported.
+    LoseObjects = "lose-objects", healed by NOTHING, Procedure
+        => cluster.queue("lose objects", cluster.clone().lose_objects());
+
+    /// A cluster that was restored from a copy of the S3 bucket gets the routes of the original, which must not exit.
+    StartRestoredCopy = "start-restored-copy", healed by NOTHING, Procedure
+        => cluster.queue("start a restored copy", cluster.clone().restore_beside_cluster(true));
+
     /// All other nodes are lost, and the cluster is recovered from this one. The latest writes may be lost.
     ForceRecovery(whom: Target) = "force-recovery", healed by NOTHING, Procedure
         => cluster.queue("force a recovery", cluster.clone().force_recovery(whom.clone()));

@@ -7,6 +7,8 @@
 //! | `membership.rs` | grow, shrink, replace a disk, rebuild a node from its peers |
 //! | `configuration.rs` | restart with other settings, add an S3 bucket |
 //! | `recovery.rs` | restore from a backup, forced recovery |
+//! | `empty_nodes.rs` | a supervisor that restarts the nodes after the loss of all disks |
+//! | `vanished_objects.rs` | objects that another program deletes |
 //! | `mistakes.rs` | a wrong configuration, a clone, a former member |
 //! | `timeouts.rs` | Raft timeouts that differ between nodes |
 //! | `other_store.rs` | nodes with another object store |
@@ -28,6 +30,7 @@
 mod admin_drill;
 mod availability;
 mod configuration;
+mod empty_nodes;
 mod impairment;
 mod impeded_join;
 mod inspection;
@@ -46,6 +49,7 @@ mod slow_network;
 mod strangers;
 mod tiering;
 mod timeouts;
+mod vanished_objects;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -91,6 +95,8 @@ pub(super) struct Lifecycle {
     /// The data directory that left the cluster last.
     former_member: Option<DirectoryCopy>,
     rollbacks: Vec<Rollback>,
+    /// The objects that the procedure has deleted, and no node.
+    pub(super) vanished: BTreeSet<String>,
     /// How often each procedure was completed.
     completed: BTreeMap<&'static str, u64>,
 }

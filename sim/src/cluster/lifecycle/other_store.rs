@@ -125,7 +125,7 @@ impl Cluster {
     }
 
     /// The status on a member whose store is the right one.
-    async fn status(&self) -> Option<ClusterHealth> {
+    pub(super) async fn status(&self) -> Option<ClusterHealth> {
         let mut right = self.storage_nodes().into_iter().map(|id| self.machine(id));
         let machine = right.find(|machine| machine.state().other_store.is_none())?;
         let node = machine.node()?;

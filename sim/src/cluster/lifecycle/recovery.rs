@@ -56,6 +56,16 @@ impl Cluster {
 
     /// All nodes are lost under load, and the cluster is restored with so many.
     pub(crate) async fn restore(self, nodes: u32) -> Outcome {
+        self.lose_cluster(nodes).await?;
+        let is_clustered = self.deployed().len() > 1;
+        self.change_deployment(|deployment| deployment.is_clustered = is_clustered);
+        self.restore_by_command().await;
+        self.start_restored().await;
+        Ok(())
+    }
+
+    /// All nodes are lost under load. So many empty machines are deployed, but not started.
+    pub(super) async fn lose_cluster(&self, nodes: u32) -> Outcome {
         require(self.has_backup(), "the cluster has no backup")?;
         self.wait_for_backup().await;
         let unsaved = Duration::from_millis(self.rng().random_range(0..1500));
@@ -74,14 +84,18 @@ impl Cluster {
             state.is_spare = machine.id > nodes;
             state.is_held = true;
         }
-        self.change_deployment(|deployment| {
-            deployment.is_clustered = nodes > 1;
-            deployment.bootstrap_node = 1;
-        });
+        self.change_deployment(|deployment| deployment.bootstrap_node = 1);
+        Ok(())
+    }
+
+    pub(super) async fn restore_by_command(&self) {
         self.state().lifecycle.waiting_for = "the restore is not prepared".into();
         if let Err(error) = self.prepare_restore().await {
             self.report("restore-completion", format!("the restore failed: {error}"));
         }
+    }
+
+    pub(super) async fn start_restored(&self) {
         self.record_rollback();
         self.deployed().into_iter().for_each(|id| self.release(id));
         self.settle().await;
@@ -89,7 +103,6 @@ impl Cluster {
         if self.chance(0.5) {
             self.recover_superseded_member().await;
         }
-        Ok(())
     }
 
     /// The operator finds a directory of the cluster from before its restore, and tries to recover from it.

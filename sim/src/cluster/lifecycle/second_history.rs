@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use net::rt;
 use node::Node;
-use node::config::Config;
+use node::config::{Config, ExistingBackup};
 use node::ids::NodeId;
 
 use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
@@ -35,6 +35,8 @@ impl Cluster {
         }
         let run = async |id: u32, route: u32| {
             let mut config = self.config(id);
+            // Only the running members are to prevent the bootstrap.
+            config.cold.existing_backup = ExistingBackup::Ignore;
             if let Some(section) = &mut config.cluster {
                 section.bootstrap_node_id = NodeId(first.into());
                 section.routes = vec![self.machine(route).authority()];

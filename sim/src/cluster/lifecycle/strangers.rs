@@ -1,4 +1,4 @@
-//! Nodes with another history are started beside the cluster, with its name and routes. Both kinds must exit.
+//! Nodes with another history are started beside the cluster, with its name and routes. None may harm it.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const RUNS_ALONE: Duration = Duration::from_secs(3);
 impl Cluster {
     pub(crate) async fn start_stranger(self) -> Outcome {
         match self.has_backup() && self.chance(0.5) {
-            true => self.restore_beside_cluster().await,
+            true => self.restore_beside_cluster(false).await,
             false => self.take_name().await,
         }
     }
@@ -37,8 +37,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// The backup is copied to another S3 bucket, and restored by a node that has routes to the running cluster.
-    async fn restore_beside_cluster(&self) -> Outcome {
+    /// The backup is copied to another S3 bucket, and restored by a node that has routes to the running cluster: from
+    /// the start, or only after it has completed the restore alone.
+    pub(crate) async fn restore_beside_cluster(self, begins_alone: bool) -> Outcome {
+        require(self.has_backup(), "the cluster has no backup")?;
         let (machine, config) = (&self.0.outsider, self.config_of_stranger().await?);
         self.wait_for_backup().await;
         let store = self.copy_of_store().await;
@@ -59,7 +61,12 @@ impl Cluster {
         };
         let prepared = self.engine().spawn_on(machine.host, "restore", prepare).await;
         self.kill_machine(machine, Down::Crash);
-        if matches!(prepared, Ok(Ok(_))) {
+        if matches!(prepared, Ok(Ok(_))) && begins_alone {
+            let mut alone = config.clone();
+            alone.cluster.iter_mut().for_each(|section| section.routes.clear());
+            self.run_unobserved(machine, alone, RUNS_ALONE).await;
+            self.run_unobserved(machine, config, RUNS_ALONE).await;
+        } else if matches!(prepared, Ok(Ok(_))) {
             self.expect_exit(config, "a restored node runs beside the cluster")
                 .await;
         }
