@@ -289,6 +289,12 @@ impl TestCluster {
         self.cluster.disk(node)
     }
 
+    /// The index of a node's machine.
+    #[must_use]
+    pub fn index(&self, node: usize) -> sim::index::SimulatedIndex {
+        self.cluster.index(node)
+    }
+
     /// `host:port` of a node.
     #[must_use]
     pub fn authority(&self, node: usize) -> String {

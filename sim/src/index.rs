@@ -90,6 +90,7 @@ struct State {
     /// Bytes written while the disk was full, since the last flush.
     buffered_bytes: usize,
     faults: IndexFaults,
+    corruption: Corruption,
     /// Lookups and scans so far, plus the rows that scans have returned.
     reads: u64,
     /// Counts restarts of the node: handles of an earlier incarnation fail.
@@ -99,6 +100,37 @@ struct State {
     /// RocksDB, whose answers are compared.
     #[cfg(feature = "rocks")]
     reference: Option<reference::Reference>,
+}
+
+/// The key at which reads fail until the index is wiped, as in a block that does not match its checksum.
+#[derive(Clone, Default)]
+struct Corruption(Option<Bytes>);
+
+impl Corruption {
+    fn check(&self, is_read: impl FnOnce(&[u8]) -> bool) -> io::Result<()> {
+        if self.0.as_deref().is_some_and(is_read) {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "a block of the index is corrupt",
+            ));
+        }
+        Ok(())
+    }
+
+    fn scan(&self, rows: &BTreeMap<Bytes, Bytes>, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        let page = memory::scan(rows, from, to, limit);
+        let reaches = |key: &[u8]| page.len() < limit || page.last().is_some_and(|(last, _)| key <= &last[..]);
+        self.check(|key| from <= key && key < to && reaches(key))?;
+        Ok(page)
+    }
+}
+
+struct CopiedView(BTreeMap<Bytes, Bytes>, Corruption);
+
+impl View for CopiedView {
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        self.1.scan(&self.0, from, to, limit)
+    }
 }
 
 /// The index as one incarnation of the node uses it.
@@ -117,6 +149,7 @@ impl SimulatedIndex {
             batches_flushed: 0,
             buffered_bytes: 0,
             faults: IndexFaults::default(),
+            corruption: Corruption::default(),
             reads: 0,
             incarnation: 0,
             rng: rng.stream("index"),
@@ -169,6 +202,7 @@ impl SimulatedIndex {
     /// The index was lost as a whole: its folder was removed, or its files were damaged.
     pub fn wipe(&self) {
         let mut state = self.lock();
+        state.corruption = Corruption::default();
         state.flushed.clear();
         state.unflushed.clear();
         state.rows.clear();
@@ -178,6 +212,30 @@ impl SimulatedIndex {
         state.reference_wipe();
         state.incarnation += 1;
         state.events.record(0, format_args!("index is lost"));
+    }
+
+    /// Makes a random row unreadable until the index is wiped.
+    pub fn corrupt_row(&self) {
+        let state = &mut *self.lock();
+        let nth = state.rng.random_range(0..state.rows.len().max(1));
+        let key = state.rows.keys().nth(nth).cloned().unwrap_or_default();
+        state
+            .events
+            .record(nth as u64, format_args!("index row {key:?} is corrupt"));
+        state.corruption = Corruption(Some(key));
+    }
+
+    /// Replaces a row durably, as corrupt memory does before a checksum is computed.
+    pub fn overwrite_row(&self, key: Bytes, value: Bytes) {
+        let mut state = self.lock();
+        state.flushed.insert(key.clone(), value.clone());
+        state.rows.insert(key, value);
+    }
+
+    /// Whether a row is unreadable.
+    #[must_use]
+    pub fn is_corrupt(&self) -> bool {
+        self.lock().corruption.0.is_some()
     }
 
     /// Copies the content, unflushed batches included.
@@ -377,6 +435,7 @@ impl Index for Mounted {
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
         let mut state = self.readable()?;
         state.reads += 1;
+        state.corruption.check(|corrupt| corrupt == key)?;
         let found = state.rows.get(key).cloned();
         #[cfg(feature = "rocks")]
         let found = state.compared(found, |rocksdb| rocksdb.get(key));
@@ -385,24 +444,32 @@ impl Index for Mounted {
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
         let mut state = self.readable()?;
-        let found = memory::scan(&state.rows, from, to, limit);
+        let found = state.corruption.scan(&state.rows, from, to, limit)?;
         state.reads += 1 + found.len() as u64;
         #[cfg(feature = "rocks")]
         let found = state.compared(found, |rocksdb| rocksdb.scan(from, to, limit));
         Ok(found)
     }
 
+    /// Not counted in [`SimulatedIndex::reads`], which measures the cost of requests.
+    fn scan_stored(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        let state = self.readable()?;
+        state.corruption.scan(&state.flushed, from, to, limit)
+    }
+
     fn view(&self) -> io::Result<Box<dyn View>> {
         let state = self.readable()?;
         #[cfg(feature = "rocks")]
         state.compared(state.all_rows(), reference::Reference::rows);
-        Ok(Box::new(memory::CopiedRows(state.rows.clone())))
+        Ok(Box::new(CopiedView(state.rows.clone(), state.corruption.clone())))
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
         let mut state = self.readable()?;
         state.reads += 1;
         let found = memory::last(&state.rows, from, to);
+        let first_read = found.as_ref().map_or(from, |(key, _)| &key[..]);
+        state.corruption.check(|key| first_read <= key && key < to)?;
         #[cfg(feature = "rocks")]
         let found = state.compared(found, |rocksdb| rocksdb.last(from, to));
         Ok(found)

@@ -33,6 +33,11 @@ pub(super) fn impaired_leader(source: &RngSource) -> Scenario {
     }
 }
 
+pub(super) fn index_corruption() -> Scenario {
+    let procedures = faults(["corrupt-index anyone", "corrupt-index leader-of-0"]);
+    with_light_load("index-corruption", Shape::of(3, 2), procedures.into())
+}
+
 pub(super) fn tiering_thresholds() -> Scenario {
     let mut shape = Shape::of(3, 1).with_cold();
     let cold = &mut shape.config.cold;

@@ -111,6 +111,8 @@ scenarios! {
         "bit rot, misdirected writes, lost disks and IOPS limits; a majority of the disks stays intact";
     "corrupt-records" = |_| disks::corrupt_records(),
         "different records are corrupted on all nodes, and repaired from the other replicas";
+    "index-corruption" = |_| degraded_operation::index_corruption(),
+        "a row in the index of a running node becomes unreadable, and the node is rebuilt from its peers";
     "partial-replay" = disks::partial_replay,
         "nodes restart with a lagging index, and replay only the end of a journal that may have corrupt records";
     "majority-disk-corruption" = |_| disks::majority_disk_corruption(),

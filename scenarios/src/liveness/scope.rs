@@ -101,7 +101,7 @@ pub(super) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::ColdFails { .. }
         | Fault::ColdLies { .. } => Scope::ObjectStore,
         Fault::LyingSync(_) | Fault::OlderDisk(_) => Scope::RestOfRun,
-        Fault::RebuildNode(whom) => Scope::Records(whom),
+        Fault::RebuildNode(whom) | Fault::CorruptIndex(whom) => Scope::Records(whom),
         Fault::ReplaceDisk(_)
         | Fault::LoseIndex(_)
         | Fault::LeaveAndRejoin(_)

@@ -77,6 +77,7 @@ impl Procedures {
             (when(nodes > 1, if is_redundant { 3 } else { 15 }), shrink),
             (when(is_redundant, 6), replace),
             (when(is_redundant, 2), Fault::RebuildNode(anyone())),
+            (when(is_redundant, 2), Fault::CorruptIndex(anyone())),
             (2, Fault::Reconfigure),
             (when(self.can_add_bucket, 2), Fault::AddBucket),
             (

@@ -11,7 +11,8 @@ use jepsen::workload::{appenders, readers};
 use net::rng::RngSource;
 use node::decision_row::DecisionRow;
 use node::ids::GroupId;
-use node::replication::IntegrityStatus;
+use node::keys::{Chunk, Key, Location};
+use node::replication::{IntegrityStatus, ScrubReport};
 use rand::RngExt;
 use scenarios::corpus::Failure;
 use scenarios::directed::{DirectedTest, TestCluster};
@@ -397,13 +398,101 @@ fn a_leader_repairs_what_a_follower_needs() {
         t.pass_ms(SETTLE_MS).await;
         corrupt(&t, leader, &appends(&t, leader)[20], part);
         t.heal().await;
-        if part == Part::Sector {
-            // Entries without a header are purged, which waits until they are no longer being sent to the follower.
-            t.pass_ms(SETTLE_MS).await;
-        }
         assert!(part != Part::Body || integrity(&t, leader).repaired > 0, "{case}");
         assert_all_serve(&t, &log, &acked, &case).await;
     });
+}
+
+/// One request for all records would take each peer three times its deadline.
+#[test]
+fn many_short_records_are_repaired_from_slow_peers() {
+    // The second is too slow even for the first request.
+    for (records, read_ms) in [(300, 10), (30, 100)] {
+        DirectedTest::seed(0x510e)
+            .set(uncached)
+            .set(without_logs)
+            .run(move |t| async move {
+                let log = t.create("log").await;
+                let mut acked = Vec::new();
+                for _ in 0..records {
+                    acked.push(t.stores(0, &log).await);
+                }
+                t.pass_ms(SETTLE_MS).await;
+                appends(&t, 2)
+                    .iter()
+                    .for_each(|record| corrupt(&t, 2, record, Part::Body));
+                for peer in 0..2 {
+                    t.disk(peer)
+                        .change(|faults| faults.slow.by = Duration::from_millis(read_ms));
+                }
+                let _starts_the_repair = t.read_locally(2, &log).await;
+                for _ in 0..15 {
+                    assert_eq!(integrity(&t, 2).without_copy, 0);
+                    t.pass_ms(1000).await;
+                }
+                t.inject(Fault::Isolate(t.at(2)));
+                assert_eq!(t.read_locally(2, &log).await, Ok(acked));
+            });
+    }
+}
+
+#[test]
+fn a_record_is_not_reported_lost_while_a_node_is_down() {
+    DirectedTest::seed(0xd0e5).set(uncached).run(|t| async move {
+        let (log, acked) = filled(&t).await;
+        t.pass_ms(SETTLE_MS).await;
+        t.inject(Fault::Crash(t.at(2)));
+        (0..2).for_each(|node| corrupt(&t, node, &appends(&t, node)[20], Part::Body));
+        let report = scrub(&t, 0).await;
+        assert_eq!((report.corrupt, report.without_copy), (1, 0));
+        t.heal().await;
+        t.pass_ms(SETTLE_MS).await;
+        assert_all_serve(&t, &log, &acked, "the intact copy is back").await;
+    });
+}
+
+async fn scrub(t: &TestCluster, node: usize) -> ScrubReport {
+    t.node(node).expect("it runs").groups().scrub().await.unwrap()
+}
+
+/// No node can be rebuilt here, so each keeps serving.
+#[test]
+fn a_wrong_reference_to_the_journal_is_reported_across_restarts_until_it_is_gone() {
+    for (nodes, segments, bytes) in [(1, 1000, 0), (1, 0, 1 << 30), (2, 0, 1)] {
+        DirectedTest::seed(0x1dec)
+            .set(|shape| shape.nodes = nodes)
+            .run(move |t| async move {
+                let (log, _) = filled(&t).await;
+                t.pass_ms(SETTLE_MS).await;
+                let mut rows = t.index(0).rows().into_iter();
+                let (key, row) = rows
+                    .find(|(key, _)| matches!(Key::decode(key), Ok(Key::Chunk { .. })))
+                    .unwrap();
+                let store = |row: Vec<u8>| t.index(0).overwrite_row(key.clone(), row.into());
+                let mut chunk = Chunk::decode(&row).unwrap();
+                let mut position = chunk.location.in_journal().unwrap();
+                position.segment += segments;
+                position.offset += bytes;
+                chunk.location = Location::Journal(position);
+                t.allow_majority_damage();
+                store(chunk.encode());
+                // The background scrubber checks only the bounds.
+                t.pass_ms(30_000).await;
+                assert_eq!(integrity(&t, 0).is_index_corrupt, bytes != 1);
+                assert!(scrub(&t, 0).await.index_corrupt);
+                t.pass_ms(100).await;
+
+                t.inject(Fault::PowerLoss(t.at(0)));
+                t.heal().await;
+                t.stores(0, &log).await;
+                assert!(integrity(&t, 0).is_index_corrupt);
+
+                store(row.to_vec());
+                assert_eq!(scrub(&t, 0).await.corrupt, 0);
+                t.pass_ms(SETTLE_MS).await;
+                assert!(!t.disk(0).files().iter().any(|name| name == "index.corrupt"));
+            });
+    }
 }
 
 /// With failing reads nothing can be repaired.
@@ -465,6 +554,7 @@ fn a_record_that_is_corrupt_on_all_nodes_is_reported_and_never_served() {
             let answer = t.read(node, &log).await;
             assert!(answer.is_err(), "{answer:?}");
             assert_eq!(integrity(&t, node).corrupt, 1);
+            assert_eq!(integrity(&t, node).without_copy, 1);
             t.stores(node, &other).await;
         }
         // Flips the bit back.

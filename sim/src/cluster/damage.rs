@@ -15,6 +15,7 @@ use super::exemptions::Exemption;
 use super::fault::Fault;
 use super::machine::{Machine, STOPPED};
 use crate::engine::{Down, HostId};
+use crate::index::SimulatedIndex;
 
 /// How long after the repair of its disk a node may still exit: it may have been frozen meanwhile.
 const EXITS_WITHIN: Duration = Duration::from_secs(8);
@@ -86,6 +87,12 @@ impl Cluster {
     /// From now on any number of nodes may be damaged: acknowledged data may be lost.
     pub fn allow_majority_damage(&self) {
         self.state().may_damage_all = true;
+    }
+
+    /// The index of a machine, counted from 0.
+    #[must_use]
+    pub fn index(&self, node: usize) -> SimulatedIndex {
+        self.0.machines[node].index.clone()
     }
 
     /// Deletes the index of a stopped node. Once its log was purged, the node cannot start, and no peer can repair that in place.

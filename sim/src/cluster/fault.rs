@@ -167,6 +167,7 @@ mod tests {
         "replace-node n1",
         "replace-node n1 without-routes",
         "rebuild-node n1",
+        "corrupt-index n1",
         "reconfigure",
         "add-bucket",
         "restore to 3",

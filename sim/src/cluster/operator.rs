@@ -127,6 +127,9 @@ impl Cluster {
 
     /// A node has started that is to be filled again: it waits for that, or its damage was not found.
     pub(super) fn note_refill(&self, id: u32, node: &Node) {
+        if self.machine(id).index.is_corrupt() {
+            return;
+        }
         let waits = node.status().membership.cluster.is_none();
         let mut state = self.state();
         if state.refilling.remove(&id) && !waits {

@@ -20,6 +20,7 @@
 //! | [`mod@chunk_readability`] | every replica can read every byte that its index references |
 //! | [`at_most_one_cluster`] | at most one cluster is bootstrapped |
 //! | [`mod@quarantine_safety`] | a directory is quarantined only while a quorum has its data |
+//! | [`index_repair`] | a corrupt index is reported, and quarantined after one restart |
 //! | [`readiness_accuracy`] | no request that some node could serve is lost to readiness |
 //! | [`mod@fair_share`] | a tenant within its share of a budget is served |
 //! | [`mod@garbage_collection_liveness`] | garbage is collected without a later deletion |
@@ -37,6 +38,7 @@ pub mod commit_immutability;
 pub mod fair_share;
 pub mod flush_durability;
 pub mod garbage_collection_liveness;
+pub mod index_repair;
 pub mod lease_safety;
 pub mod log_term_monotonicity;
 pub mod match_index_accuracy;

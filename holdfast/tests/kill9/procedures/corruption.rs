@@ -131,3 +131,29 @@ fn a_node_is_quarantined_only_while_a_healthy_quorum_has_everything() {
         dataset.verify(&cluster).await;
     });
 }
+
+/// The files of a node's index whose names contain a text.
+fn index_files(node: &Node, name: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(node.data_dir().join("index")).unwrap().map(Result::unwrap);
+    let named = entries.filter(|entry| entry.file_name().to_str().unwrap().contains(name));
+    named.map(|entry| entry.path()).collect()
+}
+
+#[test]
+fn a_running_node_with_a_corrupt_index_is_rebuilt() {
+    run(async {
+        let mut cluster = Cluster::of_three().await;
+        let mut dataset = Dataset::aged(&cluster).await;
+        for table in index_files(&cluster[3], ".sst") {
+            // A compaction may have deleted it.
+            if let Ok(file) = fs::OpenOptions::new().write(true).open(table) {
+                file.write_all_at(b"corrupt", 10).unwrap();
+            }
+        }
+        // The node may have found the corruption by itself already.
+        cluster[1].admin("scrub").await;
+        cluster[3].logs("quarantined the corrupt data").await;
+        cluster.settle(&[1, 2, 3]).await;
+        dataset.verify(&cluster).await;
+    });
+}

@@ -396,6 +396,10 @@ faults! { |cluster|
     RebuildNode(whom: Target) = "rebuild-node", healed by NOTHING, Procedure
         => cluster.queue("rebuild a node", cluster.clone().rebuild_node(whom.clone()));
 
+    /// A row in the index of a running node becomes unreadable. The node is rebuilt from its peers.
+    CorruptIndex(whom: Target) = "corrupt-index", healed by NOTHING, Procedure
+        => cluster.queue("corrupt an index", cluster.clone().corrupt_index(whom.clone()));
+
     /// All nodes restart with different settings, some at a new address.
     Reconfigure = "reconfigure", healed by NOTHING, Procedure
         => cluster.queue("change the configuration", cluster.clone().reconfigure());

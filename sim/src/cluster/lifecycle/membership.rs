@@ -134,11 +134,15 @@ impl Cluster {
         self.release(id);
         self.settle().await;
         self.scrub().await;
+        self.delete_quarantine(id).await;
+        Ok(())
+    }
+
+    pub(super) async fn delete_quarantine(&self, id: u32) {
         while let Err(error) = self.remove_set_aside(id).await {
             self.wait_for(format!("the quarantined data of n{id} cannot be deleted: {error}"))
                 .await;
         }
-        Ok(())
     }
 
     pub(super) fn lose_index(&self, id: u32) {
@@ -154,7 +158,7 @@ impl Cluster {
         self.expect_corrupt_data(id);
     }
 
-    fn expect_corrupt_data(&self, id: u32) {
+    pub(super) fn expect_corrupt_data(&self, id: u32) {
         let mut state = self.state();
         state.refilling.insert(id);
         state.lifecycle.may_exit.insert(id);

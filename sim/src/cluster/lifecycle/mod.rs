@@ -23,6 +23,7 @@
 //! | `slow_network.rs` | catch-up behind a bottleneck, and a restart with slow name lookups |
 //! | `outage.rs` | a temporary loss of the quorum |
 //! | `readiness.rs` | a load balancer and an evictor that act on `/readyz/serving` |
+//! | `corrupt_index.rs` | an unreadable row in the index of a running node |
 //! | `quarantine.rs` | a quarantine that must be denied |
 //! | `inspection.rs` | inspection of a stopped node's journal |
 //! | `tiering.rs` | data that exceeds each limit of the journal |
@@ -30,6 +31,7 @@
 mod admin_drill;
 mod availability;
 mod configuration;
+mod corrupt_index;
 mod empty_nodes;
 mod impairment;
 mod impeded_join;

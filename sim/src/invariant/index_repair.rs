@@ -1,0 +1,34 @@
+//! A corrupt index is found by a scrub, is reported from then on, and is quarantined after one restart.
+
+use super::Violation;
+
+/// One start to have the quarantine confirmed, and one to carry it out.
+const STARTS_MAX: u64 = 2;
+
+/// What an operator observes while the index of a node is corrupt.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Observation {
+    /// A scrub of the node has finished without reporting it.
+    pub is_scrub_clean: bool,
+    /// The status is healthy after a scrub, without a restart in between.
+    pub is_healthy: bool,
+    /// How often the node has started since, without any other fault.
+    pub starts: u64,
+}
+
+/// Checks an observation of a node whose index is still corrupt.
+///
+/// # Errors
+/// If the corruption is overlooked, or the node is in a crash loop.
+pub fn index_repair(node: u32, seen: Observation) -> Result<(), Violation> {
+    let because = match seen {
+        _ if seen.is_scrub_clean => "a scrub reports nothing".to_owned(),
+        _ if seen.is_healthy => "the status is healthy after a scrub".to_owned(),
+        Observation { starts, .. } if starts > STARTS_MAX => format!("it is still in use after {starts} starts"),
+        _ => return Ok(()),
+    };
+    Violation::of(
+        "index-repair",
+        format!("the index of n{node} is corrupt, but {because}"),
+    )
+}
