@@ -61,7 +61,7 @@ struct GroupProgress {
     term: u64,
     /// The first entry that is not backed up; none while no state is.
     next: Option<u64>,
-    /// What `next` was before backup files were lost.
+    /// The least that `next` was before backup files were lost.
     next_before_loss: Option<u64>,
     state_bytes: u64,
     /// Bytes of a state whose last part is still to come.
@@ -83,7 +83,7 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
         rng,
         generation: None,
         audited_at: None,
-        verified_at: Instant::now(),
+        unverified_since: None,
         groups: BTreeMap::new(),
         obsolete: BTreeMap::new(),
     };
@@ -108,8 +108,8 @@ struct BackupWorker {
     generation: Option<u64>,
     /// When the last audit ended; `None` after a failure.
     audited_at: Option<Instant>,
-    /// When the store was last seen to be verified, or the node started.
-    verified_at: Instant,
+    /// Since when this node has led a group without a verified store.
+    unverified_since: Option<Instant>,
     /// The groups that this node leads.
     groups: BTreeMap<GroupId, GroupProgress>,
     /// Files that no group needs, and since when this is known.

@@ -422,7 +422,7 @@ settings! {
     s3: S3 {
         /// Name of an existing S3 bucket. Required with `cold.backend = "s3"`.
         bucket: Option<String> = None, Optional(Text), SameStore;
-        /// Prefix of all object names. Clusters can share an S3 bucket without one, because object names include the cluster id.
+        /// Prefix of all object names. Clusters with different names can share an S3 bucket without one.
         prefix: Option<String> = None, Optional(Text), SameStore;
         /// Region, such as "eu-central-1". Default: that of the AWS environment.
         region: Option<String> = None, Optional(Text), Local;

@@ -22,16 +22,16 @@ impl BackupWorker {
         self.groups
             .retain(|group, progress| terms.get(group) == Some(&progress.term));
         let cold = &self.service.config.cold;
-        if !self.store.is_verified() {
+        let is_blocked = !terms.is_empty() && !self.store.is_verified();
+        self.unverified_since = is_blocked.then(|| self.unverified_since.unwrap_or_else(Instant::now));
+        if let Some(since) = self.unverified_since {
             self.groups.clear();
             // A store without an owner is still being added to the cluster.
-            let is_overdue = !terms.is_empty() && self.verified_at.elapsed() >= cold.patience;
-            return match is_overdue && self.store.owner(cluster).await?.is_some() {
+            return match since.elapsed() >= cold.patience && self.store.owner(cluster).await?.is_some() {
                 true => Err(StoreError::Unverified.into()),
                 false => Ok(false),
             };
         }
-        self.verified_at = Instant::now();
         let mut is_behind = terms.len() > self.groups.len() || self.audited_at.is_none();
         let is_due = is_behind || self.audited_at.is_some_and(|at| at.elapsed() >= cold.sweep_every);
         if terms.is_empty() || !is_due {
@@ -45,6 +45,14 @@ impl BackupWorker {
             let is_ours = files.generation(group) == Some(generation);
             let chain = if is_ours { files.chain(group) } else { Chain::default() };
             is_behind |= self.audit_chain(group, term, &chain);
+            // A new leader cannot tell what was lost, but only a new group may have no backup at all.
+            if files.generation(group).is_none()
+                && !self.service.groups.log_contains(group, 0)
+                && let Some(progress) = self.groups.get_mut(&group)
+            {
+                progress.next_before_loss.get_or_insert(0);
+                self.publish_audit(group, None);
+            }
         }
         self.audited_at = Some(Instant::now());
         Ok(is_behind)
