@@ -38,9 +38,9 @@ export const remove = (stream) => send("DELETE", `stream/${encoded(stream)}`);
 export const read = async (stream) => (await send("GET", `stream/${encoded(stream)}`)).json();
 
 /** Trims all that a stream holds. */
-export async function trim(stream) {
+export async function trim(stream, snapshot = {}) {
   const offset = (await send("HEAD", `stream/${encoded(stream)}`)).headers.get("stream-next-offset");
-  await send("PUT", `snapshot/${encoded(stream)}?offset=${offset}`, {});
+  await send("PUT", `snapshot/${encoded(stream)}?offset=${offset}`, snapshot);
   await send("PUT", `retention/${encoded(stream)}?offset=${offset}`);
 }
 
@@ -78,4 +78,15 @@ export function collect(updates) {
     assert.deepEqual(seen.get(stream), expected, `${stream}: ${JSON.stringify(seen.get(stream))?.slice(0, 1000)}`);
   }
   return { of, sees, ended };
+}
+
+export function gate() {
+  let open;
+  return { opened: new Promise((resolve) => { open = resolve; }), open };
+}
+
+export async function toArray(iterable) {
+  const items = [];
+  for await (const item of iterable) items.push(item);
+  return items;
 }

@@ -1,6 +1,5 @@
 // `follow()` and `history()` with real nodes.
 import assert from "node:assert/strict";
-import { createHmac } from "node:crypto";
 import { getEventListeners } from "node:events";
 import { writeFileSync } from "node:fs";
 import { describe, it } from "node:test";
@@ -10,6 +9,7 @@ import { Holdfast } from "@holdfast/client";
 
 import { Server } from "./client.mjs";
 import { append, close, collect, create, during, range, remove, TOGETHER, trim, until, urls, values } from "./cluster.mjs";
+import { JWT_ACCESS, sign, startNode } from "./nodes.mjs";
 import { cutInside, proxy, serve } from "./servers.mjs";
 
 const holdfast = new Holdfast({ urls });
@@ -19,14 +19,6 @@ const stored = (value) => JSON.parse(JSON.stringify(value));
 async function first(updates) {
   for await (const update of updates) return update;
   return undefined;
-}
-
-async function startNode(test, name, settings) {
-  const node = await Server.create(name, settings);
-  test.after(() => node.kill());
-  await node.start();
-  await node.ready();
-  return node;
 }
 
 describe("history", TOGETHER, () => {
@@ -247,13 +239,9 @@ describe("follow", TOGETHER, () => {
   it("continues across expiring tokens, until the user is signed out", async (test) => {
     const rules = fileURLToPath(new URL("access.toml", import.meta.url));
     writeFileSync(rules, '[[jwt.rule]]\nwhen = "authenticated"\non = ["notes/"]\nrights = ["create", "read", "append"]\n');
-    const access = { rules, jwt_secret: "$JWT_SECRET", jwt_issuer: "test", jwt_audience: "holdfast", jwt_leeway: "0s" };
+    const access = { rules, ...JWT_ACCESS };
     const node = await startNode(test, "tokens", { access, "http.sse_lifetime": "1h" });
-    const jwt = (seconds) => {
-      const claims = { iss: "test", aud: "holdfast", sub: "ann", exp: Math.ceil(Date.now() / 1000) + seconds };
-      const signed = [{ alg: "HS256" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-      return `${signed}.${createHmac("sha256", process.env.JWT_SECRET).update(signed).digest("base64url")}`;
-    };
+    const jwt = (seconds) => sign("ann", undefined, seconds);
     const notes = await new Holdfast({ urls: node.url, token: jwt(600) }).stream("notes/a").create({ body: "[1]" });
     let [issued, isSignedIn] = [0, true];
     // The first token has expired already.

@@ -69,3 +69,6 @@ export function cutInside(texts) {
   };
   return { cut, remaining };
 }
+
+/** What a proxy sends in place of the cluster's response. */
+export const page = (status) => new Response("<h1>no origin</h1>", { status, headers: { "content-type": "text/html" } });

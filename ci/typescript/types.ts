@@ -1,6 +1,8 @@
 // Compiled, but not run: the declarations of the packed package accept correct programs, and reject these mistakes.
 import { IdempotentProducer } from "@durable-streams/client";
 import { Holdfast, HoldfastError, type Message, type Position, type Positions } from "@holdfast/client";
+import { createResumableStreamContext } from "@holdfast/client/resumable-stream";
+import type { ResumableStreamContext } from "resumable-stream";
 
 interface Chat {
   text: string;
@@ -27,6 +29,11 @@ export async function receive(request: Request): Promise<Response> {
   }
 }
 
+export const context: ResumableStreamContext = createResumableStreamContext({ holdfast, waitUntil: null });
+await holdfast.respond("a", async (signal) => (await fetch("/model", { signal })).body!);
+
+// @ts-expect-error A writer takes values, not JSON text.
+await holdfast.writer<Chat>("a").append("{}");
 // @ts-expect-error A list and a prefix exclude each other.
 holdfast.follow({ streams: ["a"], prefix: "a/" });
 // @ts-expect-error The handler gets the type of the messages.

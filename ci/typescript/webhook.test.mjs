@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { generateKeyPairSync, sign } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { describe, it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Holdfast } from "@holdfast/client";
 
@@ -50,6 +51,20 @@ describe("webhooks", { ...TOGETHER, concurrency: false }, () => {
     await until(async () => handled.length >= 2 && (await status("hooks")).parked_streams === 1);
     await until(async () => (await status("hooks")).wakes_in_flight === 0);
     assert.deepEqual([handled, [...failed]], [[["hooks/a b+ü", 1], ["hooks/a b+ü", 2]], ["hooks/bad"]]);
+  });
+
+  it("handles a backlog once, in several wakes", async (test) => {
+    const holdfast = new Holdfast({ urls });
+    const [handled, generations] = [[], new Set()];
+    const handler = ({ value }, { generation }) => (handled.push(value), generations.add(generation), sleep(10));
+    const url = await serve(test, async (request, response) => {
+      const result = await holdfast.handleWebhook(JSON.parse(await buffer(request)), handler, { turnMs: 50 });
+      response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(result));
+    });
+    await holdfast.subscription("hook-backlog").create({ pattern: "hook-backlog/*", webhook: { url }, max_attempts: 1 });
+    await create("hook-backlog/a", range(0, 20));
+    await until(async () => handled.length >= 20 && (await status("hook-backlog")).pending_streams === 0);
+    assert.deepEqual([handled, generations.size > 1], [range(0, 20), true]);
   });
 
   it("does not acknowledge a webhook whose handling was aborted", async () => {

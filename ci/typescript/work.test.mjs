@@ -4,10 +4,11 @@ import { once } from "node:events";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Holdfast } from "@holdfast/client";
+import { Holdfast, Park, RetryLater } from "@holdfast/client";
 
-import { append, create, range, remove, status, subscribe, subscription, TOGETHER, trim, until, urls } from "./cluster.mjs";
-import { proxy } from "./servers.mjs";
+import { append, create, gate, range, remove, status, subscribe, subscription, toArray, TOGETHER, trim, until, urls } from "./cluster.mjs";
+import { JWT_ACCESS, sign, startNode } from "./nodes.mjs";
+import { page, proxy } from "./servers.mjs";
 
 /** Starts a pool that records the values that it has handled, and its errors. */
 function pool(test, id, handler = () => {}, { holdfast = new Holdfast({ urls }), ...options } = {}) {
@@ -24,11 +25,6 @@ function pool(test, id, handler = () => {}, { holdfast = new Holdfast({ urls }),
   };
   test.after(() => controller.abort());
   return { handled, errors, done, stop };
-}
-
-function gate() {
-  let open;
-  return { opened: new Promise((resolve) => { open = resolve; }), open };
 }
 
 /** Waits until a pool has handled this many messages, and the subscription has no more work. */
@@ -189,6 +185,77 @@ describe("work", TOGETHER, () => {
     await drained("shutdown", second, 2);
     await second.stop();
     assert.deepEqual([first.handled, second.handled], [{ "shutdown/a": [1] }, { "shutdown/a": [2, 3] }]);
+  });
+
+  it("lets a stream overtake a backlog", async (test) => {
+    await subscribe("turns", { max_streams: 1, max_attempts: 1 });
+    await create("turns/backlog", range(0, 2000));
+    const workers = pool(test, "turns", ({ value }) => (value === 0 ? create("turns/small", [1]) : sleep(50)), { turnMs: 100 });
+    await until(() => workers.handled["turns/small"]);
+    await workers.stop();
+    const handled = workers.handled["turns/backlog"];
+    assert.deepEqual([handled, workers.errors], [range(0, Math.min(handled.length, 1999)), []]);
+  });
+
+  it("counts attempts, limits their time, delays and parks", async (test) => {
+    await subscribe("attempts");
+    await create("attempts/a", [1]);
+    const contexts = [];
+    const workers = pool(test, "attempts", (_, context) => {
+      if (contexts.push(context) === 1) return new Promise(() => {});
+      throw contexts.length === 2 ? new RetryLater(10.5) : new Park("invalid");
+    }, { timeoutMs: 100 });
+    await until(async () => (await status("attempts")).parked_streams === 1);
+    assert.deepEqual(contexts.map(({ attempt }) => attempt), [1, 2, 3]);
+    assert.deepEqual([contexts[0].signal.reason.code, workers.errors.length], ["job_timeout", 3]);
+  });
+
+  it("does not count a failed read as an attempt", async (test) => {
+    await subscribe("outage", { max_attempts: 1 });
+    await create("outage/a", [1]);
+    let reads = 0;
+    const failing = async (url, init) => (url.includes("/outage/a?") && reads++ === 0 ? page(404) : fetch(url, init));
+    const workers = pool(test, "outage", undefined, { holdfast: new Holdfast({ urls, retryMs: 0, fetch: failing }) });
+    await drained("outage", workers, 1);
+    assert.equal(workers.errors[0].status, 404);
+  });
+
+  it("finishes a job that outlasts its access token", async (test) => {
+    const { url } = await startNode(test, "worker-tokens", { access: JWT_ACCESS });
+    const admin = new Holdfast({ urls: url, token: sign("admin", "read append create subscribe") });
+    const jobs = await admin.subscription("jobs").create({ pattern: "jobs/*", wake_stream: "wake/jobs", lease_ttl_ms: 6000 });
+    await admin.stream("jobs/a").create({ body: "1" });
+    const holdfast = new Holdfast({ urls: url, token: () => sign("worker", "read subscribe", 3) });
+    const workers = pool(test, "jobs", () => sleep(4500), { holdfast });
+    await until(async () => workers.handled["jobs/a"] && (await jobs.status()).pending_streams === 0);
+    assert.deepEqual([workers.handled, workers.errors], [{ "jobs/a": [1] }, []]);
+  });
+
+  it("creates and controls a subscription to existing data and closes", async (test) => {
+    const holdfast = new Holdfast({ urls });
+    assert.deepEqual(await toArray(holdfast.list("managed")), []);
+    for (const name of ["a", "b"]) await create(`managed/${name}`, [1]);
+    const config = { pattern: "managed/*", wake_stream: "wake/managed", start: "earliest", wake_on_close: true };
+    const managed = await holdfast.subscription("managed").create(config);
+    await managed.create(config);
+    await managed.update({ max_attempts: 1 });
+    await managed.pause();
+    assert.equal((await managed.status()).status, "paused");
+    await managed.seek("managed/b", "now");
+    const closes = [];
+    const workers = pool(test, "managed", undefined, { onClose: ({ closeReason }) => assert(closes.push(closeReason) > 1) });
+    await managed.resume();
+    await drained("managed", workers, 1);
+    await holdfast.cancel("managed/a");
+    await until(async () => (await managed.status()).parked_streams === 1);
+    await managed.retry();
+    await until(() => closes.length === 2);
+    await drained("managed", workers, 1);
+    assert.deepEqual([workers.handled, closes], [{ "managed/a": [1] }, ["cancelled", "cancelled"]]);
+    const listed = (await toArray(holdfast.list("managed/"))).map(({ stream, closeReason }) => [stream, closeReason]);
+    assert.deepEqual(listed, [["managed/a", "cancelled"], ["managed/b", undefined]]);
+    await workers.stop();
+    await managed.delete();
   });
 
   it("rejects with the server's error if the subscription is missing or deleted", async (test) => {

@@ -49,6 +49,10 @@ export class Attempt {
 
   /** Receives the whole body, so that a truncated one fails this attempt instead of its caller. */
   async buffer(response: Response, idleMs: number): Promise<Response> {
+    if ([204, 304].includes(response.status) || response.headers.get("content-length") === "0") {
+      this.#unlink();
+      return response;
+    }
     if (!response.body?.getReader) return this.#bufferAtOnce(response, idleMs);
     const chunks: BlobPart[] = [];
     const reader = this.#readerOf(response);
@@ -58,7 +62,6 @@ export class Attempt {
       chunks.push(value);
     }
     this.#unlink();
-    // A response with status 204 or 304 must not have a body, not even an empty one.
     return new Response(chunks.length > 0 ? new Blob(chunks) : null, response);
   }
 
@@ -70,10 +73,6 @@ export class Attempt {
 
   /** For a `fetch` without streams. In React Native, a `Response` that is made of bytes does not decode UTF-8. */
   async #bufferAtOnce(response: Response, ms: number): Promise<Response> {
-    if (response.status === 204 || response.status === 304) {
-      this.#unlink();
-      return response;
-    }
     const isText = /^text\/|json/.test(response.headers.get("content-type") ?? "");
     const body = await this.within<BodyInit>(ms, isText ? response.text() : response.arrayBuffer());
     this.#unlink();

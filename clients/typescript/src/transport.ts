@@ -123,7 +123,7 @@ export class Transport {
     const { json, signal, retrySignal = signal, persistent, retryMs = persistent ? Infinity : this.retryMs } = call;
     const init = json ? { method: "POST", ...call.init, body: JSON.stringify(json) } : (call.init ?? {});
     const { method = "GET" } = init;
-    const headers = new Headers(init.headers);
+    const headers = json || !(init.headers instanceof Headers) ? new Headers(init.headers) : init.headers;
     if (json) headers.set("content-type", "application/json");
     const idempotent = call.idempotent ?? isIdempotent(method, headers);
     const uploadMs = persistent ? ((init.body as { length?: number } | undefined)?.length ?? 0) / SLOW_BYTES_PER_MS : 0;

@@ -71,14 +71,16 @@ async function wakeStreamOf(transport: Transport, path: string, signal: AbortSig
 
 /** Claims a wake. If there is none, it waits for a wake event or the end of a long-poll, and returns nothing. */
 async function claimOrWait(transport: Transport, path: string, wakeStream: string, worker: string, signal: AbortSignal): Promise<Claim | undefined> {
+  const waiting = { persistent: true, interruptible: true, signal };
   const read = (parameters: Record<string, string>) =>
-    transport.request(streamPath(wakeStream) + query({ ...parameters, offsets: "qualified" }), { persistent: true, signal });
+    transport.request(streamPath(wakeStream) + query({ ...parameters, offsets: "qualified" }), waiting);
   // Taken before the claim, so that no later event is missed.
   const { headers } = await read({ offset: "now" });
   if (headers.has("stream-closed")) throw new HoldfastError("stream_closed", `the wake stream ${wakeStream} is closed`);
   try {
     // A claim is not aborted in flight: its streams would stay blocked until the lease expires. They also do if its response is lost.
-    const response = await transport.request(`${path}/claim`, { json: { worker }, idempotent: true, persistent: true, retrySignal: signal });
+    const call = { json: { worker }, idempotent: true, persistent: true, retrySignal: signal };
+    const response = await transport.request(`${path}/claim`, call);
     return (await response.json()) as Claim;
   } catch (error) {
     if (!hasCode(error, "NO_PENDING_WORK", "ALREADY_CLAIMED")) throw error;

@@ -1,5 +1,5 @@
 // Appends to one stream exactly once and in order, in pipelined batches.
-import { bodyOf, encode, type Encoded } from "./encoding.js";
+import { Batch, type Data, dataOf, ignorable } from "./batch.js";
 import { DELETED, hasCode, HoldfastError, requirePositive, unknownOutcome } from "./error.js";
 import { type CreateOptions, type Ending, Lifecycle } from "./lifecycle.js";
 import { type CloseReason, isJson, offsetsBefore } from "./message.js";
@@ -26,16 +26,9 @@ export interface WriterOptions {
   signal?: AbortSignal;
 }
 
-interface Entry {
-  data: Encoded;
-  promise: Promise<string>;
-  resolve: (offset: string) => void;
-  reject: (error: unknown) => void;
-}
-
-interface Batch extends Append {
-  entries: Entry[];
-  bytes: number;
+interface Sent extends Append {
+  batch: Batch;
+  /** Shared by the batches of one producer id. */
   abandon: AbortController;
 }
 
@@ -46,6 +39,8 @@ const ENTRY_BYTES = 16;
 /** Leaves time to try other nodes. */
 const KEEP_ALIVES_PER_TIMEOUT = 4;
 const KEEP_ALIVE_MAX_MS = 3_600_000;
+
+const newProducer = () => ({ id: producerId(), epoch: 0, seq: 0, abandon: new AbortController() });
 
 /** The stored appends are always a prefix of the calls: once an append is rejected, so are all later ones. */
 export class Writer<T = unknown> {
@@ -58,12 +53,12 @@ export class Writer<T = unknown> {
   readonly #limits: Record<"maxBufferBytes" | "maxBatchBytes" | "maxInFlight" | "keepAliveMs", number>;
   readonly #failed = new AbortController();
   readonly #changed = new Condition();
-  readonly #inFlight: Batch[] = [];
+  readonly #inFlight: Sent[] = [];
   readonly #unlink: () => void;
-  #unsent: Entry[] = [];
+  readonly #unsent: Batch[] = [];
   #last: Promise<unknown> | undefined;
   #bufferedBytes = 0;
-  #producer = { id: producerId(), epoch: 0, seq: 0 };
+  #producer = newProducer();
   #error: unknown;
   #isCreating = false;
   /** The first append of an exclusive writer has not been acknowledged. */
@@ -105,26 +100,16 @@ export class Writer<T = unknown> {
    */
   append(value: T): Promise<string> {
     if (this.#state !== "open" && !this.signal.aborted) return Promise.reject(new TypeError("the writer has ended"));
-    let resolve!: Entry["resolve"], reject!: Entry["reject"];
-    const promise = new Promise<string>((onStored, onFailed) => {
-      resolve = onStored;
-      reject = onFailed;
-    });
     try {
       this.#throwIfFailed();
       if (this.#bufferedBytes >= this.#limits.maxBufferBytes) {
         throw new HoldfastError("buffer_full", "maxBufferBytes is reached; await writer.ready before each append");
       }
-      const data = encode(value, this.#isJson);
-      if (data.length === 0) throw new TypeError("an append must not be empty");
-      this.#bufferedBytes += data.length + ENTRY_BYTES;
-      this.#last = promise;
-      if (this.#unsent.push({ data, promise, resolve, reject }) === 1) queueMicrotask(() => this.#sendBatches());
+      return (this.#last = this.#enqueue(dataOf(value, this.#isJson)));
     } catch (error) {
       this.#refuse(error);
-      rejectAll([{ promise, reject }], error);
+      return ignorable(Promise.reject(error));
     }
-    return promise;
   }
 
   /** Resolves when all earlier appends are stored. Rejects if the writer has failed. */
@@ -173,10 +158,23 @@ export class Writer<T = unknown> {
     // The idle timeout runs while a lost response is awaited.
     const timeoutMs = this.#timeoutMs((options.idleTimeoutSeconds ?? Infinity) * 1000);
     const call = { ...this.#call, timeoutMs };
-    const headers = { ...options.headers, ...(this.#isJson && !isJson(this.#contentType) && { "stream-mode": "json" }) };
+    const needsMode = this.#isJson && !isJson(this.#contentType);
+    const headers = { ...options.headers, ...(needsMode && { "stream-mode": "json" }) };
     await this.#stream.create(this.#contentType, { ...options, headers }, call).catch((error) => this.#fail(error));
     this.#isCreating = false;
     this.#advance();
+  }
+
+  #enqueue(data: Data): Promise<string> {
+    let batch = this.#unsent.at(-1);
+    if (!batch) queueMicrotask(() => this.#sendBatches());
+    if (!batch || batch.bytes + data.length > this.#limits.maxBatchBytes) {
+      this.#unsent.push((batch = new Batch(this.#isJson)));
+    }
+    const before = batch.bytes;
+    const promise = batch.add(data);
+    this.#bufferedBytes += batch.bytes - before + ENTRY_BYTES;
+    return promise;
   }
 
   #advance(): void {
@@ -186,72 +184,63 @@ export class Writer<T = unknown> {
   }
 
   #sendBatches(): void {
-    const { maxInFlight, maxBatchBytes } = this.#limits;
     // Until the incarnation is known, a second batch could reach a recreated stream.
-    const window = this.#stream.incarnation ? maxInFlight : 1;
+    const window = this.#stream.incarnation ? this.#limits.maxInFlight : 1;
     while (!this.#isCreating && this.#unsent.length > 0 && this.#inFlight.length < window) {
-      let [count, bytes] = [0, 0];
-      for (const { data } of this.#unsent) {
-        if (count > 0 && bytes + data.length > maxBatchBytes) break;
-        count++;
-        bytes += data.length;
-      }
-      const entries = this.#unsent.splice(0, count);
-      const batch = { ...this.#producer, entries, bytes, abandon: new AbortController() };
+      const sent = { ...this.#producer, batch: this.#unsent.shift()! };
       this.#producer.seq++;
-      this.#inFlight.push(batch);
-      this.#send(batch).catch((error: unknown) => {
-        if (!batch.abandon.signal.aborted) this.#fail(error, unknownOutcome("an append", error));
+      this.#inFlight.push(sent);
+      this.#send(sent).catch((error: unknown) => {
+        if (!sent.abandon.signal.aborted) this.#fail(error, unknownOutcome("an append", error));
       });
     }
   }
 
-  async #send(batch: Batch): Promise<void> {
-    const { signal } = batch.abandon;
+  async #send(sent: Sent): Promise<void> {
+    const { signal } = sent.abandon;
     // `Stream-Seq` must increase, so the stream accepts this value from only one writer.
-    const claim = this.#isClaiming && batch.seq === 0 ? "0" : undefined;
+    const claim = this.#isClaiming && sent.seq === 0 ? "0" : undefined;
     const headers = this.#stream.headers({ "content-type": this.#contentType, "stream-seq": claim });
-    const init = { headers, body: bodyOf(batch.entries.map(({ data }) => data), this.#isJson) };
+    const init = { headers, body: sent.batch.body() };
     for (;;) {
-      const wasOldest = this.#inFlight[0] === batch;
-      const { response, error } = await this.#producers.send(this.#stream.path, batch, { ...this.#call, init, signal });
-      await this.#changed.until(() => signal.aborted || this.#inFlight[0] === batch);
+      const wasOldest = this.#inFlight[0] === sent;
+      const { response, error } = await this.#producers.send(this.#stream.path, sent, { ...this.#call, init, signal });
+      await this.#changed.until(() => signal.aborted || this.#inFlight[0] === sent);
       if (signal.aborted) return;
-      if (!error) return this.#acknowledge(batch, response);
+      if (!error) return this.#acknowledge(sent, response);
       // The error of any other batch may only mean that it has overtaken its predecessor.
-      if (wasOldest) return this.#recover(batch, error);
+      if (wasOldest) return this.#recover(sent, error);
     }
   }
 
-  #acknowledge({ entries, bytes }: Batch, response: Response): void {
+  #acknowledge({ batch }: Sent, response: Response): void {
     this.#stream.observe(response);
     this.#isClaiming = false;
     this.#inFlight.shift();
-    this.#bufferedBytes -= bytes + entries.length * ENTRY_BYTES;
-    const offsetBefore = offsetsBefore(response.headers.get("stream-next-offset")!);
-    const isExact = hasExactOffset(response);
-    for (const { data, resolve } of entries) {
-      bytes -= data.length;
-      resolve(offsetBefore(isExact ? bytes : 0));
-    }
+    this.#bufferedBytes -= batch.bytes + batch.count * ENTRY_BYTES;
+    const end = response.headers.get("stream-next-offset")!;
+    batch.resolve(hasExactOffset(response) ? offsetsBefore(end) : () => end);
     this.#advance();
   }
 
   /** Handles the rejection of the oldest batch, without which the server stores none of the later ones. */
-  #recover({ entries, bytes, seq }: Batch, error: HoldfastError): void {
-    const isTooLarge = error.status === 413 && entries.length > 1;
+  #recover({ batch: { count, bytes }, seq }: Sent, error: HoldfastError): void {
+    const isTooLarge = error.status === 413 && count > 1;
     const isUnknownProducer = error.code === "producer_forgotten" || error.headers["producer-expected-seq"] === "0";
     if (error.code === "stream_seq_conflict") return this.#fail(this.#stream.taken());
     if (!isTooLarge && !(isUnknownProducer && seq > 0)) return this.#fail(error);
     if (isTooLarge) this.#limits.maxBatchBytes = bytes / 2;
-    this.#unsent = this.#abandonBatches().concat(this.#unsent);
-    this.#producer = { id: producerId(), epoch: 0, seq: 0 };
+    this.#bufferedBytes = 0;
+    for (const batch of [...this.#abandonBatches(), ...this.#unsent.splice(0)]) {
+      batch.transfer((data) => this.#enqueue(data));
+    }
+    this.#producer = newProducer();
     this.#advance();
   }
 
-  #abandonBatches(): Entry[] {
-    for (const { abandon } of this.#inFlight) abandon.abort();
-    return this.#inFlight.splice(0).flatMap(({ entries }) => entries);
+  #abandonBatches(): Batch[] {
+    this.#producer.abandon.abort();
+    return this.#inFlight.splice(0).map(({ batch }) => batch);
   }
 
   #scheduleKeepAlive(): void {
@@ -287,20 +276,13 @@ export class Writer<T = unknown> {
   }
 
   #fail(error: unknown, ofSent = error): void {
-    rejectAll(this.#abandonBatches(), ofSent);
-    rejectAll(this.#unsent.splice(0), error);
+    for (const batch of this.#abandonBatches()) batch.reject(ofSent);
+    for (const batch of this.#unsent.splice(0)) batch.reject(error);
     clearTimeout(this.#keepAliveTimer);
     this.#refuse(error);
   }
 
   #throwIfFailed(): void {
     if (this.#failed.signal.aborted) throw this.#error;
-  }
-}
-
-function rejectAll(entries: Pick<Entry, "promise" | "reject">[], error: unknown): void {
-  for (const { promise, reject } of entries) {
-    promise.catch(() => {});
-    reject(error);
   }
 }
