@@ -60,8 +60,9 @@ async function copy(source: Source<unknown>, writer: Writer, options: RespondOpt
     // The first half of a surrogate pair has no encoding of its own.
     let half = "";
     for (;;) {
-      throwIfAborted(signal);
       const { done, value } = await abortable(next(), signal);
+      // A cancelled source reports its end too.
+      throwIfAborted(signal);
       if (done) break;
       let chunk = value;
       if (!takesValues && typeof value === "string") {
