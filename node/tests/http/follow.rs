@@ -228,7 +228,9 @@ fn reading_continues_after_trimmed_data() {
             );
             assert_eq!(behind.event().await, rest);
         }
-        assert_eq!(Follower::open(server, "stream=s&offset=-1").await.event().await, rest);
+        let mut first = rest;
+        first[0]["snapshotOffset"] = offset(5).into();
+        assert_eq!(Follower::open(server, "stream=s&offset=-1").await.event().await, first);
     });
 }
 

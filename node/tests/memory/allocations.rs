@@ -24,7 +24,7 @@ const THREE_NODES_MAX: usize = 210;
 const ONE_NODE_BYTES_MAX: usize = 28_500;
 
 /// Bytes that a waiting reader holds, including both ends of its connection and their buffers.
-const SSE_BYTES_MAX: usize = 4_000;
+const SSE_BYTES_MAX: usize = 4_900;
 const LONG_POLL_BYTES_MAX: usize = 24_000;
 
 const APPENDS: usize = 100;

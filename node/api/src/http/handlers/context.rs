@@ -27,6 +27,10 @@ use crate::{
     stream::{IncarnationToken, StreamName, StreamRow},
 };
 
+/// Followers that list a large prefix at once. If all did after a restart, each would exhaust its share of the memory
+/// before it has finished.
+const LARGE_FOLLOWERS: u64 = 4;
+
 /// The shared state, and the client of one request.
 pub(in crate::http) struct Context {
     pub(in crate::http) shared: Arc<Shared>,
@@ -53,6 +57,7 @@ pub(in crate::http) struct Shared {
     pub(in crate::http) bodies: Bodies,
     /// `http.max_read_memory`
     pub(in crate::http) read_memory: Arc<Budget>,
+    pub(super) follower_turns: Arc<Budget>,
     pub(in crate::http) counts: Counts,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) operations: Arc<Operations>,
@@ -93,6 +98,7 @@ impl Shared {
             json_limits: json::Limits::of(config),
             bodies,
             read_memory,
+            follower_turns: Budget::new(LARGE_FOLLOWERS, READER_IDLE_AFTER),
             node,
             operations,
             process,

@@ -64,9 +64,10 @@ pub(super) async fn post(
         remedy: "split the streams over several requests",
         ..cx.bodies.limits(&head.headers)
     };
-    let (body, held) = body::collect(body, limits, cx.body_budget()).await?;
+    let (body, _held) = body::collect(body, limits, cx.body_budget()).await?;
     let request = follow_body::request(options, &body, cx.node.config.http.follow_streams as usize)?;
-    drop((body, held));
+    // The reservation now covers the parsed positions.
+    drop(body);
     respond(cx, head, context, request, holder).await
 }
 
@@ -87,6 +88,7 @@ async fn respond(
     }
     let claims = Claims {
         slots: node.waiters.slots.claim(cx.client).held_by(&holder),
+        turn: cx.follower_turns.claim(cx.client),
         memory: cx.read_memory.claim(cx.client).held_by(&holder),
     };
     let started = Follower::start(

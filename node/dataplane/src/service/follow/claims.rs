@@ -37,6 +37,14 @@ impl Follower {
 
     /// Claims the memory for `listed` further streams, whose positions have `listed_bytes`.
     pub(super) async fn claim_memory(&mut self, listed: usize, listed_bytes: usize) -> Result<(), FollowError> {
+        if listed > self.limit() {
+            let deadline = self.deadline();
+            self.claims
+                .turn
+                .wait_for(1, deadline)
+                .await
+                .map_err(|_| FollowError::NoMemory)?;
+        }
         let bytes = self.memory(listed, listed_bytes).max(self.claims.memory.amount());
         self.claims
             .memory
@@ -47,6 +55,7 @@ impl Follower {
 
     /// Releases the claims of listings and of removed streams.
     pub fn release_unused(&mut self) {
+        self.claims.turn.shrink_to(0);
         self.claims.slots.shrink_to(self.waiter_count());
         self.claims.memory.shrink_to(self.memory(0, 0));
     }

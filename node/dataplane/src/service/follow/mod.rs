@@ -82,6 +82,8 @@ pub struct Claims {
     pub slots: Claim,
     /// On `http.max_read_memory`.
     pub memory: Claim,
+    /// A turn to list more streams than `http.follow_streams`, which lasts until the next event.
+    pub turn: Claim,
 }
 
 /// Data that a follower skips.
