@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use node::{config::Config, stream::LOG_FORMAT_POOLS};
+use node::{
+    config::Config,
+    stream::{LOG_FORMAT_POOLS, subscription::BATCH_MAX},
+};
 use serde_json::{Value, json};
 
 use super::{
@@ -85,6 +88,40 @@ fn a_close_is_pending_until_a_wake_that_lists_it_is_done() {
             claim(server, id, "w").await.expect(409);
             assert_eq!(status(server, id).await["pending_streams"], 0);
         }
+    });
+}
+
+#[test]
+fn an_abandoned_stream_without_data_causes_a_wake() {
+    with_server(async |server: &Server| {
+        subscribe(server, "s", json!({ "pattern": "chat/*", "wake_on_close": true })).await;
+        assert_eq!(
+            server
+                .call("PUT", "chat/a", &[("stream-idle-timeout", "1")], b"")
+                .await
+                .status(),
+            201
+        );
+        until(server, &format!("{ROOT}/s/status"), |status| {
+            status["pending_streams"] == 1
+        })
+        .await;
+        assert_eq!(claim(server, "s", "w").await.expect(200)["streams"][0]["closed"], true);
+    });
+}
+
+#[test]
+fn existing_streams_are_linked_beyond_the_first_page() {
+    with_server(async |server: &Server| {
+        for number in 0..=BATCH_MAX {
+            write(server, &format!("chat/{number}")).await;
+        }
+        subscribe(server, "s", json!({ "pattern": "chat/*", "start": "earliest" })).await;
+        let linked = until(server, &format!("{ROOT}/s/status"), |status| {
+            status["status"] != "installing"
+        })
+        .await;
+        assert_eq!(linked["pending_streams"], BATCH_MAX + 1);
     });
 }
 

@@ -35,6 +35,7 @@ fn an_append_causes_a_wake_event_that_one_worker_claims() {
         let stream = json!({
             "path": "chat/a", "link_type": "glob", "acked_offset": offset(0), "tail_offset": offset(5), "has_pending": true,
             "incarnation": header(server.call("HEAD", "chat/a", &[], b"").await.headers(), "stream-incarnation"),
+            "attempt": 1,
         });
         assert_eq!(lease["streams"], json!([stream]));
         assert_eq!(

@@ -216,7 +216,7 @@ fn a_webhook_without_a_response_fails_when_its_lease_expires() {
         server.create("chat/a").await;
         server.append("chat/a", b"hello").await;
         until(server, "/cluster/subscriptions", |page| {
-            page["subscriptions"][0]["last_error"] == "no response before the lease expired"
+            page["subscriptions"][0]["last_error"] == "the lease expired before the webhook responded"
         })
         .await;
     });

@@ -167,7 +167,7 @@ const wakeTable = (wakes) => table("Wakes in flight", [["Generation", "number"],
  * @param {Map<string | undefined, Wake>} wakes By their first stream.
  */
 function pendingTable(streams, wakes) {
-  const columns = ["Stream", ["Pending", "number"], ["Attempts", "number"], "State", "Last error", "Actions"];
+  const columns = ["Stream", ["Pending", "number"], ["Attempts", "number"], "State", "Last error", ["Actions", "number"]];
   return table("Pending streams", columns, streams.map((stream) => [
     [streamLink(stream.path), element("small", {}, "from ", element("code", {}, stream.acked_offset))],
     [size(stream.pending_bytes), stream.age_ms >= 1000 && element("small", {}, `for ${duration(stream.age_ms / 1000)}`)],
