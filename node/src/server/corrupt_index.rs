@@ -29,7 +29,7 @@ pub(super) async fn restart_when_corrupt(service: Arc<Service>, lifecycle: Arc<L
             is_marked = is_marked || groups.mark_index(true).await;
             match service.membership.check_quarantine(&service.peers).await {
                 Ok(()) if is_marked => return lifecycle.end(RestartReason::Quarantine),
-                Err(reason) if !is_logged => {
+                Err(QuarantineError::Denied(reason)) if !is_logged => {
                     is_logged = true;
                     tracing::error!(event = "repair_delayed", %reason, "the index is corrupt, and cannot be rebuilt now");
                 }

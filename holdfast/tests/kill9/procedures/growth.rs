@@ -12,6 +12,7 @@ pub(super) async fn grow(cluster: &mut Cluster, ids: [u64; 3], dataset: &mut Dat
     cluster[first].start_ready();
     dataset.add(&cluster[first], &format!("growing-{first}")).await;
     dataset.verify(cluster).await;
+    cluster[first].admin("status").await.assert(1, &["1 of the 3 nodes"]);
     cluster[second].start();
     cluster[third].start();
     let mut voters = ids;
