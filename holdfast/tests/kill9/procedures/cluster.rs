@@ -255,6 +255,19 @@ impl Cluster {
         self.settle(ids).await;
     }
 
+    /// Starts the survivor of a forced recovery, and waits until its only problem is that the other nodes are missing.
+    pub(super) async fn start_recovered(&mut self, id: u64) {
+        self[id].start();
+        eventually("the recovered node is the only voter", async || {
+            self[id].json("/readyz/cluster").await?;
+            let report = self[id].json("/cluster/nodes").await?;
+            let problems = report["problems"].as_array().unwrap();
+            let lacks_nodes = matches!(&problems[..], [only] if only.to_string().contains("the cluster has 1 of the"));
+            ensure(lacks_nodes && is_spread_over(&report, &[id]), &report)
+        })
+        .await;
+    }
+
     /// Kills all nodes at once.
     pub(super) fn kill(&mut self) {
         self.nodes.values_mut().for_each(Node::kill);

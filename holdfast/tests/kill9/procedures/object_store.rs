@@ -142,7 +142,7 @@ async fn forced_recovery(cluster: &mut Cluster, dataset: &mut Dataset) {
     cluster[2].start_and_exit().assert(1, &["restored"]);
     cluster[2].lose_disk();
     dataset.forget_etags();
-    cluster.start(&[3]).await;
+    cluster.start_recovered(3).await;
     dataset.verify(cluster).await;
 
     cluster[1].start();

@@ -79,7 +79,7 @@ async fn recover(cluster: &mut Cluster) {
         .assert(0, &["May be lost"]);
     assert_eq!(directory::checksums(&data_dir), before, "a dry run changes nothing");
     cluster[2].offline("recover").await.assert(0, &[]);
-    cluster.start(&[2]).await;
+    cluster.start_recovered(2).await;
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn spread_groups_are_recovered_from_several_directories() {
         assert_eq!(after.remove(Path::new("identity.stopped")), identity);
         assert_eq!(after, before);
 
-        cluster.start(&[2]).await;
+        cluster.start_recovered(2).await;
         dataset.forget_etags();
         dataset.extend(&cluster[2], "recovered").await;
         cluster[2].kill();
@@ -157,7 +157,7 @@ fn corrupt_records_are_taken_from_whichever_directory_has_them_intact() {
         let report = cluster[1].offline(&format!("recover {from}")).await;
         report.assert(0, &[]);
         assert!(!report.stdout.contains("Corrupt records"), "{report:?}");
-        cluster.start(&[1]).await;
+        cluster.start_recovered(1).await;
         dataset.forget_etags();
         dataset.verify(&cluster).await;
     });
@@ -169,7 +169,7 @@ fn a_recovered_node_of_an_earlier_version_answers_as_before_and_grows_to_three()
         for stored in golden::of_kind("recovered") {
             let (_turn, mut cluster) = golden::at_fixed_addresses().await;
             let mut dataset = golden::load(&stored, &cluster, &[3]);
-            cluster.start(&[3]).await;
+            cluster.start_recovered(3).await;
             dataset.verify(&cluster).await;
             cluster[1].start();
             cluster[2].start();
