@@ -2,9 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::store::Store;
-use crate::ids::GroupId;
-
 /// The findings about one group. Members exchange them as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -40,18 +37,5 @@ impl ObjectAudit {
     #[must_use]
     pub fn has_failed(&self) -> bool {
         matches!(self, Self::Missing { .. } | Self::Failed(_))
-    }
-}
-
-impl Store {
-    /// The findings about a group. They are meaningful only on its leader.
-    #[must_use]
-    pub fn audit(&self, group: GroupId) -> Audit {
-        self.state().audits.get(&group).cloned().unwrap_or_default()
-    }
-
-    /// Updates the findings about a group.
-    pub fn update_audit(&self, group: GroupId, change: impl FnOnce(&mut Audit)) {
-        change(self.state().audits.entry(group).or_default());
     }
 }

@@ -161,7 +161,7 @@ pub(crate) struct State {
     pub(super) in_flight: BTreeMap<BlockId, InFlight>,
     /// The garbage reports of the groups that this node leads.
     report: BTreeMap<GroupId, GarbageReport>,
-    pub(super) audits: BTreeMap<GroupId, Audit>,
+    audits: BTreeMap<GroupId, Audit>,
 }
 
 /// A call that fetches consecutive blocks.
@@ -276,6 +276,17 @@ impl Store {
     #[must_use]
     pub fn report(&self, group: GroupId) -> Option<GarbageReport> {
         self.state().report.get(&group).cloned()
+    }
+
+    /// The audit's findings about a group. They are meaningful only on its leader.
+    #[must_use]
+    pub fn audit(&self, group: GroupId) -> Audit {
+        self.state().audits.get(&group).cloned().unwrap_or_default()
+    }
+
+    /// Updates the audit's findings about a group.
+    pub fn update_audit(&self, group: GroupId, change: impl FnOnce(&mut Audit)) {
+        change(self.state().audits.entry(group).or_default());
     }
 
     /// Bytes of blocks in memory.

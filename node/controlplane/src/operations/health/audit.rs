@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{survey::Survey, verdict::groups_where};
+use super::survey::{Survey, groups_where};
 use crate::objects::{Audit, ObjectAudit};
 
 fn audit_of(survey: &Survey, group: usize) -> Option<&Audit> {

@@ -150,6 +150,18 @@ impl Survey {
     }
 }
 
+/// "group 2" or "groups 0, 2". `None`: there is none.
+pub(super) fn groups_where(survey: &Survey, holds: impl Fn(usize) -> bool) -> Option<String> {
+    let groups = (0..survey.groups.len()).filter(|group| holds(*group));
+    let groups: Vec<String> = groups.map(|group| group.to_string()).collect();
+    match groups.len() {
+        0 => None,
+        1 => Some(format!("group {}", groups[0])),
+        count if count == survey.groups.len() => Some("all groups".to_owned()),
+        _ => Some(format!("groups {}", groups.join(", "))),
+    }
+}
+
 /// Surveys the cluster. Takes a few seconds at most.
 pub(super) async fn survey(service: &Service) -> Survey {
     let deadline = Instant::now() + CONFIRM_TIMEOUT;

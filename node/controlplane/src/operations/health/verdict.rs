@@ -9,7 +9,7 @@ use super::{
     agreement::disagreements,
     audit,
     outage::availability,
-    survey::{MemberReport, Survey},
+    survey::{MemberReport, Survey, groups_where},
 };
 use crate::ids::MemberId;
 use crate::{
@@ -153,18 +153,6 @@ fn intact_members(survey: &Survey, group: usize) -> BTreeSet<MemberId> {
     let mut members = survey.members_where(|report| report.corrupt_records.unwrap_or_default() == 0);
     members.retain(|member| survey.lag(*member, group) == Some(0));
     members
-}
-
-/// "group 2" or "groups 0, 2". `None`: there is none.
-pub(super) fn groups_where(survey: &Survey, holds: impl Fn(usize) -> bool) -> Option<String> {
-    let groups = (0..survey.groups.len()).filter(|group| holds(*group));
-    let groups: Vec<String> = groups.map(|group| group.to_string()).collect();
-    match groups.len() {
-        0 => None,
-        1 => Some(format!("group {}", groups[0])),
-        count if count == survey.groups.len() => Some("all groups".to_owned()),
-        _ => Some(format!("groups {}", groups.join(", "))),
-    }
 }
 
 /// The members that still vote, although they were replaced or removed.
