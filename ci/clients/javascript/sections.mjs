@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
 import { buffer, text } from "node:stream/consumers";
+import { Holdfast } from "@holdfast/client";
 
 import { accessToken } from "../cluster.mjs";
 import { until } from "../wait.mjs";
@@ -153,7 +154,7 @@ export const SECTIONS = {
     async Tokens(context, block) {
       let refreshes = 0;
       const session = { async refresh() { refreshes++; return { token: accessToken() }; } };
-      const holdfast = await block({ urls: context.urls, session }, "holdfast");
+      const holdfast = await block({ Holdfast, urls: context.urls, session }, "holdfast");
       const seen = [];
       void (async () => {
         for await (const { messages } of holdfast.history("users/1")) {
