@@ -28,16 +28,24 @@ export async function startCluster() {
   };
   const server = await startServer({ nodes: 3, settings, timeoutMs: 180_000 });
   let node = 0;
+  const latencies = [0];
+
+  /** The pause between operations. It grows with the median latency, so that a slow machine is not overloaded. */
+  function paceMs() {
+    const recent = latencies.slice(-9).sort((a, b) => a - b);
+    return Math.min(200 + 5 * recent[recent.length >> 1], 2000);
+  }
 
   /** Repeats an idempotent request below `/v1/stream/` until a node has executed it. */
   async function send(method, path, body, extra) {
     const headers = { authorization: AUTHORIZATION, "content-type": "application/json", ...extra };
     const result = await until(`${method} ${path}`, async () => {
-      const asked = node;
+      const [asked, sentAt] = [node, performance.now()];
       const request = { method, headers, body: JSON.stringify(body), signal: AbortSignal.timeout(5000) };
       try {
         const response = await fetch(`${server.urls[asked]}/v1/stream/${path}`, request);
         const text = await response.text();
+        latencies.push(performance.now() - sentAt);
         if (response.status < 500) return { ok: response.ok, headers: response.headers, text };
       } catch {
         // The node is killed or frozen.
@@ -60,5 +68,5 @@ export async function startCluster() {
   const close = (stream, reason = "complete") =>
     send("POST", stream, undefined, { "stream-closed": "true", "stream-close-reason": reason });
   const status = async (id) => JSON.parse((await send("GET", `__ds/subscriptions/${id}/status`)).text);
-  return { ...server, send, read, append, close, status };
+  return { ...server, paceMs, send, read, append, close, status };
 }

@@ -30,7 +30,7 @@ const cluster = await startCluster();
 const subjects = [];
 const log = (text) => console.log(`${(performance.now() / 1000).toFixed(1).padStart(6)} s  ${text}`);
 
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => assert.fail(`stopped by ${signal}`));
 process.on("uncaughtException", (error) => {
   mkdirSync(keep, { recursive: true });
   const directory = mkdtempSync(`${keep}/failure-`);

@@ -5,9 +5,12 @@ export const DEADLINE_MS = 180_000;
 
 /** Waits until `condition` returns a truthy value, and returns that. */
 export async function until(what, condition, intervalMs = 50) {
+  const notice = setTimeout(() => console.log(`still waiting for ${what}`), 20_000);
   for (const deadline = performance.now() + DEADLINE_MS; performance.now() < deadline; await sleep(intervalMs)) {
     const result = await condition();
-    if (result) return result;
+    if (!result) continue;
+    clearTimeout(notice);
+    return result;
   }
   throw new Error(`timed out waiting for ${what}`);
 }

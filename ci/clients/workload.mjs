@@ -8,7 +8,6 @@ import { check } from "./checker.mjs";
 import { accessToken, TOKEN_MS } from "./cluster.mjs";
 import { DEADLINE_MS, growth, until, within } from "./wait.mjs";
 
-const PACE_MS = 200;
 const TEXTS = ["word ", " ", "grüße", "日本語", "🙂", "\n", "\n\ndata: x\n", '"\\', "\u2028"];
 const ENDINGS = ["complete", "failed", "cancelled"];
 
@@ -91,7 +90,7 @@ export class Workload {
         queue.state = pending && (pending.parked ? "parked" : "pending");
       }
       return history.queues.every((queue) => (queue.state ? queue.state === "parked" : delivered.includes(queue)));
-    }, PACE_MS);
+    }, 200);
     this.#stopWorking();
     await within(`the readers and workers of ${name} to end`, Promise.all(this.#loops));
     await Promise.all([this.#frontend.kill(), this.#backend.kill()]);
@@ -139,7 +138,7 @@ export class Workload {
     const own = [];
     await application.run("write", { stream }, {
       next: async () => {
-        await sleep(random.below(PACE_MS));
+        await sleep(random.below(this.cluster.paceMs()));
         if (!this.#writing || application.killed) return null;
         const batch = Array.from({ length: 1 + random.below(5) }, () => this.#newAppend(application, "write", stream));
         own.push(...batch);
@@ -158,7 +157,7 @@ export class Workload {
       const append = this.#newAppend(application, "append", this.appended);
       const { error, killed } = await application.attempt("append", { stream: append.stream, value: append.value });
       Object.assign(append, { resolved: !error && !killed, error, killed });
-      await sleep(PACE_MS);
+      await sleep(this.cluster.paceMs());
     }
   }
 
@@ -202,7 +201,7 @@ export class Workload {
     // The source of an interrupted response is endless.
     let chunks = interrupt ? Infinity : 2 + random.below(5);
     const next = async () => {
-      await sleep(random.below(PACE_MS) + (chunks === 1 ? silenceMs : 0));
+      await sleep(random.below(cluster.paceMs() / 2) + (chunks === 1 ? silenceMs : 0));
       if (chunks-- > 0) {
         const text = `${response.text.length}${random.pick(TEXTS)}`;
         response.text += text;
@@ -225,7 +224,7 @@ export class Workload {
     for (let value = 0; this.#writing || value < 3; value++) {
       await this.cluster.append(stream, value);
       queue.last = value;
-      await sleep(2 * PACE_MS);
+      await sleep(2 * this.cluster.paceMs());
     }
   }
 

@@ -71,6 +71,6 @@ export class Readmes {
   }
 
   async *#ticks() {
-    for (let tick = 0; !this.#finishing; await sleep(500)) yield tick++;
+    for (let tick = 0; !this.#finishing; await sleep(4 * this.cluster.paceMs())) yield tick++;
   }
 }
