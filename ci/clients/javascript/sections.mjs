@@ -86,10 +86,10 @@ export const SECTIONS = {
     },
 
     /** Each run has a new writer, as after a restart of the application. */
-    async Writer({ cluster, holdfast, ticks, ready }, block) {
+    async Writer({ cluster, holdfast, ticks, ready }, create, write) {
       const runs = [];
       for await (const tick of ticks()) {
-        await block({ holdfast });
+        await write({ producer: await create({ holdfast }, "producer") });
         runs[tick] = ["placed", "paid", "packed", "shipped"];
         ready();
       }
