@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import json
+import logging
 import os
 import sys
 import threading
@@ -133,6 +134,8 @@ class Command:
 
 
 def main() -> None:
+    # The suite makes jobs fail on purpose.
+    logging.getLogger("holdfast").addFilter(lambda record: not record.exc_info)
     loop = asyncio.new_event_loop()
     loop.set_default_executor(ThreadPoolExecutor(100))
     threading.Thread(target=loop.run_forever, daemon=True).start()

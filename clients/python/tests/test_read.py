@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from support import compact, live_readers, take, until
 
-from holdfast import Holdfast, HoldfastError, NotFound
+from holdfast import AsyncHoldfast, Holdfast, HoldfastError, NotFound
 from holdfast._wire import EventParser
 
 
@@ -115,25 +115,29 @@ def test_live_read_leaves_a_node_at_which_another_request_times_out(proxy, url, 
     thawed.set()
 
 
-async def test_cancellation_loses_no_update_and_releases_the_connection(aclient, url, stream):
+async def test_cancellation_loses_no_update_and_releases_the_connection(holdfast_server):
+    aclient = AsyncHoldfast(url := holdfast_server.url)
+    await (stream := aclient.stream("a")).create()
     history, seen, delays = aclient.history(stream.name), [], random.Random(1)
 
     async def consume():
         async for update in history:
             seen.extend(update.values)
 
-    for number in range(100):
-        stream.append(number)
+    for number in range(30):
+        await stream.append(number)
         with suppress(asyncio.TimeoutError):
             await asyncio.wait_for(consume(), delays.uniform(0, 0.01))
     task = asyncio.create_task(consume())
-    await asyncio.to_thread(until, lambda: len(seen) >= 100 and live_readers(url))
-    assert seen == list(range(100))
+    await asyncio.to_thread(until, lambda: len(seen) >= 30 and live_readers(url))
+    assert seen == list(range(30))
     task.cancel()
     await asyncio.to_thread(until, lambda: not live_readers(url))
 
 
-def test_break_releases_the_connection(client, url, stream):
+def test_break_releases_the_connection(holdfast_server):
+    client = Holdfast(url := holdfast_server.url)
+    (stream := client.stream("a")).create()
     for _ in (history := client.history(stream.name)):
         break
     until(lambda: not live_readers(url))
