@@ -1,5 +1,6 @@
-//! A job queue: a subscription that starts with existing data and is woken by closes. Its workers take turns, fail, park
-//! streams and crash, and an operator pauses it. It has events of its own, because its links do not start at the tail.
+//! A job queue: a subscription that starts with existing data and is woken by closes. Its workers take turns, fail,
+//! park streams and crash, and an operator pauses it. It has events of its own, because its links do not start at the
+//! tail.
 
 use bytes::Bytes;
 use http::Method;

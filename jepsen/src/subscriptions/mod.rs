@@ -1,8 +1,8 @@
 //! Subscription workload: writers, and pull-wake workers and webhook receivers that fail, stall and respond late. Once the server
 //! supports pools, they also lose claims, limit the size of a wake, and fail on one stream for good.
 //!
-//! It has its own [`History`] and [`PROPERTIES`], and uses only the streams below `feeds/`, `batches/` and `wakes/`. The server's offsets must be
-//! numbers of bytes.
+//! It has its own [`History`] and [`PROPERTIES`], and uses only the streams below `feeds/`, `batches/` and `wakes/`.
+//! The server's offsets must be numbers of bytes.
 //!
 //! Every record is unique, and a worker acknowledges only what it has read. The history therefore shows which records were handed to a
 //! worker, even if a stream was recreated meanwhile. Unless the caller vouches for the clocks, no property depends on when a lease expires.

@@ -1,8 +1,8 @@
 //! Issues and expires wakes, on the leader of a subscription's group.
 //!
 //! A wake is committed before it is delivered, and its delivery is recorded afterwards. A new leader appends an
-//! unrecorded wake event again. A webhook carries a lease, so only the node that has issued it sends it, once; any other
-//! waits for the end of that lease.
+//! unrecorded wake event again. A webhook carries a lease, so only the node that has issued it sends it, once; any
+//! other waits for the end of that lease.
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Adds fields to a stored struct that ends with an `Option`, without changing the encoding of values that lack them.
 //!
-//! In postcard, an `Option` is an enum of two variants. Further variants carry the new fields. So rows, and the queries that
-//! contain them, stay readable for earlier versions until the fields are used.
+//! In postcard, an `Option` is an enum of two variants. Further variants carry the new fields. So rows, and the queries
+//! that contain them, stay readable for earlier versions until the fields are used.
 
 use serde::{Deserialize, Serialize};
 

@@ -2,8 +2,8 @@
 //!
 //! A failure that the consumer reports counts, and one that the cluster causes does not. A *lost* wake, which ends
 //! without a report, is ambiguous: its stream may have crashed the consumer, another stream may have, or the consumer
-//! may be down. It counts only if the consumer is known to work, and had no other wake. A stream that is repeatedly lost
-//! together with others becomes a *suspect*. Suspects are tried one at a time, and their losses count.
+//! may be down. It counts only if the consumer is known to work, and had no other wake. A stream that is repeatedly
+//! lost together with others becomes a *suspect*. Suspects are tried one at a time, and their losses count.
 
 use serde::{Deserialize, Serialize};
 
