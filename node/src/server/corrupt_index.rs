@@ -31,7 +31,7 @@ pub(super) async fn restart_when_corrupt(service: Arc<Service>, lifecycle: Arc<L
                 Ok(()) if is_marked => return lifecycle.end(RestartReason::Quarantine),
                 Err(QuarantineError::Denied(reason)) if !is_logged => {
                     is_logged = true;
-                    tracing::error!(event = "repair_delayed", %reason, "the index is corrupt, and cannot be rebuilt now");
+                    tracing::error!(event = "repair_delayed", %reason, "the corrupt index cannot be rebuilt now");
                 }
                 _ => {}
             }

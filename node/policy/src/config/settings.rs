@@ -341,7 +341,7 @@ settings! {
         /// Free space below which appends get 507; reads, deletes and trims continue. It is capped at an eighth of the disk size.
         /// 0B disables it. The default leaves space for some segments and the index.
         reserve: u64 = 256 * MIB, Size(0..=TIB), Local;
-        /// Bytes per second that the background scrubber reads of the index and the journal. 0B disables it; `holdfast cluster scrub`
+        /// Bytes per second that the background scrubber reads from the index and the journal. 0B disables it; `holdfast cluster scrub`
         /// still works.
         scrub_rate: u64 = 4 * MIB, Size(0..=TIB), Local;
     }

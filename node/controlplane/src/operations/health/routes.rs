@@ -60,8 +60,8 @@ impl Routes {
         (!self.vacant.is_empty() && configured > members + removed_nodes(roster)).then(|| {
             let vacant = Vec::from_iter(self.vacant.iter().map(String::as_str)).join(", ");
             format!(
-                "the cluster has {members} of the {configured} nodes that node {node} is configured for; start the nodes at \
-                 {vacant}, or remove them from `cluster.routes`"
+                "the cluster has {members} of the {configured} nodes that node {node} is configured for; \
+                 start the nodes at {vacant}, or remove them from `cluster.routes`"
             )
         })
     }

@@ -39,7 +39,8 @@ impl Groups {
         }
     }
 
-    /// Verifies this node's index and journal now, as fast as the disk reads, and repairs what it finds. Concurrent calls take turns.
+    /// Verifies this node's index and journal now, as fast as the disk reads, and repairs what it finds.
+    /// Concurrent calls take turns.
     ///
     /// # Errors
     /// If a segment cannot be read. The others are verified nevertheless.

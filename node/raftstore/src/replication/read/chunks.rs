@@ -131,8 +131,8 @@ impl StateMachine {
         Ok(read.into_iter().flatten().collect())
     }
 
-    /// Reads chunks in growing steps, and returns early if that is slow. Each may take a disk read, so all of them could
-    /// exceed the deadline of a request, and of each of its retries.
+    /// Reads chunks in growing steps, and returns early if that is slow. Each may take a disk read, so all of them
+    /// could exceed the deadline of a request, and of each of its retries.
     pub(crate) async fn read_prefix(
         &self,
         on_corruption: OnCorruption,

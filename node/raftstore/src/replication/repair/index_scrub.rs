@@ -69,7 +69,7 @@ impl Repairer {
         Ok(())
     }
 
-    /// Fails with [`io::ErrorKind::InvalidData`] if a row is in use, and no repair of the journal can provide its bytes.
+    /// Fails with [`io::ErrorKind::InvalidData`] if a row is in use, and no repair of the journal can fix it.
     async fn check_reference(
         &self,
         key: &[u8],
