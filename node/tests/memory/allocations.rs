@@ -25,7 +25,7 @@ const ONE_NODE_BYTES_MAX: usize = 28_500;
 
 /// Bytes that a waiting reader holds, including both ends of its connection and their buffers.
 const SSE_BYTES_MAX: usize = 4_900;
-const LONG_POLL_BYTES_MAX: usize = 24_000;
+const LONG_POLL_BYTES_MAX: usize = 25_800;
 
 const APPENDS: usize = 100;
 

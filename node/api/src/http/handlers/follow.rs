@@ -88,7 +88,7 @@ async fn respond(
     }
     let claims = Claims {
         slots: node.waiters.slots.claim(cx.client).held_by(&holder),
-        turn: cx.follower_turns.claim(cx.client),
+        turn: cx.follower_turns.claim(cx.client).held_by(&holder),
         memory: cx.read_memory.claim(cx.client).held_by(&holder),
     };
     let started = Follower::start(
