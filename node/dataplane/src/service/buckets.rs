@@ -173,7 +173,7 @@ impl Buckets {
                     let retention = Retention::default();
                     let create = Op::Bucket(BucketOp::Create { retention });
                     let mut create = Command::new(StreamName::of_bucket(bucket), create, Bytes::new());
-                    self.writer.make_repeatable(REGISTRY_GROUP, &mut create);
+                    self.writer.assign_request_id(REGISTRY_GROUP, &mut create);
                     let creating = self
                         .writer
                         .write_to(REGISTRY_GROUP, create, WriteRouting::Forward, deadline);

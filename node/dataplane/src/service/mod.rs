@@ -261,10 +261,10 @@ impl Service {
     ) -> Result<Outcome, WriteError> {
         if matches!(
             command.op,
-            Op::Create(_) | Op::SequencedCreate(_) | Op::Append(Append { close: true, .. })
+            Op::Create(_) | Op::SequencedCreate(_) | Op::Delete(_) | Op::Append(Append { close: true, .. })
         ) {
             self.writer
-                .make_repeatable(group_of(&command.stream, self.groups.count()), &mut command);
+                .assign_request_id(group_of(&command.stream, self.groups.count()), &mut command);
         }
         // Boxed: they are rare, and every append would carry the room for them.
         match &command.op {

@@ -67,8 +67,9 @@ impl Writer {
         self.early.count()
     }
 
-    /// Lets a create or a close be retried after an unknown outcome, if the log format allows it.
-    pub(super) fn make_repeatable(&self, group: GroupId, command: &mut Command) {
+    /// Lets a create or a close be retried after an unknown outcome, if the log format allows it. A deletion is never
+    /// retried: its id makes the group record it, even for a fork or a stream from an earlier log format.
+    pub(super) fn assign_request_id(&self, group: GroupId, command: &mut Command) {
         if self.membership.log_format() >= LOG_FORMAT_ENDINGS {
             command.options.lifecycle.request = Some(RequestId {
                 nonce: NonZeroU64::MIN | u64::from_le_bytes(self.entropy.bytes()),

@@ -110,7 +110,7 @@ impl<'a> Changes<'a> {
         if last.is_none() {
             self.set_last_deletion(slot, 0);
         }
-        Ok(last.unwrap_or(0))
+        Ok(*self.last_deletions.entry(slot).or_insert(last.unwrap_or(0)))
     }
 
     /// Records that the entry `index` deletes a stream or a bucket, if its slot is tracked.

@@ -249,3 +249,13 @@ fn a_create_or_a_close_is_repeated_unless_a_deletion_may_have_followed_an_attemp
         );
     }
 }
+
+#[test]
+fn a_deletion_is_not_repeated_despite_its_request_id() {
+    let mut delete = append(false, None);
+    delete.op = Op::Delete(crate::stream::Delete { if_match: None });
+    let nonce = std::num::NonZeroU64::MIN;
+    delete.options.lifecycle.request = Some(RequestId { nonce, first_index: 0 });
+    let decision = RetryPolicy::new(&delete, || APPLIED).decide(failed(unknown("first")), LOG_FORMAT_RETRY, at(0));
+    assert_eq!(decision, Decision::Finish(Err(unknown("first"))));
+}
