@@ -4,7 +4,7 @@ const config :Workerd.Config = (
   services = [
     (name = "driver", worker = (
       modules = [(name = "worker", esModule = embed "worker.bundle.js")],
-      compatibilityDate = "2026-01-01",
+      compatibilityDate = "2026-12-01",
     )),
     (name = "internet", network = (allow = ["127.0.0.1/32"])),
   ],
