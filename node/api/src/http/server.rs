@@ -90,7 +90,7 @@ impl Http {
         self.answer_from(origin, head, body).await
     }
 
-    /// The client of a request with a valid token.
+    /// The client of a request, unless only its address identifies it.
     pub(crate) async fn identify(&self, head: &Parts) -> Option<ClientId> {
         identify(&self.cx.node.access, &self.clock, head).await
     }

@@ -21,13 +21,20 @@ impl ClientId {
     /// The other nodes, whose requests serve their own clients.
     pub const PEERS: Self = Self(1);
 
+    /// All requests that fail authentication, such as CORS preflights. Many addresses give them no larger share.
+    pub const UNAUTHENTICATED: Self = Self(2);
+
     /// `None` for anonymous requests.
     pub fn of_account(account: &Account) -> Option<Self> {
         (*account != Account::Anonymous).then(|| Self::of(account))
     }
 
+    /// One host may have a whole IPv6 /64 network.
     pub fn of_address(address: IpAddr) -> Self {
-        Self::of(address.to_canonical())
+        match address.to_canonical() {
+            IpAddr::V4(address) => Self::of(address),
+            IpAddr::V6(address) => Self::of(address.to_bits() >> 64),
+        }
     }
 
     fn of(identity: impl Hash) -> Self {

@@ -209,7 +209,7 @@ settings! {
         /// least twice `http.max_body`, because parsing a JSON body needs twice its size.
         max_inflight: u64 = 256 * MIB, Size(MIB..=64 * GIB), Local;
         /// Maximum memory for unsent responses, listings, and the closed streams of followers. Further reads wait, or get
-        /// 503 `backpressure`.
+        /// 503 `backpressure`; event streams are disconnected.
         max_read_memory: u64 = 512 * MIB, Size(8 * MIB..=64 * GIB), Local;
         /// Maximum nesting depth of a JSON body. Most parsers accept the default without configuration.
         json_max_depth: u64 = 128, Number(1..=100_000), Rolling;

@@ -182,16 +182,17 @@ pub(super) async fn authorize(
     })
 }
 
-/// The client of a request with a valid token.
+/// The client of a request, unless only its address identifies it.
 pub(super) async fn identify(access: &Arc<Access>, clock: &Arc<dyn Clock>, head: &Parts) -> Option<ClientId> {
     if access.is_open() {
         return None;
     }
-    let credentials = Credentials::of(head).ok()??;
-    let grant = access
-        .authenticate(credentials.token_for(Right::Read), clock.now_ms())
-        .await;
-    ClientId::of_account(&grant.ok()?.account)
+    let credentials = Credentials::of(head).ok().flatten();
+    let token = credentials.as_ref().and_then(|sent| sent.token_for(Right::Read));
+    match access.authenticate(token, clock.now_ms()).await {
+        Ok(grant) => ClientId::of_account(&grant.account),
+        Err(_) => Some(ClientId::UNAUTHENTICATED),
+    }
 }
 
 fn quotas(access: &Access, grant: &Grant, request: &ApiRequest) -> Vec<Quota> {
