@@ -228,6 +228,8 @@ impl S3ColdStore {
                 break;
             }
         }
+        // A store may ignore `max-keys`.
+        keys.truncate(limit);
         Ok(keys)
     }
 
