@@ -88,7 +88,14 @@ impl Plan {
                 let view = groups.view(group_of(&link.stream, groups.count()));
                 let row = view.row(&link.stream)?.filter(|row| !row.is_tombstone);
                 let current = row.as_deref().and_then(StreamTail::of);
-                let is_closed = row.as_ref().is_some_and(|row| has_close(subscription, row));
+                let is_closed = match &row {
+                    // A close from before the subscription causes no wake.
+                    Some(row) if has_close(subscription, row) => {
+                        link.close.is_some()
+                            || row.written_ms >= watched_since_ms(&view, subscription, Some(&link.stream))?
+                    }
+                    _ => false,
+                };
                 let acked = match (cursor_repair(link, current), &row) {
                     (CursorRepair::Keep, _) if link.close.is_some() == is_closed => continue,
                     (CursorRepair::Keep | CursorRepair::Clamp, Some(row)) => link.acked.min(row.tail),

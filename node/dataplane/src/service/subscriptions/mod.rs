@@ -9,6 +9,7 @@
 //! | `watches`, `backfill` | installing, checking and removing watches; linking existing streams |
 //! | `outbox` | notifying subscriptions of changed streams |
 //! | `wakes`, `timers` | issuing and expiring wakes; their timers while the time of a group stands still |
+//! | `unsent` | which webhooks this node may send |
 //! | `disruptions` | whether a failover or an outage may have broken a wake |
 //! | `delivery`, `payload`, `base_url` | delivering wakes; their JSON; the URL for callbacks |
 //! | `keys` | the keys that sign webhooks |
@@ -35,6 +36,7 @@ mod router;
 mod scheduler;
 mod timers;
 mod turns;
+mod unsent;
 mod wakes;
 mod watches;
 
@@ -76,7 +78,7 @@ pub struct Subscriptions {
     access: Arc<Access>,
     quotas: Arc<Quotas>,
     turns: turns::Turns,
-    unsent: wakes::Unsent,
+    unsent: unsent::Unsent,
     entropy: Arc<dyn Entropy>,
     counters: Counters,
 }
@@ -102,7 +104,7 @@ impl Subscriptions {
             access,
             quotas,
             turns: turns::Turns::default(),
-            unsent: wakes::Unsent::default(),
+            unsent: unsent::Unsent::default(),
             entropy,
         }
     }

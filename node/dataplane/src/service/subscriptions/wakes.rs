@@ -19,8 +19,8 @@ use super::{
 use crate::{
     replication::{GroupView, SubscriptionView},
     stream::subscription::{
-        Action, BATCH_MAX, ControlAction, Delivery, LEASE_TTL_MS, Lease, Link, Operation, PoolAction, Subscription,
-        SubscriptionId, SubscriptionOutcome, WakeId, WakeStep, WakeView,
+        Action, BATCH_MAX, ControlAction, Delivery, Lease, Link, Operation, PoolAction, Subscription, SubscriptionId,
+        SubscriptionOutcome, WakeId, WakeStep, WakeView,
     },
     webhook::Slot,
 };
@@ -57,32 +57,6 @@ impl Reserved {
     pub(super) fn release(&self, id: &SubscriptionId) {
         let unused = self.0.acquire().remove(id);
         drop(unused);
-    }
-}
-
-/// The webhooks that this node has proposed to issue, and has not begun to send.
-#[derive(Default)]
-pub(super) struct Unsent(Mutex<BTreeMap<WakeId, Instant>>);
-
-impl Unsent {
-    fn add(&self, ids: &[WakeId]) {
-        let now = Instant::now();
-        let mut unsent = self.0.acquire();
-        // Some were never issued.
-        unsent.retain(|_, until| *until > now);
-        unsent.extend(
-            ids.iter()
-                .map(|id| (*id, now + Duration::from_millis(*LEASE_TTL_MS.end()))),
-        );
-    }
-
-    fn contains(&self, id: WakeId) -> bool {
-        self.0.acquire().contains_key(&id)
-    }
-
-    /// Returns whether the caller may send this webhook.
-    fn take(&self, id: WakeId) -> bool {
-        self.0.acquire().remove(&id).is_some()
     }
 }
 

@@ -126,8 +126,7 @@ impl<S: RowSource> Transaction<'_, S> {
             .map_or(lease.wake.snapshot_index, |failures| failures.last_index);
         let consumer_works = lease.wake.is_delivered || control.answered_index > since_index;
         // No other stream can show whether the receiver works, but it has accepted the connection.
-        let parked = subscription.pool.as_ref().map_or(0, |pool| pool.parked_links);
-        let hangs_alone = has_expired && subscription.pending_links == parked + 1;
+        let hangs_alone = has_expired && subscription.pending_links == 1;
         if !consumer_works && !hangs_alone {
             return Blame::Elsewhere;
         }
