@@ -175,6 +175,22 @@ describe("snapshots", TOGETHER, () => {
       ["messages", 5],
     ]);
   });
+
+  it("are reported after retention has deleted them, unlike the retention of a stream without one", async () => {
+    const client = new Holdfast({ urls });
+    for (const [stream, expected] of Object.entries({ "aged/log": [], "aged/state": ["trimmed"] })) {
+      const writer = client.writer(stream, { create: { headers: { "stream-retention-age": "1" } } });
+      const offset = await writer.append(1);
+      if (expected.length > 0) {
+        assert((await client.fetch(`/v1/snapshot/${stream}?offset=${offset}`, { method: "PUT", body: "1" })).ok);
+      }
+      const end = await writer.append(2);
+      const head = () => client.fetch(`${client.url(stream)}?offsets=qualified`, { method: "HEAD" });
+      await until(async () => (await head()).headers.get("stream-earliest-offset") === end);
+      await writer.close();
+      await collect(client.history(stream)).sees(stream, [...expected, "closed"]);
+    }
+  });
 });
 
 describe("credentials", TOGETHER, () => {

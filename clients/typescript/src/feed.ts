@@ -18,6 +18,8 @@ export interface Item {
   closeReason?: CloseReason;
   /** The snapshot at `streamNextOffset` replaces the data before it. */
   snapshot?: boolean;
+  /** The item skips data that the snapshot at this offset covers. */
+  snapshotOffset?: string;
   error?: "offset_trimmed" | "stream_deleted";
 }
 

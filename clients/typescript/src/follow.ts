@@ -4,7 +4,7 @@ import { DELETED, hasCode } from "./error.js";
 import { type Feed, forbiddenBy, type Item, MISSING, type Selection } from "./feed.js";
 import { AS_MESSAGES, type CloseReason, isBeginning, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
-import { loadSnapshot } from "./snapshot.js";
+import { hasHadSnapshot, loadSnapshot } from "./snapshot.js";
 import type { Transport } from "./transport.js";
 import { backoffMs, onAbort, sleep } from "./waiting.js";
 
@@ -199,8 +199,11 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
         }
         const { next } = this.#streams.get(stream)?.position ?? MISSING;
         if (next === MISSING.next && !item.error && !isBeginning(offset)) {
+          // Without a snapshot, the earliest message that retention has left is the beginning.
+          const omitsState = item.snapshotOffset || (await hasHadSnapshot(this.#transport, stream, signal));
+          if (signal.aborted) return;
           this.#streams.set(stream, { position: { next: offset } });
-          yield notice("trimmed", stream);
+          if (omitsState) yield notice("trimmed", stream);
           if (signal.aborted) return;
         }
         const update = this.#apply(item);

@@ -21,6 +21,15 @@ export async function loadSnapshot(
   return { messages: (await valuesOf(response)).map((value) => ({ value, offset: next, next, time: null })), next };
 }
 
+/** Whether a trimmed stream has a snapshot, or retention has deleted one. */
+export async function hasHadSnapshot(transport: Transport, stream: string, signal: AbortSignal): Promise<boolean> {
+  const path = streamPath(stream) + query({ offset: "snapshot", max_bytes: 1 });
+  const { response, error } = await transport.send(path, { persistent: true, signal });
+  if (!error) return response.headers.has("stream-snapshot-offset");
+  if (!hasCode(error, "offset_trimmed", ...DELETED)) throw error;
+  return error.code === "offset_trimmed";
+}
+
 async function valuesOf(response: Response): Promise<unknown[]> {
   const type = response.headers.get("content-type") ?? "";
   if (isJson(type) || /^[^;]*\+json/i.test(type)) return [await response.json()].flat();
