@@ -67,6 +67,21 @@ describe("webhooks", { ...TOGETHER, concurrency: false }, () => {
     assert.deepEqual([handled, generations.size > 1], [range(0, 20), true]);
   });
 
+  it("repeats a short wake, with its close, that the receiver rejects after handling it", async (test) => {
+    const holdfast = new Holdfast({ urls });
+    const handled = [];
+    const handler = ({ value, closeReason }) => handled.push(value ?? closeReason);
+    const url = await serve(test, async (request, response) => {
+      const result = await holdfast.handleWebhook(JSON.parse(await buffer(request)), handler, { onClose: handler });
+      response.writeHead(handled.length > 2 ? 200 : 500).end(JSON.stringify(result));
+    });
+    await holdfast.respond("hook-late/a", [1], { contentType: "application/json" });
+    const config = { pattern: "hook-late/*", start: "earliest", wake_on_close: true, lease_ttl_ms: 600_000 };
+    await holdfast.subscription("hook-late").create({ ...config, webhook: { url } });
+    await until(async () => handled.length > 0 && (await status("hook-late")).pending_streams === 0);
+    assert.deepEqual(handled, [1, "complete", 1, "complete"]);
+  });
+
   it("does not acknowledge a webhook whose handling was aborted", async () => {
     const tail_offset = (await create("aborted/a", [1, 2])).headers.get("stream-next-offset");
     const webhook = { generation: 1, streams: [{ path: "aborted/a", acked_offset: "0".repeat(20), tail_offset, has_pending: true }] };

@@ -21,6 +21,7 @@ export class Lease {
   readonly ttlMs: number;
   /** Whether all nodes accept `access_token`, `park` and `interrupted`. */
   readonly isUpgraded: boolean;
+  hasRenewed = false;
   readonly #presentsAccessToken: boolean;
   readonly #transport: Transport;
   readonly #path: string;
@@ -80,7 +81,7 @@ export class Lease {
       const expiry = timer(this.ttlMs);
       void expiry.promise.then(() => lose(new HoldfastError("lease_expired", `wake ${this.#claim.generation} was not renewed in time`)));
       await sleep(this.#intervalMs, signal);
-      await this.#acknowledge({}, { signal }).catch(lose);
+      await this.#acknowledge({}, { signal }).then(() => { this.hasRenewed = true; }, lose);
       expiry.cancel();
     }
   }

@@ -65,6 +65,9 @@ export async function handleWebhook<T>(transport: Transport, webhook: Webhook, h
   const unlink = onAbort(signal, (reason) => lease.abandon(reason));
   try {
     const { failed, unfinished } = await handleWake(transport, webhook, { ...options, handler, lease });
+    // The response to a short, complete wake acknowledges it, so the receiver can still reject it.
+    const isComplete = failed.length === 0 && unfinished.length === 0 && !lease.signal.aborted;
+    if (isComplete && !lease.hasRenewed) return { done: true, failed };
     await lease.end(failed).catch((error: unknown) => {
       signal?.throwIfAborted();
       onError(error);
