@@ -71,4 +71,5 @@ export function cutInside(texts) {
 }
 
 /** What a proxy sends in place of the cluster's response. */
-export const page = (status) => new Response("<h1>no origin</h1>", { status, headers: { "content-type": "text/html" } });
+export const page = (status) =>
+  new Response("<h1>no origin</h1>", { status, headers: { "content-type": "text/html" } });

@@ -61,7 +61,8 @@ describe("webhooks", { ...TOGETHER, concurrency: false }, () => {
       const result = await holdfast.handleWebhook(JSON.parse(await buffer(request)), handler, { turnMs: 50 });
       response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(result));
     });
-    await holdfast.subscription("hook-backlog").create({ pattern: "hook-backlog/*", webhook: { url }, max_attempts: 1 });
+    const config = { pattern: "hook-backlog/*", webhook: { url }, max_attempts: 1 };
+    await holdfast.subscription("hook-backlog").create(config);
     await create("hook-backlog/a", range(0, 20));
     await until(async () => handled.length >= 20 && (await status("hook-backlog")).pending_streams === 0);
     assert.deepEqual([handled, generations.size > 1], [range(0, 20), true]);

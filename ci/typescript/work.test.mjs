@@ -6,7 +6,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Holdfast, Park, RetryLater } from "@holdfast/client";
 
-import { append, create, gate, range, remove, status, subscribe, subscription, toArray, TOGETHER, trim, until, urls } from "./cluster.mjs";
+import {
+  append, create, gate, range, remove, status, subscribe, subscription, toArray, TOGETHER, trim, until, urls,
+} from "./cluster.mjs";
 import { JWT_ACCESS, sign, startNode } from "./nodes.mjs";
 import { page, proxy } from "./servers.mjs";
 
@@ -190,7 +192,8 @@ describe("work", TOGETHER, () => {
   it("lets a stream overtake a backlog", async (test) => {
     await subscribe("turns", { max_streams: 1, max_attempts: 1 });
     await create("turns/backlog", range(0, 2000));
-    const workers = pool(test, "turns", ({ value }) => (value === 0 ? create("turns/small", [1]) : sleep(50)), { turnMs: 100 });
+    const handler = ({ value }) => (value === 0 ? create("turns/small", [1]) : sleep(50));
+    const workers = pool(test, "turns", handler, { turnMs: 100 });
     await until(() => workers.handled["turns/small"]);
     await workers.stop();
     const handled = workers.handled["turns/backlog"];
@@ -223,7 +226,8 @@ describe("work", TOGETHER, () => {
   it("finishes a job that outlasts its access token", async (test) => {
     const { url } = await startNode(test, "worker-tokens", { access: JWT_ACCESS });
     const admin = new Holdfast({ urls: url, token: sign("admin", "read append create subscribe") });
-    const jobs = await admin.subscription("jobs").create({ pattern: "jobs/*", wake_stream: "wake/jobs", lease_ttl_ms: 6000 });
+    const config = { pattern: "jobs/*", wake_stream: "wake/jobs", lease_ttl_ms: 6000 };
+    const jobs = await admin.subscription("jobs").create(config);
     await admin.stream("jobs/a").create({ body: "1" });
     const holdfast = new Holdfast({ urls: url, token: () => sign("worker", "read subscribe", 3) });
     const workers = pool(test, "jobs", () => sleep(4500), { holdfast });
@@ -243,7 +247,8 @@ describe("work", TOGETHER, () => {
     assert.equal((await managed.status()).status, "paused");
     await managed.seek("managed/b", "now");
     const closes = [];
-    const workers = pool(test, "managed", undefined, { onClose: ({ closeReason }) => assert(closes.push(closeReason) > 1) });
+    const onClose = ({ closeReason }) => assert(closes.push(closeReason) > 1);
+    const workers = pool(test, "managed", undefined, { onClose });
     await managed.resume();
     await drained("managed", workers, 1);
     await holdfast.cancel("managed/a");
