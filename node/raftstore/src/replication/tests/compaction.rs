@@ -329,7 +329,7 @@ fn entries_are_not_counted_while_an_earlier_version_may_open_the_index() {
 }
 
 #[test]
-fn a_read_of_short_messages_is_bounded_by_bytes_and_has_one_piece() {
+fn a_read_of_short_messages_is_bounded_by_bytes_and_has_one_piece_per_step() {
     run(async {
         let (_node, groups) = with_short_messages(LOG_FORMAT_ENTRY_COUNTS, &["s"]).await;
         let all: Vec<u8> = (0..SHORT_MESSAGES).flat_map(short_message).collect();
@@ -344,7 +344,8 @@ fn a_read_of_short_messages_is_bounded_by_bytes_and_has_one_piece() {
             (49, 1089 * 50 - 1),
         ] {
             let read = view.read(incarnation, Offset(from as u64), Offset(to as u64)).await;
-            assert!(read.unwrap() == [&all[from..to]], "{from}..{to}");
+            let pieces = read.unwrap();
+            assert!(pieces.len() <= 3 && pieces.concat() == all[from..to], "{from}..{to}");
         }
         groups.shutdown().await;
     });

@@ -181,9 +181,16 @@ fn a_raft_snapshot_is_not_sent_by_the_leader_of_an_earlier_term_or_after_its_can
         let earlier = types::Vote::new_committed(0, node.id);
         let sending = client.send_snapshot(earlier, group.machine.clone(), pending());
         assert_fails(sending.await, "no longer leads");
-        let cancelled = ready(ReplicationClosed::new("cancelled"));
-        let sending = client.send_snapshot(vote(), group.machine.clone(), cancelled);
-        assert_fails(sending.await, "cancelled");
+        // The transfer also fails at once, and the executor decides that race at random.
+        let mut errors = String::new();
+        for _ in 0..64 {
+            let cancelled = ready(ReplicationClosed::new("cancelled"));
+            let Err(error) = client.send_snapshot(vote(), group.machine.clone(), cancelled).await else {
+                panic!("the Raft snapshot was sent");
+            };
+            errors.push_str(&error.to_string());
+        }
+        assert!(errors.contains("cancelled"), "{errors}");
         groups.shutdown().await;
     });
 }
