@@ -280,7 +280,6 @@ def open_events(path, operation):
         if answer.status_code != 200:
             yield f"{media}: {answer.status_code}"
             continue
-        yield from event_header_errors(media, answer, described)
         kinds, controls = [], []
         for line in answer.iter_lines(decode_unicode=True):
             if line.startswith("event:"):
@@ -292,6 +291,7 @@ def open_events(path, operation):
                 if len(controls) == 2:
                     break
         answer.close()
+        yield from event_header_errors(media, answer, described)
         if kinds != ["event: data", "event: control"] * 2:
             yield f"{media}: {kinds}"
         for control in controls:
