@@ -74,13 +74,13 @@ async fn other_prefix(cluster: &mut Cluster, s3: &Gateway, dataset: &mut Dataset
     cluster.settle(&[1, 2, 3]).await;
 }
 
-/// Status, operations, restarts and appends need no object store.
+/// Status, operations, restarts and appends need no object store. The status reports the failing backup.
 async fn outage(cluster: &mut Cluster, s3: &Gateway, dataset: &mut Dataset) {
     cluster[1].operate("transfer --group 1 --to 2").await;
     s3.fail(500, "InternalError");
     cluster[3].kill();
-    cluster[3].start();
-    cluster.settle(&[1, 2, 3]).await;
+    cluster[3].start_ready();
+    cluster[1].responds("/cluster/nodes", 200, "the backup of").await;
     cluster[3].operate("transfer --group 1 --to 3").await;
     dataset.add(&cluster[3], "during-outage").await;
     cluster[3].responds("/shelf/aged-0", 503, "cold_unreachable").await;
