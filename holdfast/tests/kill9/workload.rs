@@ -186,16 +186,18 @@ impl Log {
             let (writer, number) = (number() as usize, number());
             found.push((writer, number));
         }
-        // The numbers of a writer must increase.
-        let mut last = BTreeMap::new();
+        // The numbers of a writer must increase, but an append with an unknown outcome may be stored after later ones.
+        let mut last = BTreeMap::<usize, u64>::new();
         for (writer, number) in &found {
-            let before = last.insert(writer, number);
+            let before = last.get(writer).copied();
+            last.insert(*writer, before.unwrap_or(0).max(*number));
             assert!(
-                before < Some(number),
+                before < Some(*number) || !acknowledged.contains_key(&(*writer, *number)),
                 "{name}: writer {writer}: {number} follows {before:?}"
             );
         }
         let there: std::collections::BTreeSet<_> = found.iter().copied().collect();
+        assert_eq!(there.len(), found.len(), "{name}: a record is stored twice");
         let lost: Vec<_> = acknowledged.keys().filter(|key| !there.contains(key)).collect();
         assert!(
             lost.is_empty(),
