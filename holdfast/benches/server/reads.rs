@@ -107,8 +107,8 @@ pub(crate) async fn follow(clients: usize, streams: usize) {
     );
 }
 
-/// Each client sends all `requests`, and receives ten messages per stream. Returns the memory per client in KiB, and the CPU time per
-/// delivered message in µs, which includes the appends.
+/// Each client sends all `requests`, and receives ten messages per stream. Returns the memory per client in KiB, and
+/// the CPU time per delivered message in µs, which includes the appends.
 async fn deliver(requests: &[(String, &str)], clients: usize, streams: usize) -> (f64, f64) {
     let folder = tempfile::tempdir().expect("a folder");
     let server = processes::start(folder.path(), "data", 1, "").remove(0);

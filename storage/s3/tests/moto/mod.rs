@@ -18,7 +18,8 @@ use crate::ports::free_port;
 
 static RUNNING: Mutex<Weak<Moto>> = Mutex::new(Weak::new());
 
-/// The endpoint of another store, with the bucket `bucket`, the key `key` and the secret `secret-key`: see `ci/ceph/run`.
+/// The endpoint of another store, with the bucket `bucket`, the key `key` and the secret `secret-key`: see
+/// `ci/ceph/run`.
 const ENDPOINT: &str = "TEST_S3_ENDPOINT";
 
 /// The prefix there, so that runs don't interfere.
