@@ -39,6 +39,9 @@ const VERSION_POOLS: u8 = 9;
 /// Version byte of a meta that needs [`LOG_FORMAT_ENDINGS`]: as [`VERSION_HISTORY`], then the [`LifecycleOptions`].
 const VERSION_ENDINGS: u8 = 10;
 
+/// Version byte of a meta that needs [`LOG_FORMAT_STORAGE`]. The layout is that of [`VERSION_ENDINGS`].
+const VERSION_STORAGE: u8 = 11;
+
 /// The first format in which a command may have an [`ExternalBody`].
 pub const LOG_FORMAT_EXTERNAL_BODY: u8 = VERSION_EXTERNAL;
 
@@ -66,8 +69,11 @@ pub const LOG_FORMAT_ENTRY_COUNTS: u8 = VERSION_POOLS;
 /// The first format that records why a stream was closed, and why a wake ended.
 pub const LOG_FORMAT_ENDINGS: u8 = VERSION_ENDINGS;
 
+/// The first format with compression, imported streams, erasure and revoked access tokens.
+pub const LOG_FORMAT_STORAGE: u8 = VERSION_STORAGE;
+
 /// The newest format that this program reads. It reads all older ones, too.
-pub const LOG_FORMAT: u8 = LOG_FORMAT_ENDINGS;
+pub const LOG_FORMAT: u8 = LOG_FORMAT_STORAGE;
 
 impl Command {
     /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.
@@ -102,8 +108,8 @@ impl Command {
             (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS), external) => {
                 versioned::encode(version, &(external, self.options, self))
             }
-            (VERSION_ENDINGS, external) => {
-                versioned::encode(VERSION_ENDINGS, &(external, self.options, self, self.options.lifecycle))
+            (version @ (VERSION_ENDINGS | VERSION_STORAGE), external) => {
+                versioned::encode(version, &(external, self.options, self, self.options.lifecycle))
             }
             (VERSION_SEQUENCED, external) => versioned::encode(VERSION_SEQUENCED, &(external, self)),
             (version, None) => versioned::encode(version, self),
@@ -131,7 +137,12 @@ impl Command {
                 (external, Self { options, ..command })
             }
             _ => {
-                let (external, options, command, lifecycle) = versioned::decode(what, VERSION_ENDINGS, meta)?;
+                let version = if found == VERSION_ENDINGS {
+                    found
+                } else {
+                    VERSION_STORAGE
+                };
+                let (external, options, command, lifecycle) = versioned::decode(what, version, meta)?;
                 let options = WriteOptions { lifecycle, ..options };
                 (external, Self { options, ..command })
             }
@@ -171,7 +182,7 @@ mod tests {
     use super::LOG_FORMAT;
 
     /// Each version, and the newest log format that it writes. Only add rows.
-    const VERSIONS: [(&str, u8); 4] = [("0.1.0", 4), ("0.2.0", 6), ("0.3.0", 9), ("0.4.0", 10)];
+    const VERSIONS: [(&str, u8); 4] = [("0.1.0", 4), ("0.2.0", 6), ("0.3.0", 9), ("0.4.0", 11)];
 
     /// A log format is irreversible, so operators must be able to tell from the version which one a binary writes.
     #[test]
