@@ -20,8 +20,9 @@ pub enum FailureCause {
     /// It can occur with a correct configuration: the store is unreachable, overloaded or full, the credentials have expired, or
     /// the clock has drifted.
     Outage,
-    /// The store rejects the bucket, the region or the credentials, or its certificate is not trusted. Either the configuration
-    /// is wrong, or something has changed at the store, such as a revoked key.
+    /// The store rejects the bucket, the region or the credentials, its certificate is not trusted, or the bucket's
+    /// paged listings are incorrect. Either the configuration is wrong, or something has changed at the store, such as
+    /// a revoked key.
     Rejected,
     /// The store violates the contract of a cold store, and could lose data.
     Unsafe,

@@ -78,7 +78,9 @@ impl S3ColdStore {
                 Err(ColdError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => error.to_string(),
                 Err(error) => return Err(error),
             };
-            return Err(self.unfit(&format!("its paged listings are incorrect ({defect})")));
+            // Enabling versioning can cause this in a bucket that is in use, whose data must stay readable.
+            let reason = format!("its paged listings are incorrect ({defect})");
+            return Err(self.unfit(io::ErrorKind::InvalidInput, &reason));
         }
         Ok(())
     }
@@ -162,7 +164,10 @@ impl S3ColdStore {
         let listed = self.retry_throttled(0, || self.list(key, None, 10)).await?;
         match listed.iter().any(|listed| listed == key) {
             true => Ok(()),
-            false => Err(self.unfit("a newly written object is missing from its listing")),
+            false => Err(self.unfit(
+                io::ErrorKind::Unsupported,
+                "a newly written object is missing from its listing",
+            )),
         }
     }
 
@@ -185,15 +190,16 @@ impl S3ColdStore {
         request().await
     }
 
-    fn unfit(&self, reason: &str) -> ColdError {
+    fn unfit(&self, kind: io::ErrorKind, reason: &str) -> ColdError {
         let endpoint = &self.address.endpoint;
         let text =
             format!("the object store at {endpoint} must not be used: {reason}; see docs/cold.md for the requirements");
-        cold_error(io::ErrorKind::Unsupported, text)
+        cold_error(kind, text)
     }
 
     /// The error of a store where nodes would overwrite each other's objects.
     fn overwrites(&self, reason: &str) -> ColdError {
-        self.unfit(&format!("it does not enforce `If-None-Match: *` ({reason})"))
+        let reason = format!("it does not enforce `If-None-Match: *` ({reason})");
+        self.unfit(io::ErrorKind::Unsupported, &reason)
     }
 }

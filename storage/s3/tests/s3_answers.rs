@@ -657,7 +657,7 @@ async fn the_probe_rejects_a_store_with_incorrect_pages() {
         .await;
         let cold = open(fake.options()).await;
         let error = cold.probe("one").await.unwrap_err();
-        assert_eq!(FailureCause::of(&error), FailureCause::Unsafe, "{error}");
+        assert_eq!(FailureCause::of(&error), FailureCause::Rejected, "{error}");
         assert!(error.to_string().contains("paged listings"), "{error}");
         assert_eq!(cold.list("", None, 9).await.unwrap(), [""; 0]);
     }
