@@ -203,7 +203,11 @@ impl RunState {
 
     /// Removes a node for good: no client calls it any more.
     pub fn remove_node(&self, node: usize) {
-        self.removed_nodes().insert(node);
+        let mut removed = self.removed_nodes();
+        // If a defect has stopped all nodes, requests to the last one fail, and the checkers report the cause.
+        if removed.len() + 1 < self.nodes {
+            removed.insert(node);
+        }
     }
 
     /// The nodes that were not removed.
