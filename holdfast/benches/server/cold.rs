@@ -53,14 +53,14 @@ impl Bucket {
 }
 
 /// The settings for a bucket of this server.
-fn sections(endpoint: &str, prefix: &str, cold: &str) -> String {
+pub(crate) fn sections(endpoint: &str, prefix: &str, cold: &str) -> String {
     format!(
         "[cold]\nbackend = \"s3\"\n{cold}[s3]\nbucket = \"bucket\"\nprefix = {prefix:?}\nendpoint = {endpoint:?}\n\
          addressing = \"path\"\naccess_key_id = \"key\"\nsecret_access_key = \"$BENCH_SECRET\"\n"
     )
 }
 
-async fn stats(server: &Server) -> Value {
+pub(crate) async fn stats(server: &Server) -> Value {
     let url = format!("http://{}/cluster/hot-cold-stats", server.authority);
     let request = Request::get(url).body(Full::new(Bytes::new())).expect("a request");
     let answer = Client::default().call(request, Duration::from_secs(10)).await;

@@ -8,6 +8,7 @@
 mod chart;
 mod client;
 mod jetstream;
+mod jobs;
 mod redis;
 mod results;
 mod rows;

@@ -8,8 +8,8 @@
 //!   `append-one`, `append-three`, `hot-three`, `fan-out`.
 //! - `REDIS_SERVER=redis-server` and `NATS_SERVER=nats-server` add Redis Streams and NATS JetStream to `compare`.
 //! - `SERVER=PATH` measures another build of `holdfast`.
-//! - `BASELINE=PATH` names a build of `holdfast` that `compare`, `token-streaming`, `follower-latency`, `subscribed-appends` and
-//!   `placement-cpu` also measure.
+//! - `BASELINE=PATH` names a build of `holdfast` that `compare`, `token-streaming`, `append-cost`, `responses`,
+//!   `follower-latency`, `subscribed-appends` and `placement-cpu` also measure.
 
 // A benchmark belongs to no node: it uses the clock, files and processes of the machine.
 #![expect(
@@ -18,6 +18,7 @@
 )]
 
 mod answer;
+mod background;
 mod cold;
 mod compare;
 mod cpu_timer;
@@ -36,6 +37,7 @@ mod pools;
 mod processes;
 mod reads;
 mod replace;
+mod responses;
 mod restart;
 mod scaling;
 mod sink;
@@ -60,13 +62,20 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 
-const ALL: [&str; 34] = [
+const ALL: &[&str] = &[
     "null",
     "append-one",
     "append-three",
     "hot-three",
     "compare",
     "token-streaming",
+    "append-cost",
+    "responses",
+    "many-responses",
+    "tiering-latency",
+    "deletion-latency",
+    "job-cost",
+    "state-offsets",
     "follower-latency",
     "idle",
     "restart",
@@ -102,7 +111,7 @@ fn main() {
     let spread = Load::default();
     let hot = Load { streams: 1, ..spread };
     let all = net::rt::block_on(async move {
-        for name in ALL {
+        for &name in ALL {
             match name {
                 _ if !chosen.is_empty() && chosen.iter().all(|chosen| chosen != name) => {}
                 "null" => null_server(&spread).await,
@@ -111,6 +120,13 @@ fn main() {
                 "hot-three" => append(name, 3, &hot).await,
                 "compare" => compare::compare().await,
                 "token-streaming" => tokens::token_streaming(1000).await,
+                "append-cost" => paired::append_cost().await,
+                "responses" => responses::cost(name, 100).await,
+                "many-responses" => responses::cost(name, 1000).await,
+                "tiering-latency" => background::tiering(30_000).await,
+                "deletion-latency" => background::deletion(750).await,
+                "job-cost" => pools::job_cost().await,
+                "state-offsets" => reads::state_offsets(1000, 100).await,
                 "follower-latency" => follower::latency().await,
                 "idle" => idle().await,
                 "restart" => restart::restart(100).await,

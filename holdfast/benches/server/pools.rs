@@ -12,6 +12,7 @@ use net::{rt, serve::Client};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
+use crate::cpu_timer::CpuTimer;
 use crate::load::{Load, connection};
 use crate::processes::{self, Usage};
 use crate::{paired, quartiles, report};
@@ -21,6 +22,8 @@ const WAKE_STREAM: &str = "wakes";
 
 /// The stream whose job is slow.
 const SLOW: &str = "jobs/slow";
+
+pub(crate) const EMPTY_JOB_WORKERS: usize = 32;
 
 /// A worker, or the client that prepares its subscription.
 struct Worker<'a> {
@@ -121,7 +124,9 @@ impl<'a> Worker<'a> {
                     &Value::Null,
                 )
                 .await;
-                rt::sleep(job).await;
+                if !job.is_zero() {
+                    rt::sleep(job).await;
+                }
             }
             self.finish(&wake, &(from + 1).to_string()).await;
             jobs += 1;
@@ -263,4 +268,39 @@ pub(crate) async fn claim_cost(few: usize, many: usize) {
         ),
         json!({ "streams": [few, many], "ratio": ratio, "quartiles": [low, high] }),
     );
+}
+
+/// Creates the subscription and the backlog for [`empty_jobs`].
+pub(crate) async fn prepare_empty_jobs(server: &Server) {
+    let worker = Worker::new(server);
+    worker.subscribe(EMPTY_JOB_WORKERS).await;
+    worker.fill(1000).await;
+}
+
+/// Claims, reads and acknowledges jobs that do nothing. Returns the CPU time per job in µs, and the jobs per second.
+pub(crate) async fn empty_jobs(server: &Server, span: Duration) -> (f64, f64) {
+    let (timer, began) = (CpuTimer::start(std::slice::from_ref(server)), Instant::now());
+    let work = async |_| Worker::new(server).work_off(Some(Duration::ZERO), span).await;
+    let per_second: f64 = join_all((0..EMPTY_JOB_WORKERS).map(work)).await.into_iter().sum();
+    let jobs = per_second * began.elapsed().as_secs_f64();
+    (timer.elapsed_us() as f64 / jobs, per_second)
+}
+
+/// The CPU time of an empty job, relative to that of a short append with as many clients.
+pub(crate) async fn job_cost() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let servers = processes::start(folder.path(), "data", 1, "");
+    prepare_empty_jobs(&servers[0]).await;
+    let load = Load {
+        connections: EMPTY_JOB_WORKERS,
+        body: 50,
+        span: Duration::from_secs(1),
+        ..Load::default()
+    };
+    let mut ratios = Vec::new();
+    for _ in 0..7 {
+        let (job_us, _) = empty_jobs(&servers[0], load.span).await;
+        ratios.push(job_us / paired::append_cpu_us(&servers, &load).await);
+    }
+    paired::report_ratio("job-cost", "CPU of an empty job, in appends", quartiles(ratios));
 }

@@ -1,4 +1,4 @@
-//! The cost of opening a long stream, and of following many streams.
+//! The cost of opening a long stream, of rewriting its events, and of following many streams.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,10 +12,12 @@ use net::serve::Client;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use crate::answer::Reader;
+use crate::cpu_timer::CpuTimer;
 use crate::generator::paced;
 use crate::load::{connection, send};
 use crate::processes::{self, Usage};
-use crate::report;
+use crate::{paired, report};
 
 /// Messages per append of a long stream.
 const BATCH: usize = 10;
@@ -81,6 +83,30 @@ pub(crate) async fn long_streams(lengths: [usize; 3]) {
             json!({ "messages": lengths, "median_us": medians, "ratio": ratio }),
         );
     }
+}
+
+/// The CPU time of a read of short State Protocol events with `http.state_offsets`, relative to without.
+pub(crate) async fn state_offsets(appends: usize, batch: usize) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let start = |on: bool| processes::start(folder.path(), &on.to_string(), 1, &format!("http.state_offsets = {on}"));
+    let (with, without, client) = (start(true), start(false), connection());
+    let event =
+        json!({ "type": "delta", "key": "17", "value": { "text": " word" }, "headers": { "operation": "insert" } });
+    for server in with.iter().chain(&without) {
+        let url = format!("{}/v1/stream/events", server.url());
+        send_json(&client, Request::put(&url), String::new()).await;
+        for _ in 0..appends {
+            send_json(&client, Request::post(&url), json!(vec![&event; batch]).to_string()).await;
+        }
+    }
+    let ratio = paired::cost_ratio(9, &with, &without, async |servers| {
+        let (mut reader, timer) = (Reader::connect(&servers[0].authority).await, CpuTimer::start(servers));
+        for _ in 0..10 {
+            reader.read("events").await;
+        }
+        timer.elapsed_us() as f64
+    });
+    paired::report_ratio("state-offsets", "CPU of a read, relative to one without", ratio.await);
 }
 
 /// Compares `clients` that follow `streams` on one connection each with as many that have one SSE connection per stream.

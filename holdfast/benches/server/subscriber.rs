@@ -13,6 +13,15 @@ pub(crate) fn message(sent: Duration, bytes: usize) -> String {
     format!("{}{:<width$}\n", char::from(MARK), sent.as_micros(), width = bytes - 2)
 }
 
+/// The length of a [`token`].
+pub(crate) const TOKEN_BYTES: usize = 50;
+
+/// The same as a JSON message, in the form in which AI SDKs stream text.
+pub(crate) fn token(sent: Duration) -> String {
+    let (mark, sent_us) = (char::from(MARK), sent.as_micros());
+    format!(r#"{{"type":"text-delta","id":"0","delta":"{mark}{sent_us:<8}"}}"#)
+}
+
 /// A connection that follows a stream.
 pub(crate) struct Subscriber {
     connection: TcpStream,
@@ -22,21 +31,36 @@ pub(crate) struct Subscriber {
 impl Subscriber {
     /// Follows a stream from its tail, and waits until the response has begun.
     pub(crate) async fn connect(authority: &str, stream: &str) -> Self {
-        let mut subscriber = Self::request(authority, stream, "sse").await;
-        let read = subscriber.connection.read(&mut subscriber.buffer).await;
-        let head = String::from_utf8_lossy(&subscriber.buffer[..read.expect("a response")]);
-        assert!(head.starts_with("HTTP/1.1 200"), "{head}");
-        subscriber
+        Self::get(authority, stream, "sse").await.begun().await
+    }
+
+    /// The same with `POST /v1/follow`, as the client packages do.
+    pub(crate) async fn follow(authority: &str, stream: &str) -> Self {
+        let body = serde_json::json!({ "streams": { stream: null } }).to_string();
+        let head = format!("POST /v1/follow?offset=now HTTP/1.1\r\nHost: {authority}\r\n");
+        let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
+        Self::request(authority, &request).await.begun().await
     }
 
     /// Sends one long-poll at the tail of a stream, without waiting for the response.
     pub(crate) async fn long_poll(authority: &str, stream: &str) -> Self {
-        Self::request(authority, stream, "long-poll").await
+        Self::get(authority, stream, "long-poll").await
     }
 
-    async fn request(authority: &str, stream: &str, live: &str) -> Self {
-        let mut connection = TcpStream::connect(authority).await.expect("a connection");
+    async fn begun(mut self) -> Self {
+        let read = self.connection.read(&mut self.buffer).await;
+        let head = String::from_utf8_lossy(&self.buffer[..read.expect("a response")]);
+        assert!(head.starts_with("HTTP/1.1 200"), "{head}");
+        self
+    }
+
+    async fn get(authority: &str, stream: &str, live: &str) -> Self {
         let request = format!("GET /v1/stream/{stream}?offset=now&live={live} HTTP/1.1\r\nHost: {authority}\r\n\r\n");
+        Self::request(authority, &request).await
+    }
+
+    async fn request(authority: &str, request: &str) -> Self {
+        let mut connection = TcpStream::connect(authority).await.expect("a connection");
         connection.write_all(request.as_bytes()).await.expect("a request");
         let buffer = vec![0_u8; 8 << 10];
         Self { connection, buffer }

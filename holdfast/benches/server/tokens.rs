@@ -1,9 +1,12 @@
-//! Token streaming: many streams, each with one writer of short messages and one SSE reader, which is on another node of a cluster.
+//! Token streaming: many JSON streams, each with one idempotent producer of short messages and one SSE reader, which is
+//! on another node of a cluster.
 //!
 //! The rate rises in steps until the latency is too high. A message's latency counts from the time at which it was due, so a writer
 //! that falls behind cannot hide a slow server.
 
 use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -17,12 +20,11 @@ use serde_json::json;
 
 use crate::cpu_timer::CpuTimer;
 use crate::generator::Measurements;
-use crate::load::{connection, send};
+use crate::load::{connection, send, stream_name};
 use crate::processes::{kill, peer, start, start_baseline};
 use crate::report;
-use crate::subscriber::{Subscriber, message};
+use crate::subscriber::{Subscriber, token};
 
-const MESSAGE_BYTES: usize = 50;
 const P99_MAX: Duration = Duration::from_millis(50);
 
 /// The duration of one step.
@@ -181,30 +183,44 @@ pub(crate) struct Writer {
     client: Client,
     stream: String,
     url: String,
+    next_sequence: Arc<AtomicU64>,
 }
 
 impl Writer {
     fn new(servers: &[Server], number: usize) -> Self {
-        let stream = format!("tokens-{number}");
+        let stream = stream_name(number);
         let url = format!("{}/v1/stream/{stream}", servers[number % servers.len()].url());
-        let client = connection();
-        Self { client, stream, url }
+        Self {
+            client: connection(),
+            stream,
+            url,
+            next_sequence: Arc::default(),
+        }
     }
 
     async fn create(&self) {
         self.send(Request::put(&self.url), String::new()).await;
     }
 
+    pub(crate) async fn close(&self) {
+        let request = Request::post(&self.url).header("stream-closed", "true");
+        self.send(request, String::new()).await;
+    }
+
     /// Sends a message at each of these times, or as soon as the previous one is acknowledged.
     async fn write(self, clock: Instant, due: impl Iterator<Item = Duration>) {
         for due in due {
             rt::sleep(due.saturating_sub(clock.elapsed())).await;
-            self.send(Request::post(&self.url), message(due, MESSAGE_BYTES)).await;
+            let request = Request::post(&self.url)
+                .header("producer-id", "3f2b8c1e-7a54-4d09-b6e3-91c0d5a7f248")
+                .header("producer-epoch", 0)
+                .header("producer-seq", self.next_sequence.fetch_add(1, Ordering::Relaxed));
+            self.send(request, token(due)).await;
         }
     }
 
     async fn send(&self, request: http::request::Builder, body: String) {
-        let request = request.header("content-type", "text/plain");
+        let request = request.header("content-type", "application/json");
         let sent = send(&self.client, request, Bytes::from(body)).await;
         sent.expect("every write succeeds");
     }

@@ -19,12 +19,12 @@ pub(super) fn svg(comparisons: &[Comparison]) -> String {
     let ratios = || {
         comparisons
             .iter()
-            .flat_map(|row| row.others.iter().map(|other| row.ratio(other)))
+            .flat_map(|row| row.peers().map(|other| row.ratio(other)))
     };
     let (lowest, highest) = (ratios().fold(0.5, f64::min), ratios().fold(2.0, f64::max));
     let x = |ratio: f64| LEFT + (ratio / lowest).ln() / (highest / lowest).ln() * LENGTH;
     let (one, mut y, mut bars) = (x(1.0), TOP, String::new());
-    for comparison in comparisons.iter().filter(|comparison| !comparison.others.is_empty()) {
+    for comparison in comparisons.iter().filter(|row| row.peers().next().is_some()) {
         let _ = writeln!(
             bars,
             r##"<path d="M16 {}H{}" stroke="#ddd"/><text x="16" y="{}">{}</text>"##,
@@ -33,7 +33,7 @@ pub(super) fn svg(comparisons: &[Comparison]) -> String {
             y + 15.0,
             comparison.row.title
         );
-        for other in &comparison.others {
+        for other in comparison.peers() {
             let ratio = comparison.ratio(other);
             let end = x(ratio);
             let (colour, label, anchor) = if ratio < 1.0 {

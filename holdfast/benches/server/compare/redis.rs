@@ -11,6 +11,8 @@ use super::wire::{CRLF, Wire};
 /// Entries per `XRANGE`.
 const COUNT: &[u8] = b"1000";
 
+const CONSUMER_GROUP: &[u8] = b"pool";
+
 /// Starts a server that syncs every append before it acknowledges it.
 pub(super) fn start(program: OsString, directory: &Path) -> Server {
     let mut server = Builder::new(program, directory).node("redis");
@@ -80,6 +82,39 @@ impl Client {
                 bytes += self.bulk().await.len() as u64;
             }
         }
+    }
+
+    pub(super) async fn create_group(&mut self, stream: &str) {
+        self.send(&[
+            b"XGROUP",
+            b"CREATE",
+            stream.as_bytes(),
+            CONSUMER_GROUP,
+            b"0",
+            b"MKSTREAM",
+        ])
+        .await;
+        assert_eq!(self.0.line().await, "+OK");
+    }
+
+    /// Takes the next entry of the consumer group, and acknowledges it.
+    pub(super) async fn consume(&mut self, stream: &str, consumer: &str) {
+        let stream = stream.as_bytes();
+        let read: [&[u8]; 4] = [b"XREADGROUP", b"GROUP", CONSUMER_GROUP, consumer.as_bytes()];
+        self.send(&[&read[..], &[b"COUNT", b"1", b"STREAMS", stream, b">"]].concat())
+            .await;
+        // The reply is `[[stream, [[id, [field, value]]]]]`.
+        self.length('*').await;
+        self.length('*').await;
+        self.bulk().await;
+        self.length('*').await;
+        self.length('*').await;
+        let id = self.bulk().await.to_vec();
+        for _ in 0..self.length('*').await {
+            self.bulk().await;
+        }
+        self.send(&[b"XACK", stream, CONSUMER_GROUP, &id]).await;
+        assert_eq!(self.0.line().await, ":1");
     }
 
     async fn send(&mut self, arguments: &[&[u8]]) {

@@ -48,6 +48,15 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
+    fn is_baseline(&self) -> bool {
+        matches!(self.system, System::Baseline)
+    }
+
+    fn ratio(&self, other: &Self) -> f64 {
+        let pairs = self.samples.iter().zip(&other.samples);
+        median(pairs.map(|(own, other)| own.cost / other.cost).collect())
+    }
+
     /// The cost, followed by the rate and the latency if the workload has them.
     fn text(&self, unit: &str) -> String {
         let samples = || self.samples.iter();
@@ -75,8 +84,16 @@ pub(super) struct Comparison {
 impl Comparison {
     /// Holdfast's cost relative to another system's in the same round.
     pub(super) fn ratio(&self, other: &Rounds) -> f64 {
-        let pairs = self.own.samples.iter().zip(&other.samples);
-        median(pairs.map(|(own, other)| own.cost / other.cost).collect())
+        self.own.ratio(other)
+    }
+
+    fn baseline(&self) -> Option<&Rounds> {
+        self.others.iter().find(|other| other.is_baseline())
+    }
+
+    /// The systems other than Holdfast.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &Rounds> {
+        self.others.iter().filter(|other| !other.is_baseline())
     }
 
     /// One line for people.
@@ -96,19 +113,31 @@ impl Comparison {
     }
 }
 
-/// A table with one line for each row and other system.
+/// A table with one line for each row and peer. A baseline has columns of its own.
 pub(super) fn table(comparisons: &[Comparison]) -> String {
-    let mut table = "| Workload | Holdfast | Compared with | Its result | Ratio |\n|---|---|---|---|---|\n".to_owned();
+    let mut head = vec!["Workload", "Holdfast", "Compared with", "Its result", "Ratio"];
+    if System::Baseline.is_available() {
+        head.insert(2, "Baseline");
+        head.push("Ratio of the baseline");
+    }
+    let mut table = format!("| {} |\n{}|\n", head.join(" | "), "|---".repeat(head.len()));
+    let mut add_line = |mut cells: Vec<String>| {
+        cells.resize(head.len(), String::new());
+        let _ = writeln!(table, "| {} |", cells.join(" | "));
+    };
     for comparison in comparisons {
         let unit = comparison.row.workload.unit();
-        let mut start = format!("| {} | {} |", comparison.row.title, comparison.own.text(unit));
-        if comparison.others.is_empty() {
-            let _ = writeln!(table, "{start} | | |");
+        let builds = || [&comparison.own].into_iter().chain(comparison.baseline());
+        let mut start = vec![comparison.row.title.to_owned()];
+        start.extend(builds().map(|build| build.text(unit)));
+        if comparison.peers().next().is_none() {
+            add_line(start.clone());
         }
-        for other in &comparison.others {
-            let (text, ratio) = (other.text(unit), rounded(comparison.ratio(other)));
-            let _ = writeln!(table, "{start} {} | {text} | {ratio} |", other.system);
-            "| | |".clone_into(&mut start);
+        for peer in comparison.peers() {
+            let mut cells: Vec<String> = start.iter_mut().map(std::mem::take).collect();
+            cells.extend([peer.system.to_string(), peer.text(unit)]);
+            cells.extend(builds().map(|build| rounded(build.ratio(peer))));
+            add_line(cells);
         }
     }
     table

@@ -5,7 +5,7 @@ use super::jetstream::SyncInterval;
 use super::system::System::{self, Electric, JetStream, Redis};
 use super::system::Topology::{self, OneNode, ThreeNodes};
 use super::waiting::LiveMode;
-use super::workload::Workload::{self, Appends, CatchUp, FanOut, Replay, Tokens, Waiting};
+use super::workload::Workload::{self, Appends, CatchUp, FanOut, Jobs, Replay, Responses, Tokens, Waiting};
 
 /// One workload, and the systems that Holdfast is compared with.
 pub(super) struct Row {
@@ -45,14 +45,17 @@ const REPLAYING: &[System] = &[Electric, Redis, JetStream(SyncInterval::Default,
 
 /// The rows of `docs/performance.md`.
 #[rustfmt::skip]
-static PUBLISHED: [Row; 9] = [
+static PUBLISHED: [Row; 12] = [
     row("one", "CPU per append, one node", OneNode, Appends { connections: 32 }, &[Electric, Redis]),
     row("three", "CPU per append, three nodes", ThreeNodes { groups: 4 }, Appends { connections: 32 }, REPLICATED),
+    row("responses", "CPU per replayed token, closed responses", OneNode, Responses, REPLAYING),
     row("replay", "CPU per replayed message, one stream", OneNode, Replay { streams: 1 }, REPLAYING),
     row("replay-interleaved", "CPU per replayed message, 100 streams", OneNode, Replay { streams: 100 }, REPLAYING),
     row("catch-up", "CPU per GiB of a catch-up read", OneNode, CatchUp { mib: 256 }, &[Electric]),
     row("tokens", "CPU per streamed token", OneNode, Tokens, &[Electric]),
     row("fan-out", "CPU per SSE event, 1,000 readers", OneNode, FanOut, &[Electric]),
+    row("jobs", "CPU per empty job", OneNode, Jobs, &[Redis]),
+    row("idle-follow", "Memory per idle reader of the client packages", OneNode, Waiting(LiveMode::Follow), &[]),
     row("idle-sse", "Memory per idle SSE reader", OneNode, Waiting(LiveMode::Sse), &[Electric]),
     row("long-poll", "Memory per waiting long-poll", OneNode, Waiting(LiveMode::LongPoll), &[Electric]),
 ];

@@ -26,11 +26,12 @@ const IDLE: Duration = Duration::from_secs(3);
 
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The parameter `live` of a read.
+/// How a reader waits.
 #[derive(Clone, Copy)]
 pub(super) enum LiveMode {
     Sse,
     LongPoll,
+    Follow,
 }
 
 /// The growth of a new server's resident memory per reader, in KiB. Socket buffers of the kernel are not included.
@@ -52,6 +53,7 @@ pub(super) async fn kib_per_reader(server: &Server, mode: LiveMode) -> f64 {
 async fn connect(server: &Server, mode: LiveMode, readers: usize) -> Vec<Subscriber> {
     let connect = async |_| match mode {
         LiveMode::Sse => Subscriber::connect(&server.authority, STREAM).await,
+        LiveMode::Follow => Subscriber::follow(&server.authority, STREAM).await,
         LiveMode::LongPoll => Subscriber::long_poll(&server.authority, STREAM).await,
     };
     let connecting = stream::iter(0..readers).map(connect);

@@ -4,13 +4,14 @@ use std::time::{Duration, Instant};
 
 use net::rt;
 
-use super::client;
 use super::results::{Rate, Sample};
-use super::system::Deployment;
+use super::system::{Deployment, System};
 use super::waiting::{self, LiveMode};
+use super::{client, jobs};
 use crate::cpu_timer::CpuTimer;
 use crate::load::{Load, stream_name};
-use crate::{KIB, live, median, tokens, write_large};
+use crate::subscriber::TOKEN_BYTES;
+use crate::{KIB, live, median, responses, tokens, write_large};
 
 /// Measured rounds, after one to warm up.
 const ROUNDS: usize = 7;
@@ -20,7 +21,6 @@ const ROUND: Duration = Duration::from_secs(1);
 const READ_ROUND: Duration = Duration::from_millis(300);
 
 const REPLAY_MESSAGES: u64 = 100_000;
-const REPLAY_MESSAGE_BYTES: usize = 50;
 
 const TOKEN_STREAMS: usize = 1000;
 /// Per stream and round.
@@ -36,6 +36,10 @@ pub(super) enum Workload {
     Appends { connections: usize },
     /// CPU per message for one reader of small messages, which were appended one by one to the streams in turn.
     Replay { streams: usize },
+    /// The same for finished responses: JSON streams that were written with a live reader each, and then closed.
+    Responses,
+    /// CPU for a worker to claim, read and acknowledge a message.
+    Jobs,
     /// CPU per GiB for one reader of a stream that was written in appends of 64 KiB.
     CatchUp { mib: usize },
     /// CPU per small message at a fixed rate, with one writer and one SSE reader for each stream.
@@ -50,8 +54,8 @@ impl Workload {
     /// The unit of the cost.
     pub(super) fn unit(self) -> &'static str {
         match self {
-            Self::Appends { .. } | Self::Tokens | Self::FanOut => "µs",
-            Self::Replay { .. } => "ns",
+            Self::Appends { .. } | Self::Tokens | Self::FanOut | Self::Jobs => "µs",
+            Self::Replay { .. } | Self::Responses => "ns",
             Self::CatchUp { .. } => "ms",
             Self::Waiting(_) => "KiB",
         }
@@ -63,6 +67,8 @@ impl Workload {
             Self::Appends { connections } => appends(deployments, connections).await,
             Self::Replay { streams } => replay(deployments, streams).await,
             Self::CatchUp { mib } => catch_up(deployments, mib).await,
+            Self::Responses => replay_responses(deployments).await,
+            Self::Jobs => work_off_jobs(deployments).await,
             Self::Tokens => stream_tokens(deployments).await,
             Self::FanOut => fan_out(deployments).await,
             Self::Waiting(mode) => memory(deployments, mode).await,
@@ -109,23 +115,58 @@ async fn appends(deployments: &[Deployment], connections: usize) -> Vec<Vec<Samp
     samples
 }
 
+async fn work_off_jobs(deployments: &[Deployment]) -> Vec<Vec<Sample>> {
+    for deployment in deployments {
+        jobs::prepare(deployment).await;
+    }
+    in_turns(deployments, async |at| jobs::round(&deployments[at], ROUND).await).await
+}
+
 async fn replay(deployments: &[Deployment], streams: usize) -> Vec<Vec<Sample>> {
+    let mut bytes = Vec::new();
+    for deployment in deployments {
+        bytes.push(append_for_replay(deployment, streams).await);
+    }
+    measure_replay(deployments, streams, &bytes).await
+}
+
+async fn replay_responses(deployments: &[Deployment]) -> Vec<Vec<Sample>> {
+    let streams = (REPLAY_MESSAGES / responses::TOKENS) as usize;
+    let mut bytes = Vec::new();
+    for deployment in deployments {
+        bytes.push(match deployment.system {
+            System::Holdfast | System::Baseline | System::Electric => {
+                responses::write(&deployment.servers, streams).await;
+                (streams * responses::ARRAY_BYTES) as u64
+            }
+            System::Redis | System::JetStream(..) => append_for_replay(deployment, streams).await,
+        });
+    }
+    rt::sleep(responses::JOIN_DELAY).await;
+    measure_replay(deployments, streams, &bytes).await
+}
+
+/// Returns the sum of the payloads.
+async fn append_for_replay(deployment: &Deployment, streams: usize) -> u64 {
     let load = Load {
         streams,
         connections: 100,
-        body: REPLAY_MESSAGE_BYTES,
+        body: TOKEN_BYTES,
         span: Duration::MAX,
         ..Load::default()
     };
-    for deployment in deployments {
-        deployment.create(streams).await;
-        client::append(deployment, load, REPLAY_MESSAGES).await;
-        deployment.verify(streams, REPLAY_MESSAGES, load.body).await;
-    }
+    deployment.create(streams).await;
+    client::append(deployment, load, REPLAY_MESSAGES).await;
+    deployment.verify(streams, REPLAY_MESSAGES, load.body).await;
+    REPLAY_MESSAGES * load.body as u64
+}
+
+/// `bytes` is what each deployment returns for all streams.
+async fn measure_replay(deployments: &[Deployment], streams: usize, bytes: &[u64]) -> Vec<Vec<Sample>> {
     wait_until_idle(deployments, ROUND).await;
     let round = async |at: usize| {
-        let reads = read_repeatedly(&deployments[at], streams, REPLAY_MESSAGES * load.body as u64).await;
-        let messages = reads.bytes / load.body as f64;
+        let reads = read_repeatedly(&deployments[at], streams, bytes[at]).await;
+        let messages = reads.bytes / bytes[at] as f64 * REPLAY_MESSAGES as f64;
         Sample {
             cost: reads.cpu_us * 1e3 / messages,
             rate: Some(Rate::Messages(messages / reads.seconds)),
