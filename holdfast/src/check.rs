@@ -5,8 +5,10 @@ use std::{io, net::SocketAddr, path::PathBuf, sync::Arc};
 use clap::Args;
 use net::rt::{self, TcpListener};
 use node::{
+    StartError,
     cluster::{ClusterMembership, IdentityError, MembershipSettings, quarantine},
     config::{Config, LogFormat},
+    server::check_required_access,
 };
 use rustix::{
     fs::{Access, access},
@@ -67,6 +69,11 @@ async fn check_data_directory(config: &Config) -> Result<Option<String>, Failure
         Err(error) => return unchecked(&io::Error::from(error)),
     }
     let disk: Arc<dyn Disk> = Arc::new(LocalDisk::open_read_only(path).map_err(Failure::refused)?);
+    match check_required_access(&config.access, disk.clone()).await {
+        Ok(()) => {}
+        Err(StartError::AccessMarker(error)) => return unchecked(&error),
+        Err(error) => return Err(Failure::refused(format!("server.data_dir: {path}: {error}"))),
+    }
     // The next start replaces the identity.
     if quarantine::is_ordered(&*disk).await.unwrap_or(false) {
         return Ok(None);

@@ -17,6 +17,15 @@ pub enum StartError {
     /// The data directory is not this node's.
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    /// The data directory records `access.required`, and there is no access control.
+    #[error(
+        "this data directory requires access control, but none is configured; set `access.rules`, `access.jwt_keys` or \
+         `access.jwt_secret` again. To let every client read and write all streams, set `access.required = false`"
+    )]
+    AccessRequired,
+    /// The record of `access.required` cannot be used.
+    #[error("failed to read or write the file `access.required` in the data directory: {0}")]
+    AccessMarker(io::Error),
     /// The data cannot be used.
     #[error(transparent)]
     Data(#[from] replication::StartError),

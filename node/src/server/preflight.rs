@@ -5,7 +5,7 @@ use std::sync::Arc;
 use net::{encryption::Encryption, rng::RngSource};
 use storage::disk::Disk;
 
-use super::error::StartError;
+use super::{error::StartError, required_access::check_required_access};
 use crate::{
     cluster::{ClusterMembership, IdentityError, MembershipSettings, quarantine::QuarantineError},
     config::{BODY_MAX, Config},
@@ -52,7 +52,8 @@ pub async fn preflight(
     rng: &RngSource,
 ) -> Result<Preflight, StartError> {
     config.validate().map_err(StartError::Config)?;
-    let (membership, peers) = open_membership(config, disk, encryption, rng).await?;
+    let (membership, peers) = open_membership(config, disk.clone(), encryption, rng).await?;
+    check_required_access(&config.access, disk).await?;
     Listener::check_addresses(config).await.map_err(StartError::listen)?;
     Ok(Preflight {
         config: config.clone(),

@@ -12,6 +12,7 @@ use super::{
     node::Node,
     peer_requests::{PeerRequests, StagedHandler},
     preflight::{Preflight, preflight},
+    required_access::record_required_access,
     tasks,
 };
 use crate::{
@@ -108,11 +109,15 @@ async fn start_behind(
         process.clone(),
         world.traces,
     );
-    // The last step that can fail, so that a failed start leaves the identity as it was.
-    if let Err(error) = service.membership.persist().await {
+    // The last steps that can fail, so that a failed start leaves the identity as it was.
+    let persisting = async {
+        record_required_access(&service.config.access, world.disk.clone()).await?;
+        Ok::<(), StartError>(service.membership.persist().await?)
+    };
+    if let Err(error) = persisting.await {
         service.peers.shutdown();
         service.groups.shutdown().await;
-        return Err(error.into());
+        return Err(error);
     }
 
     handler.set_started(PeerRequests {

@@ -194,6 +194,10 @@ fn encryption(config: &Config, found: &mut Violations) {
 
 fn access(config: &Config, found: &mut Violations) {
     let access = &config.access;
+    if access.required == Some(true) && !access.has_rules() {
+        let message = "access control is not configured: set access.rules, access.jwt_keys or access.jwt_secret";
+        found.add("access.required", message);
+    }
     for (key, value) in [
         ("access.jwt_issuer", &access.jwt_issuer),
         ("access.jwt_audience", &access.jwt_audience),
