@@ -174,6 +174,7 @@ fn cluster(seed: u64) -> Environment {
             cluster_name: "prod".into(),
             bootstrap_node_id: NodeId(1),
             routes: addresses.clone(),
+            discovery: None,
             log_format: LOG_FORMAT,
             has_bucket: false,
             shared: SharedSettings::default(),

@@ -165,7 +165,7 @@ impl ClusterMembership {
                         self.join(&peer).await?;
                     }
                 }
-                Step::Ask(routes) => responses.asked = Some(self.ask(routes).await),
+                Step::Ask(routes) => responses.asked = Some(self.ask_and_discover(routes).await),
                 Step::Wait(obstacles) => {
                     listening_since = None;
                     self.wait_for(obstacles).await;

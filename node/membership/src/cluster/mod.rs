@@ -17,6 +17,7 @@
 //! | `exclusion`, `rejection` | stops a node that can no longer be a member; the errors of such nodes |
 //! | `startup` | whether a directory is opened, quarantined, bootstraps or joins a cluster; pure |
 //! | `join` | takes these steps, and follows members that have moved |
+//! | `discovery` | finds nodes outside the routes through DNS, before a bootstrap |
 //! | `roster` | the nodes that the cluster wants, and operations that change them; pure |
 //! | `layout` | the first placement of a new cluster; pure |
 //! | `profiles` | zones and roles of the members, and the first roster |
@@ -30,6 +31,7 @@
 //! | `settings`, `shared_settings` | the node's settings; comparison of those that all members should share |
 
 mod admission;
+mod discovery;
 mod exclusion;
 mod extension;
 mod handshake_result;

@@ -23,6 +23,8 @@ pub struct MembershipSettings {
     pub bootstrap_node_id: NodeId,
     /// The other nodes, `host:port`; this one may be among them. Empty for a single node.
     pub routes: Vec<String>,
+    /// The `host:port` that resolves to all nodes. Only the bootstrap node has it.
+    pub discovery: Option<String>,
     /// The newest format of commands that this node reads.
     pub log_format: u8,
     /// Whether it uses an S3 bucket.
@@ -41,6 +43,7 @@ impl MembershipSettings {
             shared: SharedSettings(config.shared()),
             ..Self::alone(config.server.node_id, config.advertised())
         };
+        let port = config.advertised().rsplit(':').next().unwrap_or_default();
         match &config.cluster {
             None => single,
             Some(cluster) => Self {
@@ -48,6 +51,9 @@ impl MembershipSettings {
                 cluster_name: cluster.name.clone(),
                 bootstrap_node_id: cluster.bootstrap_node_id,
                 routes: cluster.routes.clone(),
+                discovery: (cluster.headless_service_host.as_ref())
+                    .filter(|_| cluster.bootstrap_node_id == config.server.node_id)
+                    .map(|host| format!("{host}:{port}")),
                 ..single
             },
         }
@@ -62,6 +68,7 @@ impl MembershipSettings {
             cluster_name: String::new(),
             bootstrap_node_id: node_id,
             routes: Vec::new(),
+            discovery: None,
             log_format: LOG_FORMAT,
             has_bucket: false,
             shared: SharedSettings::default(),

@@ -312,6 +312,7 @@ async fn hosts() -> [Host; 3] {
             bootstrap_node_id: NodeId(1),
             // Some have a route to themselves, too.
             routes: addresses.iter().skip(usize::from(node_id == 1)).cloned().collect(),
+            discovery: None,
             log_format: LOG_FORMAT,
             has_bucket: false,
             shared: Default::default(),

@@ -115,6 +115,9 @@ settings! {
         /// all other initial nodes, and waits for each of them. Every other node must list at least one other node. A single-node
         /// cluster without other routes rejects join requests.
         routes: Vec<String> = Vec::new(), List, Local;
+        /// DNS name that resolves to all nodes. Before a bootstrap, each address must respond on the advertised port;
+        /// an existing cluster is joined instead.
+        headless_service_host: Option<String> = None, Optional(Text), Local;
         /// Number of Raft groups over which streams are sharded, 4 by default. It cannot be changed after bootstrap. Groups
         /// spread data and load over nodes and cores: a cluster can use at most `cluster.voters` storage nodes per group, and
         /// balances well with at least one group per node. More groups use more CPU per append.

@@ -122,6 +122,16 @@ fn members(config: &Config, cluster: &Cluster, found: &mut Violations) {
             format!("{route} is listed twice: remove the duplicate")
         });
     }
+    if let Some(host) = &cluster.headless_service_host {
+        let key = "cluster.headless_service_host";
+        found.add_if(!host.chars().all(is_name_character), key, || {
+            format!("invalid host {host:?}: expected a DNS name without a port")
+        });
+        if cluster.ca.is_some() {
+            let message = "conflicts with cluster.ca, because it contacts nodes by their IP addresses: remove it";
+            found.add(key, message);
+        }
+    }
     if !routes.is_empty() && config.server.advertise.is_none() {
         let message = "required with cluster.routes: set the HOST:PORT at which peers reach this node";
         found.add("server.advertise", message);
@@ -132,11 +142,16 @@ fn members(config: &Config, cluster: &Cluster, found: &mut Violations) {
     });
 }
 
+fn is_name_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.')
+}
+
 fn plain_name(key: &'static str, name: &str, found: &mut Violations) {
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    found.add_if(name.len() > NAME_LEN_MAX || !name.chars().all(is_legal), key, || {
-        format!("invalid name {name:?}: use at most {NAME_LEN_MAX} letters, digits, dots, dashes and underscores")
-    });
+    found.add_if(
+        name.len() > NAME_LEN_MAX || !name.chars().all(is_name_character),
+        key,
+        || format!("invalid name {name:?}: use at most {NAME_LEN_MAX} letters, digits, dots, dashes and underscores"),
+    );
 }
 
 fn placement(config: &Config, found: &mut Violations) {
@@ -331,10 +346,9 @@ fn peer_address(key: &'static str, address: &str, found: &mut Violations) {
             _ => return,
         }
     } else {
-        let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
         match address.rsplit_once(':') {
             None => "has no port",
-            Some((host, _)) if host.is_empty() || !host.chars().all(is_legal) => "has an invalid host",
+            Some((host, _)) if host.is_empty() || !host.chars().all(is_name_character) => "has an invalid host",
             Some((_, port)) if !port.parse::<u16>().is_ok_and(|port| port > 0) => "has an invalid port",
             Some(_) => return,
         }

@@ -132,10 +132,14 @@ impl Peer {
         Self { hello, extension }
     }
 
-    /// Whether this node proves that a cluster of this name has been bootstrapped: it is a member, or has quarantined the data of one.
+    /// Whether this node is a member of a cluster, or has quarantined the data of one.
+    pub(super) fn has_history(&self) -> bool {
+        self.hello.bootstrap.is_some() || self.extension.replaces.is_some()
+    }
+
+    /// Whether this node proves that a cluster of this name has been bootstrapped.
     pub(super) fn shows_cluster(&self, name: &str) -> bool {
-        let has_history = self.hello.bootstrap.is_some() || self.extension.replaces.is_some();
-        has_history && !name.is_empty() && self.hello.cluster_name == name
+        self.has_history() && !name.is_empty() && self.hello.cluster_name == name
     }
 }
 
@@ -254,7 +258,7 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
     let me = identity.hello(settings);
     let restores = identity.restored.is_some();
     let routes = settings.other_routes();
-    if responses.asked.is_none() && !routes.is_empty() {
+    if responses.asked.is_none() && (!routes.is_empty() || settings.discovery.is_some()) {
         return Step::Ask(routes);
     }
 
