@@ -56,7 +56,7 @@ pub async fn ready_cluster(service: &Service) -> Report {
     let membership = service.membership.status();
     reasons.extend(membership.waiting_for);
     if membership.cluster.is_none() && reasons.is_empty() {
-        reasons.push("this node has not joined a cluster yet".to_owned());
+        reasons = service.membership.why_not_a_member();
     }
     if reasons.is_empty() {
         let deadline = Instant::now() + CONFIRM_TIMEOUT;
@@ -85,6 +85,9 @@ pub fn ready_serving(service: &Service, roster: Option<&Roster>) -> Report {
 
 /// The reasons that `/readyz/serving` gives. `roster` is the one that this node follows.
 pub fn unready_reasons(service: &Service, roster: Option<&Roster>) -> Vec<String> {
+    if !service.membership.is_member() {
+        return [local_reasons(service), service.membership.why_not_a_member()].concat();
+    }
     serving::reasons(&facts(service, roster))
 }
 

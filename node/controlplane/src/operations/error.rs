@@ -139,9 +139,9 @@ impl std::fmt::Display for Duty {
 /// Why the roster cannot be read or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RosterError {
-    /// The node has not bootstrapped or joined a cluster.
-    #[error("cannot read the cluster membership: this node has not joined a cluster yet")]
-    NoCluster,
+    /// The node has not bootstrapped or joined a cluster, for these reasons.
+    #[error("{}", .0.join("; "))]
+    NoCluster(Vec<String>),
     /// The node is completing a forced recovery.
     #[error("cannot read the cluster membership: this node is still completing a forced recovery")]
     Recovering,

@@ -66,7 +66,10 @@ impl Operations {
             requests.filter_map(|(number, (request, is_fit))| is_fit.then_some((number, request.joining_node)));
         fit.find(|(number, joining_node)| {
             let is_new = match roster {
-                Some(roster) => !roster.nodes.contains_key(number),
+                Some(roster) => {
+                    !roster.nodes.contains_key(number)
+                        && roster.nodes.values().all(|node| node.data != joining_node.data)
+                }
                 None => !membership.status().members.contains(number),
             };
             let is_supported = match roster.and_then(|roster| roster.placement.as_ref()) {

@@ -97,7 +97,9 @@ impl RosterStore {
         if membership.pending_recovery().is_some() {
             return Err(RosterError::Recovering);
         }
-        let mut first = membership.first_roster().ok_or(RosterError::NoCluster)?;
+        let mut first = membership
+            .first_roster()
+            .ok_or_else(|| RosterError::NoCluster(membership.why_not_a_member()))?;
         let known = self.service.peers.known();
         for node in first.nodes.values_mut() {
             let own = (node.member == membership.member_id()).then(|| self.service.config.advertised().to_owned());

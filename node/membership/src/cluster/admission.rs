@@ -151,6 +151,8 @@ impl ClusterMembership {
         let mut observed = self.observed();
         let requests = observed.admission.current();
         let earlier = requests.remove(&number).filter(|it| it.request == request);
+        // The directory may have asked under another number, before its configuration was corrected.
+        requests.retain(|_, it| it.request.joining_node.data != theirs.data);
         if requests.len() < APPLICANTS_MAX {
             let (asked, result) = (Instant::now(), earlier.and_then(|it| it.result));
             requests.insert(number, Screening { request, asked, result });

@@ -36,9 +36,9 @@ pub(super) struct HelloExtension {
     /// Why the sender does not admit nodes that have asked to join: see `admission`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) not_admitted: BTreeMap<NodeId, String>,
-    /// From a bootstrap node, why the S3 bucket keeps it from bootstrapping the cluster.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) backup_obstacle: Option<String>,
+    /// From a bootstrap node, what keeps it from bootstrapping the cluster.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) obstacles: Vec<String>,
     /// The sender's zone and role.
     #[serde(skip_serializing_if = "Profile::is_default")]
     pub(super) profile: Profile,

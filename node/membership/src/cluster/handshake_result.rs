@@ -24,7 +24,8 @@ pub(super) fn evaluate(mine: &Hello, theirs: &Hello) -> HandshakeResult {
     let (me, it) = (mine.member_id.node(), theirs.member_id.node());
     if theirs.cluster_name != mine.cluster_name {
         return Rejected(format!(
-            "node {it} at {} belongs to cluster `{}`, but node {me} belongs to `{}`",
+            "node {it} at {} belongs to cluster `{}`, but node {me} belongs to `{}`; `cluster.name` must be the \
+             same on all nodes",
             theirs.advertise, theirs.cluster_name, mine.cluster_name
         ));
     }
@@ -77,7 +78,8 @@ fn has(record: &BootstrapRecord, node: &Hello) -> bool {
 fn other_directory(node: NodeId, cluster: &BootstrapRecord) -> String {
     format!(
         "node {node} is already a member of cluster {} with another data directory, and the current one lacks its votes and \
-         acknowledged writes. Start the node with its previous directory or, if that is lost, run `holdfast cluster replace {node}`",
+         acknowledged writes. Start the node with its previous directory or, if that is lost, run `holdfast cluster replace {node}` \
+         against another member",
         cluster.cluster
     )
 }

@@ -116,7 +116,8 @@ pub enum Mismatch {
     /// It belongs to another cluster.
     #[error(
         "this data directory belongs to {}, but the configuration specifies {}; \
-         correct `cluster.name`, or set `server.data_dir` to another directory", named(.found), named(.configured)
+         start the node with its previous configuration (`--config`, `cluster.name`), or set `server.data_dir` to \
+         another directory", named(.found), named(.configured)
     )]
     OtherCluster {
         /// The name of the cluster it belongs to; empty for a single node.
@@ -124,10 +125,16 @@ pub enum Mismatch {
         /// The name in the configuration; empty for a single node.
         configured: String,
     },
+    /// It has the history of a single node, and would join a cluster.
+    #[error(
+        "this data directory belongs to a single node, whose streams cannot be merged into cluster `{0}`; to join that \
+         cluster, move the contents of the directory aside and start the node again"
+    )]
+    Standalone(String),
     /// The number of groups cannot change.
     #[error(
         "this data directory was created with {found} groups, but the configuration specifies {configured}; \
-         the number is fixed at bootstrap, so set `cluster.groups = {found}`"
+         the number is fixed at bootstrap, so set `cluster.groups = {found}` on every node"
     )]
     OtherGroups {
         /// The number of groups it has.
@@ -244,8 +251,16 @@ impl Identity {
     }
 
     /// The identity under a configuration: a single node that becomes the bootstrap node of a cluster takes its name.
+    /// A directory that still waits for its first cluster has no votes or data, so its settings can be corrected.
     pub(super) fn configured_as(&self, settings: &MembershipSettings) -> Result<Self, Mismatch> {
         let mut identity = self.clone();
+        let is_unused = self.bootstrap.is_none() && self.restored.is_none() && self.refill.is_none();
+        // Not to those of a single node: after a forgotten `--config`, the directory could never join its cluster.
+        if is_unused && !settings.cluster_name.is_empty() {
+            identity.member_id = settings.node_id.initial_member();
+            identity.cluster_name.clone_from(&settings.cluster_name);
+            identity.groups = settings.groups.unwrap_or(GROUPS_DEFAULT);
+        }
         if identity.cluster_name.is_empty() && settings.bootstrap_node_id == settings.node_id {
             identity.cluster_name.clone_from(&settings.cluster_name);
         }
@@ -285,16 +300,20 @@ impl Identity {
 
     /// Checks that the configuration matches.
     fn check(&self, node_id: NodeId, cluster_name: &str, groups: Option<u32>) -> Result<(), Mismatch> {
+        // The cluster comes first: advice to change the node id would not help with the wrong cluster.
+        if self.cluster_name.is_empty() && !cluster_name.is_empty() {
+            return Err(Mismatch::Standalone(cluster_name.into()));
+        }
+        if self.cluster_name != cluster_name {
+            let (found, configured) = (self.cluster_name.clone(), cluster_name.into());
+            return Err(Mismatch::OtherCluster { found, configured });
+        }
         let found = self.member_id.node();
         if found != node_id {
             return Err(Mismatch::OtherNode {
                 found,
                 configured: node_id,
             });
-        }
-        if self.cluster_name != cluster_name {
-            let (found, configured) = (self.cluster_name.clone(), cluster_name.into());
-            return Err(Mismatch::OtherCluster { found, configured });
         }
         if let Some(configured) = groups.filter(|groups| *groups != self.groups) {
             let found = self.groups;

@@ -330,6 +330,13 @@ impl ClusterMembership {
         self.identity().bootstrap.is_some()
     }
 
+    /// That this node belongs to no cluster, followed by what it waits for.
+    pub fn why_not_a_member(&self) -> Vec<String> {
+        let mut reasons = vec!["this node has not joined a cluster yet".to_owned()];
+        reasons.extend_from_slice(&self.observed().waiting_for);
+        reasons
+    }
+
     /// The cluster that this node restores, or has restored, as its bootstrap node.
     pub fn restored(&self) -> Option<RestoredCluster> {
         self.identity().restored

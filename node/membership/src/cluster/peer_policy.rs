@@ -25,6 +25,9 @@ const NODES_MAX: usize = 1000;
 /// Most reasons for rejected join requests in one hello, whose size is limited.
 const NOT_ADMITTED_MAX: usize = 16;
 
+/// Most obstacles to the bootstrap in one hello.
+const OBSTACLES_MAX: usize = 8;
+
 /// How long each step of a probe may take after the name lookup. A startup waits this long where its old address drops packets.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -221,7 +224,16 @@ impl HandshakePolicy for ClusterMembership {
                 witnesses.unwrap_or_default(),
             )
         };
-        let backup_obstacle = self.observed().backup_obstacle.clone().filter(|_| !is_member);
+        let obstacles = match !is_member && self.0.settings.bootstrap_node_id == self.0.settings.node_id {
+            true => self
+                .observed()
+                .waiting_for
+                .iter()
+                .take(OBSTACLES_MAX)
+                .cloned()
+                .collect(),
+            false => Vec::new(),
+        };
         let profile = self.profile();
         let is_closed = self.is_closed();
         let identity = self.identity();
@@ -234,7 +246,7 @@ impl HandshakePolicy for ClusterMembership {
             is_marked: Some(is_marked),
             witnesses,
             not_admitted,
-            backup_obstacle,
+            obstacles,
             profile,
             layout: identity.first_layout().cloned(),
             is_closed,

@@ -9,7 +9,8 @@ pub enum Excluded {
     /// Its node was removed or replaced, or its addition was cancelled.
     #[error(
         "the data directory {data} no longer belongs to cluster {cluster}: its node was removed or replaced, or its addition was \
-         cancelled. Keep the directory until you have verified that no data is missing"
+         cancelled. Keep the directory until you have verified that no data is missing; to add the node again, start it \
+         with an empty one"
     )]
     Removed {
         /// The id of the directory.
@@ -81,8 +82,12 @@ pub enum Rejection {
         /// Its cluster.
         cluster: UniqueId,
     },
-    /// It was prepared for a restore, but a cluster of its name is running. The text is the result of the handshake.
-    #[error("{0}")]
+    /// It was prepared for a restore, but a cluster of its name has a member at this address.
+    #[error(
+        "this data directory is prepared for a restore, but the node at {0} is already a member of a cluster of this \
+         name. To restore, stop all other nodes and move their data directories aside; to join that cluster, move this \
+         directory aside"
+    )]
     RestoreBesideCluster(String),
     /// It can never be a member again.
     #[error(transparent)]

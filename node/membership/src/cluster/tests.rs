@@ -574,8 +574,13 @@ fn a_single_node_keeps_its_cluster_across_restarts() {
 #[test]
 fn a_directory_of_another_node_cluster_or_size_is_refused() {
     run(async {
-        let host = hosts().await[0].clone();
-        drop(host.start().await);
+        let hosts = hosts().await;
+        let mut nodes = Vec::new();
+        for host in &hosts {
+            nodes.push(host.start().await);
+        }
+        assert_bootstrapped(&hosts, &mut nodes).await;
+        let host = &hosts[0];
         let configured = host.settings.clone();
         let table = [
             (

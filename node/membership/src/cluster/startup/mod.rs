@@ -283,7 +283,9 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
                 });
             }
             HandshakeResult::Join(_) => return Step::Join(route.clone()),
-            HandshakeResult::NotAdmitted(why) if restores => return Step::Refuse(Rejection::RestoreBesideCluster(why)),
+            HandshakeResult::NotAdmitted(_) if restores => {
+                return Step::Refuse(Rejection::RestoreBesideCluster(route.clone()));
+            }
             HandshakeResult::NotAdmitted(_) if peer.extension.is_closed => obstacles.push(format!(
                 "the node at {route} admits no other nodes, because it has no `cluster.routes`; add this node to that setting and restart it"
             )),
@@ -307,11 +309,12 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
             0,
             format!("node {} has not bootstrapped the cluster yet", me.bootstrap_node_id),
         );
-        obstacles.extend(
-            responses
-                .peers()
-                .filter_map(|(_, peer)| peer.extension.backup_obstacle.clone()),
-        );
+        for (_, peer) in responses.peers() {
+            let node = peer.hello.member_id.node();
+            let unknown = peer.extension.obstacles.iter().filter(|it| !obstacles.contains(it));
+            let reported: Vec<String> = unknown.map(|it| format!("node {node} reports: {it}")).collect();
+            obstacles.extend(reported);
+        }
     }
     if !has_member {
         obstacles.extend(unsupported_role(settings, responses));
@@ -379,8 +382,8 @@ fn existed(me: &Hello, witness: NodeId, address: &str) -> String {
     let (node, name) = (me.member_id, &me.cluster_name);
     format!(
         "node {witness} at {address} reports that cluster `{name}` already exists, so no second one is bootstrapped. If the directory of \
-         node {node} is lost, run `holdfast cluster replace {node}`. To start over, stop all nodes, move their data directories aside, and \
-         start them again"
+         node {node} is lost, run `holdfast cluster replace {node}` against a member. To start over, stop all nodes, \
+         move their data directories aside, and start them again"
     )
 }
 

@@ -386,7 +386,10 @@ impl Case {
                 cluster_name: String::new(),
                 ..member(&[1], true)
             },
-            Stored::OfAnotherNode => identity(2),
+            Stored::OfAnotherNode => Identity {
+                member_id: MemberId(2),
+                ..member(&[1, 2, 3], true)
+            },
         }
     }
 
