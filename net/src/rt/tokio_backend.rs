@@ -107,7 +107,12 @@ pub(super) fn offload<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinH
 }
 
 pub(super) async fn listen(addr: &str) -> io::Result<TcpListener> {
-    let listener = TcpListener::bind(addr).await?;
+    let lacks_ipv6 = || socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None).is_err();
+    let listener = match addr.strip_prefix("[::]:") {
+        // It stands for all addresses of both families, also on a kernel without IPv6.
+        Some(port) if lacks_ipv6() => TcpListener::bind(format!("0.0.0.0:{port}").as_str()).await?,
+        _ => TcpListener::bind(addr).await?,
+    };
     // tokio lets 128 connections wait, and further clients for seconds. The kernel reduces this to the most that it allows.
     socket2::SockRef::from(&listener).listen(i32::MAX)?;
     Ok(listener)

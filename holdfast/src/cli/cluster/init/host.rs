@@ -25,16 +25,22 @@ impl FromStr for Host {
             .and_then(|rest| rest.strip_suffix(']'))
             .unwrap_or(text);
         let (name, port) = match (text.parse::<SocketAddr>(), bare.parse::<IpAddr>(), text.split_once(':')) {
-            (Ok(socket), ..) => (socket.ip().to_string(), Some(socket.port())),
-            (_, Ok(ip), _) => (ip.to_string(), Some(DEFAULT_PORT)),
+            (Ok(socket), ..) => (socket.ip().to_canonical().to_string(), Some(socket.port())),
+            (_, Ok(ip), _) => (ip.to_canonical().to_string(), Some(DEFAULT_PORT)),
             _ if text.contains('/') => return Err("expected HOST or HOST:PORT, without a scheme or a path"),
             _ if text.contains(',') => return Err("separate the hosts by spaces"),
             (.., Some((name, port))) => (name.to_ascii_lowercase(), port.parse().ok()),
             (.., None) => (text.to_ascii_lowercase(), Some(DEFAULT_PORT)),
         };
         match name.parse::<IpAddr>() {
-            Ok(ip) if ip.is_unspecified() || ip.is_multicast() => {
+            Ok(ip) if ip.is_unspecified() || ip.is_multicast() || ip == Ipv4Addr::BROADCAST => {
                 Err("expected the address at which the other nodes reach this one")
+            }
+            Ok(IpAddr::V6(ip)) if ip.is_unicast_link_local() => {
+                Err("a link-local address depends on the interface; use another address of the host")
+            }
+            Err(_) if is_loopback_alias(&name) => {
+                Err("not every system resolves this name; use localhost, with a port for each node")
             }
             Err(_) if !is_host_name(&name) => {
                 Err("expected a host name or an IP address, such as node1.example.org or 10.0.0.1:4437")
@@ -49,7 +55,19 @@ impl FromStr for Host {
     }
 }
 
-/// RFC 1123, 2.1. A last label of digits is a mistyped IP address.
+/// Names of the local machine from RFC 6761, and from the hosts files of Linux distributions.
+fn is_loopback_alias(name: &str) -> bool {
+    let aliases = [
+        "localhost.localdomain",
+        "localhost4",
+        "localhost6",
+        "ip6-localhost",
+        "ip6-loopback",
+    ];
+    name.ends_with(".localhost") || aliases.contains(&name)
+}
+
+/// RFC 1123, 2.1. Resolvers take a name whose last label is a number for an IP address.
 fn is_host_name(name: &str) -> bool {
     let is_label = |label: &str| {
         let has_valid_ends = !label.starts_with('-') && !label.ends_with('-');
@@ -60,7 +78,10 @@ fn is_host_name(name: &str) -> bool {
     let is_numeric = name
         .rsplit('.')
         .next()
-        .is_some_and(|last| last.bytes().all(|b| b.is_ascii_digit()));
+        .is_some_and(|last| match last.strip_prefix("0x") {
+            Some(digits) => digits.bytes().all(|b| b.is_ascii_hexdigit()),
+            None => last.bytes().all(|b| b.is_ascii_digit()),
+        });
     name.len() <= 253 && name.split('.').all(is_label) && !is_numeric
 }
 
@@ -75,6 +96,11 @@ impl Host {
         self.socket().is_some_and(|socket| socket.ip().is_loopback())
     }
 
+    /// Whether its machine may run other nodes too, so that it cannot be the packaged service. `all` includes it.
+    pub(super) fn shares_machine(&self, all: &[&Self]) -> bool {
+        self.is_loopback() || all.iter().filter(|other| other.name == self.name).count() > 1
+    }
+
     /// Whether both are one node.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self == other || self.socket().is_some_and(|socket| Some(socket) == other.socket())
@@ -84,8 +110,9 @@ impl Host {
     pub(super) fn listen(&self) -> SocketAddr {
         match self.socket() {
             Some(socket) if socket.ip().is_loopback() => socket,
-            Some(SocketAddr::V6(_)) => (Ipv6Addr::UNSPECIFIED, self.port).into(),
-            _ => (Ipv4Addr::UNSPECIFIED, self.port).into(),
+            Some(SocketAddr::V4(_)) => (Ipv4Addr::UNSPECIFIED, self.port).into(),
+            // A name may have addresses of either family.
+            _ => (Ipv6Addr::UNSPECIFIED, self.port).into(),
         }
     }
 }
@@ -108,7 +135,8 @@ mod tests {
     #[test]
     fn a_host_is_a_name_or_an_address_with_an_optional_port() {
         let table = [
-            ("Node1.Example.org", "node1.example.org:4437", "0.0.0.0:4437"),
+            ("Node1.Example.org", "node1.example.org:4437", "[::]:4437"),
+            ("::ffff:127.0.0.1", "127.0.0.1:4437", "127.0.0.1:4437"),
             ("10.0.0.1:80", "10.0.0.1:80", "0.0.0.0:80"),
             ("localhost:1", "localhost:1", "127.0.0.1:1"),
             ("fd00::1", "[fd00::1]:4437", "[::]:4437"),
@@ -128,6 +156,10 @@ mod tests {
             "10.0.0.256",
             "4437",
             "a,b",
+            "0x7f000001",
+            "a.localhost",
+            "fe80::1",
+            "255.255.255.255",
             "https://a",
         ];
         for text in malformed

@@ -3,6 +3,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `host` | the addresses on the command line |
+//! | `options` | the flags that become settings |
 //! | `authority` | certificates |
 //! | `directory` | reading and creating files |
 //! | `instructions` | the commands that it prints |
@@ -11,6 +12,7 @@ mod authority;
 mod directory;
 mod host;
 mod instructions;
+mod options;
 
 use std::{
     fmt::Write as _,
@@ -32,6 +34,7 @@ use crate::cli::failure::Failure;
 use authority::{Authority, Issued};
 use directory::{Planned, node_directory};
 use host::Host;
+use options::{Options, set};
 
 const CONFIG: &str = "holdfast.toml";
 const RULES: &str = "access.toml";
@@ -54,6 +57,8 @@ pub(super) struct InitArgs {
     /// Add the hosts to the cluster in the directory. They get the settings and access rules of its first node.
     #[arg(long)]
     add: bool,
+    #[command(flatten)]
+    options: Options,
 }
 
 /// What all nodes of a cluster have in common.
@@ -84,10 +89,13 @@ pub(super) async fn run(args: &InitArgs, json: bool, out: &mut impl Write) -> Re
             dir.display()
         ))
     })?;
+    let mut configs = Vec::new();
     for (node, host) in &new {
+        let text = configuration(args, &cluster.template, *node, host, &all)?;
+        configs.push(parse(&text).map_err(Failure::misused)?);
         let Issued { certificate, key } = authority.issue(&host.name).map_err(|error| not_generated(&error))?;
         let files = vec![
-            (CONFIG, configuration(&cluster.template, *node, host, &all)?),
+            (CONFIG, text),
             ("node.pem", certificate),
             ("node.key", key),
             (CA_CERTIFICATE, cluster.root.certificate.clone()),
@@ -102,18 +110,28 @@ pub(super) async fn run(args: &InitArgs, json: bool, out: &mut impl Write) -> Re
             let directory = node_directory(dir, *node).display().to_string();
             json!({ "node": node, "address": host.to_string(), "directory": directory })
         };
-        format!("{}\n", json!({ "nodes": new.iter().map(node).collect::<Vec<_>>() }))
+        let (groups, nodes_max) = instructions::size_limit(&configs[0]);
+        let nodes: Vec<_> = new.iter().map(node).collect();
+        format!(
+            "{}\n",
+            json!({ "nodes": nodes, "groups": groups, "max_storage_nodes": nodes_max })
+        )
     } else {
-        report(args, &cluster, &new)
+        report(args, &cluster, &new, &all, &configs)
     };
     out.write_all(text.as_bytes()).map_err(Failure::local)
 }
 
-fn report(args: &InitArgs, cluster: &Cluster, new: &[(u64, Host)]) -> String {
+fn report(args: &InitArgs, cluster: &Cluster, new: &[(u64, Host)], all: &[&Host], configs: &[Config]) -> String {
     let (dir, count) = (args.dir.display(), new.len());
     let nodes = if count == 1 { "node" } else { "nodes" };
     let mut text = format!("Wrote the files of {count} {nodes} to {dir}.\n");
-    if cluster.nodes.len() + count < 3 {
+    text += &instructions::growth(&configs[0], all.len());
+    let has_zones = parse(&cluster.template).is_ok_and(|first| first.server.zone.is_some());
+    if has_zones && configs[0].server.zone.is_none() {
+        text += "The cluster has zones, but --zones was not given: set server.zone before you start a new node.\n";
+    }
+    if all.len() < 3 {
         text += "A cluster of fewer than three nodes tolerates no failure.\n";
     }
     if let [(only, _)] = cluster.nodes[..] {
@@ -128,7 +146,7 @@ fn report(args: &InitArgs, cluster: &Cluster, new: &[(u64, Host)]) -> String {
         ),
         None => instructions::connect(&args.dir),
     };
-    format!("{text}\n{}\n{next}", instructions::start(&args.dir, new))
+    format!("{text}\n{}\n{next}", instructions::start(&args.dir, new, all, configs))
 }
 
 impl Cluster {
@@ -232,7 +250,7 @@ async fn check_ports(hosts: &[Host]) -> Result<(), Failure> {
 }
 
 /// The configuration of a node: the template with its own `[server]` section and the routes to all nodes.
-fn configuration(template: &str, node: u64, host: &Host, all: &[&Host]) -> Result<String, Failure> {
+fn configuration(args: &InitArgs, template: &str, node: u64, host: &Host, all: &[&Host]) -> Result<String, Failure> {
     let mut document: toml::Table =
         template
             .trim_start_matches('\u{feff}')
@@ -240,11 +258,11 @@ fn configuration(template: &str, node: u64, host: &Host, all: &[&Host]) -> Resul
             .map_err(|error: toml::de::Error| {
                 Failure::misused(format!("the configuration is invalid: {}", error.message()))
             })?;
-    let data_dir = if host.is_loopback() {
-        "{config_dir}/data"
-    } else {
-        "/var/lib/holdfast"
-    };
+    if !args.add {
+        args.options.set_shared(&mut document, all.len())?;
+    }
+    let first = parse(template).ok().filter(|_| args.add);
+    let data_dir = args.options.data_dir(node, host, all, first.as_ref())?;
     let (node_id, listen, advertise) = (
         i64::try_from(node).unwrap_or(i64::MAX),
         host.listen().to_string(),
@@ -257,15 +275,12 @@ fn configuration(template: &str, node: u64, host: &Host, all: &[&Host]) -> Resul
         data_dir = data_dir
     };
     document.insert("server".to_owned(), server.into());
-    if let Some(toml::Value::Table(cluster)) = document.get_mut("cluster") {
-        cluster.insert(
-            "routes".to_owned(),
-            all.iter().map(ToString::to_string).collect::<Vec<_>>().into(),
-        );
+    if let Some(zone) = args.options.zone(host, &args.hosts)? {
+        set(&mut document, "server", "zone", zone);
     }
-    let text = document.to_string();
-    parse(&text).map_err(Failure::misused)?;
-    Ok(text)
+    let routes: Vec<String> = all.iter().map(ToString::to_string).collect();
+    set(&mut document, "cluster", "routes", routes);
+    Ok(document.to_string())
 }
 
 fn parse(text: &str) -> Result<Config, String> {
