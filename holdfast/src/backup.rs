@@ -126,6 +126,7 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     }
     let (cluster, json) = (args.source.cluster()?, args.source.json);
     start_log(&checked)?;
+    let _handover = crate::ownership::Handover::of(&config.server.data_dir);
     let found = rt::block_on(async {
         let disk = Arc::new(LocalDisk::open(Path::new(&config.server.data_dir)).map_err(Failure::refused)?);
         let cold = s3::open(&config.s3).await?;

@@ -14,6 +14,7 @@ mod http_client;
 mod inspect;
 mod log;
 mod manual;
+mod ownership;
 mod pem;
 mod privacy;
 #[cfg(target_os = "linux")]
@@ -213,7 +214,10 @@ fn run(command: Command) -> ExitCode {
             });
         }
         Command::Token(command) => command.run().and_then(print),
-        Command::Serve(args) => serve::serve(args),
+        Command::Serve(args) => {
+            args.warn_of_ignored_file();
+            serve::serve(args)
+        }
         Command::Demo(args) => demo::run(&args),
         Command::DemoNode(args) => demo::exit_with_parent().and_then(|()| serve::serve(args)),
         Command::Restore(args) => backup::restore(args),

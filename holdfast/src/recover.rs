@@ -18,7 +18,9 @@ use storage_rocks::RocksIndex;
 use crate::{
     Failure,
     backup::{ProgressReport, exists, read_quietly},
-    no_runtime, print, print_json, s3,
+    no_runtime,
+    ownership::Handover,
+    print, print_json, s3,
     serve::{CLOSE_TIMEOUT, open_rocks},
     settings::{ConfigArgs, start_log},
     tls,
@@ -48,6 +50,13 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     start_log(&checked)?;
     let config = &checked.config;
     check_distinct(Path::new(&config.server.data_dir), &args.from)?;
+    let directories = args
+        .from
+        .iter()
+        .map(PathBuf::as_path)
+        .chain([Path::new(&config.server.data_dir)]);
+    let used = directories.filter(|directory| exists(&directory.join("journal")));
+    let _handovers: Vec<_> = used.map(Handover::of).collect();
     let others = args.from.iter().map(|path| open_other(path));
     let request = Request {
         dry_run: args.dry_run,

@@ -79,6 +79,18 @@ impl ConfigArgs {
         self.config.as_deref()
     }
 
+    /// Warns of a configuration file in the working directory, if none is read.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the only module that reads the configuration file"
+    )]
+    pub(crate) fn warn_of_ignored_file(&self) {
+        if self.config.is_none() && Path::new("holdfast.toml").is_file() {
+            let message = "holdfast.toml in the working directory is ignored; to use it, pass --config holdfast.toml";
+            log::Notice::new(tracing::Level::WARN, WARNING, message).print();
+        }
+    }
+
     /// With this file, unless `--config` names one.
     pub(crate) fn or_file(mut self, file: Option<PathBuf>) -> Self {
         self.config = self.config.or(file);

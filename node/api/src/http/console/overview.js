@@ -43,13 +43,15 @@ function tolerance({ nodes, outage, tolerated_failures: failures, placement }) {
   return figure(name, counted(failures, "node"), zones === null ? "No zones are configured" : ofZones);
 }
 
-function capacity({ nodes }) {
-  const storing = nodes.filter(({ kind, free_bytes }) => kind !== "edge" && free_bytes !== null);
+/** Streams are spread evenly over the groups, so the node with the least free space per replica fills up first. */
+function capacity({ nodes, groups }) {
+  const storing = nodes.filter(({ replicas, free_bytes }) => replicas > 0 && free_bytes !== null);
   if (!storing.length) return figure("Capacity", "Unknown", "No storage node has reported its disk");
-  const total = (key) => size(storing.reduce((sum, node) => sum + node[key], 0));
-  const tightest = storing.reduce((one, other) => (other.free_bytes < one.free_bytes ? other : one));
-  const least = storing.length > 1 && `. Node ${tightest.node} has the least free space, ${size(tightest.free_bytes)}`;
-  return figure("Capacity", `${total("free_bytes")} free`, [`${total("hot_bytes")} of hot data`, least],
+  const fitting = (node) => Math.floor(node.free_bytes * groups.length / node.replicas);
+  const tightest = storing.reduce((one, other) => (fitting(other) < fitting(one) ? other : one));
+  const hot = groups.reduce((sum, group) => sum + (group.hot_bytes ?? 0), 0);
+  const limit = nodes.length > 1 && `. After replication; node ${tightest.node} fills up first`;
+  return figure("Capacity", `${size(fitting(tightest))} free`, [`${size(hot)} of hot data`, limit],
     storing.some(({ disk }) => disk === "nearly_full" || disk === "full") && "alarm");
 }
 
