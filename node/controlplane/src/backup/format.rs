@@ -10,8 +10,8 @@
 //!     l3.20.2c             group 3, the entries 0x20 to 0x2c of its log
 //! ```
 //!
-//! It begins with an envelope, whose [`Head`] says where the sections are. Each section has an envelope, too, and holds
-//! frames: pieces of the state as a follower receives them, or entries of the log.
+//! It begins with an envelope, whose [`Head`] says where the sections are. Each [`section`] holds frames:
+//! pieces of the state as a follower receives them, or entries of the log.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,21 +20,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use storage::cold::KEY_LEN_MAX;
 
+use super::section;
 use crate::ids::GroupId;
-use crate::objects::{BadObject, ColdReadError, Kind, Packed, Store};
+use crate::objects::{ColdReadError, Kind, Packed, Store, frame::Encoder};
 
 /// A file of sections.
 pub(super) const BACKUP: Kind = Kind {
     magic: b"HFRC",
     version: 2,
     name: "backup",
-};
-
-/// A section of one.
-const SECTION: Kind = Kind {
-    magic: b"HFRS",
-    version: 1,
-    name: "backup section",
 };
 
 /// The longest name of a section, with its slash: the last part of a state, with all numbers at their longest.
@@ -106,26 +100,6 @@ impl Head {
             (section.group == group && section.holds == holds).then_some((range, section))
         })
     }
-}
-
-/// The frames of a section, verified.
-///
-/// # Errors
-/// When it is not a section, or damaged.
-pub(super) fn frames(section: &Bytes) -> Result<Vec<Bytes>, BadObject> {
-    let (lens, mut rest): (Vec<(u32, u32)>, Bytes) = SECTION.unseal(section)?;
-    let mut frames = Vec::with_capacity(lens.len());
-    for (len, crc32c) in lens {
-        if rest.len() < len as usize {
-            return Err(BadObject::Damaged("truncated".into()));
-        }
-        let frame = rest.split_to(len as usize);
-        if crc32c::crc32c(&frame) != crc32c {
-            return Err(BadObject::Damaged("frame checksum mismatch".into()));
-        }
-        frames.push(frame);
-    }
-    Ok(frames)
 }
 
 /// The common prefix of a cluster's backup files.
@@ -208,14 +182,15 @@ fn parse_section_name(name: &str) -> Option<(GroupId, SectionContent)> {
 pub(super) struct FileBuilder {
     open: Vec<OpenSection>,
     bytes: u64,
+    /// Whether its sections are compressed, which requires log format 11.
+    pub(super) is_compressed: bool,
 }
 
 /// A section that is being filled.
 #[derive(Debug)]
 struct OpenSection {
     section: Section,
-    frames: Vec<(u32, u32)>,
-    data: Vec<Bytes>,
+    frames: Vec<Vec<Bytes>>,
 }
 
 impl FileBuilder {
@@ -230,18 +205,14 @@ impl FileBuilder {
                 len: 0,
             },
             frames: Vec::new(),
-            data: Vec::new(),
         });
     }
 
     /// Adds a frame to the last section.
     pub(super) fn add(&mut self, pieces: Vec<Bytes>) {
         let Some(open) = self.open.last_mut() else { return };
-        let len: usize = pieces.iter().map(Bytes::len).sum();
-        let crc32c = pieces.iter().fold(0, |crc, piece| crc32c::crc32c_append(crc, piece));
-        open.frames.push((len as u32, crc32c));
-        open.data.extend(pieces);
-        self.bytes += len as u64;
+        self.bytes += section::len_of(&pieces);
+        open.frames.push(pieces);
     }
 
     /// The last section, whose end is only known at its end.
@@ -249,7 +220,7 @@ impl FileBuilder {
         self.open.last_mut().map(|open| &mut open.section)
     }
 
-    /// Its length in bytes.
+    /// Its uncompressed length in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -264,7 +235,7 @@ impl FileBuilder {
         file_key(cluster, generation, nonce, sections)
     }
 
-    /// The file, its name and its sections; none if it is empty.
+    /// The file, its name and its sections; none if it is empty. CPU-bound.
     pub(super) fn packed(
         mut self,
         cluster: u128,
@@ -277,15 +248,17 @@ impl FileBuilder {
         }
         let key = self.key(cluster, generation, nonce);
         let (mut sections, mut data) = (Vec::new(), Vec::new());
+        let mut encoder = Encoder::default();
         for open in self.open {
-            let table = SECTION.seal(&open.frames);
-            let frames: u64 = open.frames.iter().map(|(len, _)| u64::from(*len)).sum();
+            let encoded = match self.is_compressed {
+                true => section::encode_compressed(open.frames, &mut encoder),
+                false => section::encode_plain(open.frames),
+            };
             sections.push(Section {
-                len: table.len() as u64 + frames,
+                len: section::len_of(&encoded),
                 ..open.section
             });
-            data.push(table);
-            data.extend(open.data);
+            data.extend(encoded);
         }
         let head = Head { cluster, sections };
         let packed = Packed {
@@ -309,12 +282,14 @@ pub async fn backup_head(store: &Store, key: &Arc<str>) -> Result<Head, ColdRead
 /// # Errors
 /// When they cannot be read; see [`ColdReadError`].
 pub async fn backup_frames(store: &Store, key: &Arc<str>, section: Range<u64>) -> Result<Vec<Bytes>, ColdReadError> {
-    store.decoded(key, section, frames).await
+    store.decoded(key, section, section::decode).await
 }
 
 #[cfg(test)]
 mod tests {
+    use super::section::decode as frames;
     use super::*;
+    use crate::objects::BadObject;
 
     const STATE: StateName = StateName {
         index: 300,

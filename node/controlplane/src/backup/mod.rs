@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `worker` | the worker: when a group is written to the backup |
 //! | `worker::audit` | whether the store still has what was written |
-//! | `format` | the format of its files |
+//! | `format`, `section` | the format of its files, and of their sections |
 //! | `chain` | what can be restored, by the names of the files |
 //! | `heartbeat` | shows in the object store that the cluster runs, so that it isn't restored meanwhile |
 //! | `restore` | reads a backup into a new cluster, or verifies it |
@@ -13,6 +13,7 @@ mod chain;
 mod format;
 mod heartbeat;
 pub mod restore;
+mod section;
 mod worker;
 
 pub use chain::{BackupFiles, Chain, Piece};

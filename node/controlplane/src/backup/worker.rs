@@ -23,10 +23,14 @@ use super::format::{FileBuilder, Section, SectionContent, StateName};
 use crate::ids::GroupId;
 use crate::objects::{Put, Store, StoreError};
 use crate::service::Service;
+use crate::stream::LOG_FORMAT_STORAGE;
 use crate::tiering::upload_timeout;
 
 /// The longest log after a state, in sizes of the state.
 const LOG_PER_STATE: u64 = 4;
+
+/// The highest compression ratio that counts in these sizes: the time of a restore depends on the uncompressed log.
+const COMPRESSION_MAX: u64 = 8;
 
 /// The longest file, in sizes of an object, since only a restore reads it; but no longer than this many bytes unless an
 /// object is, since it is in memory until it is uploaded.
@@ -51,6 +55,8 @@ const POLL: Duration = Duration::from_secs(2);
 enum BackupError {
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error("cannot encode a backup file: {0}")]
+    Encoding(#[from] rt::JoinError),
     #[error("backup file {key} was already written by another node")]
     KeyTaken { key: String },
 }
@@ -322,17 +328,20 @@ impl BackupWorker {
         file.bytes() >= most || (begins && !file.takes_another())
     }
 
-    async fn put(&mut self, cluster: u128, file: FileBuilder) -> Result<(), BackupError> {
-        let timeout = upload_timeout(file.bytes());
-        let Some((key, packed, sections)) = file.packed(cluster, self.generation.unwrap_or(0), self.rng.random())
-        else {
+    async fn put(&mut self, cluster: u128, mut file: FileBuilder) -> Result<(), BackupError> {
+        let (bytes, generation, nonce) = (file.bytes(), self.generation.unwrap_or(0), self.rng.random());
+        let timeout = upload_timeout(bytes);
+        file.is_compressed = self.service.membership.log_format() >= LOG_FORMAT_STORAGE;
+        let Some((key, packed, sections)) = rt::blocking(move || file.packed(cluster, generation, nonce)).await? else {
             return Ok(());
         };
         match self.store.put(&key, &packed, Instant::now() + timeout).await? {
             Put::Stored => {}
             Put::Taken => return Err(BackupError::KeyTaken { key }),
         }
-        for section in sections {
+        let stored: u64 = sections.iter().map(|section| section.len).sum();
+        for mut section in sections {
+            section.len *= bytes.div_ceil(stored * COMPRESSION_MAX).max(1);
             if let Some(group_progress) = self.groups.get_mut(&section.group) {
                 group_progress.add_stored(&section);
                 self.retain_log(section.group);

@@ -3,16 +3,22 @@
 //!
 //! The directory of an object says which runs are in it, the index which of them are live.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 
-use net::rt::Instant;
+use futures_util::StreamExt;
+use net::rt::{self, Instant};
 
 use super::error::TieringError;
 use super::worker::{GroupRound, TURN};
-use crate::objects::{ObjectBuilder, StreamChunk, ToRewrite, first_listed, key_of, next_run};
-use crate::stream::Offset;
-use crate::{keys::ObjectRow, stream::ObjectId};
+use crate::ids::GroupId;
+use crate::objects::{Directory, ObjectBuilder, StoredRun, StreamChunk, ToRewrite, first_listed, key_of};
+use crate::replication::GroupView;
+use crate::{
+    keys::ObjectRow,
+    stream::{NEW_INCARNATION, ObjectId},
+};
 
 /// Objects that are rewritten in a round, by size: appends and moves come first.
 const OBJECTS_AT_ONCE: u64 = 4;
@@ -42,10 +48,18 @@ impl GroupRound<'_> {
         });
         self.store
             .update_report(self.group, |report| report.to_rewrite = first_listed(run_lists));
-        let mut left = OBJECTS_AT_ONCE * self.service.config.cold.object;
+        self.rewrite(dead).await
+    }
+
+    /// Moves the live bytes of the first of these objects into new ones, and those of as many more as a round allows.
+    pub async fn rewrite(&self, objects: Vec<(ObjectId, ObjectRow)>) -> Result<(), TieringError> {
+        let cluster = self.store.cluster().ok_or(TieringError::NoCluster)?;
+        let view = self.service.groups.view(self.group);
+        let first = objects.first().map_or(0, |(_, row)| row.live);
+        let mut left = first.max(OBJECTS_AT_ONCE * self.service.config.cold.object);
         let mut builder = ObjectBuilder::default();
         let (began, mut unreachable) = (Instant::now(), 0);
-        for (object, row) in dead {
+        for (object, row) in objects {
             // Thousands may each have a few live bytes, and other groups wait.
             if row.live > left || began.elapsed() >= TURN {
                 break;
@@ -76,7 +90,7 @@ impl GroupRound<'_> {
     /// Adds the live bytes of an object; none if it is lost or damaged, which must not stop the others.
     async fn collect_live(
         &self,
-        view: &crate::replication::GroupView,
+        view: &GroupView,
         cluster: u128,
         (object, row): (ObjectId, ObjectRow),
         builder: &mut ObjectBuilder,
@@ -90,56 +104,72 @@ impl GroupRound<'_> {
             }
             Err(error) => return Err(error.into()),
         };
-        // A row may stand for several runs of the directory, never for a part of one.
-        let mut seen = BTreeSet::new();
-        let mut living = 0;
-        for run in &directory.runs {
-            let within = (run.incarnation, run.start, run.start + u64::from(run.len));
-            living += self.collect_live_run(view, object, within, &mut seen, builder).await?;
-        }
-        // An object uploaded ahead of its command may lie further behind, if other appends came first.
-        if living < row.live
-            && let Some(first) = directory.runs.first()
-            && directory.runs.iter().all(|run| run.incarnation == first.incarnation)
-        {
-            let further = (first.incarnation, first.start, u64::MAX);
-            self.collect_live_run(view, object, further, &mut seen, builder).await?;
+        let (group, view) = (self.group, view.clone());
+        let live = rt::blocking(move || live_runs(&view, group, (object, row), &directory)).await??;
+        let runs: Vec<StoredRun> = live.keys().copied().collect();
+        let mut reads = self.store.scan(&runs);
+        for (incarnation, chunk) in live.into_values() {
+            match reads.next().await {
+                Some(Ok(bytes)) => builder.add(incarnation, &[chunk], bytes),
+                Some(Err(error)) if error.is_for_good() => {
+                    tracing::debug!(group = group.0, ?object, %error, "skipping data that cannot be read for compaction");
+                }
+                Some(Err(error)) => return Err(error.into()),
+                None => break,
+            }
         }
         Ok(())
     }
+}
 
-    /// Adds the live bytes between two offsets of a stream, a page of rows at a time. Returns how many there are,
-    /// without those seen before.
-    async fn collect_live_run(
-        &self,
-        view: &crate::replication::GroupView,
-        object: ObjectId,
-        (incarnation, mut from, to): (u64, u64, u64),
-        seen: &mut BTreeSet<(u64, Offset)>,
-        builder: &mut ObjectBuilder,
-    ) -> Result<u64, TieringError> {
-        let mut living = 0;
-        loop {
-            let mut chunks: Vec<StreamChunk> = view.chunks_in_object(object, incarnation, from, to)?;
-            let Some((end, _)) = chunks.last() else {
-                return Ok(living);
-            };
-            from = end.0;
-            chunks.retain(|(end, _)| seen.insert((incarnation, *end)));
-            living += chunks.iter().map(|(_, chunk)| u64::from(chunk.len)).sum::<u64>();
-            let mut rest = &chunks[..];
-            while let Some((run_chunks, more)) = next_run(rest) {
-                rest = more;
-                match view.run_bytes(incarnation, run_chunks).await {
-                    Ok(bytes) => builder.add(incarnation, run_chunks, bytes),
-                    // It was deleted meanwhile, or can't be read: it stays where it is.
-                    Err(error) => {
-                        tracing::debug!(group = self.group.0, ?object, %error, "skipping data that cannot be read for compaction")
-                    }
-                }
-            }
+/// The live runs of an object, each with its incarnation and chunk.
+type LiveRuns = BTreeMap<StoredRun, (u64, StreamChunk)>;
+
+/// Looks up which runs of an object are live. Blocks.
+fn live_runs(
+    view: &GroupView,
+    group: GroupId,
+    (object, row): (ObjectId, ObjectRow),
+    directory: &Directory,
+) -> io::Result<LiveRuns> {
+    let add = |live: &mut LiveRuns, incarnation: u64, mut from: u64, to: u64| loop {
+        let page = view.chunks_in_object(object, incarnation, from, to)?;
+        let Some((end, _)) = page.last() else {
+            return io::Result::Ok(());
+        };
+        from = end.0;
+        for (end, chunk) in page {
+            let run = StoredRun::of(group, &(&chunk).into());
+            live.extend(run.map(|run| (run, (incarnation, (end, chunk)))));
         }
+    };
+    let mut live = LiveRuns::new();
+    // The body of a create was uploaded before its stream had an incarnation, so only a lower bound is recorded.
+    if let Some(first) = directory
+        .runs
+        .first()
+        .filter(|run| run.incarnation & NEW_INCARNATION != 0)
+    {
+        let mut next = first.incarnation ^ NEW_INCARNATION;
+        while live.is_empty()
+            && let Some((incarnation, end)) = view.first_chunk_from(next)?
+        {
+            add(&mut live, incarnation, 0, end.0.saturating_add(row.len))?;
+            next = incarnation + 1;
+        }
+        return Ok(live);
     }
+    for run in &directory.runs {
+        add(&mut live, run.incarnation, run.start, run.start + u64::from(run.len))?;
+    }
+    // An object uploaded ahead of its command may lie further behind, if other appends came first.
+    if live.keys().map(|run| u64::from(run.len)).sum::<u64>() < row.live
+        && let Some(first) = directory.runs.first()
+        && directory.runs.iter().all(|run| run.incarnation == first.incarnation)
+    {
+        add(&mut live, first.incarnation, first.start, u64::MAX)?;
+    }
+    Ok(live)
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ pub enum TieringError {
     ColdRead(#[from] ColdReadError),
     #[error("index error: {0}")]
     Index(#[from] io::Error),
-    #[error("index lookup failed: {0}")]
+    #[error("background task failed: {0}")]
     Lookup(#[from] JoinError),
     #[error("read barrier failed: {0}")]
     Barrier(#[from] ReadError),

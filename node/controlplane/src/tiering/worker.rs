@@ -19,7 +19,7 @@ use crate::ids::GroupId;
 use crate::objects::{ObjectBuilder, Put, Store, key_of, next_run};
 use crate::replication::{GroupView, Leader, ProposeError, TieringLimits};
 use crate::service::{Service, expect_outcome};
-use crate::stream::{Command, Op, Outcome, Tiered};
+use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, Tiered};
 
 /// Streams that are looked up at once.
 const STREAMS: Quantum = Quantum::new(2..=4096);
@@ -149,7 +149,7 @@ impl GroupRound<'_> {
     }
 
     /// Uploads an object, and commits where its runs are.
-    pub async fn upload(&self, builder: ObjectBuilder) -> Result<(), TieringError> {
+    pub async fn upload(&self, mut builder: ObjectBuilder) -> Result<(), TieringError> {
         if builder.is_empty() {
             return Ok(());
         }
@@ -159,6 +159,9 @@ impl GroupRound<'_> {
         let (reachable, has_objects) = (self.service.leaders.reachable(), self.service.groups.has_objects());
         if let Some(node) = self.service.membership.member_without_store(&reachable, has_objects) {
             return Err(TieringError::MemberWithoutStore(node));
+        }
+        if self.service.membership.log_format() >= LOG_FORMAT_STORAGE {
+            builder = rt::blocking(move || builder.compressed()).await?;
         }
         let bytes = builder.bytes();
         let until = Instant::now() + upload_timeout(bytes);

@@ -8,16 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use net::rt::{Instant, Mutex, MutexGuard};
+use net::rt::{self, Instant, Mutex, MutexGuard};
 
 use super::leaders::Leaders;
 use crate::ids::GroupId;
 use crate::{
     cluster::ClusterMembership,
     config::Config,
-    objects::{Directory, Name, Names, Packed, Put, RunEntry, Store, count, key_of},
+    objects::{Directory, Name, Names, Packed, Put, RunEntry, Store, count, frame::Encoder, key_of},
     replication::ProposeError,
-    stream::{Command, ExternalBody, LOG_FORMAT_EXTERNAL_BODY, NEW_INCARNATION, Op, Outcome, PIECE_BYTES, SnapshotOp},
+    stream::{
+        Command, ExternalBody, FrameLen, LOG_FORMAT_EXTERNAL_BODY, LOG_FORMAT_STORAGE, NEW_INCARNATION, Op, Outcome,
+        PIECE_BYTES, SnapshotOp,
+    },
 };
 
 /// How long large bodies go through the log after the store did not take one in time.
@@ -120,11 +123,13 @@ impl Uploads {
             _ => return None,
         };
         let until = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
-        let pieces = pieces(&command.body);
+        let (body, compresses) = (command.body.clone(), self.membership.log_format() >= LOG_FORMAT_STORAGE);
+        let encoding = rt::blocking(move || (pieces(&body), stored_form(body, compresses)));
+        let (pieces, (data, frame_lens)) = encoding.await.ok()?;
         loop {
             let name = self.names.open(group, term)?;
             let directory = directory((cluster, group), &name, (incarnation, start), &pieces);
-            let packed = Packed::new(&directory, vec![command.body.clone()]);
+            let packed = Packed::framed(directory, &frame_lens, data.clone());
             let key = key_of(cluster, group, name.object);
             match store.put(&key, &packed, until).await {
                 Ok(Put::Stored) => {
@@ -135,6 +140,7 @@ impl Uploads {
                         at: packed.head.len() as u64,
                         len: command.body.len() as u64,
                         crc32c: pieces.iter().map(|(_, crc32c)| *crc32c).collect(),
+                        frame_lens,
                     };
                     let command = Command {
                         external_body: Some(Arc::new(external_body)),
@@ -159,6 +165,19 @@ impl Uploads {
 fn pieces(body: &[u8]) -> Vec<(u32, u32)> {
     let piece = |piece: &[u8]| (piece.len() as u32, crc32c::crc32c(piece));
     body.chunks(PIECE_BYTES).map(piece).collect()
+}
+
+/// The bytes to upload for a body, and its [`ExternalBody::frame_lens`].
+fn stored_form(body: Bytes, compresses: bool) -> (Vec<Bytes>, Vec<FrameLen>) {
+    if compresses {
+        let mut encoder = Encoder::default();
+        let mut data: Vec<Bytes> = body.chunks(PIECE_BYTES).map(|piece| body.slice_ref(piece)).collect();
+        let frame_lens: Vec<FrameLen> = data.iter_mut().map(|piece| encoder.replace(piece)).collect();
+        if frame_lens.iter().any(Option::is_some) {
+            return (data, frame_lens);
+        }
+    }
+    (vec![body], Vec::new())
 }
 
 /// What the object says of itself. An append may end up further behind than where the stream ends now.

@@ -19,7 +19,7 @@ use super::request::RequestId;
 use super::retention::{Mark, Retention};
 use super::snapshot::{Publish, SnapshotOp};
 use super::subscription::SubscriptionOp;
-use super::tiered::{ObjectId, Tiered};
+use super::tiered::{FrameLen, ObjectId, Tiered};
 use crate::ids::GroupId;
 
 /// The group that holds the registry of buckets.
@@ -93,6 +93,9 @@ pub struct ExternalBody {
     pub len: u64,
     /// Checksums of the pieces of [`PIECE_BYTES`], of which the last may be shorter.
     pub crc32c: Vec<u32>,
+    /// One for each piece, or empty if none is compressed. Encoded after the command, from log format 11 on.
+    #[serde(skip)]
+    pub frame_lens: Vec<FrameLen>,
 }
 
 /// Marks an [`ExternalBody::incarnation`] that did not exist yet when the bytes were uploaded. The other bits are the
@@ -113,13 +116,18 @@ impl ExternalBody {
         self.object.term == term && is_meant
     }
 
-    /// The pieces: offset in the object, length and checksum of each.
-    pub fn pieces(&self) -> impl Iterator<Item = (u64, u32, u32)> + '_ {
-        let offsets = (0..self.len).step_by(PIECE_BYTES);
-        offsets.zip(&self.crc32c).map(|(offset, crc32c)| {
-            let len = (self.len - offset).min(PIECE_BYTES as u64) as u32;
-            (self.at + offset, len, *crc32c)
-        })
+    /// The pieces: offset in the object, frame length, length and checksum of each.
+    pub fn pieces(&self) -> impl Iterator<Item = (u64, FrameLen, u32, u32)> + '_ {
+        let (offsets, mut next) = ((0..self.len).step_by(PIECE_BYTES), self.at);
+        offsets
+            .zip(&self.crc32c)
+            .enumerate()
+            .map(move |(place, (offset, crc32c))| {
+                let len = (self.len - offset).min(PIECE_BYTES as u64) as u32;
+                let (at, frame_len) = (next, self.frame_lens.get(place).copied().flatten());
+                next += u64::from(frame_len.map_or(len, u32::from));
+                (at, frame_len, len, *crc32c)
+            })
     }
 }
 

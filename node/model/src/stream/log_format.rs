@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::bucket::BucketOp;
 use super::command::{Append, Command, ExternalBody, LifecycleOptions, Op, PIECE_BYTES, WriteOptions};
 use super::etag::Condition;
+use super::tiered::FrameLen;
 use super::versioned::{self, BadFormat};
 
 /// Version byte of a meta: the command.
@@ -39,7 +40,7 @@ const VERSION_POOLS: u8 = 9;
 /// Version byte of a meta that needs [`LOG_FORMAT_ENDINGS`]: as [`VERSION_HISTORY`], then the [`LifecycleOptions`].
 const VERSION_ENDINGS: u8 = 10;
 
-/// Version byte of a meta that needs [`LOG_FORMAT_STORAGE`]. The layout is that of [`VERSION_ENDINGS`].
+/// Version byte of a meta that needs [`LOG_FORMAT_STORAGE`]: as [`VERSION_ENDINGS`], then the frame lengths.
 const VERSION_STORAGE: u8 = 11;
 
 /// The first format in which a command may have an [`ExternalBody`].
@@ -84,6 +85,7 @@ impl Command {
             Some(_) => VERSION_EXTERNAL,
         };
         match &self.op {
+            _ if self.frame_lens().iter().any(Option::is_some) => VERSION_STORAGE,
             Op::Subscription(op) => op.log_format(),
             Op::WakeEvent => VERSION_SUBSCRIPTIONS,
             Op::KeepAlive | Op::CloseIdle => VERSION_ENDINGS,
@@ -101,6 +103,15 @@ impl Command {
         }
     }
 
+    /// The frame lengths of its tiered runs, or of the pieces of its external body.
+    fn frame_lens(&self) -> Vec<FrameLen> {
+        match (&self.op, &self.external_body) {
+            (Op::Tiered(tiered), _) => tiered.runs.iter().map(|run| run.frame_len).collect(),
+            (_, Some(external)) => external.frame_lens.clone(),
+            (_, None) => Vec::new(),
+        }
+    }
+
     /// Meta and body. The body is shared, not copied.
     #[must_use]
     pub fn encode(&self) -> (Bytes, Bytes) {
@@ -108,7 +119,11 @@ impl Command {
             (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS), external) => {
                 versioned::encode(version, &(external, self.options, self))
             }
-            (version @ (VERSION_ENDINGS | VERSION_STORAGE), external) => {
+            (VERSION_STORAGE, external) => {
+                let fields = (external, self.options, self, self.options.lifecycle, self.frame_lens());
+                versioned::encode(VERSION_STORAGE, &fields)
+            }
+            (version @ VERSION_ENDINGS, external) => {
                 versioned::encode(version, &(external, self.options, self, self.options.lifecycle))
             }
             (VERSION_SEQUENCED, external) => versioned::encode(VERSION_SEQUENCED, &(external, self)),
@@ -136,13 +151,15 @@ impl Command {
                 let (external, options, command) = versioned::decode(what, found, meta)?;
                 (external, Self { options, ..command })
             }
+            VERSION_ENDINGS => {
+                let (external, options, command, lifecycle) = versioned::decode(what, found, meta)?;
+                let options = WriteOptions { lifecycle, ..options };
+                (external, Self { options, ..command })
+            }
             _ => {
-                let version = if found == VERSION_ENDINGS {
-                    found
-                } else {
-                    VERSION_STORAGE
-                };
-                let (external, options, command, lifecycle) = versioned::decode(what, version, meta)?;
+                let (mut external, options, mut command, lifecycle, frame_lens) =
+                    versioned::decode(what, VERSION_STORAGE, meta)?;
+                set_frame_lens(&mut command, &mut external, frame_lens)?;
                 let options = WriteOptions { lifecycle, ..options };
                 (external, Self { options, ..command })
             }
@@ -175,6 +192,28 @@ impl Command {
             _ => Self::decode(meta, body),
         }
     }
+}
+
+/// The inverse of [`Command::frame_lens`].
+fn set_frame_lens(
+    command: &mut Command,
+    external: &mut Option<ExternalBody>,
+    lens: Vec<FrameLen>,
+) -> Result<(), BadFormat> {
+    match (&mut command.op, external) {
+        _ if lens.is_empty() => {}
+        (Op::Tiered(tiered), _) if tiered.runs.len() == lens.len() => {
+            for (run, frame_len) in tiered.runs.iter_mut().zip(lens) {
+                run.frame_len = frame_len;
+            }
+        }
+        (_, Some(external)) if external.crc32c.len() == lens.len() => external.frame_lens = lens,
+        _ => {
+            let (what, because) = ("command", format!("{} frame lengths do not match its runs", lens.len()));
+            return Err(BadFormat::Damaged { what, because });
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -105,6 +105,6 @@ pub use row::{Closing, EVICTED_PRODUCERS, Lifecycle, ProducerState, StreamRow};
 pub use snapshot::{
     BlobChange, BlobRow, Publish, SnapshotOp, SnapshotOutcome, SnapshotRef, SnapshotRefusal, check_snapshot_offset,
 };
-pub use tiered::{ObjectId, Tiered, TieredRun};
+pub use tiered::{FrameLen, ObjectId, Tiered, TieredRun};
 pub use transient::{Cohorts, TransientState};
 pub use versioned::BadFormat;

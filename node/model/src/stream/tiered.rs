@@ -5,13 +5,19 @@
 //! leader of a later term has applied all earlier entries, an object of an earlier term that nothing refers to will
 //! never be referred to: it may be deleted.
 
+use std::num::NonZeroU32;
+
 use serde::{Deserialize, Serialize};
 
 use super::name::StreamName;
 use super::offset::Offset;
 
+/// The length of the zstd frame in which bytes are stored; `None` if they are stored uncompressed. All other lengths
+/// and all checksums are those of the uncompressed bytes.
+pub type FrameLen = Option<NonZeroU32>;
+
 /// An object of a group in the object store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ObjectId {
     /// The Raft term of the leader that wrote it.
     pub term: u64,
@@ -43,6 +49,9 @@ pub struct TieredRun {
     pub at: u64,
     /// Checksum of its bytes.
     pub crc32c: u32,
+    /// Encoded after the command, from log format 11 on.
+    #[serde(skip)]
+    pub frame_len: FrameLen,
 }
 
 impl TieredRun {

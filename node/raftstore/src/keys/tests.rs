@@ -167,7 +167,11 @@ fn chunks_with_commit_times_keep_their_format() {
     let times = [None, Some(now_ms), Some(now_ms + 300)];
     let object = ObjectId { term: 3, sequence: 258 };
     let cold = Chunk {
-        location: Location::Cold(ObjectLocation { object, offset: 300 }),
+        location: Location::Cold(ObjectLocation {
+            object,
+            offset: 300,
+            frame_len: None,
+        }),
         cuts: vec![100, 300],
         times: times.into_iter().collect(),
         ..hot.clone()
@@ -210,7 +214,11 @@ fn values_are_written_as_they_were_by_the_first_release() {
 
     let object = ObjectId { term: 3, sequence: 258 };
     let chunk = Chunk {
-        location: Location::Cold(ObjectLocation { object, offset: 300 }),
+        location: Location::Cold(ObjectLocation {
+            object,
+            offset: 300,
+            frame_len: None,
+        }),
         len: 1024,
         crc32c: 0xdead_beef,
         ends: false,

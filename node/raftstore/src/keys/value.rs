@@ -6,7 +6,7 @@ use storage::journal::Position;
 
 use super::times::CommitTimes;
 use crate::stream::versioned::{self, stored};
-use crate::stream::{BadFormat, ObjectId, Offset};
+use crate::stream::{BadFormat, FrameLen, ObjectId, Offset};
 
 /// The last entry that a group has applied. Written in the same batch as its changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,12 @@ impl ChunkRef {
         {
             return Ok(chunk);
         }
+        if let [FRAMED_CHUNK_VERSION, fields @ ..] = bytes
+            && let Ok((mut chunk, _ends, frame_len)) = postcard::from_bytes::<(Self, bool, FrameLen)>(fields)
+        {
+            chunk.location.set_frame_len(frame_len);
+            return Ok(chunk);
+        }
         Chunk::decode(bytes).map(|chunk| Self::from(&chunk))
     }
 }
@@ -81,6 +87,12 @@ pub enum Location {
 }
 
 impl Location {
+    fn set_frame_len(&mut self, frame_len: FrameLen) {
+        if let Self::Cold(location) = self {
+            location.frame_len = frame_len;
+        }
+    }
+
     /// The position in the journal, if the bytes are there.
     #[must_use]
     pub fn in_journal(self) -> Option<Position> {
@@ -92,15 +104,18 @@ impl Location {
 }
 
 /// A location in an object of the object store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ObjectLocation {
     /// The object, among those of the group.
     pub object: ObjectId,
     /// Offset in the object.
     pub offset: u64,
+    /// Encoded separately, and only in the forms of log format 11.
+    #[serde(skip)]
+    pub frame_len: FrameLen,
 }
 
-/// An object that chunks of a group refer to.
+/// An object that chunks of a group refer to. Sizes are uncompressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ObjectRow {
     /// How many of its bytes chunks refer to.
@@ -134,6 +149,10 @@ const TIMED_CHUNK_VERSION: u8 = 3;
 /// Version byte of a [`Chunk`] in the object store with [`CommitTimes`], which follow the fields of [`COLD_CHUNK_VERSION`].
 const TIMED_COLD_CHUNK_VERSION: u8 = 4;
 
+/// Version byte of a compressed [`Chunk`] in the object store: as [`TIMED_COLD_CHUNK_VERSION`], with the [`FrameLen`]
+/// before the lengths of the appends.
+const FRAMED_CHUNK_VERSION: u8 = 5;
+
 /// What both kinds of chunks store. Those in the object store are followed by the lengths of the appends that end in
 /// them: small numbers, which take little room.
 #[derive(Serialize, Deserialize)]
@@ -157,10 +176,13 @@ impl Chunk {
         match (self.location, self.times.first_ms) {
             (Location::Journal(_), None) => versioned::encode(CHUNK_VERSION, &chunk),
             (Location::Journal(_), Some(time_ms)) => versioned::encode(TIMED_CHUNK_VERSION, &(chunk, time_ms)),
-            (Location::Cold(_), first_ms) => {
+            (Location::Cold(ObjectLocation { frame_len, .. }), first_ms) => {
                 let before = std::iter::once(&0).chain(&self.cuts);
                 let lens: Vec<u32> = self.cuts.iter().zip(before).map(|(cut, before)| cut - before).collect();
                 match first_ms {
+                    _ if frame_len.is_some() => {
+                        versioned::encode(FRAMED_CHUNK_VERSION, &(chunk, frame_len, lens, &self.times))
+                    }
                     None => versioned::encode(COLD_CHUNK_VERSION, &(chunk, lens)),
                     Some(_) => versioned::encode(TIMED_COLD_CHUNK_VERSION, &(chunk, lens, &self.times)),
                 }
@@ -185,7 +207,13 @@ impl Chunk {
                 let (chunk, time_ms) = versioned::decode(what, TIMED_CHUNK_VERSION, bytes)?;
                 (chunk, Vec::new(), CommitTimes::single(Some(time_ms)))
             }
-            _ => versioned::decode(what, TIMED_COLD_CHUNK_VERSION, bytes)?,
+            Some(&TIMED_COLD_CHUNK_VERSION) => versioned::decode(what, TIMED_COLD_CHUNK_VERSION, bytes)?,
+            _ => {
+                let (mut chunk, frame_len, lens, times): (StoredChunk, _, _, _) =
+                    versioned::decode(what, FRAMED_CHUNK_VERSION, bytes)?;
+                chunk.location.set_frame_len(frame_len);
+                (chunk, lens, times)
+            }
         };
         if times.count() > lens.len() + 1 {
             let because = format!("{} commit times for {} appends", times.count(), lens.len() + 1);

@@ -64,6 +64,12 @@ impl Kind {
         sealed.into()
     }
 
+    /// Whether a file has this version.
+    #[must_use]
+    pub fn is_version_of(self, file: &[u8]) -> bool {
+        file.get(self.magic.len()) == Some(&self.version)
+    }
+
     /// The length and checksum of the head, from the first [`HEADER_BYTES`].
     ///
     /// # Errors

@@ -1,16 +1,18 @@
-//! Object store client: reads verified blocks through two caches, puts objects, and checks which cluster they belong to.
+//! Object store client: reads verified runs through two caches, puts objects, and checks which cluster they belong to.
 //!
 //! | file | holds |
 //! |---|---|
 //! | `envelope` | what every object begins with |
 //! | `object` | the format and name of an object of old bytes |
 //! | `packing` | chunks become runs, and runs an object |
-//! | `store`, `blocks` | verified reads; each block fetched once for all readers, and the next ones ahead |
+//! | `frame` | compression |
+//! | `store` | the client, and its range requests |
+//! | `run`, `fetch` | verified reads of runs, which share requests; the memory cache |
 //! | `refetch` | when bytes that fail verification are fetched again |
 //! | `calls` | put, list and delete, with retries |
 //! | `error` | the errors of all calls |
 //! | `blocking` | an adapter for stores whose calls block |
-//! | `cache`, `disk_cache` | blocks in memory and on the node's own disk |
+//! | `disk_cache` | runs on the node's own disk |
 //! | `names` | names of objects, and those of them that a command of unknown outcome may refer to |
 //! | `garbage_report` | what will be deleted or rewritten, for operators |
 //! | `audit` | what a restore of a group would lack, for operators |
@@ -24,14 +26,14 @@
 
 mod audit;
 mod blocking;
-mod blocks;
-mod cache;
 mod calls;
 mod claim;
 mod discovery;
 mod disk_cache;
 mod envelope;
 mod error;
+mod fetch;
+pub mod frame;
 mod garbage_report;
 mod marks;
 mod names;
@@ -39,6 +41,7 @@ mod object;
 mod owner;
 mod packing;
 mod refetch;
+mod run;
 mod store;
 
 pub use audit::{Audit, ObjectAudit};
@@ -56,5 +59,5 @@ pub use owner::{
     wait_for_new_owner,
 };
 pub use packing::{ObjectBuilder, StreamChunk, next_run};
-pub(crate) use store::ReadAhead;
+pub use run::StoredRun;
 pub use store::{Options, READS_MAX, Store, Traffic, TrafficNow, count};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::envelope::Kind;
 use crate::ids::GroupId;
-use crate::stream::ObjectId;
+use crate::stream::{FrameLen, ObjectId};
 
 /// An object.
 pub(crate) const OBJECT: Kind = Kind {
@@ -15,6 +15,9 @@ pub(crate) const OBJECT: Kind = Kind {
     version: 1,
     name: "object",
 };
+
+/// An object in which some runs are zstd frames. The [`FrameLen`] of each run follows its directory.
+pub(crate) const FRAMED_OBJECT: Kind = Kind { version: 2, ..OBJECT };
 
 /// Shorter pieces are merged into pieces of this length.
 const PIECE_BYTES: usize = 64 << 10;
@@ -41,11 +44,11 @@ pub struct RunEntry {
     pub incarnation: u64,
     /// Its first byte, as an offset of the stream.
     pub start: u64,
-    /// How many bytes.
+    /// Its uncompressed length.
     pub len: u32,
     /// Checksum of them.
     pub crc32c: u32,
-    /// The length of each append that ends in it.
+    /// The length of each append that ends in it. Empty in version 2, since readers take them from the index.
     pub lens: Vec<u32>,
 }
 
@@ -66,6 +69,17 @@ impl Packed {
             head: OBJECT.seal(directory),
             data,
         }
+    }
+
+    /// Packs runs of which some may be compressed, in the oldest version that can hold them.
+    #[must_use]
+    pub fn framed(mut directory: Directory, frame_lens: &[FrameLen], data: Vec<Bytes>) -> Self {
+        if frame_lens.iter().all(Option::is_none) {
+            return Self::new(&directory, data);
+        }
+        directory.runs.iter_mut().for_each(|run| run.lens.clear());
+        let head = FRAMED_OBJECT.seal(&(directory, frame_lens));
+        Self { head, data }
     }
 
     /// All bytes, without small pieces: each costs a step of its own to write or send.

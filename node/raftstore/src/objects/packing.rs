@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use net::rt::Quantum;
 
+use super::frame::Encoder;
 use super::object::{Directory, Packed, RunEntry};
 use crate::ids::GroupId;
-use crate::stream::{Offset, PIECE_BYTES, TieredRun};
+use crate::stream::{FrameLen, Offset, PIECE_BYTES, TieredRun};
 use crate::{keys::Chunk, stream::ObjectId};
 
 /// The longest run: it is read and verified at once.
@@ -14,6 +15,9 @@ const RUN_BYTES: u64 = PIECE_BYTES as u64;
 /// Rows that one command replaces, about: applying it holds up the group. A longer run goes alone.
 const ROWS_TOLD: Quantum = Quantum::new(4..=1024);
 
+/// The index seeks for a run cost as much as replacing this many rows.
+const ROWS_PER_RUN: usize = 32;
+
 /// A chunk, and the offset of the stream after it.
 pub type StreamChunk = (Offset, Chunk);
 
@@ -21,7 +25,9 @@ pub type StreamChunk = (Offset, Chunk);
 #[derive(Debug, Default)]
 pub struct ObjectBuilder {
     runs: Vec<RunEntry>,
+    /// The stored form of each run.
     data: Vec<Bytes>,
+    frame_lens: Vec<FrameLen>,
     bytes: u64,
 }
 
@@ -31,7 +37,7 @@ impl ObjectBuilder {
         self.runs.is_empty()
     }
 
-    /// Bytes of streams in it.
+    /// Uncompressed bytes of streams in it.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -54,7 +60,18 @@ impl ObjectBuilder {
             lens: lens.collect(),
         });
         self.data.push(bytes);
+        self.frame_lens.push(None);
         self.bytes += len;
+    }
+
+    /// Compresses the runs, which requires [`LOG_FORMAT_STORAGE`](crate::stream::LOG_FORMAT_STORAGE). CPU-bound.
+    #[must_use]
+    pub fn compressed(mut self) -> Self {
+        let mut encoder = Encoder::default();
+        for (bytes, frame_len) in self.data.iter_mut().zip(&mut self.frame_lens) {
+            *frame_len = frame_len.or_else(|| encoder.replace(bytes));
+        }
+        self
     }
 
     /// The object, and where each run is in it, in as many lists as there are commands.
@@ -66,13 +83,13 @@ impl ObjectBuilder {
             nonce,
             runs: self.runs.clone(),
         };
-        let packed = Packed::new(&directory, self.data.clone());
+        let packed = Packed::framed(directory, &self.frame_lens, self.data.clone());
         let mut at = packed.head.len() as u64;
         let (mut run_lists, mut rows) = (Vec::<Vec<TieredRun>>::new(), ROWS_TOLD.get());
-        for run in &self.runs {
-            rows += run.lens.len() + 1;
+        for (run, &frame_len) in self.runs.iter().zip(&self.frame_lens) {
+            rows += run.lens.len() + ROWS_PER_RUN;
             if rows > ROWS_TOLD.get() {
-                rows = run.lens.len() + 1;
+                rows = run.lens.len() + ROWS_PER_RUN;
                 run_lists.push(Vec::new());
             }
             run_lists
@@ -84,8 +101,9 @@ impl ObjectBuilder {
                     len: run.len,
                     at,
                     crc32c: run.crc32c,
+                    frame_len,
                 });
-            at += u64::from(run.len);
+            at += u64::from(frame_len.map_or(run.len, u32::from));
         }
         (packed, run_lists)
     }
@@ -158,7 +176,7 @@ mod tests {
     #[test]
     fn a_command_replaces_few_rows_except_for_one_long_run() {
         let mut builder = ObjectBuilder::default();
-        for (incarnation, rows) in [(0, 700), (1, 300), (2, 100), (3, 2000), (4, 1)] {
+        for (incarnation, rows) in [(0, 700), (1, 250), (2, 100), (3, 2000), (4, 1)] {
             let run: Vec<_> = (1..=rows).map(|end| chunk(end, 1)).collect();
             builder.add(incarnation, &run, Bytes::from(vec![0; run.len()]));
         }

@@ -1,8 +1,7 @@
-//! Object store client: verified reads through the caches.
+//! Object store client: its state, and range requests.
 //!
-//! Reads go by [`blocks`](super::blocks). A call that fails is repeated until a deadline; a slow one is hedged with a
-//! second. Bytes are checked against the checksum of their run before they are returned. Bytes that do not match are
-//! fetched again; if the object itself is corrupt, that is logged, and they are never served.
+//! A request that fails is repeated until a deadline; a slow one is hedged with a second. Stream data is read through
+//! [`fetch`](super::fetch).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +10,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, WeakShared};
 use net::rt::{self, Backoff, Either, Instant, Mutex, MutexGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -21,17 +19,16 @@ use storage::error::ColdError;
 use tokio::sync::Semaphore;
 
 use super::audit::{Audit, ObjectAudit};
-use super::cache::{BlockId, Cache};
 use super::claim::OwnershipClaim;
 use super::disk_cache::DiskCache;
 use super::envelope::{BadObject, HEADER_BYTES, Kind, decode_head};
 use super::error::ColdReadError;
+use super::fetch::Runs;
 use super::garbage_report::GarbageReport;
-use super::object::{Directory, OBJECT, key_of};
+use super::object::{Directory, FRAMED_OBJECT, OBJECT};
 use super::refetch::Refetch;
 use crate::config;
 use crate::ids::GroupId;
-use crate::keys::ObjectLocation;
 
 /// Blocks for which a large call gets more time before it is hedged.
 const MOST_AT_ONCE: u64 = 64;
@@ -45,19 +42,15 @@ const READ_BYTES_MIN: usize = 64 << 20;
 /// The most permits of one call, so that a large one does not block all others.
 const CALL_PERMITS_MAX: u64 = 32;
 
-/// Whether a read prefetches the blocks after its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ReadAhead {
-    IfSequential,
-    Never,
-}
+/// Large responses that are decoded at one time. It bounds the memory that decompression adds to the requests.
+const DECODES_MAX: usize = 8;
 
 /// Settings of the client.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Bytes of a block.
+    /// Bytes of a stream's adjacent runs that one request fetches without read-ahead.
     pub block_bytes: u64,
-    /// Bytes of blocks in memory.
+    /// Bytes of runs in memory.
     pub cache_bytes: usize,
     /// Blocks that a sequential read fetches ahead.
     pub read_ahead: u64,
@@ -78,6 +71,11 @@ impl Options {
             patience: cold.patience,
             hedge_after: cold.hedge_after,
         }
+    }
+
+    /// Half of the read-ahead: the size of a sequential reader's requests, and how far ahead of it they start.
+    pub(crate) fn lead_bytes(&self) -> u64 {
+        self.read_ahead.div_ceil(2) * self.block_bytes
     }
 }
 
@@ -119,9 +117,9 @@ traffic! {
     gets,
     /// Bytes received.
     get_bytes,
-    /// Blocks found in memory.
+    /// Runs found in memory.
     hits,
-    /// Blocks found on the node's own disk.
+    /// Runs found on the node's own disk.
     disk_hits,
     /// Calls that failed, each attempt counted.
     failures,
@@ -144,7 +142,8 @@ pub struct Store {
     state: Mutex<State>,
     /// Permits for calls that read.
     read_permits: Semaphore,
-    /// Blocks on the node's own disk, if there is a cache for them.
+    pub(super) decode_permits: Semaphore,
+    /// Runs on the node's own disk, if there is a cache for them.
     pub(super) on_disk: Option<Arc<DiskCache>>,
     pub(crate) traffic: Traffic,
     /// Whether this is known to be the store that the other members use. Otherwise nothing of the cluster is put or deleted.
@@ -156,22 +155,10 @@ pub struct Store {
 pub(crate) struct State {
     /// The cluster whose objects these are, once it is known.
     cluster: Option<u128>,
-    pub(super) cache: Cache,
-    /// Blocks that are being fetched.
-    pub(super) in_flight: BTreeMap<BlockId, InFlight>,
+    pub(super) runs: Runs,
     /// The garbage reports of the groups that this node leads.
     report: BTreeMap<GroupId, GarbageReport>,
     audits: BTreeMap<GroupId, Audit>,
-}
-
-/// A call that fetches consecutive blocks.
-pub(super) type Fetching = BoxFuture<'static, Result<Arc<[Bytes]>, ColdReadError>>;
-
-/// A block that is being fetched. Weak, since the call holds the store, and the store holds this.
-#[derive(Debug)]
-pub(super) struct InFlight {
-    pub(super) row: WeakShared<Fetching>,
-    pub(super) place: usize,
 }
 
 /// The pauses between attempts at a call that failed.
@@ -189,8 +176,7 @@ impl Store {
     pub fn new(backend: Arc<dyn ColdStore>, options: Options) -> Self {
         let state = State {
             cluster: None,
-            cache: Cache::new(options.cache_bytes),
-            in_flight: BTreeMap::new(),
+            runs: Runs::new(options.cache_bytes),
             report: BTreeMap::new(),
             audits: BTreeMap::new(),
         };
@@ -199,6 +185,7 @@ impl Store {
             options,
             state: Mutex::new(state),
             read_permits: Semaphore::new(READS_MAX),
+            decode_permits: Semaphore::new(DECODES_MAX),
             on_disk: None,
             traffic: Traffic::default(),
             is_verified: AtomicBool::new(true),
@@ -209,20 +196,20 @@ impl Store {
     /// The same with a cache of so many bytes on this disk.
     #[must_use]
     pub fn caching_on(mut self, disk: Arc<dyn Disk>, bytes: u64) -> Self {
-        self.on_disk = DiskCache::new(disk, bytes, self.options.block_bytes).map(Arc::new);
+        self.on_disk = Some(Arc::new(DiskCache::new(disk, bytes)));
         self
     }
 
-    /// Block fetches, reads and disk cache writes in flight.
+    /// Fetches, reads, decodes and disk cache writes in flight.
     pub fn reservations(&self) -> [(&'static str, u64); 4] {
         let permits = READS_MAX - self.read_permits.available_permits();
         let disk_writes = self.on_disk.as_ref().map_or(0, |cache| cache.writes_in_flight());
-        let disk_slots = self.on_disk.as_ref().map_or(0, |cache| cache.reserved_slots());
+        let decodes = DECODES_MAX - self.decode_permits.available_permits();
         [
-            ("block fetches in flight", self.state().in_flight.len() as u64),
+            ("run fetches in flight", self.state().runs.in_flight.len() as u64),
             ("object store reads", permits as u64),
             ("disk cache writes", disk_writes as u64),
-            ("disk cache slots", disk_slots),
+            ("object decodes", decodes as u64),
         ]
     }
 
@@ -289,10 +276,10 @@ impl Store {
         change(self.state().audits.entry(group).or_default());
     }
 
-    /// Bytes of blocks in memory.
+    /// Bytes of runs in memory.
     #[must_use]
     pub fn cached_bytes(&self) -> usize {
-        self.state().cache.bytes()
+        self.state().runs.cache.size()
     }
 
     #[track_caller]
@@ -300,59 +287,12 @@ impl Store {
         self.state.acquire()
     }
 
-    /// Reads a run and verifies it.
-    ///
-    /// # Errors
-    /// When it cannot be had; see [`ColdReadError`].
-    pub async fn read(
-        self: &Arc<Self>,
-        group: GroupId,
-        location: ObjectLocation,
-        len: u32,
-        crc32c: u32,
-    ) -> Result<Bytes, ColdReadError> {
-        self.read_with(ReadAhead::IfSequential, group, location, len, crc32c)
-            .await
-    }
-
-    /// As [`Store::read`], with the choice whether to prefetch the next blocks.
-    pub(crate) async fn read_with(
-        self: &Arc<Self>,
-        read_ahead: ReadAhead,
-        group: GroupId,
-        location: ObjectLocation,
-        len: u32,
-        crc32c: u32,
-    ) -> Result<Bytes, ColdReadError> {
-        let cluster = self.cluster().ok_or(ColdReadError::NoCluster)?;
-        let key: Arc<str> = key_of(cluster, group, location.object).into();
-        let range = location.offset..location.offset + u64::from(len);
-        let mut refetch = Refetch::default();
-        for attempt in 0.. {
-            let bytes = self.range(&key, range.clone(), read_ahead).await?;
-            if bytes.len() == len as usize && crc32c::crc32c(&bytes) == crc32c {
-                return Ok(bytes);
-            }
-            count(&self.traffic.damaged, 1);
-            tracing::warn!(%key, offset = location.offset, len, attempt, "checksum mismatch in data from the object store");
-            self.forget(&key, &range);
-            if !refetch.should_retry(&[&bytes]) {
-                break;
-            }
-        }
-        tracing::error!(%key, offset = location.offset, len, "object is corrupt");
-        Err(ColdReadError::Damaged {
-            key,
-            offset: location.offset,
-        })
-    }
-
     /// The directory of an object.
     ///
     /// # Errors
     /// When it cannot be read; see [`ColdReadError`].
     pub async fn directory(&self, key: &Arc<str>) -> Result<Directory, ColdReadError> {
-        self.head(OBJECT, key).await
+        self.head_of_either(OBJECT, FRAMED_OBJECT, key).await
     }
 
     /// Counts a fetch that could not be decoded. Succeeds if it is to be repeated.
@@ -388,10 +328,21 @@ impl Store {
     }
 
     pub async fn head<T: DeserializeOwned>(&self, kind: Kind, key: &Arc<str>) -> Result<T, ColdReadError> {
+        self.head_of_either(kind, kind, key).await
+    }
+
+    /// The head of a file in one of two versions, whose heads both begin with a `T`.
+    async fn head_of_either<T: DeserializeOwned>(
+        &self,
+        old: Kind,
+        new: Kind,
+        key: &Arc<str>,
+    ) -> Result<T, ColdReadError> {
+        let kind = |bytes: &Bytes| if old.is_version_of(bytes) { old } else { new };
         let mut refetch = Refetch::default();
         loop {
             // The header has no checksum of its own, so it is fetched again with the head.
-            let header = |bytes: &Bytes| Ok((kind.header(bytes)?, bytes.clone()));
+            let header = |bytes: &Bytes| Ok((kind(bytes).header(bytes)?, bytes.clone()));
             let ((len, crc32c), header) = self.decoded(key, 0..HEADER_BYTES, header).await?;
             let encoded = self.get(key, HEADER_BYTES..HEADER_BYTES + len).await?;
             match decode_head(&encoded, crc32c) {

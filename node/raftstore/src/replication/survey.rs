@@ -13,7 +13,7 @@ use storage::journal::{self, Corruption, CorruptionKind, Journal, RecordKind, Sc
 
 use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
-use crate::objects::{ReadAhead, Store};
+use crate::objects::Store;
 use crate::replication::{
     copies::Copies,
     error::StartError,
@@ -263,7 +263,7 @@ impl Salvage {
     async fn read_own(&self, chunks: &[LocatedChunk]) -> Result<Vec<Bytes>, ReadError> {
         let chunks: Vec<_> = chunks.iter().map(LocatedChunk::to_ref).collect();
         self.0
-            .read_chunks_or(OnCorruption::Report, ReadAhead::Never, Division::PerChunk, &chunks)
+            .read_chunks_or(OnCorruption::Report, Division::PerChunk, &chunks)
             .await
     }
 }

@@ -19,12 +19,9 @@ use super::{Progress, RestoreError, offline};
 use crate::config::Config;
 use crate::identity::UniqueId;
 use crate::ids::{GroupId, MemberId};
-use crate::objects::{Options, Store};
+use crate::objects::{Options, Store, StoredRun};
 use crate::replication::{Copies, Groups, Inventory};
 use crate::stream::LostRange;
-
-/// Runs read at once.
-const AT_ONCE: usize = 8;
 
 /// Problems that are listed; there may be more.
 const PROBLEMS_MAX: usize = 100;
@@ -206,11 +203,14 @@ async fn runs(store: &Arc<Store>, group: GroupId, inventory: &Inventory, verifie
     let mut objects: Vec<_> = inventory.runs.iter().map(|run| run.location.object).collect();
     objects.dedup();
     verified.checked.objects += objects.len() as u64;
-    let read = |run: &crate::replication::ColdRunLocation| {
-        let (store, run) = (store.clone(), *run);
-        async move { (run, store.read(group, run.location, run.len, run.crc32c).await) }
-    };
-    let mut reads = stream::iter(inventory.runs.iter().map(read)).buffered(AT_ONCE);
+    let stored = inventory.runs.iter().map(|run| StoredRun {
+        group,
+        location: run.location,
+        len: run.len,
+        crc32c: run.crc32c,
+    });
+    let stored: Vec<StoredRun> = stored.collect();
+    let mut reads = stream::iter(&inventory.runs).zip(store.scan(&stored));
     while let Some((run, read)) = reads.next().await {
         verified.checked.runs += 1;
         verified.checked.bytes += u64::from(run.len);

@@ -83,6 +83,7 @@ fn commands_are_written_as_they_were_by_the_first_release() {
                     len: 5,
                     at: 258,
                     crc32c: 0xdead_beef,
+                    frame_len: None,
                 }],
             })),
             "01e807085f64656661756c74036c6f6709038202ac020107ac02058202effdb6f50d",
@@ -116,6 +117,7 @@ fn a_retried_append_has_a_version_of_its_own() {
         at: 0,
         len: 1,
         crc32c: vec![1],
+        frame_lens: Vec::new(),
     }));
     command.body = Bytes::new();
     let (meta, body) = command.encode();
@@ -152,6 +154,7 @@ fn commands_of_a_newer_kind_have_a_version_of_their_own() {
         at: 0,
         len: 1,
         crc32c: vec![1],
+        frame_lens: Vec::new(),
     };
     let command = Command {
         external_body: Some(Arc::new(external_body)),
@@ -171,6 +174,7 @@ fn commands_with_an_external_body_begin_with_its_location() {
         at: 300,
         len,
         crc32c: pieces,
+        frame_lens: Vec::new(),
     };
     let of = |external_body| Command {
         external_body: Some(Arc::new(external_body)),

@@ -98,7 +98,9 @@ impl Group {
                 self.snapshots.bytes.fetch_add(len, atomic::Ordering::Relaxed);
                 incoming.add_bytes(&runs, tail).await
             }
-            PieceContent::Cold { runs } | PieceContent::TimedCold { runs } => incoming.add_cold(runs),
+            PieceContent::Cold { runs } | PieceContent::TimedCold { runs } | PieceContent::FramedCold { runs } => {
+                incoming.add_cold(runs)
+            }
             PieceContent::Objects { lens } => {
                 incoming.add_objects(&lens);
                 Ok(())

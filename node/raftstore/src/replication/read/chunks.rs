@@ -17,13 +17,13 @@ use storage::journal::{Extent, Journal, JournalError, Position};
 
 use super::error::ReadError;
 use crate::keys::{ChunkRef, Location};
-use crate::objects::ReadAhead;
+use crate::objects::StoredRun;
 use crate::replication::{
     state_machine::StateMachine,
     suspects::{Finder, Suspect},
 };
 
-/// Reads from the cold store at once.
+/// Parts that are read at once, if chunks alternate between the tiers.
 const AT_ONCE: Quantum = Quantum::new(2..=16);
 
 /// Chunks shorter than this are read together with their neighbours. They are copied anyway when they are sent.
@@ -106,25 +106,24 @@ impl Output {
 impl StateMachine {
     /// Reads chunks from both tiers, as [`Division::Joined`]. [`ReadError::Gone`]: a segment of the journal was freed meanwhile.
     pub(crate) async fn read_chunks(&self, chunks: &[ChunkRef]) -> Result<Vec<Bytes>, ReadError> {
-        self.read_chunks_or(OnCorruption::Repair, ReadAhead::IfSequential, Division::Joined, chunks)
+        self.read_chunks_or(OnCorruption::Repair, Division::Joined, chunks)
             .await
     }
 
-    /// As [`StateMachine::read_chunks`], with the choices whether to wait for a repair, whether to read ahead, and of the pieces.
+    /// As [`StateMachine::read_chunks`], with the choices whether to wait for a repair, and of the pieces.
     pub(crate) async fn read_chunks_or(
         &self,
         on_corruption: OnCorruption,
-        read_ahead: ReadAhead,
         division: Division,
         chunks: &[ChunkRef],
     ) -> Result<Vec<Bytes>, ReadError> {
         let parts = by_tier(chunks);
         if parts.len() == 1 {
-            return self.read_part(on_corruption, read_ahead, division, chunks).await;
+            return self.read_part(on_corruption, division, chunks).await;
         }
         // Chunks of the cold store may be in as many objects, each far away.
         let read: Vec<Vec<Bytes>> = stream::iter(parts)
-            .map(|range| self.read_part(on_corruption, read_ahead, division, &chunks[range]))
+            .map(|range| self.read_part(on_corruption, division, &chunks[range]))
             .buffered(AT_ONCE.get())
             .try_collect()
             .await?;
@@ -136,15 +135,12 @@ impl StateMachine {
     pub(crate) async fn read_prefix(
         &self,
         on_corruption: OnCorruption,
-        read_ahead: ReadAhead,
         mut chunks: &[ChunkRef],
     ) -> Result<Vec<Bytes>, ReadError> {
         let (began, mut count, mut pieces) = (Instant::now(), FIRST_STEP_CHUNKS, Vec::new());
         loop {
             let (step, rest) = chunks.split_at(count.min(chunks.len()));
-            let read = self
-                .read_chunks_or(on_corruption, read_ahead, Division::Joined, step)
-                .await?;
+            let read = self.read_chunks_or(on_corruption, Division::Joined, step).await?;
             debug_assert_eq!(
                 read.iter().map(Bytes::len).sum::<usize>(),
                 step.iter().map(|chunk| chunk.len as usize).sum::<usize>(),
@@ -158,27 +154,25 @@ impl StateMachine {
         }
     }
 
-    /// Reads one chunk from the cold store, or any number from the journal.
+    /// Reads chunks that are all in the same tier.
     async fn read_part(
         &self,
         on_corruption: OnCorruption,
-        read_ahead: ReadAhead,
         division: Division,
         chunks: &[ChunkRef],
     ) -> Result<Vec<Bytes>, ReadError> {
-        if let [chunk] = chunks
-            && let Location::Cold(location) = chunk.location
-        {
+        let runs: Vec<_> = chunks
+            .iter()
+            .map_while(|chunk| StoredRun::of(self.group, chunk))
+            .collect();
+        if !runs.is_empty() {
             let Some(cold) = &self.cold else {
                 return Err(io::Error::other(
                     "the data is in the object store, but this node has none configured; set `cold.backend`",
                 )
                 .into());
             };
-            let bytes = cold
-                .read_with(read_ahead, self.group, location, chunk.len, chunk.crc32c)
-                .await?;
-            return Ok(vec![bytes]);
+            return Ok(cold.read_runs(&runs).await?);
         }
         self.read_hot_or(on_corruption, chunks, division).await
     }
@@ -330,10 +324,10 @@ fn in_journal(chunk: &ChunkRef) -> Option<(Position, u64)> {
     }
 }
 
-/// Splits chunks into those that follow each other in the journal, and single ones of the cold store.
+/// Splits chunks into those that follow each other in the same tier.
 fn by_tier(chunks: &[ChunkRef]) -> Vec<Range<usize>> {
-    let both_in_journal = |one: &ChunkRef, next: &ChunkRef| in_journal(one).is_some() && in_journal(next).is_some();
-    let parts = chunks.chunk_by(both_in_journal).scan(0, |end, part| {
+    let same_tier = |one: &ChunkRef, next: &ChunkRef| in_journal(one).is_some() == in_journal(next).is_some();
+    let parts = chunks.chunk_by(same_tier).scan(0, |end, part| {
         let from = std::mem::replace(end, *end + part.len());
         Some(from..*end)
     });
@@ -370,7 +364,7 @@ mod tests {
     use crate::{keys::ObjectLocation, stream::ObjectId};
 
     #[test]
-    fn the_journal_is_read_once_for_chunks_in_a_row_and_the_cold_store_for_each() {
+    fn consecutive_chunks_of_a_tier_are_read_together() {
         let chunk = |location| ChunkRef {
             location,
             len: 1,
@@ -379,10 +373,14 @@ mod tests {
         let here = |offset| chunk(Location::Journal(Position { segment: 1, offset }));
         let far = |offset| {
             let object = ObjectId { term: 1, sequence: 1 };
-            chunk(Location::Cold(ObjectLocation { object, offset }))
+            chunk(Location::Cold(ObjectLocation {
+                object,
+                offset,
+                frame_len: None,
+            }))
         };
         let chunks = [far(0), far(1), here(64), here(9_000_000), far(2)];
-        assert_eq!(by_tier(&chunks), [0..1, 1..2, 2..4, 4..5]);
+        assert_eq!(by_tier(&chunks), [0..2, 2..4, 4..5]);
         assert_eq!(by_tier(&[]), []);
     }
 

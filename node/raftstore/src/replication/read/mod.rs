@@ -9,6 +9,7 @@
 //! | `tiers`, `pending` | what background tasks read: the tiers; unfinished forks and bucket deletions |
 //! | `subscriptions` | rows of subscriptions, watches and the outbox, and the wait for their changes |
 //! | `lookup` | the chunks for one read |
+//! | `prefetch` | read-ahead of cold chunks |
 //! | `chunks` | verified bytes from the journal and the object store |
 //! | `error` | why bytes cannot be read |
 
@@ -18,6 +19,7 @@ pub(super) mod layout;
 mod lookup;
 pub(super) mod observed_row;
 pub(super) mod pending;
+mod prefetch;
 pub(super) mod subscriptions;
 pub(super) mod tiers;
 mod times;

@@ -6,7 +6,7 @@ use std::io;
 use storage::index::Batch;
 
 use super::view::GroupView;
-use crate::keys::{Chunk, Location, ObjectRow};
+use crate::keys::{Chunk, Key, Location, ObjectRow};
 use crate::replication::state_machine::{rows::PAGE, tier_accounting::ChunkCounts, tiering::find_next_hot};
 use crate::stream::{ObjectId, Offset, StreamName};
 
@@ -134,6 +134,20 @@ impl GroupView {
             }
         }
         Ok(found)
+    }
+
+    /// The first incarnation from this one on that has chunks, and the end of its first chunk.
+    ///
+    /// # Errors
+    /// If the index fails or is damaged.
+    pub fn first_chunk_from(&self, incarnation: u64) -> io::Result<Option<(u64, Offset)>> {
+        let rows = self.machine.rows(&self.machine.state());
+        let key = |incarnation| rows.chunk_key(incarnation, Offset(0));
+        let page = rows.index.scan(&key(incarnation), &key(u64::MAX), 1)?;
+        Ok(match page.first().map(|(key, _)| Key::decode(key)).transpose()? {
+            Some(Key::Chunk { incarnation, end, .. }) => Some((incarnation, end)),
+            _ => None,
+        })
     }
 
     /// Corrects the accounting of a stream that has no bytes in the journal where it says so.

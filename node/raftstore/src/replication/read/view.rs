@@ -8,7 +8,6 @@ use bytes::{Buf, Bytes};
 
 use crate::ids::MemberId;
 use crate::keys::{Chunk, ChunkRef, Key, KeyRange};
-use crate::objects::ReadAhead;
 
 use crate::replication::{
     log::codec::next_index,
@@ -23,6 +22,13 @@ use crate::stream::{BlobRow, BucketRow, Offset, ProducerState, StreamName, Strea
 
 /// Chunks that are looked up at once to find the end of one append. Nearly all appends have a single chunk.
 const CHUNKS_OF_APPEND: usize = 4;
+
+/// Whether a read prefetches the cold chunks after its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ReadAhead {
+    IfSequential,
+    Never,
+}
 
 /// The state of a group, for reading. Cheap to clone.
 #[derive(Clone)]
@@ -265,7 +271,10 @@ impl GroupView {
                 }
                 continue;
             }
-            let mut pieces = match self.machine.read_prefix(on_corruption, read_ahead, &chunks).await {
+            if read_ahead == ReadAhead::IfSequential {
+                self.machine.prefetch(incarnation, start, &chunks)?;
+            }
+            let mut pieces = match self.machine.read_prefix(on_corruption, &chunks).await {
                 Ok(pieces) => pieces,
                 // A snapshot may have replaced the rows meanwhile.
                 Err(ReadError::Gone) => continue,

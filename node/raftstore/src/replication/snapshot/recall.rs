@@ -125,7 +125,11 @@ mod tests {
             incarnation: 7,
             end: Offset(110),
             chunk: Chunk {
-                location: Location::Cold(ObjectLocation { object, offset: 0 }),
+                location: Location::Cold(ObjectLocation {
+                    object,
+                    offset: 0,
+                    frame_len: None,
+                }),
                 len: 10,
                 crc32c: 0,
                 ends: false,

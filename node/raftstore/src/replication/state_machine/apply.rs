@@ -296,7 +296,17 @@ impl StateMachine {
         let time_ms = state.history.map(|_| state.position.last_now_ms);
         if let Some(external_body) = &command.external_body {
             let object = external_body.object;
-            let placed = |(offset, len, crc32c)| (Location::Cold(ObjectLocation { object, offset }), len, crc32c);
+            let placed = |(offset, frame_len, len, crc32c)| {
+                (
+                    Location::Cold(ObjectLocation {
+                        object,
+                        offset,
+                        frame_len,
+                    }),
+                    len,
+                    crc32c,
+                )
+            };
             changes.put_chunks(stored, time_ms, external_body.pieces().map(placed));
             state.tiers.refer(object, stored.len, stored.len);
             state.tiers.put_objects(&mut changes.batch, changes.rows, [object]);

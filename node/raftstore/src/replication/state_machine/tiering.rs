@@ -43,6 +43,7 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
         let location = Location::Cold(ObjectLocation {
             object: tiered.object,
             offset: run.at,
+            frame_len: run.frame_len,
         });
         let chunk = Chunk {
             location,

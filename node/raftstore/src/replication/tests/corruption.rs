@@ -9,7 +9,6 @@ use super::three_nodes::Three;
 use super::tiering::{store, term};
 use super::*;
 use crate::keys::{Chunk, Key, KeyRange, Location, ObjectLocation};
-use crate::objects::ReadAhead;
 use crate::replication::{
     applier::Applier,
     log::reader::LogReader,
@@ -194,6 +193,7 @@ fn a_tiered_run_that_does_not_match_the_chunks_stops_the_node() {
                 len,
                 at: 0,
                 crc32c: 0,
+                frame_len: None,
             }];
             let object = ObjectId {
                 term: term(&groups),
@@ -237,6 +237,7 @@ fn a_chunk_in_a_freed_segment_is_gone_and_one_in_a_missing_object_store_is_unrea
         let location = Location::Cold(ObjectLocation {
             object: ObjectId { term: 1, sequence: 0 },
             offset: 0,
+            frame_len: None,
         });
         let cold = Chunk {
             location,
@@ -315,7 +316,7 @@ fn the_corrupt_chunks_of_a_read_are_one_suspect_in_any_order() {
                 panic!("{chunks:?}")
             };
             let chunks = order.map(|place| (&chunks[place]).into());
-            let read = machine.read_chunks_or(OnCorruption::Report, ReadAhead::IfSequential, Division::Joined, &chunks);
+            let read = machine.read_chunks_or(OnCorruption::Report, Division::Joined, &chunks);
             assert!(read.await.is_err());
             let [suspect] = machine.log.suspects.all()[..] else {
                 panic!("there is one suspect")

@@ -452,6 +452,7 @@ pub(super) async fn upload_ahead(store: &Store, object: ObjectId, incarnation: u
         at: 4,
         len: body.len() as u64,
         crc32c: body.chunks(PIECE_BYTES).map(crc32c::crc32c).collect(),
+        frame_lens: Vec::new(),
     })
 }
 

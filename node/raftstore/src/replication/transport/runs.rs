@@ -144,3 +144,27 @@ pub(super) mod with_times {
         Ok(runs.into_iter().map(|(run, times)| run.with_times(times)).collect())
     }
 }
+
+/// For `#[serde(with)]`: cold runs, each followed by its commit times and its frame length.
+pub(super) mod with_frames {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::{ColdRun, Timed};
+
+    pub(in crate::replication::transport) fn serialize<S: Serializer>(
+        runs: &[ColdRun],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(runs.iter().map(|run| (run, &run.times, run.location.frame_len)))
+    }
+
+    pub(in crate::replication::transport) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Vec<ColdRun>, D::Error> {
+        let complete = |(mut run, times, frame_len): (ColdRun, _, _)| {
+            run.location.frame_len = frame_len;
+            run.with_times(times)
+        };
+        Ok(Vec::deserialize(deserializer)?.into_iter().map(complete).collect())
+    }
+}

@@ -21,7 +21,7 @@ use crate::replication::{
     },
     log::codec::{EntryEncoder, damaged, decode_entry, entry_len, strip_version, take_varint},
     state_machine::position::AppliedPosition,
-    transport::runs::{ColdRun, Run, with_times},
+    transport::runs::{ColdRun, Run, with_frames, with_times},
 };
 use crate::stream::{BadFormat, ObjectId, versioned};
 
@@ -93,6 +93,11 @@ pub(crate) enum PieceContent {
         #[serde(with = "with_times")]
         runs: Vec<ColdRun>,
     },
+    /// As `TimedCold`, with frame lengths.
+    FramedCold {
+        #[serde(with = "with_frames")]
+        runs: Vec<ColdRun>,
+    },
 }
 
 impl PieceContent {
@@ -106,6 +111,9 @@ impl PieceContent {
 
     /// Runs in the cold store, in the oldest form that can hold them.
     pub(crate) fn cold(runs: Vec<ColdRun>) -> Self {
+        if runs.iter().any(|run| run.location.frame_len.is_some()) {
+            return Self::FramedCold { runs };
+        }
         match runs.iter().any(|run| run.times.count() > 0) {
             true => Self::TimedCold { runs },
             false => Self::Cold { runs },

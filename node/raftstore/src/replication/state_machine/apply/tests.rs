@@ -144,6 +144,7 @@ fn an_entry_that_refers_to_an_object_changes_no_row_without_a_cold_store() {
         len: 5,
         at: 0,
         crc32c: 0,
+        frame_len: None,
     };
     let tiered = Tiered {
         object,
@@ -156,6 +157,7 @@ fn an_entry_that_refers_to_an_object_changes_no_row_without_a_cold_store() {
         at: 0,
         len: 5,
         crc32c: vec![0],
+        frame_lens: Vec::new(),
     };
     let external = Command {
         external_body: Some(Arc::new(external_body)),

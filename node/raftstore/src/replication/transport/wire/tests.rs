@@ -237,7 +237,11 @@ fn runs_take_the_new_forms_only_if_they_have_commit_times() {
     let position = storage::journal::Position { segment: 1, offset: 2 };
     let hot = |time_ms| Run::of(&located(Location::Journal(position), vec![], &[time_ms]));
     let object = ObjectId { term: 1, sequence: 2 };
-    let location = Location::Cold(ObjectLocation { object, offset: 3 });
+    let location = Location::Cold(ObjectLocation {
+        object,
+        offset: 3,
+        frame_len: None,
+    });
     let cold = |times| Vec::from_iter(ColdRun::of(&located(location, vec![2], times)));
     for (content, golden) in [
         (PieceContent::bytes(vec![hot(None)]), "0107 0201 070a050901"),

@@ -1,0 +1,130 @@
+//! Encoding of a backup section: a list of records, which are log entries or pieces of a state.
+//!
+//! | version | head | contents |
+//! |---|---|---|
+//! | 1 | length and checksum of each record | the records |
+//! | 2 | the [`Block`]s | an envelope with the record lengths, then the records; in blocks, each a zstd frame or raw |
+//!
+//! Version 2 has no checksum per record, because it would be a large part of a compressed entry.
+
+use bytes::Bytes;
+use net::rt::Quantum;
+use serde::{Deserialize, Serialize};
+
+use crate::objects::frame::{self, Encoder};
+use crate::objects::{BadObject, Kind};
+use crate::stream::FrameLen;
+
+const PLAIN: Kind = Kind {
+    magic: b"HFRS",
+    version: 1,
+    name: "backup section",
+};
+
+const COMPRESSED: Kind = Kind { version: 2, ..PLAIN };
+
+/// Uncompressed bytes of a block. Each frame spells out the names of its streams and producers once.
+const BLOCK_BYTES: Quantum = Quantum::new(1024..=frame::CONTENT_BYTES_MAX);
+
+/// An incompressible piece of this length becomes a block of its own, which avoids a copy.
+const OWN_BLOCK_BYTES: Quantum = Quantum::new(512..=64 << 10);
+
+/// More than the largest file and one record.
+const SECTION_BYTES_MAX: u64 = 2 << 30;
+
+/// A part of the contents. Its length and checksum are those of the uncompressed bytes.
+#[derive(Debug, Serialize, Deserialize)]
+struct Block {
+    len: u32,
+    crc32c: u32,
+    frame_len: FrameLen,
+}
+
+/// Encodes records, each given in pieces, as version 1.
+pub(super) fn encode_plain(records: Vec<Vec<Bytes>>) -> Vec<Bytes> {
+    let checksum = |pieces: &[Bytes]| pieces.iter().fold(0, |crc, piece| crc32c::crc32c_append(crc, piece));
+    let table = records.iter().map(|pieces| (len_of(pieces) as u32, checksum(pieces)));
+    let head = PLAIN.seal(&table.collect::<Vec<_>>());
+    std::iter::once(head).chain(records.into_iter().flatten()).collect()
+}
+
+/// Encodes records, each given in pieces, as version 2. CPU-bound.
+pub(super) fn encode_compressed(records: Vec<Vec<Bytes>>, encoder: &mut Encoder) -> Vec<Bytes> {
+    let lens: Vec<u32> = records.iter().map(|pieces| len_of(pieces) as u32).collect();
+    let (mut blocks, mut data) = (Vec::new(), Vec::new());
+    let mut add = |mut bytes: Bytes| {
+        if !bytes.is_empty() {
+            let (len, crc32c) = (bytes.len() as u32, crc32c::crc32c(&bytes));
+            let frame_len = encoder.replace(&mut bytes);
+            blocks.push(Block { len, crc32c, frame_len });
+            data.push(bytes);
+        }
+    };
+    let (block_bytes, mut open) = (BLOCK_BYTES.get(), Vec::new());
+    let close = |open: &mut Vec<Bytes>| Bytes::from(std::mem::take(open).concat());
+    let mut room = block_bytes;
+    for mut piece in std::iter::once(COMPRESSED.seal(&lens)).chain(records.into_iter().flatten()) {
+        if piece.len() >= OWN_BLOCK_BYTES.get() && frame::looks_random(&piece) {
+            add(close(&mut open));
+            add(piece);
+            room = block_bytes;
+            continue;
+        }
+        while piece.len() >= room {
+            open.push(piece.split_to(room));
+            add(close(&mut open));
+            room = block_bytes;
+        }
+        room -= piece.len();
+        open.push(piece);
+    }
+    add(close(&mut open));
+    data.insert(0, COMPRESSED.seal(&blocks));
+    data
+}
+
+/// The total length of pieces.
+pub(super) fn len_of(pieces: &[Bytes]) -> u64 {
+    pieces.iter().map(|piece| piece.len() as u64).sum()
+}
+
+/// The verified records of a section of either version.
+///
+/// # Errors
+/// If it is not a section, or is corrupt or truncated.
+pub(super) fn decode(section: &Bytes) -> Result<Vec<Bytes>, BadObject> {
+    if PLAIN.is_version_of(section) {
+        let (table, mut rest): (Vec<(u32, u32)>, Bytes) = PLAIN.unseal(section)?;
+        let record = |(len, crc32c)| verified(take(&mut rest, len)?, crc32c);
+        return table.into_iter().map(record).collect();
+    }
+    let (blocks, mut rest): (Vec<Block>, Bytes) = COMPRESSED.unseal(section)?;
+    let total: u64 = blocks.iter().map(|block| u64::from(block.len)).sum();
+    if total > SECTION_BYTES_MAX {
+        return Err(BadObject::Damaged(format!("invalid section length {total}")));
+    }
+    let mut contents = Vec::with_capacity(total as usize);
+    for block in blocks {
+        let bytes = match block.frame_len {
+            Some(frame_len) => frame::decompress(&take(&mut rest, frame_len.get())?, block.len as usize)?,
+            None => take(&mut rest, block.len)?,
+        };
+        contents.extend_from_slice(&verified(bytes, block.crc32c)?);
+    }
+    let (lens, mut contents): (Vec<u32>, Bytes) = COMPRESSED.unseal(&contents.into())?;
+    lens.into_iter().map(|len| take(&mut contents, len)).collect()
+}
+
+fn take(rest: &mut Bytes, len: u32) -> Result<Bytes, BadObject> {
+    if rest.len() < len as usize {
+        return Err(BadObject::Damaged("truncated".into()));
+    }
+    Ok(rest.split_to(len as usize))
+}
+
+fn verified(bytes: Bytes, crc32c: u32) -> Result<Bytes, BadObject> {
+    if crc32c::crc32c(&bytes) != crc32c {
+        return Err(BadObject::Damaged("frame checksum mismatch".into()));
+    }
+    Ok(bytes)
+}
