@@ -55,6 +55,11 @@ rows! {
     RepairFailGap "repair_fail_gap" "The startup fails: corrupt headers or segments may hide unapplied entries.",
     RepairDuringRaftStart "repair_during_raft_start" "An entry is repaired while Raft starts.",
 
+    JoinReplace "join_replace" "A run of short chunks is replaced by a joined one.",
+    JoinConflict "join_conflict" "A join is postponed, because the rows of its stream have changed.",
+    JoinSplit "join_split" "A joined chunk is split where a tiered run begins or ends.",
+    JoinTrim "join_trim" "A joined chunk loses its trimmed parts.",
+
     ReadinessDefect "readiness_defect" "The node can serve no group, for example during a shutdown.",
     ReadinessStarting "readiness_starting" "A replica has not caught up since the start.",
     ReadinessBehind "readiness_behind" "A replica lags.",

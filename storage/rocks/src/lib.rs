@@ -77,7 +77,9 @@ impl Options {
         table.set_bloom_filter(10.0, false);
         table.set_optimize_filters_for_memory(true);
 
-        let mut native = rocksdb::Options::default();
+        // After each range deletion, the next read sorts all those of the memtable again. This option has no setter.
+        let native = rocksdb::Options::default().get_options_from_string("memtable_max_range_deletions=1024");
+        let mut native = native.expect("the bundled RocksDB has this option");
         native.set_block_based_table_factory(&table);
         native.set_atomic_flush(true);
         native.set_write_buffer_size(self.write_buffer_bytes);

@@ -5,6 +5,7 @@
 //!
 //! | free | what stops |
 //! |---|---|
+//! | less than twice the reserve | optional copies |
 //! | less than the reserve | new appends, and preallocation of segments |
 //! | less than half of it | replicated appends: a leader with the same free space has stopped accepting them before |
 //! | less than an eighth of it | flushes of the index: one that fails would end the node |
@@ -113,6 +114,10 @@ impl FreeSpace {
     pub(super) fn is_short(&self) -> bool {
         // A quota does not show in the free space.
         self.is_exhausted() || self.is_below(1)
+    }
+
+    pub(super) fn has_spare(&self) -> bool {
+        !self.is_exhausted() && self.free.load(Relaxed) / 2 >= self.reserve()
     }
 
     pub(super) fn refuses_append(&self) -> bool {

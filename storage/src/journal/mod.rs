@@ -466,6 +466,11 @@ impl Journal {
         self.shared().space.is_short()
     }
 
+    /// Whether twice the reserve is free, so that optional writes do not cause appends to be rejected.
+    pub fn has_spare_space(&self) -> bool {
+        self.shared().space.has_spare()
+    }
+
     /// [`Journal::is_short_of_space`], asked for an append. [`Journal::take_refusal`] reports a positive answer.
     pub fn refuses_append(&self) -> bool {
         self.shared().space.refuses_append()

@@ -350,6 +350,9 @@ settings! {
         /// Bytes per second that the background scrubber reads from the index and the journal. 0B disables it; `holdfast cluster scrub`
         /// still works.
         scrub_rate: u64 = 4 * MIB, Size(0..=TIB), Local;
+        /// Idle time after which the short appends of a stream are rewritten contiguously, for faster reads and less
+        /// disk space.
+        join_after: Duration = secs(10), Time(ms(10)..=hours(1)), Local;
     }
 
     /// The RocksDB index of stream metadata and data locations.

@@ -16,6 +16,7 @@ use crate::ids::GroupId;
 use crate::stream::subscription::SubscriptionRow;
 use crate::stream::{BadFormat, ObjectId, Offset, REGISTRY_GROUP, StreamName, Token};
 
+mod joined;
 #[cfg(test)]
 mod tests;
 mod times;

@@ -162,6 +162,7 @@ fn chunks_with_commit_times_keep_their_format() {
         crc32c: 0xdead_beef,
         ends: true,
         cuts: vec![],
+        checksums: vec![],
         times: CommitTimes::single(Some(now_ms)),
     };
     let times = [None, Some(now_ms), Some(now_ms + 300)];
@@ -207,6 +208,7 @@ fn values_are_written_as_they_were_by_the_first_release() {
         crc32c: 0xdead_beef,
         ends: true,
         cuts: vec![],
+        checksums: vec![],
         times: CommitTimes::default(),
     };
     assert_eq!(hex(&chunk.encode()), "010002ac028008effdb6f50d01");

@@ -28,11 +28,12 @@ pub struct Chunk {
     pub crc32c: u32,
     /// Whether an append ends with it: longer appends take several chunks.
     pub ends: bool,
-    /// Where other appends end in it, counted from its first byte, ascending. Empty in the journal, where a chunk
-    /// belongs to one append; tiering joins chunks to longer ones.
+    /// Where other appends end in it, counted from its first byte, ascending. Empty until it is joined or tiered.
     pub cuts: Vec<u32>,
     /// When its appends were committed. All chunks of a long append have the same time.
     pub times: CommitTimes,
+    /// The checksum of each part between its cuts, if it was [joined](Chunk::is_joined) in the journal; otherwise empty.
+    pub checksums: Vec<u32>,
 }
 
 /// What is needed to read the bytes of a [`Chunk`]. Every stored form of a chunk begins with it.
@@ -53,7 +54,10 @@ impl ChunkRef {
     /// When those bytes are damaged or of an unknown version.
     #[inline]
     pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
-        if let [CHUNK_VERSION..=TIMED_COLD_CHUNK_VERSION, fields @ ..] = bytes
+        if let [
+            CHUNK_VERSION..=TIMED_COLD_CHUNK_VERSION | JOINED_CHUNK_VERSION,
+            fields @ ..,
+        ] = bytes
             && let Ok(chunk) = postcard::from_bytes(fields)
         {
             return Ok(chunk);
@@ -153,6 +157,9 @@ const TIMED_COLD_CHUNK_VERSION: u8 = 4;
 /// before the lengths of the appends.
 const FRAMED_CHUNK_VERSION: u8 = 5;
 
+/// Version byte of a joined [`Chunk`]. The checksums of its parts follow the fields of [`TIMED_COLD_CHUNK_VERSION`].
+const JOINED_CHUNK_VERSION: u8 = 6;
+
 /// What both kinds of chunks store. Those in the object store are followed by the lengths of the appends that end in
 /// them: small numbers, which take little room.
 #[derive(Serialize, Deserialize)]
@@ -173,20 +180,22 @@ impl Chunk {
             crc32c: self.crc32c,
             ends: self.ends,
         };
+        let before = std::iter::once(&0).chain(&self.cuts);
+        let lens: Vec<u32> = self.cuts.iter().zip(before).map(|(cut, before)| cut - before).collect();
         match (self.location, self.times.first_ms) {
+            (Location::Journal(_), _) if self.is_joined() => {
+                let checksums: Vec<_> = self.checksums.iter().map(|crc| crc.to_le_bytes()).collect();
+                versioned::encode(JOINED_CHUNK_VERSION, &(chunk, lens, &self.times, checksums))
+            }
             (Location::Journal(_), None) => versioned::encode(CHUNK_VERSION, &chunk),
             (Location::Journal(_), Some(time_ms)) => versioned::encode(TIMED_CHUNK_VERSION, &(chunk, time_ms)),
-            (Location::Cold(ObjectLocation { frame_len, .. }), first_ms) => {
-                let before = std::iter::once(&0).chain(&self.cuts);
-                let lens: Vec<u32> = self.cuts.iter().zip(before).map(|(cut, before)| cut - before).collect();
-                match first_ms {
-                    _ if frame_len.is_some() => {
-                        versioned::encode(FRAMED_CHUNK_VERSION, &(chunk, frame_len, lens, &self.times))
-                    }
-                    None => versioned::encode(COLD_CHUNK_VERSION, &(chunk, lens)),
-                    Some(_) => versioned::encode(TIMED_COLD_CHUNK_VERSION, &(chunk, lens, &self.times)),
+            (Location::Cold(ObjectLocation { frame_len, .. }), first_ms) => match first_ms {
+                _ if frame_len.is_some() => {
+                    versioned::encode(FRAMED_CHUNK_VERSION, &(chunk, frame_len, lens, &self.times))
                 }
-            }
+                None => versioned::encode(COLD_CHUNK_VERSION, &(chunk, lens)),
+                Some(_) => versioned::encode(TIMED_COLD_CHUNK_VERSION, &(chunk, lens, &self.times)),
+            },
         }
     }
 
@@ -197,8 +206,20 @@ impl Chunk {
     pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
         let what = "chunk row";
         let untimed = CommitTimes::default();
+        let mut checksums = Vec::<[u8; 4]>::new();
         let (chunk, lens, times): (StoredChunk, Vec<u32>, CommitTimes) = match bytes.first() {
             Some(&CHUNK_VERSION) => (versioned::decode(what, CHUNK_VERSION, bytes)?, Vec::new(), untimed),
+            Some(&JOINED_CHUNK_VERSION) => {
+                let fields: (StoredChunk, Vec<u32>, CommitTimes);
+                (fields, checksums) = versioned::decode(what, JOINED_CHUNK_VERSION, bytes)?;
+                let (chunk, lens, _) = &fields;
+                let last_cut: u64 = lens.iter().copied().map(u64::from).sum();
+                if checksums.len() != lens.len() + 1 || last_cut >= chunk.len.into() {
+                    let because = "the parts of a joined chunk are inconsistent".to_owned();
+                    return Err(BadFormat::Damaged { what, because });
+                }
+                fields
+            }
             Some(&COLD_CHUNK_VERSION) => {
                 let (chunk, lens) = versioned::decode(what, COLD_CHUNK_VERSION, bytes)?;
                 (chunk, lens, untimed)
@@ -230,6 +251,7 @@ impl Chunk {
             ends: chunk.ends,
             cuts: cuts.collect(),
             times,
+            checksums: checksums.into_iter().map(u32::from_le_bytes).collect(),
         })
     }
 

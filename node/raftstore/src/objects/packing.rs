@@ -138,6 +138,7 @@ mod tests {
             crc32c: 0,
             ends: true,
             cuts: vec![],
+            checksums: vec![],
             times: crate::keys::CommitTimes::default(),
         };
         (Offset(end), chunk)

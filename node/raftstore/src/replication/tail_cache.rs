@@ -5,7 +5,9 @@
 //! they are still in the CPU's caches, and do not evict the bytes of other groups.
 
 use crate::ids::GroupId;
+use crate::stream::Offset;
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
 use net::rt::{Mutex, Quantum};
@@ -121,6 +123,19 @@ impl TailCache {
         inner.unread.insert(group, 0);
         let entry = inner.find((group, incarnation), offset)?;
         Some(entry.bytes.slice((offset - entry.offset) as usize..))
+    }
+
+    /// Removes the entries that begin within a range, and returns their bytes, which may have gaps. Their size stays
+    /// counted until their turn to be evicted.
+    pub(crate) fn take(&self, group: GroupId, incarnation: u64, range: Range<Offset>) -> Vec<u8> {
+        let mut inner = self.inner.acquire();
+        let Some(entries) = inner.streams.get_mut(&(group, incarnation)) else {
+            return Vec::new();
+        };
+        let [from, to] = [range.start, range.end].map(|at| entries.partition_point(|entry| entry.offset < at.0));
+        let taken: Vec<Bytes> = entries.drain(from..to).map(|entry| entry.bytes).collect();
+        drop(inner);
+        taken.concat()
     }
 
     /// The end and the commit time of the entry with the byte at `offset`, if there is one with a time.

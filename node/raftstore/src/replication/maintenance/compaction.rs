@@ -5,8 +5,7 @@
 //! 1. Read them, and verify their checksums.
 //! 2. Append them as `Hot` records of incarnation 0, which recovery ignores, and pin the segments of these records.
 //! 3. Sync the journal: from the next step on, the index may become durable at any time.
-//! 4. Replace each row under the group's lock, if it is unchanged. Only its location changes: tiering needs the same chunk boundaries on
-//!    all replicas.
+//! 4. Replace each row under the group's lock, if it is unchanged. Only its location changes.
 //!
 //! Maintenance frees the old segments after the next flush of the index. A reader that looked up an old location finds the bytes there,
 //! or finds the segment gone and looks again. Snapshots pin the segments that their view refers to.
@@ -22,14 +21,17 @@ use net::rt::{self, Instant, Quantum};
 use storage::index::Batch;
 use storage::journal::{Journal, JournalError, Position, Record, RecordKind, RecordLocation};
 
-use super::{pacing::Pacing, usage::JournalUsage};
+use super::{
+    pacing::{Pacing, in_steps},
+    usage::JournalUsage,
+};
 use crate::ids::GroupId;
-use crate::keys::{Chunk, KeyRange, Location};
+use crate::keys::{Chunk, ChunkRef, KeyRange, Location};
 use crate::replication::{
     group::Group,
     read::error::ReadError,
     state_machine::{
-        StateMachine,
+        GroupState, StateMachine,
         rows::{LocatedChunk, PAGE, next_key},
     },
 };
@@ -50,6 +52,8 @@ pub(in crate::replication) struct Compactor {
     /// Segments with chunks that could not be read, and when.
     unreadable: BTreeMap<u64, Instant>,
     pacing: Pacing,
+    /// The segments from which chunks were joined, and whether that is still going on.
+    pub(super) joined: BTreeMap<u64, bool>,
 }
 
 impl Compactor {
@@ -58,6 +62,7 @@ impl Compactor {
             journal,
             groups,
             unreadable: BTreeMap::new(),
+            joined: BTreeMap::new(),
             pacing: Pacing::starting(Instant::now()),
         }
     }
@@ -84,9 +89,20 @@ impl Compactor {
         self.unreadable.retain(|_, since| since.elapsed() < RETRY_AFTER);
         let is_available = |segment| {
             let is_held = |group: &Arc<Group>| group.machine.holds_segment(segment);
-            !self.unreadable.contains_key(&segment) && !self.groups.iter().any(is_held)
+            let is_being_joined = self.joined.get(&segment) == Some(&true) && self.journal.has_spare_space();
+            !is_being_joined && !self.unreadable.contains_key(&segment) && !self.groups.iter().any(is_held)
         };
-        let segments = JournalUsage::measure(&self.journal, &self.groups).segments_to_compact(is_available);
+        let mut usage = JournalUsage::measure(&self.journal, &self.groups);
+        usage.joined = self.joined.keys().copied().collect();
+        let segments = usage.segments_to_compact(is_available);
+        self.evacuate_segments(segments).await
+    }
+
+    /// Relocates all readable chunks of these segments. Returns their bytes.
+    ///
+    /// # Errors
+    /// If the index or the journal fails.
+    pub(in crate::replication) async fn evacuate_segments(&mut self, segments: BTreeSet<u64>) -> io::Result<u64> {
         if segments.is_empty() {
             return Ok(0);
         }
@@ -112,10 +128,12 @@ impl Compactor {
         let mut scan = ChunkScan::new(machine.clone(), segments.clone());
         let mut relocated = 0;
         while !scan.is_done() {
-            self.pause().await;
+            // Otherwise appends would wait for the sync of one batch after another.
+            self.pacing.pause(self.journal.is_short_of_space()).await;
             if self.journal.is_full() || machine.index.is_full() {
                 break;
             }
+            let _copying = machine.copying.lock().await;
             let began = Instant::now();
             let scanning = rt::blocking(move || scan.next_batch().map(|batch| (scan, batch)));
             let batch;
@@ -125,16 +143,6 @@ impl Compactor {
             self.pacing.record_work(began.elapsed());
         }
         Ok(relocated)
-    }
-
-    /// Leaves the journal to appends, which otherwise wait for the sync of one batch after another.
-    async fn pause(&self) {
-        if let Some(until) = self
-            .pacing
-            .pause_until(Instant::now(), self.journal.is_short_of_space())
-        {
-            rt::sleep_until(until).await;
-        }
     }
 
     /// The chunks that can be read and match their checksums, with their bytes.
@@ -202,10 +210,11 @@ impl ChunkScan {
         for _ in 0..PAGES {
             let page = self.machine.index.scan(&self.rest.from, &self.rest.to, PAGE.get())?;
             for (key, value) in &page {
-                let located = LocatedChunk::decode(key, value)?;
-                if !segment_of(&located).is_some_and(|segment| self.segments.contains(&segment)) {
+                let position = ChunkRef::decode(value)?.location.in_journal();
+                if !position.is_some_and(|position| self.segments.contains(&position.segment)) {
                     continue;
                 }
+                let located = LocatedChunk::decode(key, value)?;
                 bytes += u64::from(located.chunk.len);
                 self.missing = self.missing.saturating_sub(located.chunk.len.into());
                 batch.push(located);
@@ -227,7 +236,7 @@ impl ChunkScan {
 }
 
 /// Keeps the segments of copies until rows refer to them.
-struct Pinned<'a> {
+pub(in crate::replication) struct Pinned<'a> {
     machine: &'a StateMachine,
     segments: BTreeSet<u64>,
 }
@@ -244,16 +253,39 @@ impl StateMachine {
     ///
     /// # Errors
     /// If the index or the journal fails.
-    pub(crate) async fn relocate(&self, generation: u64, chunks: Vec<(LocatedChunk, Bytes)>) -> io::Result<u64> {
+    pub(crate) async fn relocate(
+        self: &Arc<Self>,
+        generation: u64,
+        chunks: Vec<(LocatedChunk, Bytes)>,
+    ) -> io::Result<u64> {
         if chunks.is_empty() {
             return Ok(0);
         }
-        let (records, places) = pack(self.group, chunks.iter().map(|(_, bytes)| bytes.clone()));
+        let (chunks, bytes): (Vec<_>, Vec<_>) = chunks.into_iter().unzip();
+        let (copies, _pinned) = self.write_copies(bytes.into_iter()).await?;
+        let replace =
+            move |machine: &Self, state: &mut GroupState, (located, copy)| match state.generation == generation {
+                true => machine.replace_row(state, located, copy),
+                false => Ok(0),
+            };
+        let replaced = in_steps(self, chunks.into_iter().zip(copies).collect(), replace).await?;
+        Ok(replaced.into_iter().sum())
+    }
+
+    /// Appends the bytes of chunks to the journal, and syncs it. Returns the position of each.
+    ///
+    /// # Errors
+    /// If the journal fails.
+    pub(in crate::replication) async fn write_copies(
+        &self,
+        chunks: impl Iterator<Item = Bytes>,
+    ) -> io::Result<(Vec<Position>, Pinned<'_>)> {
+        let (records, places) = pack(self.group, chunks);
         self.journal.ready().await;
         let is_durable = Arc::new(AtomicBool::new(false));
         let noting = is_durable.clone();
         let on_sync = move |synced: Result<(), JournalError>| noting.store(synced.is_ok(), Ordering::Release);
-        let (locations, _pinned) = {
+        let (locations, pinned) = {
             // Under the lock, or the segments could be freed between the append and the pins.
             let mut state = self.state();
             let locations = self.journal.append(records, on_sync);
@@ -276,41 +308,29 @@ impl StateMachine {
             let offset = offset + skip as u64;
             Position { segment, offset }
         });
-        self.replace_rows(generation, chunks.into_iter().map(|(located, _)| located).zip(copies))
+        Ok((copies.collect(), pinned))
     }
 
-    fn replace_rows(&self, generation: u64, copies: impl Iterator<Item = (LocatedChunk, Position)>) -> io::Result<u64> {
-        let mut state = self.state();
-        if state.generation != generation {
+    fn replace_row(&self, state: &mut GroupState, located: LocatedChunk, copy: Position) -> io::Result<u64> {
+        let rows = self.rows(state);
+        let key = rows.chunk_key(located.incarnation, located.end);
+        // It may have been deleted or tiered since the scan. The pin is gone if the node is shutting down.
+        if rows.get(&key, Chunk::decode)?.as_ref() != Some(&located.chunk) || !state.pins.contains_key(&copy.segment) {
             return Ok(0);
         }
-        let rows = self.rows(&state);
-        let (mut batch, mut segments) = (Batch::default(), Vec::new());
-        let mut bytes = 0;
-        for (located, copy) in copies {
-            let key = rows.chunk_key(located.incarnation, located.end);
-            // It may have been deleted or tiered since the scan.
-            if rows.get(&key, Chunk::decode)?.as_ref() != Some(&located.chunk) {
-                continue;
-            }
-            debug_assert!(
-                state.pins.contains_key(&copy.segment),
-                "the copy at {copy:?} is not pinned"
-            );
-            let len = u64::from(located.chunk.len);
-            state.release(&located.chunk, &mut segments, &mut Vec::new());
-            state.add_live(copy.segment, len);
-            segments.push(copy.segment);
-            bytes += len;
-            let relocated = Chunk {
-                location: Location::Journal(copy),
-                ..located.chunk
-            };
-            batch.put(key, relocated.encode());
-        }
+        state.rewrites.record(located.incarnation);
+        let (mut batch, mut segments) = (Batch::default(), vec![copy.segment]);
+        let len = u64::from(located.chunk.len);
+        state.release(&located.chunk, &mut segments, &mut Vec::new());
+        state.add_live(copy.segment, len);
+        let relocated = Chunk {
+            location: Location::Journal(copy),
+            ..located.chunk
+        };
+        batch.put(key, relocated.encode());
         state.put_live(&mut batch, rows, segments);
         self.index.write(batch)?;
-        Ok(bytes)
+        Ok(len)
     }
 }
 

@@ -5,24 +5,26 @@
 //! 3. Let openraft purge the log below it (`purge`), except what a snapshot or the backup still needs.
 //! 4. Free the segments of the journal that no log, row or transfer needs.
 //!
-//! Nothing is purged or freed before what replaces it is durable. Beside these rounds, `compaction` empties segments that are mostly
-//! dead, and `expiry` proposes what time makes due in streams, with `availability` for idle timeouts. `usage` decides
-//! what is purged and compacted.
+//! Nothing is purged or freed before what replaces it is durable. Beside these rounds, `joining` merges the short
+//! chunks of idle streams, `compaction` empties segments that are mostly dead, and `expiry` proposes what time makes due
+//! in streams, with `availability` for idle timeouts. `usage` decides what is purged and compacted.
 
 mod availability;
 pub(super) mod compaction;
 pub(super) mod expiry;
+pub(super) mod joining;
 mod pacing;
 mod purge;
 
 mod usage;
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt, join_all};
 use net::rt;
 use storage::error::is_disk_full;
 use storage::index::Index;
@@ -31,7 +33,12 @@ use tokio::sync::Notify;
 
 use crate::replication::{fatal::FatalLatch, group::Group};
 use compaction::Compactor;
+use joining::Joiner;
+use pacing::Pacing;
 use usage::JournalUsage;
+
+/// The time after which a sweep lets a flush go first.
+const SWEEP_TIME: Duration = Duration::from_secs(2);
 
 /// The maintenance of all groups of a node.
 pub(super) struct Maintenance {
@@ -40,6 +47,8 @@ pub(super) struct Maintenance {
     pub(super) journal: Journal,
     /// The time between two flushes, unless much is to be flushed.
     pub(super) interval: Duration,
+    /// `journal.join_after`.
+    pub(super) join_after: Duration,
     /// Notified when there is garbage, or much to flush.
     pub(super) due: Arc<Notify>,
     /// Set when an operator asked for a flush.
@@ -56,11 +65,25 @@ impl Maintenance {
         self.fatal.fail(format!("the index or the journal failed: {error}"));
     }
 
-    /// Compacts the journal after rounds, without delaying the next ones.
+    /// Joins chunks periodically and compacts the journal after rounds, without delaying the next ones.
     async fn run_compaction(&self, round_ended: &Notify) -> io::Error {
         let mut compactor = Compactor::new(self.journal.clone(), self.groups.clone());
+        let mut joiner = Joiner::new(&self.groups, self.join_after);
         loop {
-            round_ended.notified().await;
+            if rt::Instant::now() >= joiner.next_pass()
+                && let Err(error) = joiner.pass().await
+            {
+                return error;
+            }
+            // Checked first, so that a backlog of joins cannot starve compaction.
+            if round_ended.notified().now_or_never().is_none()
+                && rt::timeout_at(joiner.next_pass(), round_ended.notified())
+                    .await
+                    .is_err()
+            {
+                continue;
+            }
+            compactor.joined = joiner.joined_segments();
             match compactor.pass_if_due().await {
                 Ok(false) => {}
                 // The next round frees the segments.
@@ -107,15 +130,26 @@ impl Maintenance {
         }
     }
 
-    /// Deletes all garbage.
+    /// Deletes garbage, a step for each group in turn, and pauses as long as it works.
     async fn sweep(&self) -> io::Result<()> {
-        for group in &self.groups {
-            loop {
-                let machine = group.machine.clone();
-                let swept = rt::blocking(move || machine.sweep()).await;
-                if !swept.map_err(io::Error::other)?? {
-                    break;
-                }
+        let began = rt::Instant::now();
+        let mut pacing = Pacing::with_factor(began, 1);
+        let mut turns: VecDeque<_> = self.groups.iter().collect();
+        while let Some(group) = turns.pop_front() {
+            let machine = group.machine.clone();
+            let step = rt::blocking(move || {
+                let began = rt::Instant::now();
+                machine.sweep().map(|has_more| has_more.then(|| began.elapsed()))
+            });
+            let Some(took) = step.await.map_err(io::Error::other)?? else {
+                continue;
+            };
+            pacing.record_work(took);
+            pacing.pause(self.journal.is_short_of_space()).await;
+            if began.elapsed() < SWEEP_TIME {
+                turns.push_back(group);
+            } else {
+                self.due.notify_one();
             }
         }
         Ok(())

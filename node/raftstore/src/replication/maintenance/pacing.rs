@@ -1,8 +1,16 @@
-//! The pauses of journal compaction, which limit its share of the time unless the disk is short of space. Pure.
+//! The pauses of background work, which limit its share of the time, and how long it holds the lock of a group.
 
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use net::rt::Instant;
+use net::rt::{self, Instant, Quantum};
+
+use crate::replication::state_machine::{GroupState, StateMachine};
+
+/// A step under the lock of a group ends after this time, or so many items.
+const STEP_TIME: Duration = Duration::from_micros(500);
+const STEP_ITEMS: Quantum = Quantum::new(1..=1024);
 
 /// Compaction pauses so many times as long as it works. Each pass scans all chunk rows, so with more rows passes become rarer and larger.
 const PAUSE_FACTOR: u32 = 4;
@@ -13,20 +21,36 @@ const BATCH_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The pauses of one pass.
 pub(super) struct Pacing {
     paused_until: Instant,
+    factor: u32,
 }
 
 impl Pacing {
     pub(super) fn starting(now: Instant) -> Self {
-        Self { paused_until: now }
+        Self::with_factor(now, PAUSE_FACTOR)
+    }
+
+    /// Pauses `factor` times as long as it works.
+    pub(super) fn with_factor(now: Instant, factor: u32) -> Self {
+        Self {
+            paused_until: now,
+            factor,
+        }
+    }
+
+    /// Waits until the next batch is due.
+    pub(super) async fn pause(&self, is_short_of_space: bool) {
+        if let Some(until) = self.pause_until(Instant::now(), is_short_of_space) {
+            rt::sleep_until(until).await;
+        }
     }
 
     /// Accounts for a batch that took this long.
     pub(super) fn record_work(&mut self, work: Duration) {
-        self.paused_until += work * (1 + PAUSE_FACTOR);
+        self.paused_until += work * (1 + self.factor);
     }
 
     /// The end of the pause before the next batch, if there is one.
-    pub(super) fn pause_until(&self, now: Instant, is_short_of_space: bool) -> Option<Instant> {
+    fn pause_until(&self, now: Instant, is_short_of_space: bool) -> Option<Instant> {
         (!self.is_pass_due(now, is_short_of_space)).then(|| self.paused_until.min(now + BATCH_PAUSE_MAX))
     }
 
@@ -34,6 +58,38 @@ impl Pacing {
     pub(super) fn is_pass_due(&self, now: Instant, is_short_of_space: bool) -> bool {
         is_short_of_space || now >= self.paused_until
     }
+}
+
+/// Maps items under the lock of a group, in short steps on a blocking thread. The lock is not fair, so requests get it
+/// only because of the pauses in between.
+///
+/// # Errors
+/// The first error of `work`.
+pub(super) async fn in_steps<T: Send + 'static, R: Send + 'static>(
+    machine: &Arc<StateMachine>,
+    items: Vec<T>,
+    work: impl Fn(&StateMachine, &mut GroupState, T) -> io::Result<R> + Send + Sync + 'static,
+) -> io::Result<Vec<R>> {
+    let (work, mut items, mut results) = (Arc::new(work), items.into_iter(), Vec::new());
+    let mut pacing = Pacing::with_factor(Instant::now(), 1);
+    while items.len() > 0 {
+        pacing.pause(false).await;
+        let (machine, work) = (machine.clone(), work.clone());
+        let step = rt::blocking(move || {
+            let (mut state, began) = (machine.state(), Instant::now());
+            for item in items.by_ref().take(STEP_ITEMS.get()) {
+                results.push(work(&machine, &mut state, item)?);
+                if began.elapsed() >= STEP_TIME {
+                    break;
+                }
+            }
+            io::Result::Ok((items, results, began.elapsed()))
+        });
+        let took;
+        (items, results, took) = step.await.map_err(io::Error::other)??;
+        pacing.record_work(took);
+    }
+    Ok(results)
 }
 
 #[cfg(test)]

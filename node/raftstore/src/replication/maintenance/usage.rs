@@ -17,6 +17,11 @@ const LIVE_PERCENT: u64 = 50;
 const LIVE_PERCENT_EAGER: u64 = 90;
 const LOW_FREE_PERCENT: u64 = 30;
 
+/// Copies share their segments with new log entries, which joining makes dead soon. Such segments are compacted below
+/// this percentage once there are so many that their live bytes fill segments of their own, and then stay there.
+const LIVE_PERCENT_JOINED: u64 = 80;
+const JOINED_SEGMENTS_MIN: usize = 4;
+
 /// The most bytes that one pass of compaction copies, unless a single segment has more. It frees nothing before it ends.
 const PASS_BYTES_MAX: u64 = 1 << 30;
 
@@ -66,6 +71,8 @@ pub(super) struct JournalUsage {
     released: Option<u64>,
     /// Whether replicas are moving. More may be released, and the same segments would be compacted after each.
     has_moves: bool,
+    /// The segments from which chunks were joined.
+    pub(super) joined: BTreeSet<u64>,
 }
 
 impl JournalUsage {
@@ -90,6 +97,7 @@ impl JournalUsage {
         Self {
             segments: segments.collect(),
             space: journal.space(),
+            joined: BTreeSet::new(),
             is_short: journal.is_short_of_space(),
             groups: groups.len() as u64,
             released: groups
@@ -142,12 +150,18 @@ impl JournalUsage {
             true => 0,
             false => ENTRY_BYTES_MAX,
         };
+        let is_thinned = |segment: &&SegmentUsage| {
+            let percent = (segment.live + segment.entries * ENTRY_BYTES_MAX) * 100 / segment.bytes.max(1);
+            self.joined.contains(&segment.id) && percent < LIVE_PERCENT_JOINED && is_available(segment.id)
+        };
+        let are_many_thinned = self.segments.iter().filter(is_thinned).count() >= JOINED_SEGMENTS_MIN;
         let qualifies = |segment: &&SegmentUsage| {
             let payload = segment.bytes.saturating_sub(self.groups * CHECKPOINT_BYTES);
             let is_below =
                 |percent, entry_bytes| (segment.live + segment.entries * entry_bytes) * 100 < payload * percent;
             let follows_release = Some(segment.id) <= self.released && !self.has_moves;
             let is_sparse = is_below(LIVE_PERCENT, ENTRY_BYTES)
+                || are_many_thinned && is_thinned(segment)
                 || follows_release && is_below(LIVE_PERCENT_EAGER, ENTRY_BYTES)
                 || is_low && is_below(LIVE_PERCENT_EAGER, entry_bytes_when_low);
             segment.is_sealed && segment.live > 0 && is_sparse && is_available(segment.id)
@@ -204,6 +218,7 @@ mod tests {
             groups: 4,
             released: None,
             has_moves: false,
+            joined: BTreeSet::new(),
         }
     }
 
@@ -266,6 +281,16 @@ mod tests {
             usage.segments[0].entries = live * MIB / 50;
             let selected = usage.segments_to_compact(|_| true);
             assert_eq!(selected.contains(&1), is_compacted, "{live} {free}");
+        }
+    }
+
+    #[test]
+    fn segments_that_joining_has_thinned_are_compacted_together() {
+        let table: [(&[u64], &[u64]); 2] = [(&[1, 2, 3, 6], &[]), (&[1, 2, 3, 4, 6], &[1, 2, 3, 4])];
+        for (joined, expected) in table {
+            let mut usage = usage(&[55, 60, 70, 79, 60, 80, 1], 5000, false);
+            usage.joined.extend(joined);
+            assert_eq!(Vec::from_iter(usage.segments_to_compact(|_| true)), expected);
         }
     }
 

@@ -242,7 +242,7 @@ impl StateMachine {
 }
 
 /// Reads chunks from the journal. Calls the disk, so it must run where that may block.
-async fn read_from_journal(
+pub(crate) async fn read_from_journal(
     journal: &Journal,
     chunks: &[ChunkRef],
     division: Division,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use net::rt::{self, Quantum};
 
-use crate::keys::{ChunkRef, Key, Location};
+use crate::keys::{Chunk, ChunkRef, Key, Location};
 use crate::replication::state_machine::{
     StateMachine,
     rows::{PAGE, next_key},
@@ -94,6 +94,7 @@ impl ChunkLookup {
                 let (Key::Chunk { end, .. }, chunk) = (Key::decode(key)?, ChunkRef::decode(value)?) else {
                     return Err(io::Error::other("unexpected key in the chunk range of the index"));
                 };
+                let (end, chunk) = self.narrow(end, chunk, value)?;
                 if !wanted(&chunk) || !self.push(end, chunk) || self.at >= self.to {
                     return Ok(false);
                 }
@@ -106,6 +107,16 @@ impl ChunkLookup {
             is_far |= page.len() < limit;
         }
         Ok(self.at < self.to)
+    }
+
+    /// Omits the parts of a joined chunk that are not wanted, so that a corrupt one does not fail reads of the others.
+    fn narrow(&self, end: Offset, chunk: ChunkRef, row: &[u8]) -> io::Result<(Offset, ChunkRef)> {
+        let is_all_wanted = end <= self.to && end.0.saturating_sub(chunk.len.into()) >= self.at.0;
+        if is_all_wanted || !is_in_journal(&chunk) {
+            return Ok((end, chunk));
+        }
+        let narrowed = Chunk::decode(row)?.narrowed(end, self.at..self.to);
+        Ok(narrowed.map_or((end, chunk), |(end, chunk)| (end, ChunkRef::from(&chunk))))
     }
 
     /// Adds a chunk that ends at this offset, if it is the next one. Between two scans, chunks may have been trimmed, or joined by tiering.

@@ -83,10 +83,12 @@ impl GroupView {
             };
             (self.machine.rows(&state), hot.row.from)
         };
-        let (mut found, mut total) = (Vec::new(), 0);
+        let (mut found, mut total) = (Vec::<(Offset, Chunk)>::new(), 0);
         for chunk in rows.chunks(rows.chunks_from(incarnation, from), PAGE.get()) {
             let (end, chunk) = chunk?;
-            if total >= bytes {
+            // The chunks of the previous page may have been joined with this one since.
+            let start = end.0.saturating_sub(chunk.len.into());
+            if total >= bytes || found.last().is_some_and(|(previous, _)| start < previous.0) {
                 break;
             }
             if matches!(chunk.location, Location::Journal(_)) {

@@ -13,14 +13,14 @@ use super::Repairer;
 use super::exchange::{Item, Peers, REQUEST_BYTES, REQUEST_ITEMS, Wanted};
 use crate::decision_row::DecisionRow;
 use crate::ids::GroupId;
-use crate::keys::{Chunk, ChunkRef, Key, KeyRange, Location};
+use crate::keys::{Chunk, ChunkRef, KeyRange};
 use crate::replication::{
     adapter::types::LogId,
     log::codec::{body_len, decode_entry, next_index},
     read::chunks::verify,
     state_machine::{
         StateMachine,
-        rows::{PAGE, next_key},
+        rows::{LocatedChunk, PAGE, next_key},
     },
     suspects::{Finder, Outcome, Suspect},
 };
@@ -260,26 +260,37 @@ async fn examine(journal: &Journal, location: RecordLocation) -> io::Result<Stor
 /// Chunks, and the range of keys that is still to be scanned.
 type ChunkPage = (Vec<(Wanted, Chunk)>, Option<KeyRange>);
 
-/// The chunks of a range of keys that overlap an extent, as many as fit into one request. Scans rows, so it must not run on a thread of
+/// The chunks of a range of keys that overlap an extent, about as many as fit into a request. Scans rows, so it must not run on a thread of
 /// the runtime.
 fn chunks_in(machine: &StateMachine, mut range: KeyRange, extent: Extent) -> io::Result<ChunkPage> {
     let mut found = Vec::new();
     let mut bytes = 0;
+    let overlapping = |chunk: ChunkRef| {
+        let position = chunk.location.in_journal();
+        position.filter(|position| Extent::new(*position, chunk.len.into()).overlaps(extent))
+    };
     loop {
         let page = machine.index.scan(&range.from, &range.to, PAGE.get())?;
         for (key, value) in &page {
-            let chunk = Chunk::decode(value)?;
-            let len = chunk.len;
-            if let Location::Journal(position) = chunk.location
-                && Extent::new(position, len.into()).overlaps(extent)
-                && let Key::Chunk { incarnation, end, .. } = Key::decode(key)?
+            if overlapping(ChunkRef::decode(value)?).is_none() {
+                continue;
+            }
+            if found.len() >= REQUEST_ITEMS.get() || bytes >= REQUEST_BYTES {
+                range.from = key.clone();
+                return Ok((found, Some(range)));
+            }
+            // Parts are repaired singly: a peer may have trimmed others, or have other corrupt ones.
+            for LocatedChunk {
+                incarnation,
+                end,
+                chunk,
+            } in LocatedChunk::decode(key, value)?.parts()
             {
+                let Some(position) = overlapping(ChunkRef::from(&chunk)) else {
+                    continue;
+                };
+                let (end, len) = (end.0, chunk.len);
                 bytes += u64::from(len);
-                if found.len() == REQUEST_ITEMS.get() || (bytes > REQUEST_BYTES && !found.is_empty()) {
-                    range.from = key.clone();
-                    return Ok((found, Some(range)));
-                }
-                let end = end.0;
                 let wanted = Wanted {
                     item: Item::Bytes { incarnation, end, len },
                     position,

@@ -134,6 +134,7 @@ mod tests {
                 crc32c: 0,
                 ends: false,
                 cuts: vec![3, 4],
+                checksums: Vec::new(),
                 times: [None, Some(50), Some(70)].into_iter().collect(),
             },
         };

@@ -7,8 +7,12 @@ use std::time::Duration;
 use net::rt::{Instant, Quantum};
 use storage::journal::Position;
 
-use crate::keys::{Chunk, ChunkRef, Location};
-use crate::replication::{read::chunks::verify, state_machine::StateMachine, transport::runs::Run};
+use crate::keys::ChunkRef;
+use crate::replication::{
+    read::chunks::verify,
+    state_machine::{StateMachine, rows::LocatedChunk},
+    transport::runs::Run,
+};
 use crate::stream::Offset;
 
 /// How long the runs of one offer are verified. The rest are sent again, so that a slow disk cannot make every offer
@@ -32,9 +36,9 @@ impl StateMachine {
     /// # Errors
     /// If the index fails.
     pub(crate) async fn find_runs(self: Arc<Self>, runs: Vec<Run>) -> io::Result<Vec<FoundRun>> {
-        let mut found = Vec::new();
+        let (mut found, mut parts) = (Vec::new(), Vec::new());
         for (place, run) in (0..).zip(runs) {
-            if let Some(position) = self.find_run(&run)? {
+            if let Some(position) = self.find_run(&run, &mut parts)? {
                 found.push(FoundRun { place, run, position });
             }
         }
@@ -54,15 +58,23 @@ impl StateMachine {
         Ok(found)
     }
 
-    fn find_run(&self, run: &Run) -> io::Result<Option<Position>> {
+    /// `parts` caches the last row, because a joined chunk holds many consecutive runs.
+    fn find_run(&self, run: &Run, parts: &mut Vec<LocatedChunk>) -> io::Result<Option<Position>> {
         if let Some(position) = self.log.state().resumable.find(run.incarnation, run.end, run.len) {
             return Ok(Some(position));
         }
-        let rows = self.rows(&self.state());
-        let chunk = rows.get(&rows.chunk_key(run.incarnation, Offset(run.end)), Chunk::decode)?;
-        Ok(chunk.and_then(|chunk| match chunk.location {
-            Location::Journal(position) if chunk.len == run.len && chunk.crc32c == run.crc32c => Some(position),
-            _ => None,
-        }))
+        let search = |parts: &[LocatedChunk]| {
+            parts.binary_search_by_key(&(run.incarnation, run.end), |part| (part.incarnation, part.end.0))
+        };
+        if search(parts).is_err() {
+            let rows = self.rows(&self.state());
+            let range = rows.chunks_from(run.incarnation, Offset(run.end.saturating_sub(1)));
+            if let Some((key, value)) = self.index.scan(&range.from, &range.to, 1)?.first() {
+                *parts = LocatedChunk::decode(key, value)?.parts();
+            }
+        }
+        let chunk = search(parts).ok().map(|at| &parts[at].chunk);
+        let chunk = chunk.filter(|chunk| chunk.len == run.len && chunk.crc32c == run.crc32c);
+        Ok(chunk.and_then(|chunk| chunk.location.in_journal()))
     }
 }

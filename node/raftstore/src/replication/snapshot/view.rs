@@ -19,7 +19,8 @@ use crate::replication::state_machine::{
 };
 use crate::stream::subscription::SubscriptionRow;
 use crate::stream::{
-    BlobRow, BucketRow, ForkIntent, History, ImageRow, ObjectId, ProducerState, Reference, StreamName, StreamRow,
+    BlobRow, BucketRow, ForkIntent, History, ImageRow, ObjectId, Offset, ProducerState, Reference, StreamName,
+    StreamRow,
 };
 
 /// Rows of subscriptions that are read at once. The snapshot of a wake may take 256 KiB.
@@ -47,6 +48,9 @@ pub(crate) struct Cursor<T> {
     ranges: VecDeque<KeyRange>,
     decode: Decode<T>,
     page: std::vec::IntoIter<T>,
+    /// Divides an item of the page when it is reached, which bounds the memory.
+    divide: Option<fn(T) -> Vec<T>>,
+    parts: std::vec::IntoIter<T>,
 }
 
 impl SnapshotView {
@@ -95,11 +99,13 @@ impl SnapshotView {
         })
     }
 
-    /// The chunks in the journal.
+    /// The chunks in the journal. Joined ones are divided into their parts, which are the same on all replicas.
     pub(crate) fn hot_chunks(self: &Arc<Self>) -> Cursor<LocatedChunk> {
-        self.cursor(&[KeyRange::all_chunks], |view, page| {
+        let mut cursor = self.cursor(&[KeyRange::all_chunks], |view, page| {
             view.live_chunks(page, |location| matches!(location, Location::Journal(_)))
-        })
+        });
+        cursor.divide = Some(LocatedChunk::parts);
+        cursor
     }
 
     /// The chunks in the object store, which the receiver reaches, too.
@@ -133,6 +139,8 @@ impl SnapshotView {
             ranges: ranges.collect(),
             decode,
             page: Vec::new().into_iter(),
+            divide: None,
+            parts: Vec::new().into_iter(),
         }
     }
 
@@ -180,6 +188,19 @@ impl SnapshotView {
             Ok(())
         })?;
         chunks.retain(|located| located.end.0 > garbage[&located.incarnation]);
+        for LocatedChunk {
+            incarnation,
+            end,
+            chunk,
+        } in &mut chunks
+        {
+            let below = Offset(garbage[&*incarnation]);
+            if end.0.saturating_sub(chunk.len.into()) < below.0
+                && let Some((_, remainder)) = chunk.clone().narrowed(*end, below..*end)
+            {
+                *chunk = remainder;
+            }
+        }
         Ok(chunks)
     }
 }
@@ -197,8 +218,15 @@ impl<T: Send + 'static> Cursor<T> {
     /// If the index fails or is corrupt.
     pub(crate) async fn next(&mut self) -> io::Result<Option<T>> {
         loop {
+            if let Some(part) = self.parts.next() {
+                return Ok(Some(part));
+            }
             if let Some(item) = self.page.next() {
-                return Ok(Some(item));
+                let Some(divide) = self.divide else {
+                    return Ok(Some(item));
+                };
+                self.parts = divide(item).into_iter();
+                continue;
             }
             let Some(range) = self.ranges.front_mut() else {
                 return Ok(None);

@@ -334,6 +334,7 @@ impl StateMachine {
         let pieces = (0_u64..).step_by(PIECE_BYTES).zip(command.body.chunks(PIECE_BYTES));
         changes.put_chunks(stored, time_ms, pieces.map(placed));
         state.add_live(at.segment, stored.len);
+        state.short_appends.record(stored);
         if self.cluster.log_format() >= LOG_FORMAT_ENTRY_COUNTS {
             *state.live_entries.entry(at.segment).or_default() += 1;
         }

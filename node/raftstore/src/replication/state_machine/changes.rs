@@ -191,6 +191,7 @@ impl<'a> Changes<'a> {
                 crc32c,
                 ends: end == body.offset.0 + body.len,
                 cuts: Vec::new(),
+                checksums: Vec::new(),
                 times: CommitTimes::single(time_ms),
             };
             let key = self.rows.chunk_key(body.incarnation, Offset(end));

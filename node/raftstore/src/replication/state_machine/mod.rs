@@ -8,6 +8,7 @@
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
+//! | `short_appends`, `rewrites` | the candidates for joining; conflicts between writers of chunk rows |
 //! | `release_mark` | whether the replica was released |
 //! | `digests` | recent digests of the state, to compare replicas |
 //! | `retention`, `keep_log` | what keeps log entries from being purged |
@@ -29,7 +30,9 @@ mod keep_log;
 pub(super) mod position;
 mod release_mark;
 pub(super) mod retention;
+pub(super) mod rewrites;
 pub(super) mod rows;
+pub(super) mod short_appends;
 pub(super) mod subscriptions;
 pub(super) mod tier_accounting;
 pub(super) mod tiering;
@@ -63,7 +66,9 @@ use idle_producers::IdleProducers;
 use position::AppliedPosition;
 use release_mark::ReleaseMark;
 use retention::LogRetention;
+use rewrites::Rewrites;
 use rows::Rows;
+use short_appends::ShortAppends;
 use tier_accounting::TierAccounting;
 use write_signal::WriteSignal;
 
@@ -90,6 +95,8 @@ pub(crate) struct StateMachine {
     /// Bytes of streams in the journal.
     hot_bytes: Arc<AtomicU64>,
     pub(crate) limits: Limits,
+    /// Held by compaction and joining from the scan of a batch until its rows are replaced.
+    pub(crate) copying: tokio::sync::Mutex<()>,
     state: Mutex<GroupState>,
     pub(crate) retention: LogRetention,
     digests: Mutex<Digests>,
@@ -163,6 +170,8 @@ pub(crate) struct GroupState {
     /// Incarnations whose bytes are kept for readers, and for how many.
     pub(crate) retained: BTreeMap<u64, usize>,
     pub(crate) backlog: Backlog,
+    pub(crate) rewrites: Rewrites,
+    pub(crate) short_appends: ShortAppends,
     pub(crate) tiers: TierAccounting,
     pub(crate) idle: IdleProducers,
     pub(crate) subscriptions: SubscriptionCatalog,
@@ -226,6 +235,8 @@ impl StateMachine {
             swept: BTreeMap::new(),
             retained: BTreeMap::new(),
             backlog: Backlog::load(rows)?,
+            rewrites: Rewrites::default(),
+            short_appends: ShortAppends::default(),
             tiers,
             idle: IdleProducers::default(),
             subscriptions: rows.subscription_catalog()?,
@@ -246,6 +257,7 @@ impl StateMachine {
             applied_next,
             hot_bytes,
             limits,
+            copying: tokio::sync::Mutex::default(),
             state: Mutex::new(state),
             retention: LogRetention::new(limits.hold_bytes),
             digests: Mutex::default(),
@@ -505,6 +517,17 @@ impl GroupState {
                 objects.push(location.object);
             }
         }
+    }
+
+    /// Counts chunks of a segment that a joined one replaces.
+    pub(crate) fn release_joined(&mut self, segment: u64, bytes: u64, chunks: u64) {
+        let live = self.live.entry(segment).or_default();
+        let removed = bytes.min(*live);
+        *live -= removed;
+        if let Some(entries) = self.live_entries.get_mut(&segment) {
+            *entries = entries.saturating_sub(chunks);
+        }
+        self.hot_bytes.fetch_sub(removed, Ordering::Relaxed);
     }
 
     /// Replaces the segments and how many bytes of streams are in each.

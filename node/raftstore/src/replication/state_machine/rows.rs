@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 
 use bytes::Bytes;
 use net::rt::Quantum;
@@ -15,7 +16,7 @@ use crate::stream::{BadFormat, BlobRow, BucketRow, History, ObjectId, Offset, St
 pub(crate) const PAGE: Quantum = Quantum::new(2..=1024);
 
 /// Rows that are deleted one by one rather than as a range: every read of the index checks all ranges that were deleted lately.
-pub(crate) const SINGLE_DELETES_MAX: Quantum = Quantum::new(1..=64);
+const SINGLE_DELETES_MAX: Quantum = Quantum::new(1..=64);
 
 /// The rows of one generation of a group.
 #[derive(Clone, Copy)]
@@ -141,6 +142,37 @@ impl<'a> Rows<'a> {
         KeyRange::chunks_from(self.group, self.generation, incarnation, offset)
     }
 
+    /// The range of the chunks of a stream whose last byte is within `offsets`.
+    pub(crate) fn chunks_ending_in(self, incarnation: u64, offsets: Range<Offset>) -> KeyRange {
+        KeyRange {
+            from: next_key(&self.chunk_key(incarnation, offsets.start)),
+            to: next_key(&self.chunk_key(incarnation, offsets.end)),
+        }
+    }
+
+    /// The joined chunk that has bytes both before and from an offset, with its end.
+    pub(crate) fn joined_across(self, incarnation: u64, offset: Offset) -> io::Result<Option<(Offset, Chunk)>> {
+        let next = self
+            .chunks(self.chunks_from(incarnation, offset), 1)
+            .next()
+            .transpose()?;
+        Ok(next.filter(|(end, chunk)| chunk.is_joined() && end.0.saturating_sub(chunk.len.into()) < offset.0))
+    }
+
+    /// Replaces the consecutive chunks with these ends by one.
+    pub(crate) fn replace_chunks(self, batch: &mut Batch, incarnation: u64, ends: &[Offset], chunk: &Chunk) {
+        let Some((last, others)) = ends.split_last() else {
+            return;
+        };
+        let key = |end: &Offset| self.chunk_key(incarnation, *end);
+        if others.len() > SINGLE_DELETES_MAX.get() {
+            batch.delete_range(key(&others[0]), key(last));
+        } else {
+            others.iter().for_each(|end| batch.delete(key(end)));
+        }
+        batch.put(key(last), chunk.encode());
+    }
+
     /// The chunks of a range, with the offsets at which they end. Reads `page` rows at once.
     pub(crate) fn chunks(self, range: KeyRange, page: usize) -> impl Iterator<Item = io::Result<(Offset, Chunk)>> {
         let KeyRange { mut from, to } = range;
@@ -223,6 +255,17 @@ pub(crate) struct LocatedChunk {
 impl LocatedChunk {
     pub(crate) fn to_ref(&self) -> ChunkRef {
         ChunkRef::from(&self.chunk)
+    }
+
+    /// As [`Chunk::parts`].
+    pub(crate) fn parts(self) -> Vec<Self> {
+        let incarnation = self.incarnation;
+        let located = |(end, chunk)| Self {
+            incarnation,
+            end,
+            chunk,
+        };
+        self.chunk.parts(self.end).into_iter().map(located).collect()
     }
 
     /// Decodes a row of a range of chunks.

@@ -1,8 +1,8 @@
 //! Tiering: what a [`Tiered`] command does to the rows that refer to them.
 //!
-//! A committed [`Tiered`] replaces the rows of the chunks that an object was made of by one row for each run in it. Chunks are the same
-//! on all replicas, except for garbage, which one replica has deleted and another has not: what is missing is not replaced. A segment of
-//! the journal is free when no row refers to it, and the batch that replaced the last one is durable.
+//! A committed [`Tiered`] replaces the rows of the chunks that an object was made of by one row for each run in it.
+//! Replicas differ in two ways: a joined chunk is split where a run begins or ends, and garbage that is deleted already
+//! is not replaced. A segment of the journal is free when no row refers to it, and that is durable.
 
 use std::io;
 
@@ -10,8 +10,9 @@ use storage::index::Batch;
 
 use super::GroupState;
 use super::changes::Changes;
-use super::rows::{PAGE, Rows, SINGLE_DELETES_MAX, next_key};
-use crate::keys::{Chunk, HotRow, KeyRange, Location, ObjectLocation};
+use super::rows::{PAGE, Rows};
+use crate::decision_row::DecisionRow;
+use crate::keys::{Chunk, HotRow, Location, ObjectLocation};
 use crate::stream::{Offset, Tiered, TieredRun};
 
 /// Replaces the rows of the chunks that an object was made of by those of the object. Everything that came before it in the log
@@ -23,7 +24,8 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
     let (rows, batch) = (changes.rows, &mut changes.batch);
     let mut objects = vec![tiered.object];
     for run in &tiered.runs {
-        let replaced = replaced_chunks(rows, run)?;
+        state.rewrites.record(run.incarnation);
+        let replaced = replaced_chunks(state, rows, run)?;
         let Some(((_, first), (last_end, last))) = replaced.first().zip(replaced.last()) else {
             continue;
         };
@@ -47,6 +49,7 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
         });
         let chunk = Chunk {
             location,
+            checksums: Vec::new(),
             len: run.len,
             crc32c: run.crc32c,
             ends: last.ends,
@@ -54,17 +57,8 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
             times: part_times(&replaced).collect(),
         };
         let was_hot = matches!(first.location, Location::Journal(_));
-        let key = rows.chunk_key(run.incarnation, run.end());
-        // The row of the last one is overwritten.
-        let others = &replaced[..replaced.len() - 1];
-        if others.len() > SINGLE_DELETES_MAX.get() {
-            batch.delete_range(rows.chunks_from(run.incarnation, run.start).from, key.clone());
-        } else {
-            for (end, _) in others {
-                batch.delete(rows.chunk_key(run.incarnation, *end));
-            }
-        }
-        batch.put(key, chunk.encode());
+        let ends: Vec<Offset> = replaced.iter().map(|(end, _)| *end).collect();
+        rows.replace_chunks(batch, run.incarnation, &ends, &chunk);
         state.tiers.refer(tiered.object, run.len.into(), tiered.bytes);
         if was_hot {
             find_next_hot(state, batch, rows, run.incarnation, run.end())?;
@@ -84,22 +78,48 @@ fn part_times(chunks: &[(Offset, Chunk)]) -> impl Iterator<Item = Option<u64>> {
 }
 
 /// The chunks that a run was made of, as far as they are there, with their ends.
-fn replaced_chunks(rows: Rows<'_>, run: &TieredRun) -> io::Result<Vec<(Offset, Chunk)>> {
-    let range = KeyRange {
-        to: next_key(&rows.chunk_key(run.incarnation, run.end())),
-        ..rows.chunks_from(run.incarnation, run.start)
+fn replaced_chunks(state: &mut GroupState, rows: Rows<'_>, run: &TieredRun) -> io::Result<Vec<(Offset, Chunk)>> {
+    let scan = || -> io::Result<Vec<_>> {
+        let range = rows.chunks_ending_in(run.incarnation, run.start..run.end());
+        rows.chunks(range, PAGE.get()).collect()
     };
-    let chunks = rows.chunks(range, PAGE.get()).map(|chunk| {
-        let (end, chunk) = chunk?;
-        if end.0.saturating_sub(chunk.len.into()) < run.start.0 {
-            return Err(io::Error::other(format!(
-                "a tiered run of incarnation {} begins at {:?}, inside a local chunk",
-                run.incarnation, run.start
-            )));
+    let begins_earlier = |(end, chunk): &(Offset, Chunk)| end.0.saturating_sub(chunk.len.into()) < run.start.0;
+    let mut chunks = scan()?;
+    if chunks.first().is_some_and(begins_earlier) || chunks.last().is_none_or(|(end, _)| *end != run.end()) {
+        rows.split_joined(state, run.incarnation, run.start)?;
+        rows.split_joined(state, run.incarnation, run.end())?;
+        chunks = scan()?;
+    }
+    if chunks.first().is_some_and(begins_earlier) {
+        return Err(io::Error::other(format!(
+            "a tiered run of incarnation {} begins at {:?}, inside a local chunk",
+            run.incarnation, run.start
+        )));
+    }
+    Ok(chunks)
+}
+
+impl Rows<'_> {
+    /// Splits a joined chunk before the part with the byte at `offset`. That changes no result, so it is written at
+    /// once, and later scans find it.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub(crate) fn split_joined(self, state: &mut GroupState, incarnation: u64, offset: Offset) -> io::Result<()> {
+        let Some((end, chunk)) = self.joined_across(incarnation, offset)? else {
+            return Ok(());
+        };
+        DecisionRow::JoinSplit.record();
+        state.rewrites.record(incarnation);
+        let (ends, parts): (Vec<_>, Vec<_>) = chunk.parts(end).into_iter().unzip();
+        let (middle, mut batch) = (ends.partition_point(|end| *end <= offset), Batch::default());
+        for half in [0..middle, middle..parts.len()] {
+            if let Some(chunk) = Chunk::join(&parts[half.clone()]) {
+                batch.put(self.chunk_key(incarnation, ends[half.end - 1]), chunk.encode());
+            }
         }
-        Ok((end, chunk))
-    });
-    chunks.collect()
+        self.index.write(batch)
+    }
 }
 
 /// Sets the first byte of a stream in the journal: that of its next chunk there from `from` on.

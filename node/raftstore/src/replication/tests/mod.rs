@@ -375,6 +375,7 @@ impl Node {
             raft,
             journal: config::Journal {
                 segment: 64 << 10,
+                join_after: Duration::from_secs(3600),
                 ..config::Journal::default()
             },
             index: config::Index {

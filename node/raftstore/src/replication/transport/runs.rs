@@ -40,6 +40,7 @@ impl Run {
             crc32c: self.crc32c,
             ends: self.ends,
             cuts: Vec::new(),
+            checksums: Vec::new(),
             times: CommitTimes::single(self.time_ms),
         }
     }
@@ -86,6 +87,7 @@ impl ColdRun {
             crc32c: self.crc32c,
             ends: self.ends,
             cuts: self.cuts,
+            checksums: Vec::new(),
             times: self.times,
         }
     }

@@ -231,6 +231,7 @@ fn runs_take_the_new_forms_only_if_they_have_commit_times() {
             crc32c: 9,
             ends: true,
             cuts,
+            checksums: Vec::new(),
             times: times.iter().copied().collect(),
         },
     };

@@ -1,0 +1,246 @@
+//! Joining: replaces the short chunks of closed or idle streams by few long ones, each with one row and one read.
+//!
+//! It is local to a node, and as safe against crashes as [compaction](super::compaction):
+//!
+//! 1. Scan the rows for runs of short chunks, and read their bytes (`runs`).
+//! 2. Append the bytes to the journal, and sync it.
+//! 3. Replace the rows of each run under the group's lock, unless its stream was rewritten since the scan.
+//!
+//! The state machine reports the streams with new short appends. After a start or a Raft snapshot, all rows are scanned.
+
+mod runs;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use net::rt::{self, Instant};
+use storage::index::Batch;
+use storage::journal::Position;
+
+use super::pacing::{Pacing, in_steps};
+use crate::decision_row::DecisionRow;
+use crate::keys::{Chunk, KeyRange, Location};
+use crate::replication::{
+    group::Group,
+    state_machine::{
+        GroupState, StateMachine,
+        rewrites::Watch,
+        short_appends::{STREAMS_MAX, ShortAppends},
+    },
+};
+use crate::stream::LOG_FORMAT_STORAGE;
+use runs::Run;
+
+/// Joining pauses so many times as long as it works.
+const PAUSE_FACTOR: u32 = 2;
+
+/// A segment is left to joining until none of its chunks was joined for so many periods. Compaction would copy the
+/// remaining ones row by row.
+const SETTLE_PERIODS: u32 = 2;
+
+/// The joining of all groups of a node.
+pub(in crate::replication) struct Joiner {
+    groups: Vec<GroupJoiner>,
+    /// `journal.join_after`.
+    period: Duration,
+    next_pass: Instant,
+    /// When chunks of each segment were last joined.
+    joined_at: BTreeMap<u64, Instant>,
+}
+
+impl Joiner {
+    pub(in crate::replication) fn new(groups: &[Arc<Group>], period: Duration) -> Self {
+        let of_group = |group: &Arc<Group>| GroupJoiner {
+            machine: group.machine.clone(),
+            generation: None,
+            active: ShortAppends::default(),
+            pending: VecDeque::new(),
+            postponed: Vec::new(),
+        };
+        Self {
+            groups: groups.iter().map(of_group).collect(),
+            period,
+            next_pass: Instant::now() + period,
+            joined_at: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn next_pass(&self) -> Instant {
+        self.next_pass
+    }
+
+    /// The segments from which chunks were joined, and for each whether that is still going on.
+    pub(super) fn joined_segments(&self) -> BTreeMap<u64, bool> {
+        let is_recent = |at: &Instant| at.elapsed() < self.period * SETTLE_PERIODS;
+        self.joined_at.iter().map(|(id, at)| (*id, is_recent(at))).collect()
+    }
+
+    /// Joins the streams that were idle since the last pass, for up to one period.
+    ///
+    /// # Errors
+    /// If the index or the journal fails.
+    pub(in crate::replication) async fn pass(&mut self) -> io::Result<()> {
+        self.next_pass = Instant::now() + self.period;
+        for group in &mut self.groups {
+            group.begin_period().await?;
+        }
+        let mut pacing = Pacing::with_factor(Instant::now(), PAUSE_FACTOR);
+        while self.groups.iter().any(GroupJoiner::is_ready) {
+            for group in &mut self.groups {
+                if group.is_ready() {
+                    let began = Instant::now();
+                    let segments = group.join_batch().await?;
+                    self.joined_at.extend(segments.into_iter().map(|id| (id, began)));
+                    pacing.record_work(began.elapsed());
+                    pacing.pause(false).await;
+                }
+            }
+            if Instant::now() >= self.next_pass {
+                break;
+            }
+        }
+        if let Some(group) = self.groups.first().filter(|_| !self.joined_at.is_empty()) {
+            let segments = group.machine.journal.segments();
+            let exists = |id: &u64| segments.binary_search_by_key(id, |segment| segment.id).is_ok();
+            self.joined_at.retain(|id, _| exists(id));
+        }
+        Ok(())
+    }
+}
+
+struct GroupJoiner {
+    machine: Arc<StateMachine>,
+    /// The generation of the ranges below.
+    generation: Option<u64>,
+    /// The streams that were not idle during the last period.
+    active: ShortAppends,
+    /// Chunk rows to scan.
+    pending: VecDeque<KeyRange>,
+    /// Those to scan again in the next period.
+    postponed: Vec<KeyRange>,
+}
+
+impl GroupJoiner {
+    async fn begin_period(&mut self) -> io::Result<()> {
+        let (generation, has_chunks, appends) = {
+            let mut state = self.machine.state();
+            let appends = std::mem::take(&mut state.short_appends);
+            (state.generation, state.hot_bytes() > 0, appends)
+        };
+        self.pending.extend(self.postponed.drain(..));
+        if self.generation.replace(generation) != Some(generation) || self.pending.len() > STREAMS_MAX {
+            let all = KeyRange::all_chunks(self.machine.group, generation);
+            self.pending = has_chunks.then_some(all).into_iter().collect();
+        }
+        if self.active.is_empty() {
+            self.active = appends;
+            return Ok(());
+        }
+        let (machine, mut active) = (self.machine.clone(), std::mem::take(&mut self.active));
+        let advancing = rt::blocking(move || {
+            let (rows, idle) = (machine.rows_of(generation), active.advance(appends).into_iter());
+            let idle: VecDeque<_> = idle
+                .map(|(stream, range)| rows.chunks_ending_in(stream, range))
+                .collect();
+            (active, idle)
+        });
+        let mut idle;
+        (self.active, idle) = advancing.await.map_err(io::Error::other)?;
+        // These go first, because a scan of all rows may take long.
+        idle.append(&mut self.pending);
+        self.pending = idle;
+        Ok(())
+    }
+
+    fn is_ready(&self) -> bool {
+        let machine = &self.machine;
+        !self.pending.is_empty()
+            && machine.cluster.log_format() >= LOG_FORMAT_STORAGE
+            && machine.journal.has_spare_space()
+            && !machine.index.is_full()
+    }
+
+    /// Joins the next runs. Returns the segments that held them.
+    async fn join_batch(&mut self) -> io::Result<BTreeSet<u64>> {
+        let (machine, generation) = (self.machine.clone(), self.generation.unwrap_or(0));
+        let _copying = machine.copying.lock().await;
+        let watch = machine.state().rewrites.watch();
+        let (scanned, mut pending) = (machine.clone(), std::mem::take(&mut self.pending));
+        let reading = rt::offload(async move {
+            let runs = runs::find(&*scanned.index, &mut pending)?;
+            let bytes = runs::read(&scanned, &runs).await;
+            io::Result::Ok((pending, runs, bytes))
+        });
+        let (pending, runs, bytes) = reading.await.map_err(io::Error::other)??;
+        self.pending = pending;
+        let mut postpone = |run: &Run| {
+            let rows = machine.rows_of(generation);
+            self.postponed.push(rows.chunks_ending_in(run.incarnation, run.range()));
+        };
+        let (mut readable, mut payloads) = (Vec::new(), Vec::new());
+        for (run, bytes) in runs.into_iter().zip(bytes) {
+            match bytes {
+                Some(bytes) => {
+                    readable.push(run);
+                    payloads.push(bytes);
+                }
+                // The scrubber repairs it if it is corrupt.
+                None => postpone(&run),
+            }
+        }
+        let mut segments = BTreeSet::new();
+        if readable.is_empty() {
+            return Ok(segments);
+        }
+        let (copies, _pinned) = machine.write_copies(payloads.into_iter()).await?;
+        let replace = move |machine: &StateMachine, state: &mut GroupState, (run, copy): (Run, Position)| {
+            // The pin is gone if the node is shutting down.
+            let is_wanted = state.generation == generation && state.pins.contains_key(&copy.segment);
+            Ok(match is_wanted && may_replace(state, &watch, &run) {
+                true => Ok(machine.replace_run(state, run, copy)?),
+                false => Err(run),
+            })
+        };
+        for replaced in in_steps(&machine, readable.into_iter().zip(copies).collect(), replace).await? {
+            match replaced {
+                Ok(released) => segments.extend(released),
+                Err(run) => postpone(&run),
+            }
+        }
+        Ok(segments)
+    }
+}
+
+/// Whether the stream of a run was neither tiered, trimmed, deleted nor compacted since the scan.
+fn may_replace(state: &mut GroupState, watch: &Watch, run: &Run) -> bool {
+    let is_current = state.rewrites.try_record(watch, run.incarnation);
+    match is_current {
+        true => DecisionRow::JoinReplace.record(),
+        false => DecisionRow::JoinConflict.record(),
+    }
+    is_current
+}
+
+impl StateMachine {
+    /// Replaces the rows of a run by one that refers to its copy. Returns the segments of the replaced chunks.
+    fn replace_run(&self, state: &mut GroupState, run: Run, copy: Position) -> io::Result<Vec<u64>> {
+        let (rows, mut batch, mut released) = (self.rows(state), Batch::default(), Vec::new());
+        for parts in run.parts.chunk_by(|one, next| one.at.segment == next.at.segment) {
+            let bytes = parts.iter().map(|part| u64::from(part.len)).sum();
+            state.release_joined(parts[0].at.segment, bytes, parts.len() as u64);
+            released.push(parts[0].at.segment);
+        }
+        state.add_live(copy.segment, run.joined.len.into());
+        state.put_live(&mut batch, rows, [&released[..], &[copy.segment]].concat());
+        let ends: Vec<_> = run.joined.append_ends(run.end).collect();
+        let joined = Chunk {
+            location: Location::Journal(copy),
+            ..run.joined
+        };
+        rows.replace_chunks(&mut batch, run.incarnation, &ends, &joined);
+        self.index.write(batch)?;
+        Ok(released)
+    }
+}

@@ -1,0 +1,78 @@
+//! The streams that have received short appends: the candidates for joining. Kept only in memory.
+
+use std::ops::Range;
+
+use net::rt::Quantum;
+use rustc_hash::FxHashMap;
+
+use crate::stream::{Offset, StoredBody};
+
+/// The longest append that is joined. Longer ones gain too little from being written twice.
+pub(crate) const PART_BYTES_MAX: u32 = 1000;
+
+/// The fewest chunks that are joined. A joined chunk is never extended, so each byte is copied once.
+pub(crate) const PARTS_MIN: Quantum = Quantum::new(2..=16);
+
+/// The most streams of a group that are tracked at once. Others are found by the scan after the next start.
+pub(crate) const STREAMS_MAX: usize = 1 << 17;
+
+/// The short appends to a stream since it was last idle.
+#[derive(Debug, Clone, Copy)]
+struct Burst {
+    from: u64,
+    to: u64,
+    appends: u64,
+}
+
+impl Burst {
+    /// The offsets to search for chunks to join, if that is worth a scan of the index.
+    ///
+    /// A stream whose bursts are all too short is searched whenever it crosses a multiple of a stride, which needs no
+    /// memory between them.
+    fn range_to_join(self) -> Option<Range<Offset>> {
+        let average = self.to.saturating_sub(self.from) / self.appends;
+        let stride = (2 * PARTS_MIN.get_u64() * average.min(PART_BYTES_MAX.into())).next_power_of_two();
+        let is_due = self.appends >= PARTS_MIN.get_u64() || self.from / stride != self.to / stride;
+        is_due.then(|| Offset(self.from.saturating_sub(4 * stride))..Offset(self.to))
+    }
+}
+
+/// The short appends of one period, by incarnation.
+#[derive(Debug, Default)]
+pub(crate) struct ShortAppends(FxHashMap<u64, Burst>);
+
+impl ShortAppends {
+    /// Records a body that is new in the journal.
+    pub(crate) fn record(&mut self, body: &StoredBody) {
+        if body.len > PART_BYTES_MAX.into() {
+            return;
+        }
+        let (from, to) = (body.offset.0, body.offset.0 + body.len);
+        if let Some(burst) = self.0.get_mut(&body.incarnation) {
+            burst.to = to;
+            burst.appends += 1;
+        } else if self.0.len() < STREAMS_MAX {
+            self.0.insert(body.incarnation, Burst { from, to, appends: 1 });
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Continues with the next period. Returns what to join of the streams that were idle during it, by incarnation.
+    pub(crate) fn advance(&mut self, next: Self) -> Vec<(u64, Range<Offset>)> {
+        let mut idle = Vec::new();
+        for (incarnation, earlier) in std::mem::replace(self, next).0 {
+            match self.0.get_mut(&incarnation) {
+                Some(burst) => {
+                    burst.from = earlier.from;
+                    burst.appends += earlier.appends;
+                }
+                None => idle.extend(earlier.range_to_join().map(|range| (incarnation, range))),
+            }
+        }
+        idle.sort_unstable_by_key(|(incarnation, _)| *incarnation);
+        idle
+    }
+}
