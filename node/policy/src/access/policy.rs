@@ -12,15 +12,18 @@ pub(super) struct Table {
     fork_requires: Option<String>,
     cross_bucket_fork_requires: Option<String>,
     snapshot_trim_requires: Option<String>,
+    close_requires: Option<String>,
 }
 
-/// The rights that forks and trimming snapshots require.
+/// The rights that forks, trimming snapshots and closes require.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
     fork: Right,
     cross_bucket_fork: Right,
     /// Required to publish a snapshot that trims its stream.
     pub snapshot_trim: Right,
+    /// Required to close a stream, in addition to the right of the request itself.
+    pub close: Option<Right>,
 }
 
 impl Default for Policy {
@@ -29,6 +32,7 @@ impl Default for Policy {
             fork: Right::Read,
             cross_bucket_fork: Right::Read,
             snapshot_trim: Right::Append,
+            close: None,
         }
     }
 }
@@ -37,12 +41,16 @@ impl Policy {
     pub(super) fn parse(table: &Table) -> Result<Self, EntryError> {
         let for_forks = &[Right::Read, Right::Append, Right::Create, Right::Delete];
         let for_trims = &[Right::Append, Right::Delete];
+        let for_closes = &[Right::Append, Right::Create, Right::Delete];
+        let close = choose("close_requires", table.close_requires.as_deref(), for_closes)?;
         let cross_bucket = table.cross_bucket_fork_requires.as_deref();
         let trim = table.snapshot_trim_requires.as_deref();
         Ok(Self {
             fork: choose("fork_requires", table.fork_requires.as_deref(), for_forks)?,
             cross_bucket_fork: choose("cross_bucket_fork_requires", cross_bucket, for_forks)?,
             snapshot_trim: choose("snapshot_trim_requires", trim, for_trims)?,
+            // By default, `create` alone suffices for a stream that is created closed.
+            close: (close != Right::Append).then_some(close),
         })
     }
 
@@ -110,6 +118,7 @@ mod tests {
         let table = [
             ("snapshot_trim_requires = 'read'", "choose from append, delete"),
             ("fork_requires = 'operate'", "choose from read, append, create, delete"),
+            ("close_requires = 'read'", "choose from append, create, delete"),
             ("forks = 'delete'", "unknown field `forks`"),
         ];
         for (keys, expected) in table {

@@ -148,7 +148,7 @@ pub(super) async fn authorize(
     // Read first, so that a lease misses no later change.
     let version = access.version();
     let snapshots_trim = node.config.http.on_snapshot == OnSnapshot::Trim;
-    let Some(required) = Requirements::of(&head.method, request, access.policy(), snapshots_trim) else {
+    let Some(required) = Requirements::of(head, request, access.policy(), snapshots_trim) else {
         return Ok(RequestContext::default());
     };
     let credentials = credentials?;

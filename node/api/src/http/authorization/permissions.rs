@@ -1,8 +1,9 @@
 //! The permissions that each request requires.
 
-use http::Method;
+use http::{Method, request::Parts};
 
 use super::super::{
+    headers::STREAM_IDLE_TIMEOUT,
     request::{ApiRequest, BucketRequest, SnapshotRequest, SubscriptionRequest},
     routes::AdminEndpoint,
 };
@@ -27,9 +28,9 @@ pub(super) struct Requirements<'a> {
 
 impl<'a> Requirements<'a> {
     /// `None` for a public endpoint. `snapshots_trim`: publishing a snapshot deletes the data before it.
-    pub(super) fn of(method: &Method, request: &'a ApiRequest, policy: Policy, snapshots_trim: bool) -> Option<Self> {
-        let primary = primary(method, request)?;
-        let secondary = match request {
+    pub(super) fn of(head: &Parts, request: &'a ApiRequest, policy: Policy, snapshots_trim: bool) -> Option<Self> {
+        let primary = primary(&head.method, request)?;
+        let mut secondary = match request {
             // A fork also keeps its source's data and name from being freed.
             ApiRequest::Fork(stream, fork) => {
                 let rights = [Right::Read].into_iter().chain(policy.fork_right(&fork.source, stream));
@@ -43,6 +44,11 @@ impl<'a> Requirements<'a> {
             ApiRequest::Follow(follow) => read_permissions(&follow.query.selection).skip(1).collect(),
             _ => Vec::new(),
         };
+        secondary.extend(
+            policy
+                .close
+                .and_then(|right| Some((right, Target::stream(closed_by(head, request)?)))),
+        );
         Some(Self { primary, secondary })
     }
 
@@ -57,6 +63,17 @@ impl<'a> Requirements<'a> {
         let mut all = [&self.primary].into_iter().chain(&self.secondary);
         all.try_for_each(|(right, target)| grant.check(*right, *target))
     }
+}
+
+/// The stream that a request closes, at once or through an idle timeout.
+fn closed_by<'a>(head: &Parts, request: &'a ApiRequest) -> Option<&'a StreamName> {
+    let (stream, closes) = match request {
+        ApiRequest::Append(stream, append) | ApiRequest::AppendOrCreate(stream, append) => (stream, append.close),
+        ApiRequest::Create(stream, create) => (stream, create.closed),
+        ApiRequest::Fork(stream, fork) => (stream, fork.closed),
+        _ => return None,
+    };
+    (closes || head.headers.contains_key(STREAM_IDLE_TIMEOUT)).then_some(stream)
 }
 
 /// The permissions that reading these streams requires. A prefix requires the same as its listing.
