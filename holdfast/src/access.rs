@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::Uri;
 use net::rt;
 use node::{
-    access::{Access, Rules},
+    access::{Access, Rules, Secret},
     config,
 };
 
@@ -20,16 +20,18 @@ use crate::{
 
 /// Loads and validates the rules and keys, and adds their files to `sources`. Does not use the network.
 pub(crate) fn load(config: &config::Access, sources: &mut Vec<Source>) -> Result<Arc<Access>, Failure> {
-    let secret = config
-        .jwt_secret
-        .as_deref()
-        .map(|secret| settings::resolved("access.jwt_secret", secret));
+    let secret = |key: &str, text: Option<&str>| -> Result<Option<String>, Failure> {
+        let Some(text) = text else { return Ok(None) };
+        let secret = settings::resolved(key, text)?;
+        Secret::new(&secret).map_err(|error| Failure::refused(format!("{key}: {error}")))?;
+        Ok(Some(secret))
+    };
     let resolved = config::Access {
-        jwt_secret: secret.transpose()?,
+        jwt_secret: secret("access.jwt_secret", config.jwt_secret.as_deref())?,
+        jwt_previous_secret: secret("access.jwt_previous_secret", config.jwt_previous_secret.as_deref())?,
         ..config.clone()
     };
-    let invalid_secret = |error| Failure::refused(format!("access.jwt_secret: {error}"));
-    let access = Arc::new(Access::from_config(&resolved).map_err(invalid_secret)?);
+    let access = Arc::new(Access::from_config(&resolved).map_err(Failure::refused)?);
     if let Some(path) = &config.rules {
         let access = access.clone();
         sources.push(Source::open(

@@ -45,6 +45,7 @@ pub(crate) fn check(args: CheckArgs) -> Result<(), Failure> {
     let config = checked.config;
     let checking = async {
         let mut warnings = Resources::load(&config).await?.warnings();
+        warnings.extend(settings::secret_warnings(&config));
         warnings.extend(check_data_directory(&config).await?);
         warnings.extend(privacy::warning(config.server.data_dir.as_ref()));
         warnings.extend(foreign_addresses(&config).await);

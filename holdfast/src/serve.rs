@@ -36,7 +36,7 @@ use crate::{
     resources::Resources,
     restart::{self, NextStart},
     s3,
-    settings::{ConfigArgs, start_log},
+    settings::{ConfigArgs, secret_warnings, start_log},
     traces::Exporter,
     webhooks::SystemWebhooks,
 };
@@ -105,6 +105,10 @@ async fn run(next_start: NextStart) -> Result<Ended, Failure> {
     let mut stop = StopSignals::new().map_err(Failure::refused)?;
     let hangup = signal(SignalKind::hangup()).map_err(Failure::refused)?;
     let resources = Resources::load(&config).await?;
+    let secret_warnings = secret_warnings(&config);
+    for warning in &secret_warnings {
+        tracing::warn!(event = "warning", "{warning}");
+    }
     access::start(&config.access, &resources.access);
     let exporter = Exporter::start(&config)?;
     let connections = ConnectionRules {
@@ -127,7 +131,9 @@ async fn run(next_start: NextStart) -> Result<Ended, Failure> {
     let reloader = Reloader::new(next_start.args.clone(), next_start.running.clone(), resources.sources);
     node.check_before_restart(Arc::new(next_start));
     let reporting = node.clone();
-    let report = privacy::with_warning(&config, move |warnings| reporting.report_warnings(warnings));
+    let report = privacy::with_warning(&config, move |warnings| {
+        reporting.report_warnings([warnings, secret_warnings.clone()].concat());
+    });
     let reloading = reloader.run(hangup, report);
     drop(rt::spawn("reload", reloading));
     announce(&config, &node);

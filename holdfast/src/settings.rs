@@ -185,7 +185,12 @@ fn expand_paths(config: &mut Config, file: Option<&Path>) -> Result<(), Failure>
         ..
     } = config;
     let of_tls = [&mut tls.certificate, &mut tls.key, &mut tls.client_ca];
-    let of_access = [&mut access.rules, &mut access.jwt_keys, &mut access.jwt_secret];
+    let of_access = [
+        &mut access.rules,
+        &mut access.jwt_keys,
+        &mut access.jwt_secret,
+        &mut access.jwt_previous_secret,
+    ];
     let of_s3 = [
         &mut s3.ca_file,
         &mut s3.access_key_id,
@@ -194,7 +199,7 @@ fn expand_paths(config: &mut Config, file: Option<&Path>) -> Result<(), Failure>
     ];
     let of_cluster = cluster
         .iter_mut()
-        .flat_map(|cluster| [&mut cluster.ca, &mut cluster.secret]);
+        .flat_map(|cluster| [&mut cluster.ca, &mut cluster.secret, &mut cluster.previous_secret]);
     let optional = of_tls.into_iter().chain(of_access).chain(of_s3).chain(of_cluster);
     for text in optional.flatten().chain([&mut server.data_dir]) {
         if !text.trim_start_matches(SECRET_FILE_PREFIX).starts_with(CONFIG_DIR) {
@@ -309,6 +314,16 @@ fn utf8(variable: &OsStr, text: OsString) -> Result<String, Failure> {
 /// A text of the configuration; if it begins with `$`, the value of that variable; with `file:`, the content of that file. A trailing newline is removed.
 pub(crate) fn resolved(key: &str, text: &str) -> Result<String, Failure> {
     resolved_verbatim(key, text).map(without_newline)
+}
+
+/// Warnings about secrets that end with white space other than a newline. Removing it would change a secret in use.
+pub(crate) fn secret_warnings(config: &Config) -> Vec<String> {
+    let warning = |(key, text): (&str, String)| {
+        resolved(key, &text).ok()?.ends_with(char::is_whitespace).then(|| {
+            format!("{key} ends with white space, which is part of the secret: remove it, unless every copy has it")
+        })
+    };
+    config.secrets().filter_map(warning).collect()
 }
 
 /// As [`resolved`], but with any trailing newline.

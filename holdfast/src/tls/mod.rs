@@ -22,6 +22,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use crate::{Failure, reload::Source, settings::resolved_verbatim};
 use error::TlsError;
+use shared_secret::{SecretKeys, Secrets};
 use validation::{Files, Validated};
 
 /// The protocol of connections between nodes, by its name in the TLS handshake.
@@ -33,6 +34,7 @@ type PeerConfigs = (Arc<ServerConfig>, Arc<ClientConfig>);
 /// TLS of a node.
 struct Tls {
     active: Mutex<Arc<Active>>,
+    secrets: Option<Arc<Secrets>>,
     plain_clients: bool,
     plain_nodes: bool,
     /// Whether a client may complete the handshake without the certificate that `tls.client_ca` asks for.
@@ -46,26 +48,29 @@ struct Tls {
 struct Active {
     /// The certificate and the configuration for clients; none without `tls.certificate`.
     clients: Option<(Validated, Arc<ServerConfig>)>,
+    /// With `cluster.ca`.
     peers: Option<PeerConfigs>,
 }
 
 /// Loads and validates certificates and keys. Their files join `sources`.
 pub(crate) fn open(config: &Config, sources: &mut Vec<Source>) -> Result<Option<Arc<dyn Encryption>>, Failure> {
     let (tls, cluster) = (&config.tls, config.cluster.clone().unwrap_or_default());
-    let secret = cluster
-        .secret
-        .as_ref()
-        .map(|secret| resolved_verbatim("cluster.secret", secret))
-        .transpose()?;
-    let encrypts_nodes = cluster.ca.is_some() || secret.is_some();
+    let keys = |key: &str, text: Option<&str>| -> Result<Option<SecretKeys>, Failure> {
+        let Some(text) = text else { return Ok(None) };
+        let keys = SecretKeys::new(&resolved_verbatim(key, text)?);
+        keys.map(Some)
+            .map_err(|error| Failure::refused(format!("{key}: {error}")))
+    };
+    let current = keys("cluster.secret", cluster.secret.as_deref())?;
+    let previous = keys("cluster.previous_secret", cluster.previous_secret.as_deref())?;
+    let encrypts_nodes = cluster.ca.is_some() || current.is_some();
     if tls.certificate.is_none() && !encrypts_nodes {
         return Ok(None);
     }
-    let peers = secret.map(|secret| shared_secret::configs(&secret)).transpose();
-    let peers = peers.map_err(|error| Failure::refused(format!("cluster.secret: {error}")))?;
     let accepts_plain = |plain: PlainConnections| plain == PlainConnections::Accept;
     let opened = Arc::new(Tls {
-        active: Mutex::new(Arc::new(Active { clients: None, peers })),
+        active: Mutex::default(),
+        secrets: current.map(|current| Arc::new(Secrets { current, previous })),
         plain_clients: tls.certificate.is_none() || accepts_plain(tls.plain),
         plain_nodes: !encrypts_nodes || accepts_plain(cluster.plain),
         admits_uncertified: tls.client_ca_exempt != ClientCaExempt::None,
@@ -112,10 +117,11 @@ impl Tls {
                 tracing::warn!(event = "warning", "{warning}");
             }
         }
-        let peers = match &own.cluster_roots {
-            Some(roots) => Some(configs::for_peers(&own, roots)?),
-            None => current.peers.clone(),
-        };
+        let peers = own
+            .cluster_roots
+            .as_ref()
+            .map(|roots| configs::for_peers(&own, roots))
+            .transpose()?;
         let for_clients = configs::for_clients(&own, self.admits_uncertified)?;
         let clients = Some((own, for_clients));
         *self.active.acquire() = Arc::new(Active { clients, peers });
@@ -151,21 +157,31 @@ impl Encryption for Tls {
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.of_certificate(|own| own.warnings.clone()).unwrap_or_default()
+        let mut warnings = self.of_certificate(|own| own.warnings.clone()).unwrap_or_default();
+        if self.secrets.as_ref().is_some_and(|secrets| secrets.previous.is_some()) {
+            warnings
+                .push("cluster.previous_secret is still accepted: remove it when all nodes have the new one".into());
+        }
+        warnings
     }
 
     fn accept(&self, io: Replayed<TcpStream>) -> BoxFuture<'_, io::Result<(TcpStream, Remote)>> {
         Box::pin(async move {
             let addresses = addresses(io.get_ref())?;
             let started = LazyConfigAcceptor::new(Acceptor::default(), io).await?;
-            let is_node = started
-                .client_hello()
-                .alpn()
-                .is_some_and(|mut protocols| protocols.any(|name| name == NODE_PROTOCOL));
             let active = self.active();
-            let (stream, remote) = match (&active.peers, &active.clients) {
-                (Some((config, _)), _) if is_node => {
-                    let stream = started.into_stream(config.clone()).await;
+            let for_peer = {
+                let hello = started.client_hello();
+                let offered: Vec<&[u8]> = hello.alpn().into_iter().flatten().collect();
+                match &self.secrets {
+                    _ if !offered.contains(&NODE_PROTOCOL) => None,
+                    Some(secrets) => Some(secrets.server(&offered).map_err(io::Error::other)?),
+                    None => active.peers.as_ref().map(|(config, _)| config.clone()),
+                }
+            };
+            let (stream, remote) = match (for_peer, &active.clients) {
+                (Some(config), _) => {
+                    let stream = started.into_stream(config).await;
                     (stream.map_err(|error| explain_peer(&error))?, Remote::Node)
                 }
                 (_, Some((own, config))) => {
@@ -194,12 +210,14 @@ impl Encryption for Tls {
     fn connect<'a>(&'a self, address: &'a str, io: TcpStream) -> BoxFuture<'a, io::Result<TcpStream>> {
         Box::pin(async move {
             let active = self.active();
-            let Some((_, config)) = &active.peers else {
-                return Ok(io);
+            let config = match (&self.secrets, &active.peers) {
+                (Some(secrets), _) => secrets.client().map_err(io::Error::other)?,
+                (None, Some((_, config))) => config.clone(),
+                (None, None) => return Ok(io),
             };
             let name = ServerName::try_from(host(address).to_owned()).map_err(io::Error::other)?;
             let addresses = addresses(&io)?;
-            let stream = TlsConnector::from(config.clone()).connect(name, io).await;
+            let stream = TlsConnector::from(config).connect(name, io).await;
             Ok(TcpStream::carried_by(
                 stream.map_err(|error| explain_peer(&error))?,
                 addresses,

@@ -270,6 +270,12 @@ impl Config {
         setting.field.to_toml(self)?.as_str().map(str::to_owned)
     }
 
+    /// The secrets that are set, each with its setting. References to files and variables are not resolved.
+    pub fn secrets(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let secrets = settings::SETTINGS.iter().filter(|setting| setting.field.is_secret());
+        secrets.filter_map(|setting| Some((setting.key, self.text(setting.key)?)))
+    }
+
     /// The number of voters of each group, if this node creates a cluster.
     #[must_use]
     pub fn voters(&self) -> usize {

@@ -134,6 +134,8 @@ settings! {
         /// Alternative to `cluster.ca`: a secret of at least 32 characters, such as "$CLUSTER_SECRET". It
         /// encrypts and authenticates peer connections without certificates.
         secret: Option<String> = None, Optional(Secret), Same;
+        /// A second secret that peers may use during a rotation.
+        previous_secret: Option<String> = None, Optional(Secret), Local;
         /// Whether peers may connect without TLS: "refuse", or "accept" during a migration.
         plain: PlainConnections = PlainConnections::Refuse,
             OneOf(&[("refuse", PlainConnections::Refuse), ("accept", PlainConnections::Accept)]), Rolling;
@@ -177,6 +179,8 @@ settings! {
         /// Shared secret of at least 32 bytes that verifies JSON Web Tokens signed with HS256, HS384 or HS512, such as
         /// "$JWT_SECRET".
         jwt_secret: Option<String> = None, Optional(Secret), Rolling;
+        /// A second secret that is accepted during a rotation.
+        jwt_previous_secret: Option<String> = None, Optional(Secret), Rolling;
         /// Claim that holds the audience. Amazon Cognito access tokens need "client_id".
         jwt_audience_claim: String = "aud".to_owned(), Text, Rolling;
         /// Claims that hold permissions, as a string or a list. A dot selects a nested claim. The first claim that holds a

@@ -199,6 +199,9 @@ fn encryption(config: &Config, found: &mut Violations) {
     if cluster.ca.is_some() && cluster.secret.is_some() {
         found.add("cluster.secret", "conflicts with cluster.ca: set only one of them");
     }
+    if cluster.previous_secret.is_some() && cluster.secret.is_none() {
+        found.add("cluster.secret", "required with cluster.previous_secret");
+    }
     if cluster.ca.is_some() && tls.certificate.is_none() {
         found.add(
             "tls.certificate",
@@ -209,6 +212,9 @@ fn encryption(config: &Config, found: &mut Violations) {
 
 fn access(config: &Config, found: &mut Violations) {
     let access = &config.access;
+    if access.jwt_previous_secret.is_some() && access.jwt_secret.is_none() {
+        found.add("access.jwt_secret", "required with access.jwt_previous_secret");
+    }
     if access.required == Some(true) && !access.has_rules() {
         let message = "access control is not configured: set access.rules, access.jwt_keys or access.jwt_secret";
         found.add("access.required", message);

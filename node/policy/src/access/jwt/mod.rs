@@ -140,7 +140,8 @@ fn check_signature(token: &str, header: &Header, options: &JwtOptions, keys: Opt
     };
     if header.alg.family() == AlgorithmFamily::Hmac {
         let secret = options.secret.as_ref().ok_or(JwtError::NoSecret)?;
-        return Ok(verify(secret.decoding_key(), JwtError::WrongSecret)?);
+        let verify = |secret: &Secret| verify(secret.decoding_key(), JwtError::WrongSecret);
+        return Ok(verify(secret).or_else(|error| options.previous_secret.as_ref().map_or(Err(error), verify))?);
     }
     if !options.has_public_keys {
         return Err(JwtError::NoPublicKeys.into());

@@ -22,6 +22,8 @@ pub struct JwtOptions {
     pub scope_prefix: String,
     /// Verifies HMAC signatures.
     pub secret: Option<Secret>,
+    /// Verifies them as well, during a rotation.
+    pub previous_secret: Option<Secret>,
     /// Whether a key set is configured.
     pub has_public_keys: bool,
     /// Whether the key set is fetched from another host without TLS.
@@ -38,6 +40,7 @@ impl Default for JwtOptions {
             scope_claims: SCOPE_CLAIMS.map(str::to_owned).into(),
             scope_prefix: String::new(),
             secret: None,
+            previous_secret: None,
             has_public_keys: true,
             keys_are_unprotected: false,
         }
@@ -59,6 +62,7 @@ impl JwtOptions {
             scope_claims: config.jwt_scope_claims.clone(),
             scope_prefix: config.jwt_scope_prefix.clone().unwrap_or_default(),
             secret,
+            previous_secret: config.jwt_previous_secret.as_deref().map(Secret::new).transpose()?,
             has_public_keys: config.jwt_keys.is_some(),
             keys_are_unprotected: config.jwt_keys.as_deref().is_some_and(is_remote_plain_http),
         }))
@@ -79,6 +83,10 @@ impl JwtOptions {
             (
                 self.keys_are_unprotected,
                 "access.jwt_keys is fetched over plain HTTP, so anyone on the network path can replace the keys: use https://",
+            ),
+            (
+                self.previous_secret.is_some(),
+                "access.jwt_previous_secret is still accepted: remove it when the tokens that it signed have expired",
             ),
         ];
         let applicable = warnings.into_iter().filter(|(applies, _)| *applies);
