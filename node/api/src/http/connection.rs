@@ -1,5 +1,7 @@
 //! What is known of the connection that a request came by.
 
+use std::net::IpAddr;
+
 use http::request::Parts;
 
 use crate::budget::ClientId;
@@ -9,6 +11,8 @@ use crate::budget::ClientId;
 pub(crate) struct Origin<'a> {
     /// The client of a request without a token.
     pub(crate) address: ClientId,
+    /// The remote address, for the audit log.
+    pub(crate) ip: Option<IpAddr>,
     /// Called with the client of a request with a token.
     pub(crate) on_authenticated: &'a (dyn Fn(ClientId) + Sync),
 }

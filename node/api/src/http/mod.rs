@@ -10,6 +10,7 @@
 //! | | `follow` | several streams in one response |
 //! | | `starting` | responses before the node has started |
 //! | 4: access | `authorization`, `usage` | tokens and permissions; rate limits |
+//! | | `audit` | the log of destructive and admin requests |
 //! | | `admission` | requests that the listener does not admit |
 //! | 3: responses | `response`, `response_body` | status, headers and body for each outcome |
 //! | | `charged_body` | counts unsent responses against their budget |
@@ -24,6 +25,7 @@
 //! | | `connection`, `console` | properties of the connection; the files of the console |
 
 mod admission;
+mod audit;
 mod authorization;
 mod body;
 mod charged_body;

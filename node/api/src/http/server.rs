@@ -9,6 +9,7 @@ use net::{clock::Clock, rng::RngSource, rt};
 
 use super::{
     admission::NotAdmitted,
+    audit::{Action, AuditRecord},
     authorization::{Credentials, RequestContext, TokenSource, authorize, avoid_forbidden_for_producers, identify},
     connection::Origin,
     console,
@@ -85,6 +86,7 @@ impl Http {
     pub async fn answer(&self, head: &mut Parts, body: impl Body<Data = Bytes> + Unpin) -> Response<ResponseBody> {
         let origin = Origin {
             address: ClientId::default(),
+            ip: None,
             on_authenticated: &|_| {},
         };
         self.answer_from(origin, head, body).await
@@ -237,9 +239,13 @@ impl Http {
         if let Some(client) = context.client {
             (origin.on_authenticated)(client);
         }
-        let cx = Context {
+        let mut cx = Context {
             shared: self.cx.clone(),
             client: context.client.unwrap_or(origin.address),
+            audit: Action::of(head, &request, self.cx.node.config.http.on_snapshot).map(|action| {
+                let account = context.grant.as_ref().map(|grant| &grant.account);
+                Box::new(AuditRecord::new(action, head, account, origin.ip))
+            }),
         };
         let qualified = handlers::wants_qualified(&cx, &head.uri, &request).await?;
         let received = AtomicU64::new(0);
@@ -248,6 +254,9 @@ impl Http {
             received: &received,
         };
         let mut result = handlers::handle(&cx, head, &mut context, request, counted).await;
+        if let Some(record) = cx.audit.take() {
+            record.finish(result.as_ref().map_or_else(|error| error.status, Response::status));
+        }
         if qualified {
             offsets::qualify(&mut result);
         }

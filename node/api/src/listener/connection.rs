@@ -394,6 +394,7 @@ impl Connections {
                 None => {
                     let origin = Origin {
                         address: client.id,
+                        ip: Some(client.address.ip()),
                         on_authenticated: &|client| slot.attribute_to(client),
                     };
                     let responding = pin!(http.answer_from(origin, &mut head, &mut body));

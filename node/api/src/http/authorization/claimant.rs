@@ -8,7 +8,7 @@ use super::{
     bearer, denial,
 };
 use crate::{
-    access::{Access, Account, Denied, Grant, JwtError, Right, Target},
+    access::{Access, Denied, Grant, JwtError, Right, Target},
     stream::{
         StreamName,
         subscription::{Claimant, SubscriptionId, WakeView},
@@ -23,16 +23,7 @@ pub(in crate::http) fn of(head: &Parts, grant: &Grant, wake: &WakeView) -> Claim
             .streams
             .iter()
             .all(|entry| grant.allows(Right::Read, Target::stream(&entry.stream))),
-        client: client(grant),
-    }
-}
-
-/// The identity that all access tokens of a client share; `None` if it is anonymous.
-fn client(grant: &Grant) -> Option<String> {
-    match &grant.account {
-        Account::Token(name) => Some(format!("token:{name}")),
-        Account::Subject(subject) => Some(format!("sub:{subject}")),
-        Account::Bucket(_) | Account::Anonymous => None,
+        client: grant.account.client(),
     }
 }
 
@@ -66,7 +57,7 @@ pub(in crate::http) async fn check(
         is_final: fresh_token.is_none() || !matches!(denied, Denied::Expired | Denied::Jwt(JwtError::Expired)),
         error: denial::unauthenticated(denied),
     })?;
-    if fresh_token.is_some() && client(&grant) != claimant.client {
+    if fresh_token.is_some() && grant.account.client() != claimant.client {
         let error =
             ErrorCode::Forbidden.with_message("access_token does not belong to the client that claimed the wake");
         return Err(Rejection { error, is_final: false });

@@ -50,7 +50,7 @@ pub(super) struct RequestContext {
     pub(super) quotas: Vec<Quota>,
     /// For a live read.
     pub(super) lease: Option<Lease>,
-    /// For a request that asks for its own permissions, or whose handler needs further ones.
+    /// The permissions of the client, for handlers that check further ones.
     pub(super) grant: Option<Arc<Grant>>,
     /// Whether `grant` is that of a token.
     has_token: bool,
@@ -167,16 +167,12 @@ pub(super) async fn authorize(
         let selection = Selection::Streams([stream.clone()].into());
         Lease::new(access.clone(), clock.clone(), token, selection, version, &grant)
     });
-    let keeps_grant = matches!(
-        request,
-        ApiRequest::Subscription(..) | ApiRequest::List(..) | ApiRequest::Follow(_) | ApiRequest::FollowPositions(_)
-    );
     Ok(RequestContext {
         client: ClientId::of_account(&grant.account),
         consumer: Some(consumer),
         quotas: quotas(access, &grant, request),
         lease,
-        grant: keeps_grant.then_some(grant),
+        grant: Some(grant),
         has_token: token.is_some(),
         version,
     })

@@ -40,6 +40,7 @@ pub(super) async fn cluster(
     let answer = match path {
         ClusterPath::Operations if head.method == Method::POST => {
             let order = read_order(cx, head, body).await?;
+            cx.audit(json!(order));
             let accepted = operations.order(order).await.map_err(refused)?;
             return Ok(response::json(StatusCode::ACCEPTED, &json!(accepted)));
         }

@@ -14,6 +14,7 @@ use crate::{
     budget::{Budget, ClientId},
     config::{CacheScope, WriteRouting},
     http::{
+        audit::AuditRecord,
         body::{Bodies, Share},
         counts::Counts,
         errors::ApiError,
@@ -35,6 +36,7 @@ const LARGE_FOLLOWERS: u64 = 4;
 pub(in crate::http) struct Context {
     pub(in crate::http) shared: Arc<Shared>,
     pub(in crate::http) client: ClientId,
+    pub(in crate::http) audit: Option<Box<AuditRecord>>,
 }
 
 impl Deref for Context {
@@ -46,6 +48,13 @@ impl Deref for Context {
 }
 
 impl Context {
+    /// Adds arguments from the request body to the audit log.
+    pub(super) fn audit(&self, detail: impl ToString) {
+        if let Some(record) = &self.audit {
+            record.describe(detail.to_string());
+        }
+    }
+
     pub(super) fn body_budget(&self) -> Share<'_> {
         self.bodies.budget.of(self.client)
     }

@@ -64,6 +64,18 @@ pub enum Account {
     Anonymous,
 }
 
+impl Account {
+    /// The identity that all access tokens of a client share; `None` if it is anonymous.
+    #[must_use]
+    pub fn client(&self) -> Option<String> {
+        match self {
+            Self::Token(name) => Some(format!("token:{name}")),
+            Self::Subject(subject) => Some(format!("sub:{subject}")),
+            Self::Bucket(_) | Self::Anonymous => None,
+        }
+    }
+}
+
 /// A limit that is reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LimitReached {
