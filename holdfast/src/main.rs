@@ -213,6 +213,9 @@ fn run(command: Command) -> ExitCode {
                 args.run(variables, io)
             });
         }
+        Command::Token(TokenCommand::Revoke(args)) if args.file.is_none() => {
+            return run_client(|variables, io| args.run(variables, io));
+        }
         Command::Token(command) => command.run().and_then(print),
         Command::Serve(args) => {
             args.warn_of_ignored_file();

@@ -1,7 +1,8 @@
-//! `holdfast token`: manages the tokens in a rule file, and signs JSON Web Tokens for testing. This file does the I/O.
+//! `holdfast token`: manages static tokens, and signs JSON Web Tokens for testing. This file does the I/O.
 
 mod create;
 mod list;
+mod revoke;
 mod sign;
 
 use std::{
@@ -15,12 +16,13 @@ use std::{
 
 use clap::{Args, Subcommand};
 use net::clock::{Clock, SystemClock};
-use node::access::{NewToken, RevokeError, Rules, SECRET_BYTES, Secret, SigningKey, token_of, without_token};
+use node::access::{NewToken, RevokeError, Revoked, Rules, SECRET_BYTES, Secret, SigningKey, token_of, without_token};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tracing::Level;
 
 use crate::{Failure, log::Notice};
 use create::CreateArgs;
+use revoke::RevokeArgs;
 use sign::SignArgs;
 
 /// Arguments of `holdfast token`.
@@ -30,7 +32,7 @@ pub(crate) enum TokenCommand {
     Create(CreateArgs),
     /// List the tokens in a rule file.
     List(ListArgs),
-    /// Remove a token from a rule file.
+    /// Revoke a token in the whole cluster, permanently. With --file, only remove it from that rule file.
     Revoke(RevokeArgs),
     /// Sign a JSON Web Token for testing, and print it.
     Sign(SignArgs),
@@ -46,17 +48,8 @@ pub(crate) struct ListArgs {
     json: bool,
 }
 
-#[derive(Args)]
-pub(crate) struct RevokeArgs {
-    /// Token name.
-    name: String,
-    /// Rule file (access.rules).
-    #[arg(long, value_name = "FILE")]
-    file: PathBuf,
-}
-
 impl TokenCommand {
-    /// Runs the command, and returns its output.
+    /// Runs a command that sends no request, and returns its output.
     pub(crate) fn run(self) -> Result<String, Failure> {
         match self {
             Self::Create(args) => create(&args),
@@ -106,11 +99,21 @@ fn list(args: &ListArgs) -> Result<String, Failure> {
 }
 
 fn revoke(args: &RevokeArgs) -> Result<String, Failure> {
-    edit(&args.file, false, |before| without_token(before, &args.name))?;
+    let file = args.file.as_ref().ok_or_else(|| Failure::refused("pass --file"))?;
+    edit(file, false, |before| {
+        if !args.force
+            && let Ok(rules) = Rules::parse(before)
+            && let Some(token) = rules.digest_of(&args.name)
+            && rules.is_last_admin(token, &Revoked::new(), SystemClock.now_ms())
+        {
+            return Err(RevokeError::LastAdmin(args.name.clone()));
+        }
+        without_token(before, &args.name)
+    })?;
     Ok(format!(
         "revoked token {:?} in {}; deploy the updated file to every node",
         args.name,
-        args.file.display()
+        file.display()
     ))
 }
 

@@ -8,6 +8,7 @@
 //! | `POST operations/{number}/pause`, `resume`, `cancel` | | [`Accepted`] |
 //! | `GET scrub`, `POST scrub` | | [`ClusterScrub`] |
 //! | `POST transfer-leader`, `trigger-snapshot`, `purge-log` | | [`Acknowledged`] |
+//! | `POST revoke-token` | [`RevokeToken`] | [`TokenRevoked`] |
 //! | `GET subscriptions` | | [`SubscriptionPage`] |
 //! | `POST rotate-webhook-key` | | [`Rotation`] |
 //! | `GET status` | | [`NodeProgress`] is a part of it |
@@ -440,6 +441,23 @@ pub struct Accepted {
 pub struct Checked {
     /// How it would reduce fault tolerance.
     pub warnings: Vec<String>,
+}
+
+/// The request to revoke a static access token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RevokeToken {
+    /// Its name in the rule file of the receiving node, or else its SHA-256 digest.
+    pub name: String,
+}
+
+/// The revocation is committed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenRevoked {
+    /// The digest of the token.
+    pub sha256: String,
+    /// The nodes that have not confirmed it. They apply it when they reach the cluster.
+    pub pending: Vec<NodeId>,
 }
 
 /// The node has begun a task in the background.

@@ -13,4 +13,4 @@ pub mod identity;
 pub mod peer;
 
 use node_model::{ids, stream};
-use node_policy::{config, decision_row};
+use node_policy::{access, config, decision_row};

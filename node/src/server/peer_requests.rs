@@ -36,6 +36,7 @@ impl PeerRequests {
                 Message::Wait => service.mirrors.answer(group, payload).await,
                 Message::Clock => Ok(encode_clock(&service)),
                 Message::Usage => usage_exchange::answer(&service, from, &payload),
+                Message::Revocations => service.revocations.answer(&payload).await,
                 Message::Notice => lifecycle.notices.answer(from, &payload),
                 Message::ReadIndex => service.leaders.answer_read_index(group).await,
                 Message::Reach => answer_reach(&service, operations.followed().as_deref(), &payload).await,

@@ -99,6 +99,7 @@ async fn start_behind(
         entropy: world.entropy.clone(),
         webhooks: world.webhooks,
     }));
+    service.revocations.load().await;
     let process = Arc::new(ProcessSource::new(connections));
     let operations = Arc::new(Operations::new(service.clone(), world.clock.clone()));
     let http = Http::new(

@@ -35,6 +35,7 @@ pub(super) fn spawn_all(
     if !service.access.is_open() {
         spawn_until_shutdown(service, "usage", usage_exchange::tell(service.clone()));
         spawn_until_shutdown(service, "quotas", tasks::forget_idle_quotas(service));
+        spawn_until_shutdown(service, "revocations", tasks::follow_revocations(service));
     }
     spawn_until_shutdown(service, "operations", control_tasks::run_operations(operations));
     spawn_until_shutdown(service, "buckets", tasks::finish_bucket_deletions(service));

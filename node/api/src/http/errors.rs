@@ -122,6 +122,8 @@ error_codes! {
     ForkSourceNotFound = 404 "fork_source_not_found",
     /// the cluster has no operation with this number
     OperationNotFound = 404 "operation_not_found",
+    /// the rule file of this node has no token with this name
+    TokenNotFound = 404 "token_not_found",
     /// the subscription does not exist, or no route below `/v1/stream/__ds/` matches the path
     SubscriptionNotFound = 404 "SUBSCRIPTION_NOT_FOUND",
     /// no route matches the path

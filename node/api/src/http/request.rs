@@ -146,9 +146,13 @@ impl ApiRequest {
 
     /// Makes a read local if it names no `consistency`.
     pub(super) fn read_locally_by_default(&mut self, uri: &Uri) {
-        if query::pairs(uri).any(|(name, _)| name == "consistency") {
-            return;
+        if let Some(local) = self.local_flag() {
+            *local |= !query::pairs(uri).any(|(name, _)| name == "consistency");
         }
+    }
+
+    /// The field of a read that selects local consistency.
+    pub(super) fn local_flag(&mut self) -> Option<&mut bool> {
         match self {
             Self::Read(_, ReadRequest { local, .. })
             | Self::Head(_, HeadRequest { local, .. })
@@ -160,10 +164,10 @@ impl ApiRequest {
                 | SnapshotRequest::Fetch { local, .. }
                 | SnapshotRequest::Bootstrap { local },
                 _,
-            ) => *local = true,
-            Self::Follow(follow) => follow.query.local = true,
-            Self::FollowPositions(options) => options.local = true,
-            _ => {}
+            ) => Some(local),
+            Self::Follow(follow) => Some(&mut follow.query.local),
+            Self::FollowPositions(options) => Some(&mut options.local),
+            _ => None,
         }
     }
 

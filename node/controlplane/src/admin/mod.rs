@@ -49,6 +49,8 @@ struct Status {
     advertise: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    revoked_tokens: Vec<String>,
     #[serde(flatten)]
     node: crate::service::NodeStatus,
     journal: Journal,
@@ -71,6 +73,7 @@ pub fn status(service: &Service, process: &ProcessSource) -> Report {
         version: env!("CARGO_PKG_VERSION"),
         advertise: service.config.advertised().to_owned(),
         warnings: [warnings(service), process.warnings()].concat(),
+        revoked_tokens: service.access.revoked_names(),
         node: service.status(),
         journal: Journal {
             segments: segments.len(),

@@ -20,6 +20,7 @@
 //! | `leftovers` | what crashed requests left behind, and since when |
 //! | `quotas` | room for new streams and bytes where those are limited |
 //! | `register` | versioned values in reserved streams |
+//! | `revocations` | static access tokens that are revoked in the whole cluster |
 //! | `reservations` | what requests hold |
 //! | `scrub` | scrubs that an operator requests |
 //! | `fitness` | whether other voters could lead better than this node |
@@ -63,6 +64,7 @@ mod renewals;
 mod replica_states;
 mod reservations;
 pub mod retention;
+pub mod revocations;
 pub(crate) mod scrub;
 pub(crate) mod snapshots;
 pub mod store_check;
@@ -104,6 +106,7 @@ use log_format::UpgradeUnfinished;
 use mirror::Mirrors;
 use quotas::Quotas;
 use reader::Reader;
+use revocations::Revocations;
 use scrub::Scrubs;
 use store_check::StoreCheck;
 use subscriptions::{Subscriptions, keys::Keys};
@@ -135,6 +138,7 @@ pub struct Service {
     pub reader: Arc<Reader>,
     pub forks: Arc<Forks>,
     pub quotas: Arc<Quotas>,
+    pub revocations: Arc<Revocations>,
     pub scrubs: Arc<Scrubs>,
     pub store_check: Arc<StoreCheck>,
     pub fitness: Arc<FitnessMonitor>,
@@ -198,6 +202,13 @@ impl Service {
         let reader = Arc::new(Reader::new(leaders.clone(), views.clone(), writer.clone()));
         let forks = Arc::new(Forks::new(reader.clone(), buckets.clone()));
         let quotas = Arc::new(Quotas::new(leaders.clone(), reader.clone()));
+        let revocations = Arc::new(Revocations::new(
+            base.access.clone(),
+            base.membership.clone(),
+            reader.clone(),
+            writer.clone(),
+            buckets.clone(),
+        ));
         let scrubs = Arc::new(Scrubs::new(
             base.groups.clone(),
             base.peers.clone(),
@@ -232,6 +243,7 @@ impl Service {
             reader,
             forks,
             quotas,
+            revocations,
             store_check,
             fitness,
             scrubs,

@@ -11,6 +11,10 @@ pub fn forget_idle_quotas(service: &Service) -> Task {
     Box::pin(service.quotas.clone().forget_idle())
 }
 
+pub fn follow_revocations(service: &Service) -> Task {
+    Box::pin(service.revocations.clone().run())
+}
+
 pub fn finish_bucket_deletions(service: &Service) -> Task {
     Box::pin(buckets::finish_deletions(service.buckets.clone()))
 }

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `membership`, `peer_policy` | the membership of the running node: its identity; its side of handshakes |
 //! | `identity_file`, `text_file` | the file `identity` in the data directory; the form of such files |
+//! | `revocations_file` | this node's copy of the revoked access tokens |
 //! | `starts` | tells a data directory from an older copy of it |
 //! | `handshake_result` | the rules by which a node accepts or rejects another one; pure |
 //! | `extension` | what a handshake carries besides the hello |
@@ -47,6 +48,7 @@ mod promises;
 pub mod quarantine;
 mod recovery;
 mod rejection;
+mod revocations_file;
 pub mod roster;
 mod settings;
 mod shared_settings;

@@ -83,6 +83,8 @@ messages! {
     Usage = 0x43, Urgent, "a version byte and the usage" => "empty";
     /// Announces the groups that the sender leads, to a node that does not vote in them.
     Announce = 0x44, Urgent, "`Announcement`" => "empty";
+    /// Exchanges the revoked access tokens of two nodes.
+    Revocations = 0x51, Urgent, "the sender's digests, as JSON" => "those that it lacks, as JSON";
     /// Asks whether the receiver reaches groups that the sender does not.
     Reach = 0x47, Urgent, "the groups, as JSON" => "`Reach` as JSON";
     /// Asks for a health report, or probes the connection.
@@ -146,6 +148,7 @@ mod tests {
         assert_eq!(
             kinds.collect::<Vec<_>>().join(" "),
             "AppendEntries=01 Vote=02 PreVote=03 TransferLeader=04 Compare=05 ReadIndex=40 Clock=41 Notice=42 Usage=43 Announce=44 \
+             Revocations=51 \
              Reach=47 Health=48 Scrub=49 ConfirmQuorum=4a Release=4b Refill=4c Capacity=4d Fitness=4f FindMark=50 \
              SnapshotPiece=81 SnapshotOffer=82 Repair=83 Forward=c0 Query=c1 Wait=c2"
         );

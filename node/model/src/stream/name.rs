@@ -60,6 +60,12 @@ impl StreamName {
         Self::from_parts(RESERVED, "cluster")
     }
 
+    /// The stream that holds the revoked access tokens. Like the roster, it is never tiered.
+    #[must_use]
+    pub fn revocations() -> Self {
+        Self::reserved("revocations")
+    }
+
     /// The stream that holds the webhook signing keys. Like the roster, it is never tiered.
     #[must_use]
     pub fn webhook_keys() -> Self {

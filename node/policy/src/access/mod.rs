@@ -45,7 +45,7 @@ pub use revoke::{RevokeError, without_token};
 pub use rules::{NewToken, Rules};
 pub use rules_error::{EntryError, RulesError, TemplateError};
 pub use scope::{Misspelling, Scope, ScopeError, Target};
-pub use token::{Digest, SECRET_BYTES, token_of};
+pub use token::{Digest, Revoked, SECRET_BYTES, token_of};
 
 use crate::{
     config,
@@ -67,6 +67,9 @@ pub enum Denied {
     /// The rule file does not have this token.
     #[error("unknown token: it is not in the access rules of this node")]
     UnknownToken,
+    /// The cluster has revoked this static token.
+    #[error("the token was revoked: request a new one")]
+    Revoked,
     /// The token has expired.
     #[error("the token has expired: request a new one")]
     Expired,
@@ -102,20 +105,22 @@ pub struct Access {
     pub accounts: Accounts,
 }
 
-/// Rules and keys, with the tokens that were verified under them.
+/// Rules, keys and revocations, with the tokens that were verified under them.
 struct State {
     version: u64,
     rules: Arc<Rules>,
     keys: Option<Arc<KeySet>>,
+    revoked: Arc<Revoked>,
     verified: Mutex<LruCache<Digest, Verified>>,
 }
 
 impl State {
-    fn new(version: u64, rules: Arc<Rules>, keys: Option<Arc<KeySet>>) -> Arc<Self> {
+    fn new(version: u64, rules: Arc<Rules>, keys: Option<Arc<KeySet>>, revoked: Arc<Revoked>) -> Arc<Self> {
         Arc::new(Self {
             version,
             rules,
             keys,
+            revoked,
             verified: Mutex::new(LruCache::unbounded()),
         })
     }
@@ -143,7 +148,7 @@ impl Default for Access {
         Self {
             is_open: true,
             jwt: None,
-            state: Mutex::new(State::new(0, Arc::default(), None)),
+            state: Mutex::new(State::new(0, Arc::default(), None, Arc::default())),
             changed: Notify::new(),
             key_refresh: KeyRefresh::default(),
             accounts: Accounts::default(),
@@ -182,9 +187,57 @@ impl Access {
     /// Replaces the rules.
     pub fn set_rules(&self, rules: Rules) {
         let mut state = self.state.acquire();
-        *state = State::new(state.version + 1, Arc::new(rules), state.keys.clone());
+        *state = State::new(
+            state.version + 1,
+            Arc::new(rules),
+            state.keys.clone(),
+            state.revoked.clone(),
+        );
         drop(state);
         self.changed.notify_waiters();
+    }
+
+    /// The current rules.
+    #[must_use]
+    pub fn rules(&self) -> Arc<Rules> {
+        self.state().rules.clone()
+    }
+
+    /// Identifies the content of the rule file, if there is one.
+    #[must_use]
+    pub fn rules_fingerprint(&self) -> Option<Digest> {
+        self.state().rules.fingerprint
+    }
+
+    /// Rejects these static tokens from now on, whatever the rules say.
+    pub fn revoke(&self, tokens: &Revoked) {
+        let mut state = self.state.acquire();
+        if tokens.is_subset(&state.revoked) {
+            return;
+        }
+        let revoked = Arc::new(&*state.revoked | tokens);
+        *state = State::new(state.version + 1, state.rules.clone(), state.keys.clone(), revoked);
+        drop(state);
+        self.changed.notify_waiters();
+    }
+
+    /// All tokens that were passed to [`Access::revoke`].
+    #[must_use]
+    pub fn revoked(&self) -> Arc<Revoked> {
+        self.state().revoked.clone()
+    }
+
+    /// The sorted names of the revoked tokens that the rule file still has.
+    #[must_use]
+    pub fn revoked_names(&self) -> Vec<String> {
+        let state = self.state();
+        let revoked = state
+            .rules
+            .named()
+            .filter(|(digest, ..)| state.revoked.contains(*digest));
+        let mut names: Vec<String> = revoked.map(|(_, name, _)| name.to_owned()).collect();
+        names.sort();
+        names
     }
 
     /// Replaces the public keys by those in a JWKS, a JWK, PEM text, or a JSON map from key id to certificate. A set without a
@@ -200,7 +253,12 @@ impl Access {
             return Err(error);
         }
         if state.keys.as_ref() != Some(&keys) {
-            *state = State::new(state.version + 1, state.rules.clone(), Some(keys.clone()));
+            *state = State::new(
+                state.version + 1,
+                state.rules.clone(),
+                Some(keys.clone()),
+                state.revoked.clone(),
+            );
             drop(state);
             if let Some(warning) = keys.warning() {
                 tracing::warn!(event = "warning", "{warning}");
@@ -236,7 +294,7 @@ impl Access {
         self.jwt.as_ref().is_some_and(|jwt| jwt.has_public_keys) && self.state().keys.is_none()
     }
 
-    /// Increases whenever the rules or keys change.
+    /// Increases whenever the rules, keys or revocations change.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.state().version
@@ -264,6 +322,7 @@ impl Access {
         };
         let digest = Digest::of(token);
         match (state.rules.tokens.get(&digest), &self.jwt) {
+            (Some(_), _) if state.revoked.contains(&digest) => Err(Denied::Revoked),
             (Some(grant), _) if grant.expires_ms.is_some_and(|expires| expires <= now_ms) => Err(Denied::Expired),
             (Some(grant), _) => Ok(grant.clone()),
             (None, Some(options)) if token.split('.').count() == 3 => state.verify(options, token, digest, now_ms),

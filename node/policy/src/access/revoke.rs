@@ -23,6 +23,9 @@ pub enum RevokeError {
     /// The token of this name is written as an inline table.
     #[error("token {0:?} is not a [[token]] section: remove it with an editor")]
     InlineTable(String),
+    /// No other valid token of the file has `operate`.
+    #[error("{0:?} is the last token with the permission operate: create another one first, or pass --force")]
+    LastAdmin(String),
 }
 
 /// The rule file without the `[[token]]` entry of this name.

@@ -25,8 +25,8 @@ use super::{
     limits::{Account, Limits},
     policy::{self, Policy},
     rules_error::{EntryError, RulesError},
-    scope::{Misspelling, Scope, ScopeError},
-    token::Digest,
+    scope::{Misspelling, Scope, ScopeError, Target},
+    token::{Digest, Revoked},
 };
 use crate::{config::parse_size, stream::StreamName, timestamp};
 
@@ -46,6 +46,8 @@ pub struct Rules {
     pub(super) policy: Policy,
     /// Entries that are valid, but probably mistakes.
     pub(super) warnings: Vec<String>,
+    /// The digest of the file, without its comments and formatting.
+    pub(super) fingerprint: Option<Digest>,
 }
 
 #[derive(Deserialize)]
@@ -113,7 +115,10 @@ impl Rules {
     pub fn parse(text: &str) -> Result<Self, RulesError> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let file: File = toml::from_str(text)?;
-        let mut rules = Self::default();
+        let mut rules = Self {
+            fingerprint: Some(Digest::of(&toml::from_str::<toml::Table>(text)?.to_string())),
+            ..Self::default()
+        };
         for bucket in &file.bucket {
             let added = rules.add_bucket(bucket);
             added.map_err(|error| error.in_entry(format!("bucket {:?}", bucket.name)))?;
@@ -144,13 +149,34 @@ impl Rules {
     /// The grant of each token with its name, sorted by name.
     #[must_use]
     pub fn tokens(&self) -> Vec<(&str, &Grant)> {
-        let named = self.tokens.values().filter_map(|grant| match &grant.account {
-            Account::Token(name) => Some((name.as_str(), &**grant)),
-            _ => None,
-        });
-        let mut named: Vec<_> = named.collect();
+        let mut named: Vec<_> = self.named().map(|(_, name, grant)| (name, grant)).collect();
         named.sort_by_key(|(name, _)| *name);
         named
+    }
+
+    /// The digest of the token with this name.
+    #[must_use]
+    pub fn digest_of(&self, name: &str) -> Option<Digest> {
+        self.named()
+            .find(|(_, known, _)| *known == name)
+            .map(|(digest, ..)| *digest)
+    }
+
+    /// Whether this is the only token with `operate` that is neither expired nor revoked.
+    #[must_use]
+    pub fn is_last_admin(&self, token: Digest, revoked: &Revoked, now_ms: u64) -> bool {
+        let admins = self.tokens.iter().filter(|(digest, grant)| {
+            let is_valid = !revoked.contains(*digest) && grant.expires_ms.is_none_or(|expires| now_ms < expires);
+            is_valid && grant.allows_itself(Right::Operate, Target::Any)
+        });
+        admins.map(|(digest, _)| *digest).eq([token])
+    }
+
+    pub(super) fn named(&self) -> impl Iterator<Item = (&Digest, &str, &Grant)> {
+        self.tokens.iter().filter_map(|(digest, grant)| match &grant.account {
+            Account::Token(name) => Some((digest, name.as_str(), &**grant)),
+            _ => None,
+        })
     }
 
     fn add_token(&mut self, token: &Token) -> Result<(), EntryError> {
@@ -310,7 +336,6 @@ fn size(text: Option<&str>, key: &'static str) -> Result<Option<u64>, EntryError
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::Target;
 
     const TOKEN: &str =
         "[[token]]\nname = \"a\"\nsha256 = \"9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08\"\n";

@@ -1,7 +1,8 @@
 //! Tokens: random texts. Files hold only their digests.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use sha2::{Digest as _, Sha256};
 
 /// The beginning of every token that is made here: it shows what was found where a token was lost.
@@ -47,6 +48,21 @@ impl fmt::Debug for Digest {
         fmt::Display::fmt(self, f)
     }
 }
+
+impl Serialize for Digest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Digest {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::parse(&String::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("invalid SHA-256 digest"))
+    }
+}
+
+/// The static tokens that a cluster has revoked. The set only grows.
+pub type Revoked = BTreeSet<Digest>;
 
 /// The text of a new token.
 #[must_use]

@@ -26,12 +26,13 @@ pub(super) use denial::{avoid_forbidden_for_producers, invalid_wake_token};
 pub(super) use lease::Lease;
 
 use super::{
-    errors::ApiError,
-    request::{ApiRequest, FollowRequest},
+    errors::{ApiError, ErrorCode},
+    request::{ApiRequest, FollowRequest, SubscriptionRequest},
+    routes::ClusterPath,
     usage::{Consumer, FollowUsage, rate_limited},
 };
 use crate::{
-    access::{Access, Grant, Quota, Right, Target},
+    access::{Access, Account, Grant, Quota, Right, Target},
     budget::ClientId,
     config::OnSnapshot,
     service::{Service, follow::Selection},
@@ -134,6 +135,9 @@ pub(super) async fn authorize(
     request: &mut ApiRequest,
 ) -> Result<RequestContext, ApiError> {
     let access = &node.access;
+    if !node.revocations.is_synchronized() {
+        Box::pin(await_revocations(node, clock, head, request)).await?;
+    }
     if matches!(request, ApiRequest::Permissions) {
         let credentials = credentials?;
         let token = credentials.as_ref().and_then(|sent| sent.token_for(Right::Metrics));
@@ -176,6 +180,31 @@ pub(super) async fn authorize(
         has_token: token.is_some(),
         version,
     })
+}
+
+/// Delays a request that relies on a static token until this node knows the revocations from before its start.
+async fn await_revocations(
+    node: &Service,
+    clock: &Arc<dyn Clock>,
+    head: &Parts,
+    request: &mut ApiRequest,
+) -> Result<(), ApiError> {
+    let credentials = Credentials::of(head).ok().flatten();
+    let token = credentials.as_ref().and_then(|sent| sent.token_for(Right::Read));
+    let grant = node.access.grant(token, clock.now_ms());
+    let is_static = grant.is_ok_and(|grant| matches!(grant.account, Account::Token(_)));
+    let needs_quorum = match request {
+        // A wake token contains the access token of its claim.
+        ApiRequest::Subscription(_, SubscriptionRequest::Wake(_)) => true,
+        _ if !is_static => return Ok(()),
+        ApiRequest::Permissions | ApiRequest::Cluster(ClusterPath::Scrub) => false,
+        _ if permissions::is_public(head, request) => return Ok(()),
+        ApiRequest::Admin(_) | ApiRequest::Cluster(_) => !head.method.is_safe(),
+        ApiRequest::ListBuckets(listing) | ApiRequest::ListSubscriptions(listing) => !listing.local,
+        _ => !request.local_flag().is_some_and(|local| *local),
+    };
+    let waited = node.revocations.wait(needs_quorum).await;
+    waited.map_err(|error| ErrorCode::NoLeader.with_message(error.to_string()))
 }
 
 /// The client of a request, unless only its address identifies it.

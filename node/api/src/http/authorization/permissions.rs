@@ -125,6 +125,11 @@ fn check_pattern(grant: &Grant, pattern: &Pattern) -> Result<(), MissingPermissi
     grant.check(Right::Read, target)
 }
 
+/// Whether a request requires no permission.
+pub(super) fn is_public(head: &Parts, request: &ApiRequest) -> bool {
+    primary(&head.method, request).is_none()
+}
+
 fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a>> {
     Some(match request {
         ApiRequest::Preflight

@@ -8,7 +8,7 @@ use http::{Method, StatusCode, header, request::Parts};
 use http_body::Body;
 use serde_json::json;
 
-use super::{context::Context, subscriptions};
+use super::{context::Context, revocation, subscriptions};
 use crate::{
     admin_api::{Accepted, Acknowledged, AdminRequest, Checked, ClusterScrub},
     http::{
@@ -63,6 +63,7 @@ pub(super) async fn cluster(
             };
             json!(accepted)
         }
+        ClusterPath::RevokeToken => json!(revocation::revoke(cx, head, body).await?),
         ClusterPath::TransferLeader => {
             cx.node.groups.give_up_leadership(&Unavailable {
                 full: cx.node.leaders.full_members(),

@@ -7,6 +7,7 @@
 //! | `context` | the state that all handlers share |
 //! | `memory` | runs reads within their budget |
 //! | `plus_signs` | rejects a `+` in a query that was meant as a space |
+//! | `revocation` | revokes a static access token |
 //! | `subscriptions` | subscriptions, their wakes, and the keys of webhooks |
 //! | `admin`, `cluster`, `console`, `permissions` | health and metrics of this node; the admin API; the console; the permissions of a token |
 //! | `buckets`, `listing`, `quotas` | buckets; lists of buckets and streams; quota checks of writes |
@@ -32,6 +33,7 @@ mod plus_signs;
 mod quotas;
 mod read;
 mod retention;
+mod revocation;
 mod snapshots;
 mod subscriptions;
 mod write;

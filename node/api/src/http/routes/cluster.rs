@@ -22,6 +22,8 @@ pub(in crate::http) enum ClusterPath {
     SetState(u64, OperationState),
     /// `/cluster/scrub`
     Scrub,
+    /// `/cluster/revoke-token`
+    RevokeToken,
     /// `/cluster/transfer-leader`
     TransferLeader,
     /// `/cluster/trigger-snapshot` and `/cluster/purge-log`
@@ -49,6 +51,7 @@ impl ClusterPath {
                 Self::SetState(number.parse().ok()?, state)
             }
             ["scrub"] => Self::Scrub,
+            ["revoke-token"] => Self::RevokeToken,
             ["transfer-leader"] => Self::TransferLeader,
             ["trigger-snapshot" | "purge-log"] => Self::Flush,
             ["rotate-webhook-key"] => Self::RotateWebhookKey,
@@ -87,6 +90,7 @@ mod tests {
             ("operations/41/pause", state(OperationState::Paused), "POST"),
             ("operations/41/resume", state(OperationState::Running), "POST"),
             ("operations/41/cancel", state(OperationState::Cancelled), "POST"),
+            ("revoke-token", Some(ClusterPath::RevokeToken), "POST"),
             ("transfer-leader", Some(ClusterPath::TransferLeader), "POST"),
             ("trigger-snapshot", Some(ClusterPath::Flush), "POST"),
             ("purge-log", Some(ClusterPath::Flush), "POST"),

@@ -26,8 +26,16 @@ pub(super) struct Configuration {
 impl Configuration {
     pub(super) fn of(service: &Service) -> Self {
         let needs_store = service.config.server.role != NodeRole::Edge;
+        let mut settings = service.membership.shared_settings();
+        let rules = service
+            .access
+            .rules_fingerprint()
+            .map(|digest| format!("content {:.8}", digest.to_string()));
+        settings
+            .0
+            .insert("access.rules".into(), rules.unwrap_or_else(|| "not set".into()));
         Self {
-            settings: service.membership.shared_settings(),
+            settings,
             store: needs_store.then(|| service.store_check.state()),
             not_admitted: service.membership.not_admitted(),
         }

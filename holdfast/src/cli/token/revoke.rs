@@ -1,0 +1,58 @@
+//! The arguments of `holdfast token revoke`, and the revocation in a cluster.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use http::Request;
+use node::admin_api::{RevokeToken, TokenRevoked};
+use serde_json::{Value, json};
+
+use crate::cli::{
+    IoStreams, ServerArgs, Variables,
+    client::{Server, parse},
+    failure::Failure,
+    retry, target,
+};
+
+#[derive(Args)]
+pub(crate) struct RevokeArgs {
+    /// Token name. Without --file, also the token's sha256 from a rule file.
+    pub(super) name: String,
+    /// Rule file (access.rules) to change. No request is sent.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["url", "json"])]
+    pub(crate) file: Option<PathBuf>,
+    /// Remove even the last token of the file that has the permission operate.
+    #[arg(long, requires = "file")]
+    pub(super) force: bool,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+impl RevokeArgs {
+    /// Revokes the token in the cluster, and returns the exit code.
+    pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
+        self.server
+            .run(variables, io, async |server, io| revoke(&server, &self.name, io).await)
+            .await
+    }
+}
+
+async fn revoke(server: &Server, name: &str, io: &mut IoStreams) -> Result<(), Failure> {
+    let url = target::stream(&server.url, "/cluster/revoke-token")?;
+    let body = json!(RevokeToken { name: name.to_owned() }).to_string();
+    let response = retry::call_with_body(server, || Request::post(&url), body.into(), io).await;
+    let response = response.map_err(|failure| match failure.code() {
+        "token_not_found" => failure,
+        _ => failure.of_new_route("revocations"),
+    })?;
+    if server.json {
+        return io.print(parse::<Value>(response.body())?);
+    }
+    let revoked: TokenRevoked = parse(response.body())?;
+    for node in revoked.pending {
+        io.warn(format_args!(
+            "node {node} has not confirmed the revocation; it applies it when it reaches the cluster"
+        ));
+    }
+    io.print(format_args!("revoked token {name:?} in the cluster"))
+}

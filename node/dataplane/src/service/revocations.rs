@@ -1,0 +1,355 @@
+//! Static access tokens that are revoked in the whole cluster.
+//!
+//! The [`Register`] `__ds/revocations` orders revocations, and is backed up. Every node follows it, and keeps a copy in
+//! a file. Nodes also exchange their copies, which needs no quorum. The set only grows, so copies are merged by union.
+//!
+//! A node may have missed a revocation while it was down. So requests with a static token wait until it is
+//! *synchronized*: it has read the register with a quorum, or else has exchanged copies with peers for [`GRACE`].
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use net::rt::{self, Instant};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, Notify};
+
+use super::{
+    ReadError, WriteError,
+    buckets::{Buckets, Missing},
+    log_format::{self, UpgradeUnfinished},
+    reader::Reader,
+    register::{Register, Update},
+    write::Writer,
+};
+use crate::{
+    access::{Access, Digest, Revoked},
+    cluster::ClusterMembership,
+    config::WriteRouting,
+    expect_outcome,
+    ids::{GroupId, NodeId},
+    peer::{Message, NotExecuted},
+    stream::{LOG_FORMAT_STORAGE, Outcome, StreamName, group_of},
+};
+
+/// The set is stored and sent whole, and its file is limited to 1 MiB.
+const REVOKED_MAX: usize = 10_000;
+
+/// How long a node that starts tries to read the register before it relies on copies.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// The pause between two attempts to synchronize.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often a synchronized node polls the register.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The timeout of a poll, and of an exchange.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why a token is not revoked, or not known to be.
+#[derive(Debug, thiserror::Error)]
+pub enum RevocationError {
+    #[error("this is the last token with the permission operate: add another one to the rule files first")]
+    LastAdmin,
+    #[error("the limit of {REVOKED_MAX} revocations is reached: remove the token from the rule files instead")]
+    Full,
+    #[error("{0}, so some would still accept the token: remove it from the rule files instead")]
+    Upgrade(#[from] UpgradeUnfinished),
+    #[error("the stored revocations are corrupt: {0}")]
+    Corrupt(#[from] serde_json::Error),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
+/// This node may lack revocations.
+#[derive(Debug, thiserror::Error)]
+#[error("this node has not reached its cluster since it started, and cannot tell whether the token is revoked")]
+pub struct NotSynchronized;
+
+/// The value of the register.
+#[derive(Default, Serialize, Deserialize)]
+struct Stored {
+    version: u64,
+    sha256: Revoked,
+}
+
+/// See the [module](self).
+pub struct Revocations {
+    access: Arc<Access>,
+    membership: ClusterMembership,
+    reader: Arc<Reader>,
+    writer: Arc<Writer>,
+    buckets: Arc<Buckets>,
+    register: Register,
+    started: Instant,
+    is_synchronized: AtomicBool,
+    synchronized: Notify,
+    /// How many tokens the file has, if it exists. Locked while it is written.
+    persisted: Arc<Mutex<Option<usize>>>,
+}
+
+impl Revocations {
+    pub(super) fn new(
+        access: Arc<Access>,
+        membership: ClusterMembership,
+        reader: Arc<Reader>,
+        writer: Arc<Writer>,
+        buckets: Arc<Buckets>,
+    ) -> Self {
+        Self {
+            access,
+            membership,
+            reader,
+            writer,
+            buckets,
+            register: Register(StreamName::revocations()),
+            started: Instant::now(),
+            is_synchronized: AtomicBool::new(false),
+            synchronized: Notify::new(),
+            persisted: Arc::default(),
+        }
+    }
+
+    /// Applies this node's copy. It must precede the first request.
+    pub async fn load(&self) {
+        if self.access.is_open() {
+            return;
+        }
+        let membership = self.membership.clone();
+        let read = rt::offload(async move { membership.read_revocations().await }).await;
+        match read.map_err(io::Error::other).flatten() {
+            Ok(Some(revoked)) => {
+                self.access.revoke(&revoked);
+                *self.persisted.lock().await = Some(revoked.len());
+            }
+            Ok(None) => {}
+            Err(error) => tracing::warn!(%error, "cannot read the file `revocations`; rebuilding it from the cluster"),
+        }
+    }
+
+    /// Whether this node knows the revocations from before its start.
+    pub fn is_synchronized(&self) -> bool {
+        self.is_synchronized.load(Ordering::Acquire)
+    }
+
+    /// Waits until this node is synchronized. A request that needs no quorum waits only for the first [`GRACE`] after
+    /// the start, so that an isolated node can be diagnosed, and serves local reads.
+    ///
+    /// # Errors
+    /// If the request needs a quorum, and this node reaches no peer.
+    pub async fn wait(&self, needs_quorum: bool) -> Result<(), NotSynchronized> {
+        let leaders = &self.reader.leaders;
+        let deadline = match needs_quorum && !leaders.is_out_of_reach(self.group()) {
+            true => self.deadline(),
+            false => self.started + GRACE,
+        };
+        let synchronized = self.synchronized.notified();
+        if self.is_synchronized() || rt::timeout_at(deadline, synchronized).await.is_ok() || !needs_quorum {
+            return Ok(());
+        }
+        Err(NotSynchronized)
+    }
+
+    /// Revokes a token, which may be repeated. Returns the nodes that have not confirmed it.
+    ///
+    /// # Errors
+    /// See [`RevocationError`].
+    pub async fn revoke(&self, token: Digest, deadline: Instant) -> Result<Vec<NodeId>, RevocationError> {
+        log_format::wait_for(&self.membership, LOG_FORMAT_STORAGE).await?;
+        self.store(Some(token), deadline).await?;
+        let is_persisted = self.persist().await.is_ok();
+        let own = (self.membership.member_id().node(), is_persisted);
+        let nodes = self.exchange().await.into_iter().chain([own]);
+        Ok(nodes
+            .filter(|(_, has_confirmed)| !has_confirmed)
+            .map(|(node, _)| node)
+            .collect())
+    }
+
+    /// Responds to [`Message::Revocations`].
+    ///
+    /// # Errors
+    /// If the request is malformed, or this node's copy is not reliable.
+    pub async fn answer(&self, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
+        let malformed = |error| NotExecuted(format!("malformed revocations: {error}"));
+        let theirs: Revoked = serde_json::from_slice(payload).map_err(malformed)?;
+        if !self.access.is_open() {
+            self.access.revoke(&theirs);
+            let has_file = self.persist().await.map_err(|error| NotExecuted(error.to_string()))?;
+            // All directories of a restored cluster are new, so at first only the register has its revocations.
+            if !has_file && self.membership.last_restore().is_some() {
+                return Err(NotExecuted(
+                    "this node has not read the restored revocations yet".into(),
+                ));
+            }
+        }
+        let lacking = &*self.access.revoked() - &theirs;
+        Ok(vec![serde_json::to_vec(&lacking).map_err(malformed)?.into()])
+    }
+
+    /// Synchronizes this node, and then follows the register.
+    pub(super) async fn run(self: Arc<Self>) {
+        rt::race(self.read_with_quorum(), self.rely_on_peers()).await;
+        self.is_synchronized.store(true, Ordering::Release);
+        self.synchronized.notify_waiters();
+        let mut seen = (0, 0);
+        loop {
+            if let Err(error) = self.persist().await {
+                tracing::debug!(%error, "failed to write the file `revocations`");
+            }
+            rt::sleep(POLL_INTERVAL).await;
+            let followed = self.follow(&mut seen).await;
+            if followed.is_err() || self.reader.leaders.is_stale(&self.register.0) {
+                self.exchange().await;
+            }
+        }
+    }
+
+    async fn read_with_quorum(&self) {
+        while self.read(false, self.deadline()).await.is_err() {
+            rt::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Keeps an outage of the register's group from spreading to the other groups.
+    async fn rely_on_peers(&self) {
+        let mut first_response = None;
+        loop {
+            rt::sleep(RETRY_INTERVAL).await;
+            if self.exchange().await.iter().any(|(_, has_responded)| *has_responded)
+                && first_response.get_or_insert_with(Instant::now).elapsed() >= GRACE
+            {
+                return;
+            }
+            // The local replica may be ahead of the file. A failure of either step is retried.
+            let _read = self.read(true, Instant::now() + RETRY_INTERVAL).await;
+            let _persisted = self.persist().await;
+        }
+    }
+
+    /// Reads the register if it or this node's copy has changed since they were `seen`.
+    async fn follow(&self, seen: &mut (u64, usize)) -> Result<(), RevocationError> {
+        let deadline = Instant::now() + TIMEOUT;
+        let view = self.reader.views.of(self.group()).until(deadline);
+        let row = view.row(&self.register.0).await.map_err(ReadError::from)?;
+        drop(view);
+        let state = (row.map_or(0, |row| row.tail.0), self.access.revoked().len());
+        if state != *seen {
+            // This also stores the revocations again that a forced recovery has lost.
+            self.store(None, deadline).await?;
+            *seen = state;
+        }
+        Ok(())
+    }
+
+    /// Reads the register, and applies it.
+    async fn read(&self, local: bool, deadline: Instant) -> Result<Stored, RevocationError> {
+        let stored: Stored = match self.reader.last_line(&self.register.0, local, deadline).await? {
+            Some(line) => serde_json::from_slice(&line)?,
+            None => Stored::default(),
+        };
+        self.access.revoke(&stored.sha256);
+        Ok(stored)
+    }
+
+    /// Makes the register and this node's copy equal, with a further token in both.
+    async fn store(&self, token: Option<Digest>, deadline: Instant) -> Result<(), RevocationError> {
+        loop {
+            let stored = self.read(false, deadline).await?;
+            let mut sha256 = Revoked::clone(&self.access.revoked());
+            if let Some(token) = token {
+                let now_ms = self.reader.leaders.groups.wall_clock_ms();
+                if self.access.rules().is_last_admin(token, &sha256, now_ms) {
+                    return Err(RevocationError::LastAdmin);
+                }
+                if sha256.insert(token) && sha256.len() > REVOKED_MAX {
+                    return Err(RevocationError::Full);
+                }
+            }
+            if sha256 == stored.sha256 {
+                return Ok(());
+            }
+            let next = Stored {
+                version: stored.version + 1,
+                sha256,
+            };
+            let line = Bytes::from(serde_json::to_string(&next)? + "\n");
+            let append = self.register.append(next.version, line.clone());
+            let outcome = self.writer.write(append, deadline).await?;
+            match self.register.interpret(&outcome, &line) {
+                Update::Stored(trim) => {
+                    self.access.revoke(&next.sha256);
+                    let _trimmed = self.writer.write(*trim, deadline).await;
+                    return Ok(());
+                }
+                Update::Conflict => {}
+                Update::NoStream => {
+                    let create = self.register.create();
+                    let created = self
+                        .buckets
+                        .create(create, Missing::Made, WriteRouting::Forward, deadline);
+                    expect_outcome!(created.await?, Outcome::Created { .. } | Outcome::Exists { .. } => ())?;
+                }
+                Update::Unexpected => {
+                    let because = format!("unexpected outcome: {outcome:?}");
+                    return Err(WriteError::Unknown { because }.into());
+                }
+            }
+        }
+    }
+
+    /// Exchanges copies with all peers, and returns for each whether it has responded.
+    async fn exchange(&self) -> Vec<(NodeId, bool)> {
+        let peers = &self.reader.leaders.peers;
+        let own = Bytes::from(serde_json::json!(*self.access.revoked()).to_string());
+        let exchanges = peers.known().into_keys().map(|member| {
+            let payload = vec![own.clone()];
+            async move {
+                let response = peers.request(member, Message::Revocations, GroupId(0), payload, TIMEOUT);
+                let has_responded = match response.await {
+                    Ok(lacking) => serde_json::from_slice(&lacking)
+                        .map(|lacking: Revoked| self.access.revoke(&lacking))
+                        .is_ok(),
+                    // No token can be revoked while a member runs an earlier version.
+                    Err(error) => error.is_unknown_kind(),
+                };
+                (member.node(), has_responded)
+            }
+        });
+        join_all(exchanges).await
+    }
+
+    /// Brings the file up to date, and returns whether it exists. Only a restored cluster needs an empty one.
+    async fn persist(&self) -> io::Result<bool> {
+        let mut persisted = self.persisted.clone().lock_owned().await;
+        let (revoked, membership) = (self.access.revoked(), self.membership.clone());
+        let is_needed = !revoked.is_empty() || self.is_synchronized() && membership.last_restore().is_some();
+        if !is_needed || *persisted == Some(revoked.len()) {
+            return Ok(persisted.is_some());
+        }
+        let writing = rt::offload(async move {
+            membership.write_revocations(&revoked).await?;
+            *persisted = Some(revoked.len());
+            Ok(true)
+        });
+        writing.await.map_err(io::Error::other)?
+    }
+
+    fn group(&self) -> GroupId {
+        group_of(&self.register.0, self.reader.leaders.groups.count())
+    }
+
+    fn deadline(&self) -> Instant {
+        Instant::now() + self.reader.leaders.config.http.request_deadline
+    }
+}
