@@ -1,6 +1,6 @@
 //! Encryption of connections, for a server that clients and other nodes connect to. The program supplies it; a simulation needs none.
 
-use std::{fmt::Debug, io};
+use std::{fmt::Debug, io, ops::Range};
 
 use futures_util::future::BoxFuture;
 
@@ -31,6 +31,11 @@ pub trait Encryption: Debug + Send + Sync {
     /// When this node's certificate became valid, in Unix milliseconds.
     fn valid_from_ms(&self) -> Option<u64> {
         None
+    }
+
+    /// The CA certificates on which this node relies: a description of each, and its validity in Unix milliseconds.
+    fn authorities(&self) -> Vec<(String, Range<u64>)> {
+        Vec::new()
     }
 
     /// Defects of the certificates that do not prevent their use.

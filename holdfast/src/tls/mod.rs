@@ -7,7 +7,7 @@ mod error;
 mod shared_secret;
 mod validation;
 
-use std::{fmt, io, net::SocketAddr, sync::Arc};
+use std::{fmt, io, net::SocketAddr, ops::Range, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use net::{
@@ -154,6 +154,10 @@ impl Encryption for Tls {
 
     fn valid_from_ms(&self) -> Option<u64> {
         self.of_certificate(|own| own.valid_from_ms)
+    }
+
+    fn authorities(&self) -> Vec<(String, Range<u64>)> {
+        self.of_certificate(|own| own.authorities.clone()).unwrap_or_default()
     }
 
     fn warnings(&self) -> Vec<String> {

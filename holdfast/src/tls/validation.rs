@@ -1,6 +1,6 @@
 //! The one validation of a node's certificates, for startup, reload and `config check`. It is pure: files and time are passed in.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use rustls::{
     CertificateError, RootCertStore,
@@ -36,6 +36,8 @@ pub(super) struct Validated {
     /// The validity period of the leaf, in Unix milliseconds.
     pub(super) valid_from_ms: u64,
     pub(super) expires_ms: u64,
+    /// The CA certificates in all files, with their validity periods.
+    pub(super) authorities: Vec<(String, Range<u64>)>,
     /// Defects that some clients tolerate.
     pub(super) warnings: Vec<String>,
 }
@@ -67,6 +69,11 @@ pub(super) fn validate(files: Files<'_>, advertised: Option<&str>, now_ms: u64) 
     }
     let valid_from_ms = unix_ms(leaf.validity().not_before);
     let expires_ms = unix_ms(leaf.validity().not_after);
+    let mut authorities = authorities_in("tls.certificate", &chain[1..], now_ms);
+    for (name, file) in [("tls.client_ca", files.client_ca), ("cluster.ca", files.cluster_ca)] {
+        let roots = file.and_then(|file| pem::certificates(file).ok()).unwrap_or_default();
+        authorities.extend(authorities_in(name, &roots, now_ms));
+    }
     Ok(Validated {
         chain,
         key,
@@ -74,8 +81,22 @@ pub(super) fn validate(files: Files<'_>, advertised: Option<&str>, now_ms: u64) 
         cluster_roots,
         valid_from_ms,
         expires_ms,
+        authorities,
         warnings,
     })
+}
+
+/// The certificate that expires last for each subject, unless it has expired: those are reported as defects.
+fn authorities_in(setting: &str, certificates: &[CertificateDer<'_>], now_ms: u64) -> Vec<(String, Range<u64>)> {
+    let mut parsed = pem::parse(certificates);
+    parsed.sort_by_key(|certificate| unix_ms(certificate.validity().not_after));
+    let described = parsed.iter().map(|certificate| {
+        let (subject, validity) = (certificate.subject().to_string(), certificate.validity());
+        let period = unix_ms(validity.not_before)..unix_ms(validity.not_after);
+        (format!("the CA certificate {subject:?} in {setting}"), period)
+    });
+    let latest: BTreeMap<_, _> = described.filter(|(_, period)| now_ms < period.end).collect();
+    latest.into_iter().collect()
 }
 
 /// Rejects a replacement that has lost its intermediate certificate, as when `cert.pem` is installed instead of `fullchain.pem`. The

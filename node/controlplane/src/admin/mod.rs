@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 
 pub use process::{ProcessFigures, ProcessSource};
 pub use ready::{answer_reach, ready_cluster, ready_local, ready_serving, unready_reasons};
+pub(crate) use warnings::expiry_warnings;
 pub use warnings::{credential_warnings, warnings};
 
 use crate::{ids::GroupId, replication::TierSizes, service::Service};

@@ -12,7 +12,13 @@ const EXPIRY_SHARE: u64 = 6;
 /// The earliest warning for a long-lived certificate: 30 days before it expires.
 const EXPIRY_LEAD_MAX_MS: u64 = 30 * 24 * 3600 * 1000;
 
-/// How often the certificate of a running node is checked.
+/// The warning for a static token, whose lifetime is unknown, begins 14 days before it expires.
+const TOKEN_LEAD_MS: u64 = 14 * 24 * 3600 * 1000;
+
+/// The most tokens that get a warning of their own.
+const TOKEN_WARNINGS_MAX: usize = 5;
+
+/// How often the credentials of a running node are checked.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The warnings about this node.
@@ -30,26 +36,34 @@ pub fn credential_warnings(access: &Access, encryption: Option<&dyn Encryption>,
     let mut warnings = access.warnings();
     if let Some(encryption) = encryption {
         warnings.extend(encryption.warnings());
-        warnings.extend(expiry(encryption, now_ms));
     }
+    warnings.extend(expiries(access, encryption, now_ms));
     warnings
 }
 
-/// Logs the expiry warning when it appears or changes while the node runs. Returns at once if the node has no certificate.
+/// The warnings about the credentials of this node that expire soon.
+pub(crate) fn expiry_warnings(service: &Service) -> Vec<String> {
+    expiries(
+        &service.access,
+        service.encryption.as_deref(),
+        service.groups.wall_clock_ms(),
+    )
+}
+
+/// Logs the expiry warnings that appear while the node runs. Returns at once if the node has no credentials.
 pub(super) async fn watch_expiry(service: &Service) {
-    let Some(encryption) = service.encryption.as_deref().filter(|tls| tls.expires_ms().is_some()) else {
+    if service.encryption.is_none() && service.access.is_open() {
         return;
-    };
-    let current = || expiry(encryption, service.groups.wall_clock_ms());
-    // That of the start is logged with the other warnings.
-    let mut logged = current();
+    }
+    // Those of the start are logged with the other warnings.
+    let mut logged = expiry_warnings(service);
     loop {
         rt::sleep(EXPIRY_CHECK_INTERVAL).await;
-        let warning = current();
-        if let Some(warning) = warning.as_ref().filter(|_| warning != logged) {
+        let warnings = expiry_warnings(service);
+        for warning in warnings.iter().filter(|warning| !logged.contains(warning)) {
             tracing::warn!(event = "warning", "{warning}");
         }
-        logged = warning;
+        logged = warnings;
     }
 }
 
@@ -77,14 +91,33 @@ fn exposure(config: &Config, encryption: Option<&dyn Encryption>) -> Option<Stri
     })
 }
 
-fn expiry(encryption: &dyn Encryption, now_ms: u64) -> Option<String> {
-    let expires_ms = encryption.expires_ms()?;
-    let valid_from_ms = encryption.valid_from_ms().unwrap_or_default();
-    is_expiring(valid_from_ms, expires_ms, now_ms).then(|| {
-        let verb = if expires_ms < now_ms { "expired" } else { "expires" };
-        let at = timestamp::format(expires_ms);
-        format!("the certificate in tls.certificate {verb} at {at}: replace the file, which is reloaded automatically")
-    })
+fn expiries(access: &Access, encryption: Option<&dyn Encryption>, now_ms: u64) -> Vec<String> {
+    let own = encryption.and_then(|tls| Some(tls.valid_from_ms().unwrap_or_default()..tls.expires_ms()?));
+    let own = own.map(|validity| ("the certificate in tls.certificate".to_owned(), validity));
+    let mut warnings = Vec::new();
+    for (what, validity) in own
+        .into_iter()
+        .chain(encryption.map(Encryption::authorities).unwrap_or_default())
+    {
+        if is_expiring(validity.start, validity.end, now_ms) {
+            let verb = if validity.end < now_ms { "expired" } else { "expires" };
+            let at = timestamp::format(validity.end);
+            warnings.push(format!(
+                "{what} {verb} at {at}: replace the file, which is reloaded automatically"
+            ));
+        }
+    }
+    let tokens = access.expiring(now_ms..now_ms.saturating_add(TOKEN_LEAD_MS));
+    for (expires_ms, name) in tokens.iter().take(TOKEN_WARNINGS_MAX) {
+        let at = timestamp::format(*expires_ms);
+        warnings.push(format!(
+            "the token {name:?} in access.rules expires at {at}: replace it, if it is still needed"
+        ));
+    }
+    if tokens.len() > TOKEN_WARNINGS_MAX {
+        warnings.push("further tokens in access.rules expire soon: see `holdfast token list`".to_owned());
+    }
+    warnings
 }
 
 /// The alert `HoldfastCertificateExpiring` has the same condition.

@@ -27,7 +27,7 @@ mod template;
 mod tests;
 mod token;
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use lru::LruCache;
 use net::rt::{self, Mutex};
@@ -238,6 +238,23 @@ impl Access {
         let mut names: Vec<String> = revoked.map(|(_, name, _)| name.to_owned()).collect();
         names.sort();
         names
+    }
+
+    /// The expiry and name of the static tokens that expire in this period and are not revoked, earliest first.
+    #[must_use]
+    pub fn expiring(&self, period_ms: Range<u64>) -> Vec<(u64, String)> {
+        let state = self.state();
+        let valid = state
+            .rules
+            .named()
+            .filter(|(digest, ..)| !state.revoked.contains(*digest));
+        let mut expiring: Vec<_> = valid
+            .filter_map(|(_, name, grant)| {
+                Some((grant.expires_ms.filter(|ms| period_ms.contains(ms))?, name.to_owned()))
+            })
+            .collect();
+        expiring.sort();
+        expiring
     }
 
     /// Replaces the public keys by those in a JWKS, a JWK, PEM text, or a JSON map from key id to certificate. A set without a

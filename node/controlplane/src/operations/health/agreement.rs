@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::admin::expiry_warnings;
 use crate::cluster::SharedSettings;
 use crate::config::{NodeRole, is_conflict};
 use crate::ids::NodeId;
@@ -21,6 +22,8 @@ pub(super) struct Configuration {
     store: Option<StoreState>,
     /// Why it rejects nodes that ask to join.
     not_admitted: BTreeMap<NodeId, String>,
+    /// Its warnings about credentials that expire soon.
+    expiring: Vec<String>,
 }
 
 impl Configuration {
@@ -38,6 +41,7 @@ impl Configuration {
             settings,
             store: needs_store.then(|| service.store_check.state()),
             not_admitted: service.membership.not_admitted(),
+            expiring: expiry_warnings(service),
         }
     }
 }
@@ -54,6 +58,7 @@ pub(super) fn disagreements(members: &BTreeMap<NodeId, &Configuration>) -> Disag
     let mut found = Disagreements::default();
     stores(members, &mut found);
     settings(members, &mut found);
+    expiries(members, &mut found);
     let not_admitted: BTreeMap<&NodeId, &String> = members.values().flat_map(|it| &it.not_admitted).collect();
     found.problems.extend(not_admitted.into_values().cloned());
     found
@@ -76,6 +81,20 @@ fn stores(members: &BTreeMap<NodeId, &Configuration>, found: &mut Disagreements)
             _ => {}
         }
     }
+}
+
+fn expiries(members: &BTreeMap<NodeId, &Configuration>, found: &mut Disagreements) {
+    let mut by_warning: BTreeMap<&String, Vec<NodeId>> = BTreeMap::new();
+    for (node, configuration) in members {
+        for warning in &configuration.expiring {
+            by_warning.entry(warning).or_default().push(*node);
+        }
+    }
+    found.warnings.extend(
+        by_warning
+            .iter()
+            .map(|(warning, nodes)| format!("{}: {warning}", named(nodes))),
+    );
 }
 
 fn settings(members: &BTreeMap<NodeId, &Configuration>, found: &mut Disagreements) {
