@@ -60,6 +60,8 @@ pub(crate) struct ClusterArgs {
 enum Command {
     /// Write the configuration, certificates and secrets of a secured cluster, and print how to start it. Sends no requests.
     Init(init::InitArgs),
+    /// Renew the certificates and keys that init wrote, or add a name to them. Keeps the previous files. Sends no requests.
+    Renew(init::renew::RenewArgs),
     #[command(flatten)]
     Request(ClusterCommand),
 }
@@ -182,6 +184,7 @@ impl ClusterArgs {
         let json = self.server.json;
         let result = match (self.command, self.server.server(variables)) {
             (Command::Init(args), _) => init::run(&args, json, &mut io.stdout).await,
+            (Command::Renew(args), _) => init::renew::run(&args, json, &mut io.stdout),
             (Command::Request(command), Ok(server)) => execute(&server, command, is_interactive, &mut io).await,
             (Command::Request(_), Err(failure)) => Err(failure),
         };

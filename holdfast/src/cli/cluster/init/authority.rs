@@ -1,13 +1,15 @@
 //! The private certificate authority of a cluster.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use net::clock::{Clock, SystemClock};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
 };
+use x509_parser::{extensions::GeneralName, pem::parse_x509_pem};
 
+const AUTHORITY_NAME: &str = "Holdfast cluster CA";
 const DAY: Duration = Duration::from_hours(24);
 const AUTHORITY_DAYS: u32 = 3650;
 /// Apple's systems reject a server certificate that is valid for longer.
@@ -19,7 +21,11 @@ pub(super) struct Issued {
     pub(super) key: String,
 }
 
-pub(super) struct Authority(Issuer<'static, KeyPair>);
+pub(super) struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// When its certificate expires, since the Unix epoch.
+    expires: Duration,
+}
 
 /// The parameters of a certificate that is valid from yesterday, for clocks that are behind.
 fn valid_for(days: u32, names: Vec<String>, common_name: &str) -> Result<CertificateParams, Error> {
@@ -32,7 +38,9 @@ fn valid_for(days: u32, names: Vec<String>, common_name: &str) -> Result<Certifi
 }
 
 fn authority_params() -> Result<CertificateParams, Error> {
-    let mut params = valid_for(AUTHORITY_DAYS, Vec::new(), "Holdfast cluster CA")?;
+    let mut params = valid_for(AUTHORITY_DAYS, Vec::new(), AUTHORITY_NAME)?;
+    // The default follows from the key, which a renewal keeps.
+    params.serial_number = Some(SystemClock.now_ms().into());
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)
@@ -51,25 +59,72 @@ impl Authority {
     /// The authority that [`Authority::generate`] made. `None` if the key is invalid, or not that of the certificate.
     pub(super) fn open(root: &Issued) -> Option<Self> {
         let key = KeyPair::from_pem(&root.key).ok()?;
-        let (_, pem) = x509_parser::pem::parse_x509_pem(root.certificate.as_bytes()).ok()?;
-        let matches = *pem.parse_x509().ok()?.public_key().subject_public_key.data == *key.public_key_raw();
-        matches.then_some(Self(Issuer::new(authority_params().ok()?, key)))
+        let (_, pem) = parse_x509_pem(root.certificate.as_bytes()).ok()?;
+        let certificate = pem.parse_x509().ok()?;
+        let matches = *certificate.public_key().subject_public_key.data == *key.public_key_raw();
+        matches.then_some(Self {
+            issuer: Issuer::new(authority_params().ok()?, key),
+            expires: Duration::from_secs(certificate.validity().not_after.timestamp().try_into().ok()?),
+        })
     }
 
-    /// A server certificate for a host, which is also valid on that machine's loopback interface.
-    pub(super) fn issue(&self, host: &str) -> Result<Issued, Error> {
-        let local = ["localhost", "127.0.0.1", "::1"]
+    /// Whether it expires too soon for a node certificate of the full lifetime.
+    pub(super) fn is_expiring(&self) -> bool {
+        self.expires < Duration::from_millis(SystemClock.now_ms()) + DAY * NODE_DAYS
+    }
+
+    /// A new root certificate. It has the same name and key, so that both verify all node certificates.
+    pub(super) fn renew(&mut self) -> Result<String, Error> {
+        let params = authority_params()?;
+        self.expires = Duration::from_secs(params.not_after.unix_timestamp().unsigned_abs());
+        Ok(params.self_signed(self.issuer.key())?.pem())
+    }
+
+    /// A server certificate for these names, which is also valid on the loopback interface.
+    pub(super) fn issue<'a>(&self, hosts: impl IntoIterator<Item = &'a String>) -> Result<Issued, Error> {
+        let mut names = Vec::new();
+        for name in hosts
             .into_iter()
-            .filter(|name| *name != host);
-        let names = [host].into_iter().chain(local).map(str::to_owned).collect();
+            .cloned()
+            .chain(["localhost", "127.0.0.1", "::1"].map(str::to_owned))
+        {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
         let mut params = valid_for(NODE_DAYS, names, "Holdfast node")?;
+        // A node does not load the root, and can warn only of the expiry of its own certificate.
+        params.not_after = params.not_after.min(rcgen::date_time_ymd(1970, 1, 1) + self.expires);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         Ok(Issued {
-            certificate: params.signed_by(&key, &self.0)?.pem(),
+            certificate: params.signed_by(&key, &self.issuer)?.pem(),
             key: key.serialize_pem(),
         })
     }
+}
+
+/// The host names and addresses of a node certificate. `None` if it is invalid, or from another kind of authority.
+pub(super) fn names(certificate: &str) -> Option<Vec<String>> {
+    let (_, pem) = parse_x509_pem(certificate.as_bytes()).ok()?;
+    let certificate = pem.parse_x509().ok()?;
+    if certificate.issuer().iter_common_name().next()?.as_str().ok()? != AUTHORITY_NAME {
+        return None;
+    }
+    let names = &certificate.subject_alternative_name().ok()??.value.general_names;
+    let text = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            Some(
+                v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+                    .ok()?
+                    .to_string(),
+            )
+        }
+        _ => None,
+    };
+    Some(names.iter().filter_map(text).collect())
 }

@@ -1,10 +1,10 @@
-//! The directory of a cluster's files. Nothing in it is ever overwritten, and all of it is private to its owner.
+//! The directory of a cluster's files. It is private to its owner, and nothing in it is replaced without a copy.
 #![expect(clippy::disallowed_methods, reason = "a directory that the command line names")]
 
 use std::{
     fs::{self, DirBuilder, File},
     io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown},
     path::{Path, PathBuf},
 };
 
@@ -62,6 +62,64 @@ pub(super) fn create(planned: &[Planned]) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Replaces files in `directory` and its subdirectories, each atomically. First it copies all of them to a new
+/// directory `previous-N`, which it returns. The paths in `planned` are relative, and the first is empty.
+pub(super) fn replace(directory: &Path, planned: &[Planned]) -> Result<PathBuf, Failure> {
+    let mut number = 1;
+    let previous = loop {
+        match directory.join(format!("previous-{number}")) {
+            taken if exists(&taken) => number += 1,
+            free => break free,
+        }
+    };
+    let mut copies = Vec::new();
+    for (path, files) in planned {
+        let old = files
+            .iter()
+            .map(|(name, _)| Ok((*name, read(&directory.join(path).join(name))?)));
+        copies.push((previous.join(path), old.collect::<Result<_, Failure>>()?));
+    }
+    create(&copies)?;
+    for path in copies.iter().map(|(path, _)| path.as_path()).chain([directory]) {
+        File::open(path)
+            .and_then(|opened| opened.sync_all())
+            .map_err(Failure::local)?;
+    }
+    for (path, files) in planned {
+        for (name, content) in files {
+            let file = directory.join(path).join(name);
+            replace_file(&file, content).map_err(|error| {
+                let (file, previous) = (file.display(), previous.display());
+                let message = format!("{file} cannot be written: {error}; the previous files are in {previous}");
+                Failure::refused("input_output", message)
+            })?;
+        }
+    }
+    Ok(previous)
+}
+
+/// Keeps the owner and mode, so that a node of another user can still read the file.
+fn replace_file(path: &Path, content: &str) -> io::Result<()> {
+    let path = fs::canonicalize(path)?;
+    let (old, new) = (fs::metadata(&path)?, path.with_extension("renewing"));
+    if exists(&new) {
+        fs::remove_file(&new)?;
+    }
+    write_new(&new, content)?;
+    chown(&new, Some(old.uid()), Some(old.gid()))?;
+    fs::set_permissions(&new, old.permissions())?;
+    fs::rename(new, path)
+}
+
+/// Excludes other processes that lock the directory, until the result is dropped.
+pub(super) fn lock(directory: &Path) -> Result<File, Failure> {
+    let opened = File::open(directory).map_err(Failure::local)?;
+    match opened.lock() {
+        Err(error) if error.kind() != io::ErrorKind::Unsupported => Err(Failure::local(error)),
+        _ => Ok(opened),
+    }
 }
 
 fn write_new(path: &Path, content: &str) -> io::Result<()> {

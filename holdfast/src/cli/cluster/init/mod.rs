@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `host` | the addresses on the command line |
 //! | `options` | the flags that become settings |
-//! | `authority` | certificates |
+//! | `authority`, `renew` | certificates; `holdfast cluster renew` |
 //! | `directory` | reading and creating files |
 //! | `instructions` | the commands that it prints |
 
@@ -13,6 +13,7 @@ mod directory;
 mod host;
 mod instructions;
 mod options;
+pub(super) mod renew;
 
 use std::{
     fmt::Write as _,
@@ -90,10 +91,12 @@ pub(super) async fn run(args: &InitArgs, json: bool, out: &mut impl Write) -> Re
         ))
     })?;
     let mut configs = Vec::new();
+    let added_names = renew::added_names(dir, &cluster.nodes);
     for (node, host) in &new {
+        let names = [&host.name].into_iter().chain(&added_names);
         let text = configuration(args, &cluster.template, *node, host, &all)?;
         configs.push(parse(&text).map_err(Failure::misused)?);
-        let Issued { certificate, key } = authority.issue(&host.name).map_err(|error| not_generated(&error))?;
+        let Issued { certificate, key } = authority.issue(names).map_err(|error| not_generated(&error))?;
         let files = vec![
             (CONFIG, text),
             ("node.pem", certificate),
