@@ -47,7 +47,7 @@ impl ImpliedScheme {
         }
         if self.has_token && !is_loopback(url.host().unwrap_or_default()) {
             return Err(Failure::misused(format!(
-                "{address} needs a scheme, because HOLDFAST_TOKEN is set: write https://{address}, or http://{address} to send the \
+                "{address} needs a scheme, because an access token is set: write https://{address}, or http://{address} to send the \
                  token unencrypted"
             )));
         }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, header, request::Builder};
+use http::{HeaderMap, Request, Response, StatusCode, Uri, header, request::Builder};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -20,7 +20,10 @@ use net::rt::{self, Mutex};
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 
-use super::{ServerArgs, Variables, address::ImpliedScheme, failure::Failure, hints, nodes::Nodes, tls::Certificates};
+use super::{
+    ServerArgs, Variables, access_token::AccessToken, address::ImpliedScheme, failure::Failure, hints, nodes::Nodes,
+    tls::Certificates,
+};
 use crate::http_client::{USER_AGENT, origin, redirect, root_cause, tls_error};
 
 /// The server if neither `--url` nor `HOLDFAST_URL` names one.
@@ -54,8 +57,7 @@ pub(super) struct Server {
     pub(super) scheme: ImpliedScheme,
     /// `--json`.
     pub(super) json: bool,
-    /// The header with the token of `HOLDFAST_TOKEN`.
-    authorization: Option<HeaderValue>,
+    pub(super) access_token: Option<AccessToken>,
     certificates: Certificates,
     /// For `http://` and `https://`, each created on first use: only the second needs the system's trust store.
     clients: Mutex<[Option<HttpClient>; 2]>,
@@ -65,21 +67,11 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn new(args: &ServerArgs, variables: Variables) -> Result<Self, Failure> {
-        // A token that was read from a file ends with a line break.
-        let token = variables
-            .token
-            .as_deref()
-            .map(|token| token.trim_start_matches('\u{feff}').trim());
-        let authorization = token.filter(|token| !token.is_empty()).map(|token| {
-            let value = HeaderValue::try_from(format!("Bearer {token}"));
-            let mut value = value.map_err(|_| Failure::misused("HOLDFAST_TOKEN contains control characters"))?;
-            value.set_sensitive(true);
-            Ok(value)
-        });
+        let access_token = AccessToken::new(args.token_file.as_deref(), variables.token.as_deref())?;
         let urls = (!args.url.is_empty()).then(|| args.url.join(",")).or(variables.url);
         let scheme = ImpliedScheme {
             has_certificates: args.ca.is_some() || args.cert.is_some() || variables.ca.is_some(),
-            has_token: authorization.is_some(),
+            has_token: access_token.is_some(),
         };
         let nodes = Nodes::parse(urls.as_deref().unwrap_or(DEFAULT_URL), scheme)?;
         Ok(Self {
@@ -87,7 +79,7 @@ impl Server {
             nodes,
             scheme,
             json: args.json,
-            authorization: authorization.transpose()?,
+            access_token,
             certificates: Certificates::read(args, variables.ca.as_deref())?,
             clients: Mutex::default(),
             was_reached: AtomicBool::new(false),
@@ -162,11 +154,11 @@ impl Server {
             .body(Full::new(body.into()))
             .map_err(|_| Failure::misused("an argument contains characters that HTTP headers do not allow"))?;
         // A request with a wake token keeps it.
-        if let Some(authorization) = &self.authorization {
+        if let Some(access_token) = &self.access_token {
             request
                 .headers_mut()
                 .entry(header::AUTHORIZATION)
-                .or_insert_with(|| authorization.clone());
+                .or_insert_with(|| access_token.header());
         }
         let url = request.uri().clone();
         let mut untried = self.nodes.count();
@@ -231,7 +223,7 @@ impl Server {
             _ if failure.code() == "unauthorized" && !headers.contains_key(header::WWW_AUTHENTICATE) => {
                 failure.with_hint("pass a client certificate with --cert and --key")
             }
-            _ if is_unauthorized && self.authorization.is_none() => failure.with_message(hints::NO_TOKEN),
+            _ if is_unauthorized && self.access_token.is_none() => failure.with_message(hints::NO_TOKEN),
             _ if is_unauthorized && !request.headers().contains_key(header::AUTHORIZATION) => {
                 failure.with_message(format!(
                     "the token is not sent after a redirect to another origin: if you trust {}, use that in --url",

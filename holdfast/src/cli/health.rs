@@ -11,6 +11,7 @@ const CA_HELP: &str = "PEM file of CA certificates. This command does not verify
 /// Arguments of `holdfast health`.
 #[derive(Args, Debug)]
 #[command(mut_arg("url", |arg| arg.help(URL_HELP)), mut_arg("ca", |arg| arg.help(CA_HELP)))]
+#[command(mut_arg("token_file", |arg| arg.hide(true)))]
 pub(crate) struct HealthArgs {
     #[command(flatten)]
     server: ServerArgs,
@@ -18,7 +19,8 @@ pub(crate) struct HealthArgs {
 
 impl HealthArgs {
     /// Runs the command and returns the exit code: 0 if the node can serve clients.
-    pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
+    pub(crate) async fn run(mut self, variables: Variables, io: IoStreams) -> u8 {
+        self.server.token_file = None;
         let variables = Variables {
             token: None,
             ..variables

@@ -14,7 +14,7 @@
 //! | `bench` | measures a server |
 //! | `health` | whether a node can serve clients |
 //! | `token` | manages tokens; needs no server |
-//! | `client`, `nodes`, `retry`, `tls` | HTTP; failover; backoff; certificates |
+//! | `client`, `nodes`, `retry`, `tls`, `access_token` | HTTP; failover; backoff; certificates; the bearer token |
 //! | `target`, `decode`, `units`, `table` | URLs; JSON arrays and server-sent events; durations and sizes; columns |
 //! | `address`, `wildcard` | server addresses without a scheme; `*` in names and prefixes |
 //! | `failure`, `hints` | errors and their exit codes; their messages |
@@ -22,6 +22,7 @@
 //! Exit codes: 0 success; 1 rejected, with the server's code and message; 2 usage error; 3 unknown outcome. Standard output gets the
 //! stream data, standard error everything else, unless `--json` is given.
 
+mod access_token;
 mod address;
 mod append;
 mod bench;
@@ -107,6 +108,9 @@ struct ServerArgs {
     /// With several nodes, repeated or separated by commas, the next is used when one fails.
     #[arg(long, global = true, value_name = "URL")]
     url: Vec<String>,
+    /// File with the access token, instead of HOLDFAST_TOKEN. It is read for each request, so it can be refreshed.
+    #[arg(long, global = true, value_name = "FILE")]
+    token_file: Option<PathBuf>,
     /// PEM file of CA certificates to trust instead of the system's. Default: HOLDFAST_CA.
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::cli::{
+    access_token::AccessToken,
     client::{Server, parse},
     failure::Failure,
     target,
@@ -51,7 +52,7 @@ pub(super) struct WakeLink {
     pub(super) tail_offset: String,
     has_pending: bool,
     pub(super) incarnation: Option<String>,
-    /// `None` if the server supports neither `park` nor `interrupted`.
+    /// `None` if the server supports none of `park`, `interrupted` and `access_token`.
     pub(super) attempt: Option<u64>,
     #[serde(default)]
     pub(super) closed: bool,
@@ -158,7 +159,11 @@ impl<'a> Lease<'a> {
     async fn send(&self, mut body: Value) -> Result<(Instant, Value), Failure> {
         body["wake_id"] = json!(self.wake.wake_id);
         body["generation"] = json!(self.wake.generation);
+        let is_upgraded = self.pending().any(|link| link.attempt.is_some());
+        let access_token = self.server.access_token.as_ref().filter(|_| is_upgraded);
         loop {
+            let fresh_token = access_token.and_then(AccessToken::refreshed);
+            body["access_token"] = json!(fresh_token);
             let request = Request::post(&self.ack_url)
                 .header(header::CONTENT_TYPE, "application/json")
                 .header(header::AUTHORIZATION, format!("Bearer {}", self.wake.token));
@@ -170,6 +175,10 @@ impl<'a> Lease<'a> {
             {
                 Ok(response) => return Ok((sent_at, parse(response.body())?)),
                 Err(failure) if failure.is_transient() => rt::sleep(failure.retry_after().unwrap_or(RETRY_DELAY)).await,
+                // The file may be refreshed while the lease lasts.
+                Err(failure) if fresh_token.is_some() && failure.code() == "unauthorized" => {
+                    rt::sleep(RETRY_DELAY).await
+                }
                 Err(failure) => return Err(failure),
             }
         }
@@ -177,5 +186,8 @@ impl<'a> Lease<'a> {
 }
 
 fn expired() -> Failure {
-    Failure::refused("lease_expired", "the lease expired while the server was unavailable")
+    Failure::refused(
+        "lease_expired",
+        "the lease expired while the server was unavailable or rejected the access token",
+    )
 }
