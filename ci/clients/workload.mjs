@@ -35,8 +35,7 @@ export class Workload {
     const wakeStream = `${name}/wakes`;
     this.#backend = await this.#connect(DEADLINE_MS);
     await Promise.all([written, appended, wakeStream].map((stream) => this.#backend.run("create", { stream })));
-    // Lost claims and a slow machine let leases expire, which counts as a failure. `finish()` lowers the limit.
-    const limits = { leaseMs: 4000, concurrency: 8, maxAttempts: 100 };
+    const limits = { leaseMs: 4000, concurrency: 8, maxAttempts: 4 };
     await this.#backend.run("subscribe", { subscription: name, pattern: `${name}/jobs/*`, wakeStream, ...limits });
     this.#readers = [this.#reader("history", written), this.#reader("follow", written, appended)];
     this.#loops.push(this.#work(this.#backend));
@@ -75,7 +74,7 @@ export class Workload {
   async finish() {
     const { name, cluster, history } = this;
     this.#writing = false;
-    await cluster.send("PATCH", `__ds/subscriptions/${name}`, { max_attempts: 4, lease_ttl_ms: TOKEN_MS });
+    await cluster.send("PATCH", `__ds/subscriptions/${name}`, { lease_ttl_ms: TOKEN_MS });
     const silent = this.#respond(this.#backend, "complete", 10_000, 12_000);
     const writers = [...this.#writers, this.#enqueue("poison"), this.#enqueue("slow"), silent];
     await within(`the writers of ${name}`, Promise.all(writers));

@@ -16,7 +16,7 @@ export interface Append {
 }
 
 /** `crypto.randomUUID` is missing on pages without TLS, and all of `crypto` in React Native. */
-export function producerId(): string {
+export function randomId(): string {
   const words = new Uint32Array(4);
   const random = globalThis.crypto?.getRandomValues(words) ?? words.map(() => Math.random() * 2 ** 32);
   return Array.from(random, (word) => word.toString(36)).join("-");
@@ -69,7 +69,7 @@ export class Producers {
     const isAppend = method === "POST" && (body as ArrayBuffer).byteLength > 0;
     if (!isAppend || new Headers(headers).has("producer-id")) return this.#transport.send(path, call);
     // A new epoch is valid in every stream, whatever became of the previous append.
-    const { id, epoch } = this.#idle.pop() ?? { id: producerId(), epoch: -1 };
+    const { id, epoch } = this.#idle.pop() ?? { id: randomId(), epoch: -1 };
     const append = { id, epoch: epoch + 1, seq: 0 };
     const result = await this.send(path, append, call).finally(() => this.#idle.push(append));
     const isPage = !result.error && result.response.headers.get("content-type")?.startsWith("text/html");

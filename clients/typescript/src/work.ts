@@ -3,6 +3,7 @@ import { DELETED, hasCode, HoldfastError } from "./error.js";
 import { failureOf } from "./job.js";
 import { type Claim, Lease } from "./lease.js";
 import { query, streamPath, subscriptionPath } from "./paths.js";
+import { randomId } from "./producer.js";
 import type { Transport } from "./transport.js";
 import { type Handler, handleWake, type HandlingOptions, logError, validateHandling } from "./wake.js";
 import { onAbort } from "./waiting.js";
@@ -78,8 +79,8 @@ async function claimOrWait(transport: Transport, path: string, wakeStream: strin
   const { headers } = await read({ offset: "now" });
   if (headers.has("stream-closed")) throw new HoldfastError("stream_closed", `the wake stream ${wakeStream} is closed`);
   try {
-    // A claim is not aborted in flight: its streams would stay blocked until the lease expires. They also do if its response is lost.
-    const call = { json: { worker }, idempotent: true, persistent: true, retrySignal: signal };
+    // A claim is not aborted in flight: its streams would stay blocked until the lease expires.
+    const call = { json: { worker, claim_id: randomId() }, idempotent: true, persistent: true, retrySignal: signal };
     const response = await transport.request(`${path}/claim`, call);
     return (await response.json()) as Claim;
   } catch (error) {

@@ -3,7 +3,7 @@ import { Batch, type Data, dataOf, ignorable } from "./batch.js";
 import { DELETED, hasCode, HoldfastError, requirePositive, unknownOutcome } from "./error.js";
 import { type CreateOptions, type Ending, Lifecycle } from "./lifecycle.js";
 import { type CloseReason, isJson, offsetsBefore } from "./message.js";
-import { type Append, hasExactOffset, producerId, type Producers } from "./producer.js";
+import { type Append, hasExactOffset, randomId, type Producers } from "./producer.js";
 import type { Call, Transport } from "./transport.js";
 import { Condition, onAbort } from "./waiting.js";
 
@@ -40,7 +40,7 @@ const ENTRY_BYTES = 16;
 const KEEP_ALIVES_PER_TIMEOUT = 4;
 const KEEP_ALIVE_MAX_MS = 3_600_000;
 
-const newProducer = () => ({ id: producerId(), epoch: 0, seq: 0, abandon: new AbortController() });
+const newProducer = () => ({ id: randomId(), epoch: 0, seq: 0, abandon: new AbortController() });
 
 /** The stored appends are always a prefix of the calls: once an append is rejected, so are all later ones. */
 export class Writer<T = unknown> {

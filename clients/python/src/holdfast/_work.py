@@ -1,6 +1,7 @@
 """A pool of handlers for a pull-wake subscription."""
 
 import asyncio
+import uuid
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -70,7 +71,7 @@ class Pool:
                 raise Interrupted
             try:
                 # A claim is not cancelled in flight: its streams would stay blocked until the lease expires.
-                body = {"worker": self._worker}
+                body = {"worker": self._worker, "claim_id": uuid.uuid4().hex}
                 call = Call("POST", f"{self._path}/claim", body=body, retry_time=FOREVER, stop=self._stopping)
                 return (await self._transport.send(call)).json()
             except HoldfastError as error:

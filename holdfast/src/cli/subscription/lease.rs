@@ -86,13 +86,17 @@ pub(super) struct Lease<'a> {
 }
 
 impl<'a> Lease<'a> {
-    /// Sends one claim.
-    pub(super) async fn claim(server: &'a Server, id: &str, worker: &str) -> Result<Claim<'a>, Failure> {
+    /// Sends one claim. With the `claim_id` of one whose response was lost, it gets the wake of that.
+    pub(super) async fn claim(server: &'a Server, id: &str, worker: &str, claim_id: u64) -> Result<Claim<'a>, Failure> {
         let url = |route| target::subscription(&server.url, id, route);
         let request = Request::post(url("/claim")?).header(header::CONTENT_TYPE, "application/json");
         let claimed_at = Instant::now();
         match server
-            .call_within(CLAIM_TIMEOUT, request, json!({ "worker": worker }).to_string())
+            .call_within(
+                CLAIM_TIMEOUT,
+                request,
+                json!({ "worker": worker, "claim_id": claim_id.to_string() }).to_string(),
+            )
             .await
         {
             Ok(response) => Ok(Claim::Granted(Box::new(Self {

@@ -212,6 +212,7 @@ impl<'a> Worker<'a> {
         };
         let mut io = self.notices.streams();
         let mut retry = new_retry();
+        let claim_id = rt::random_u64();
         loop {
             while self.load.get() >= self.args.concurrency as usize {
                 self.load_has_fallen.notified().await;
@@ -219,7 +220,7 @@ impl<'a> Worker<'a> {
             if self.paused_until.get() > Instant::now() {
                 rt::sleep_until(self.paused_until.get()).await;
             }
-            match self.claim_or_wait().await {
+            match self.claim_or_wait(claim_id).await {
                 Ok(Claim::Granted(lease)) => return Ok(Some(lease)),
                 Ok(Claim::Idle { parked }) if self.args.until_idle => {
                     if parked > 0 && !self.server.json {
@@ -237,11 +238,11 @@ impl<'a> Worker<'a> {
     }
 
     /// Claims a wake. If that yields no lease, returns when the next claim is due.
-    async fn claim_or_wait(&self) -> Result<Claim<'a>, Failure> {
+    async fn claim_or_wait(&self, claim_id: u64) -> Result<Claim<'a>, Failure> {
         let id = &self.args.id;
         // A worker that is not idle probably finds more work, and need not look at the wake stream first.
         if self.args.until_idle || self.load.get() > 0 {
-            match Lease::claim(self.server, id, &self.name).await? {
+            match Lease::claim(self.server, id, &self.name, claim_id).await? {
                 Claim::Later if self.args.until_idle => {
                     let _ = rt::timeout(HELD_POLL_INTERVAL, self.load_has_fallen.notified()).await;
                     return Ok(Claim::Later);
@@ -251,7 +252,7 @@ impl<'a> Worker<'a> {
             }
         }
         let position = self.wake_stream.tail().await?;
-        let claim = Lease::claim(self.server, id, &self.name).await?;
+        let claim = Lease::claim(self.server, id, &self.name, claim_id).await?;
         if !matches!(claim, Claim::Granted(_)) {
             self.wake_stream.wait(id, position).await;
         }

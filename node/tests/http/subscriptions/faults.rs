@@ -172,7 +172,7 @@ fn a_group_with_too_many_commands_in_flight_rejects_claims_and_delays_links() {
         subscribe(server, other.as_str(), json!({ "streams": ["idle"] })).await;
         write(server, &["b"]).await;
 
-        let claim = |ms| subscriptions.claim(&busy, "worker".to_owned(), within_ms(ms));
+        let claim = |ms| subscriptions.claim(&busy, "worker".to_owned(), None, within_ms(ms));
         let suspended = disk.suspend_syncs().await;
         // They stay in flight until they are dropped.
         let mut claims = join_all((0..200).map(|_| claim(50_000)));

@@ -21,6 +21,8 @@ use crate::{
 /// The largest body: twice what [`BATCH_MAX`] of the longest stream paths need.
 pub(in crate::http) const BYTES_MAX: u64 = 2 << 20;
 
+const CLAIM_ID_BYTES_MAX: usize = 256;
+
 /// The most characters of a parser error in a response. It may quote a value of any length.
 const ERROR_CHARS_MAX: usize = 200;
 
@@ -106,8 +108,9 @@ struct LinkBody {
 }
 
 #[derive(Deserialize)]
-struct ClaimBody {
-    worker: String,
+pub(in crate::http) struct ClaimBody {
+    pub(in crate::http) worker: String,
+    pub(in crate::http) claim_id: Option<String>,
 }
 
 /// The body of `ack`, `callback` and `release`.
@@ -253,9 +256,12 @@ pub(in crate::http) fn link(body: &[u8]) -> Result<Vec<StreamName>, ApiError> {
     stream_paths(&object::<LinkBody>(body)?.streams)
 }
 
-/// The name of the worker that claims a wake.
-pub(in crate::http) fn claim(body: &[u8]) -> Result<String, ApiError> {
-    Ok(object::<ClaimBody>(body)?.worker)
+pub(in crate::http) fn claim(body: &[u8]) -> Result<ClaimBody, ApiError> {
+    let claim: ClaimBody = object(body)?;
+    match claim.claim_id.as_ref().map(String::len) {
+        None | Some(1..=CLAIM_ID_BYTES_MAX) => Ok(claim),
+        Some(_) => Err(invalid(format!("claim_id must have 1 to {CLAIM_ID_BYTES_MAX} bytes"))),
+    }
 }
 
 impl WakeBody {

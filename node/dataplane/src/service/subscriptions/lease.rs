@@ -10,14 +10,14 @@ use net::rt::{self, Instant};
 use super::{
     Found, StreamInfo, Subscriptions,
     error::SubscriptionError,
-    queries::{Claimable, Granted, InFlight},
+    queries::{ClaimProgress, Claimable, Granted, InFlight, Prospect},
     router::Freshness,
 };
 use crate::expect_outcome;
 use crate::stream::{
     StreamName,
     subscription::{
-        Ack, Action, BadRequest, Claimant, ControlAction, Link, Operation, PoolAction, StreamFailure, Subscription,
+        Ack, Action, BadRequest, Claimant, ControlAction, Operation, PoolAction, StreamFailure, Subscription,
         SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId, WakeView,
     },
 };
@@ -72,7 +72,7 @@ impl Bearer {
 }
 
 impl Subscriptions {
-    /// Gives a worker the lease of a pull-wake subscription.
+    /// Gives a worker the lease of a pull-wake subscription. A repeated `claim_id` renews and returns the same wake.
     ///
     /// # Errors
     /// See [`SubscriptionError`]. `NoPendingWork` takes account of every append that was acknowledged before the call.
@@ -80,14 +80,17 @@ impl Subscriptions {
         &self,
         id: &SubscriptionId,
         worker: String,
+        claim_id: Option<&str>,
         deadline: Instant,
     ) -> Result<Claimed, SubscriptionError> {
         if worker.is_empty() || worker.len() > WORKER_BYTES_MAX {
             return Err(BadRequest::Worker.into());
         }
         self.require_upgrade().await?;
+        let claim_id = claim_id.filter(|_| self.has_storage_format());
+        let claim = claim_id.map(|claim_id| WakeId::of_claim(&worker, claim_id));
         loop {
-            match Box::pin(self.claim_now(id, &worker, deadline)).await {
+            match Box::pin(self.claim_now(id, &worker, claim, deadline)).await {
                 Err(SubscriptionError::Refused(SubscriptionRefusal::Expiring))
                     if Instant::now() + EXPIRY_POLL_INTERVAL < deadline =>
                 {
@@ -102,20 +105,21 @@ impl Subscriptions {
         &self,
         id: &SubscriptionId,
         worker: &str,
+        claim: Option<WakeId>,
         deadline: Instant,
     ) -> Result<Claimed, SubscriptionError> {
-        let (mut row, mut candidates) = self.claimable(id, deadline).await?;
-        let mut wake = self.try_claim(id, worker, &candidates, deadline).await?;
+        let (mut row, mut prospect) = self.prospect(id, claim, deadline).await?;
+        let mut wake = self.try_claim(id, worker, claim, &prospect, deadline).await?;
         if wake.is_none() {
             self.flush_outboxes(&row, deadline).await?;
-            (row, candidates) = self.claimable(id, deadline).await?;
-            wake = self.try_claim(id, worker, &candidates, deadline).await?;
+            (row, prospect) = self.prospect(id, claim, deadline).await?;
+            wake = self.try_claim(id, worker, claim, &prospect, deadline).await?;
         }
         if let Some(wake) = wake {
             let streams = StreamInfo::of(&wake.streams, self.router.identify(&wake.streams).await);
             return Ok(Claimed { row, wake, streams });
         }
-        if !candidates.is_empty() {
+        if !matches!(&prospect, Prospect::Candidates(links) if links.is_empty()) {
             row = self.router.subscription(id, deadline).await?;
         }
         let is_paused = row.is_paused();
@@ -129,12 +133,38 @@ impl Subscriptions {
         })
     }
 
-    async fn claimable(
+    async fn prospect(
         &self,
         id: &SubscriptionId,
+        claim: Option<WakeId>,
         deadline: Instant,
-    ) -> Result<(Subscription, Vec<Link>), SubscriptionError> {
-        Ok(self.router.read_subscription(id, Claimable, deadline).await??)
+    ) -> Result<(Subscription, Prospect), SubscriptionError> {
+        if let Some(claim) = claim {
+            return Ok(self
+                .router
+                .read_subscription(id, ClaimProgress(claim), deadline)
+                .await??);
+        }
+        let (row, links) = self.router.read_subscription(id, Claimable, deadline).await??;
+        Ok((row, Prospect::Candidates(links)))
+    }
+
+    /// Restarts the lease of a repeated claim, because its worker times it from this attempt. `None`: it has ended.
+    async fn reclaim(
+        &self,
+        id: &SubscriptionId,
+        wake: &WakeView,
+        deadline: Instant,
+    ) -> Result<Option<WakeView>, SubscriptionError> {
+        let renewal = Action::Ack {
+            claims: wake.claims,
+            acks: Vec::new(),
+            done: false,
+        };
+        match self.router.act(id, renewal, deadline).await {
+            Err(SubscriptionError::Refused(SubscriptionRefusal::Fenced)) => Ok(None),
+            renewed => renewed.map(|_| Some(wake.clone())),
+        }
     }
 
     /// Proposes a claim, unless there are no candidates. `None`: no link is ready.
@@ -142,16 +172,19 @@ impl Subscriptions {
         &self,
         id: &SubscriptionId,
         worker: &str,
-        candidates: &[Link],
+        claim: Option<WakeId>,
+        prospect: &Prospect,
         deadline: Instant,
     ) -> Result<Option<WakeView>, SubscriptionError> {
-        if candidates.is_empty() {
-            return Ok(None);
-        }
+        let candidates = match prospect {
+            Prospect::Granted(wake) => return self.reclaim(id, wake, deadline).await,
+            Prospect::Candidates(links) if links.is_empty() => return Ok(None),
+            Prospect::Candidates(links) => links,
+        };
         let observed = self.router.observe(candidates).await;
         let claim = Action::Claim {
             worker: worker.to_owned(),
-            wake_id: WakeId(self.entropy.bytes()),
+            wake_id: claim.unwrap_or_else(|| WakeId(self.entropy.bytes())),
             observed,
         };
         Ok(expect_outcome!(

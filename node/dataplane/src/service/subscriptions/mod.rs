@@ -61,7 +61,10 @@ use super::{
 use crate::{
     access::Access,
     cluster::ClusterMembership,
-    stream::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionId},
+    stream::{
+        LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
+        subscription::SubscriptionId,
+    },
     webhook::Sender,
 };
 use figures::{Counters, Figures};
@@ -130,6 +133,11 @@ impl Subscriptions {
     /// Whether all members can read the commands of log format 10.
     fn has_endings(&self) -> bool {
         self.membership.log_format() >= LOG_FORMAT_ENDINGS
+    }
+
+    /// Whether all members know the commands and queries of log format 11.
+    fn has_storage_format(&self) -> bool {
+        self.membership.log_format() >= LOG_FORMAT_STORAGE
     }
 
     /// Waits until all members support these features of log format 10.

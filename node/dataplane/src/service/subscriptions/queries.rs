@@ -17,8 +17,8 @@ use crate::{
         StreamName, group_of,
         subscription::{
             BATCH_MAX, Change, Lease, Link, Notification, Phase, Queue, Registration, StreamTail, Subscription,
-            SubscriptionCatalog, SubscriptionId, SubscriptionRef, SubscriptionRefusal, Target, WakeClaims, WakeStep,
-            WakeView, Watch, WatchStep,
+            SubscriptionCatalog, SubscriptionId, SubscriptionRef, SubscriptionRefusal, Target, WakeClaims, WakeId,
+            WakeStep, WakeView, Watch, WatchStep,
         },
     },
 };
@@ -28,6 +28,7 @@ pub(in crate::service) const QUERIES: &[Handler] = &[
     Handler::of::<OfSubscription<Links>>(),
     Handler::of::<OfSubscription<Registrations>>(),
     Handler::of::<OfSubscription<Claimable>>(),
+    Handler::of::<OfSubscription<ClaimProgress>>(),
     Handler::of::<OfSubscription<Undelivered>>(),
     Handler::of::<OfSubscription<InFlight>>(),
     Handler::of::<OfSubscription<Granted>>(),
@@ -144,6 +145,34 @@ impl Detail for Claimable {
     fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, moment: Moment<'_>) -> io::Result<Self::Output> {
         let candidates = rows.claimable(moment.catalog, &row, moment.now_ms)?;
         Ok(candidates.map(|candidates| (row, candidates)))
+    }
+}
+
+/// What a claim finds.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Prospect {
+    /// As for [`Claimable`].
+    Candidates(Vec<Link>),
+    /// An earlier attempt has obtained this wake.
+    Granted(WakeView),
+}
+
+/// [`Claimable`] for a claim that its worker may have sent before. Nodes know it since log format 11.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct ClaimProgress(pub(super) WakeId);
+
+impl Detail for ClaimProgress {
+    const NAME: &'static str = "subscription-claim-progress";
+    type Output = Result<(Subscription, Prospect), SubscriptionRefusal>;
+
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, moment: Moment<'_>) -> io::Result<Self::Output> {
+        let Moment { catalog, now_ms } = moment;
+        let is_own = |lease: &&Lease| lease.is_of_claim(self.0) && !lease.wake.is_expired(now_ms);
+        let prospect = match catalog.leases(&row.id).find(is_own) {
+            Some(lease) => Ok(Prospect::Granted(rows.granted(&row, lease)?)),
+            None => rows.claimable(catalog, &row, now_ms)?.map(Prospect::Candidates),
+        };
+        Ok(prospect.map(|prospect| (row, prospect)))
     }
 }
 

@@ -9,7 +9,7 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::aead::{self, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::hmac;
+use ring::{digest, hmac};
 use serde::{Deserialize, Serialize};
 
 use crate::stream::versioned;
@@ -30,6 +30,18 @@ impl fmt::Debug for Secret {
 /// The id of a wake: random bytes. Prints as `w_` and 24 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WakeId(pub [u8; 12]);
+
+impl WakeId {
+    /// The id that all attempts of a worker's claim share. It does not reveal `claim_id`.
+    #[must_use]
+    pub fn of_claim(worker: &str, claim_id: &str) -> Self {
+        let hash = digest::digest(
+            &digest::SHA256,
+            format!("{}:{worker}{claim_id}", worker.len()).as_bytes(),
+        );
+        Self(std::array::from_fn(|at| hash.as_ref()[at]))
+    }
+}
 
 impl fmt::Display for WakeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

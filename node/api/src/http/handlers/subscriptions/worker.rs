@@ -11,7 +11,7 @@ use crate::{
         authorization::{RequestContext, bearer, claimant, invalid_wake_token},
         request::{
             WakeRequest,
-            subscription_body::{self, WakeBody, invalid},
+            subscription_body::{self, ClaimBody, WakeBody, invalid},
         },
         response::{self, HttpResult},
     },
@@ -25,8 +25,12 @@ pub(super) async fn claim(
     id: &SubscriptionId,
     body: impl Body<Data = Bytes>,
 ) -> HttpResult {
-    let worker = subscription_body::claim(&read_body(cx, head, body).await?.0)?;
-    let claimed = cx.node.subscriptions.claim(id, worker, cx.deadline()).await;
+    let ClaimBody { worker, claim_id } = subscription_body::claim(&read_body(cx, head, body).await?.0)?;
+    let claimed = cx
+        .node
+        .subscriptions
+        .claim(id, worker, claim_id.as_deref(), cx.deadline())
+        .await;
     let mut claimed = claimed.map_err(|error| errors::failed(error, head))?;
     if let Some(grant) = &context.grant {
         claimed.bind(claimant::of(head, grant, &claimed.wake));

@@ -100,7 +100,7 @@ impl<S: RowSource> Transaction<'_, S> {
         for lease in self.catalog.leases(&subscription.id) {
             if lease.wake.is_expired(self.now_ms) {
                 expired.push(lease.clone());
-            } else if lease.wake.holder.as_ref().is_some_and(|holder| holder.claim == claim) {
+            } else if lease.is_of_claim(claim) {
                 return self.lease_outcome(subscription, lease);
             }
         }

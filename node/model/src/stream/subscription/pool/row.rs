@@ -7,7 +7,7 @@ use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 use crate::stream::subscription::extension::extended;
 use crate::stream::subscription::{
-    BATCH_MAX, BadRequest, CONCURRENCY_MAX, Config, HELD_MAX, SubscriptionId, Wake, WakeClaims,
+    BATCH_MAX, BadRequest, CONCURRENCY_MAX, Config, HELD_MAX, SubscriptionId, Wake, WakeClaims, WakeId,
 };
 
 /// The [`Progress::retry_ms`] of a parked link.
@@ -279,6 +279,12 @@ impl Lease {
     #[must_use]
     pub fn worker(&self) -> Option<&str> {
         self.wake.holder.as_ref().map(|holder| holder.worker.as_str())
+    }
+
+    /// Whether this claim has obtained it.
+    #[must_use]
+    pub fn is_of_claim(&self, claim: WakeId) -> bool {
+        self.wake.holder.as_ref().is_some_and(|holder| holder.claim == claim)
     }
 
     /// The claims of its token, in this incarnation of its subscription.
