@@ -131,7 +131,12 @@ impl Subscriptions {
     /// Ends a lease that has expired, unless it has been renewed since.
     pub(super) async fn lapse(&self, lease: &Lease, is_interrupted: bool) -> Result<bool, SubscriptionError> {
         let (generation, timer_index) = (lease.generation, lease.timer_index);
+        let is_unanswered = !is_interrupted && !lease.wake.is_delivered;
         let action = match self.has_endings() {
+            true if is_unanswered && self.has_storage_format() => Action::Control(ControlAction::TimeOut {
+                generation,
+                timer_index,
+            }),
             true => Action::Control(ControlAction::Lapse {
                 generation,
                 timer_index,

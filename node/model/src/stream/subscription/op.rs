@@ -12,7 +12,7 @@ use super::token::{Secret, WakeClaims, WakeId};
 use super::view::StreamTail;
 use crate::ids::GroupId;
 use crate::stream::command::{Command, Op};
-use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS};
+use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS};
 use crate::stream::name::{StreamName, group_of};
 use crate::stream::offset::Offset;
 
@@ -132,6 +132,7 @@ impl Action {
             {
                 LOG_FORMAT_ENDINGS
             }
+            Self::Control(ControlAction::TimeOut { .. }) => LOG_FORMAT_STORAGE,
             Self::Pool(PoolAction::Rejected {
                 cause: Cause::Gateway | Cause::Cluster,
                 ..

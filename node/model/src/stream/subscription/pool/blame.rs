@@ -102,14 +102,14 @@ impl Ending<'_> {
             Self::Rejected(_, Cause::Handler | Cause::TooLarge) => EndReason::Rejected,
             Self::Rejected(_, Cause::Unavailable { .. } | Cause::Gateway) => EndReason::Unavailable,
             Self::Rejected(_, Cause::Cluster) | Self::Interrupted => EndReason::Interrupted,
-            Self::Expired => EndReason::Expired,
+            Self::Expired | Self::TimedOut => EndReason::Expired,
             Self::Revoked => EndReason::Revoked,
             Self::Cancelled => EndReason::Cancelled,
         }
     }
 
     fn is_loss(self) -> bool {
-        matches!(self, Self::Expired | Self::Rejected(_, Cause::Gateway))
+        matches!(self, Self::Expired | Self::TimedOut | Self::Rejected(_, Cause::Gateway))
     }
 }
 
@@ -125,7 +125,7 @@ impl<S: RowSource> Transaction<'_, S> {
             .and_then(|progress| progress.failures)
             .map_or(lease.wake.snapshot_index, |failures| failures.last_index);
         let consumer_works = lease.wake.is_delivered || control.answered_index > since_index;
-        // No other stream can show whether the receiver works, but it has accepted the connection.
+        // Decides only for entries of log format 10, in which a webhook without a response is `Expired`.
         let hangs_alone = has_expired && subscription.pending_links == 1;
         if !consumer_works && !hangs_alone {
             return Blame::Elsewhere;

@@ -110,6 +110,13 @@ pub enum ControlAction {
         /// Whether a failover or an outage of the cluster may be the cause.
         is_interrupted: bool,
     },
+    /// Since log format 11: `Lapse` for a webhook that got no response although the cluster was available.
+    TimeOut {
+        /// The generation of its wake.
+        generation: u64,
+        /// As for `Lapse`.
+        timer_index: u64,
+    },
 }
 
 impl Subscription {
@@ -193,13 +200,23 @@ impl<S: RowSource> Transaction<'_, S> {
             ControlAction::Lapse {
                 generation,
                 timer_index,
-                is_interrupted,
+                ..
+            }
+            | ControlAction::TimeOut {
+                generation,
+                timer_index,
             } => {
                 let found = self.view().lease(subscription, *generation)?;
                 if let Some(lease) = found.filter(|lease| lease.timer_index == *timer_index) {
-                    let ending = match &subscription.control {
-                        Some(control) if control.denied.contains(generation) => Ending::Revoked,
-                        _ if *is_interrupted => Ending::Interrupted,
+                    let ending = match (&subscription.control, action) {
+                        (Some(control), _) if control.denied.contains(generation) => Ending::Revoked,
+                        (
+                            _,
+                            ControlAction::Lapse {
+                                is_interrupted: true, ..
+                            },
+                        ) => Ending::Interrupted,
+                        (_, ControlAction::TimeOut { .. }) => Ending::TimedOut,
                         _ => Ending::Expired,
                     };
                     self.end_lease(subscription, &lease, ending)?;

@@ -28,6 +28,8 @@ pub(super) enum Ending<'a> {
     /// Its delivery has failed.
     Rejected(&'a str, Cause),
     Expired,
+    /// Its lease has expired before the webhook responded. A frozen receiver also accepts connections.
+    TimedOut,
     /// Its lease has expired during a failover or an outage of the cluster.
     Interrupted,
     /// The access token of its worker was rejected.
@@ -46,7 +48,7 @@ impl<'a> Ending<'a> {
             Self::Interrupted => "the lease expired during a failover or an outage of the cluster",
             Self::Revoked => "the access token of the worker has expired or is no longer accepted",
             Self::Expired if lease.wake.is_delivered => "the lease expired without an acknowledgement",
-            Self::Expired => "the lease expired before the webhook responded",
+            Self::Expired | Self::TimedOut => "the lease expired before the webhook responded",
         }
     }
 }
@@ -122,7 +124,7 @@ impl Verdict {
             | Ending::Rejected(_, Cause::Cluster) => (false, false),
             Ending::Rejected(_, Cause::Unavailable { .. }) => (true, false),
             Ending::Rejected(_, Cause::TooLarge) if lease.streams > 1 => (true, false),
-            Ending::Rejected(..) | Ending::Expired => (unfinished > 0, has_failed),
+            Ending::Rejected(..) | Ending::Expired | Ending::TimedOut => (unfinished > 0, has_failed),
         };
         Self {
             has_failed,
