@@ -269,8 +269,8 @@ fn trimmed(earliest: Offset) -> ApiError {
 
 /// 410 for a read of the whole state of a stream that has lost its snapshot.
 pub(super) fn incomplete_state(earliest: Offset) -> ApiError {
-    let message = "retention has deleted the snapshot and data after it; publish a new one, or read the rest from \
-                   Stream-Earliest-Offset";
+    let message = "the state is incomplete: retention has deleted the snapshot, or a fork has not inherited it; \
+                   publish a new one, or read the rest from Stream-Earliest-Offset";
     trimmed_with(earliest, message)
 }
 

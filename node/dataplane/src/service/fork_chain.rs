@@ -86,7 +86,7 @@ impl ForkChain {
     }
 
     /// What a fork is based on, with all bytes it may need.
-    async fn source(
+    pub(super) async fn source(
         leaders: &Leaders,
         views: &Views,
         base: &ForkBase,

@@ -318,6 +318,23 @@ impl Reader {
         Ok(chain)
     }
 
+    /// Whether a stream lacks both its first data and a snapshot, although it or one of its sources uses snapshots.
+    ///
+    /// # Errors
+    /// If the source of a fork cannot be read.
+    pub async fn has_incomplete_state(&self, mut row: Arc<StreamRow>, deadline: Instant) -> Result<bool, ReadError> {
+        if row.snapshot.is_some() || row.earliest == Offset(0) {
+            return Ok(false);
+        }
+        while !row.uses_snapshots() {
+            let Some(base) = &row.base else { return Ok(false) };
+            let source = Box::pin(ForkChain::source(&self.leaders, &self.views, base, deadline)).await?;
+            // A source outlives its forks.
+            (_, row) = source.ok_or(ReadError::NotFound)?;
+        }
+        Ok(true)
+    }
+
     /// Looks up a stream to read it, which may prolong its lifetime.
     ///
     /// # Errors

@@ -167,6 +167,9 @@ pub fn apply(state: StateRead<'_>, command: &Command, log_position: LogPosition)
         }
     }
     if let Some(before) = found {
+        if command.options.lifecycle.records_snapshot && !matches!(command.op, Op::Snapshot(_)) {
+            transition.record_snapshot(before);
+        }
         transition.drop_detached_snapshot(before);
     }
     transition

@@ -72,7 +72,8 @@ pub struct LifecycleOptions {
     pub retry_age_s: Option<u32>,
     /// Set by the node that may repeat the command.
     pub request: Option<RequestId>,
-    /// Whether publishing a snapshot sets [`Lifecycle::had_snapshot`](super::Lifecycle::had_snapshot).
+    /// Whether a snapshot sets [`Lifecycle::had_snapshot`](super::Lifecycle::had_snapshot): the one that is published,
+    /// or, since log format 11, the one that any other command finds.
     pub records_snapshot: bool,
 }
 

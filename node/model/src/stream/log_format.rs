@@ -88,6 +88,7 @@ impl Command {
             _ if self.frame_lens().iter().any(Option::is_some) => VERSION_STORAGE,
             Op::Subscription(op) => op.log_format(),
             Op::WakeEvent => VERSION_SUBSCRIPTIONS,
+            op if self.options.lifecycle.records_snapshot && !matches!(op, Op::Snapshot(_)) => VERSION_STORAGE,
             Op::KeepAlive | Op::CloseIdle => VERSION_ENDINGS,
             _ if self.options.lifecycle != LifecycleOptions::default() => VERSION_ENDINGS,
             _ if self.options != WriteOptions::default() => VERSION_HISTORY,

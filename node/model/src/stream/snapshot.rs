@@ -222,6 +222,15 @@ impl BlobChange {
 }
 
 impl Transition {
+    /// Records a snapshot that was published before log format 10.
+    pub(super) fn record_snapshot(&mut self, before: &StreamRow) {
+        if let RowChange::Put(row) = &mut self.row
+            && row.incarnation == before.incarnation
+        {
+            row.lifecycle.had_snapshot |= before.snapshot.is_some();
+        }
+    }
+
     /// Deletes the snapshot with its stream; and when retention deletes bytes after it: then the first byte kept does
     /// not follow it.
     pub(super) fn drop_detached_snapshot(&mut self, before: &StreamRow) {
@@ -242,6 +251,20 @@ impl Transition {
         if is_dropped {
             self.blobs.dropped.push(snapshot.blob);
         }
+    }
+}
+
+impl StreamRow {
+    /// Whether it has a snapshot, or is known to have had one.
+    #[must_use]
+    pub fn uses_snapshots(&self) -> bool {
+        self.snapshot.is_some() || self.lifecycle.had_snapshot
+    }
+
+    /// Whether retention may delete a snapshot of which no record would remain.
+    #[must_use]
+    pub fn has_unrecorded_snapshot(&self) -> bool {
+        self.snapshot.is_some() && !self.lifecycle.had_snapshot && !self.retention.is_none()
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Group;
 use crate::replication::adapter::types::{Envelope, ProposalResponder, Types};
-use crate::stream::{Command, Outcome};
+use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome};
 
 /// Why a proposal has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -85,6 +85,20 @@ impl Group {
             .unwrap_or_else(|rt::Elapsed| Err(ProposeError::deadline_passed()))
     }
 
+    /// Sets the time of a command. One that may delete a snapshot from before log format 10 is made to record it.
+    fn stamp(&self, mut command: Command, now_ms: u64) -> Command {
+        let may_delete_snapshot = match command.op {
+            Op::Expire | Op::SetRetention(_) | Op::Delete(_) => true,
+            // The option enlarges the entry, and a lookup of the row would wait for the group's lock.
+            Op::Append(_) => self.machine.has_unrecorded_snapshots.load(Ordering::Relaxed),
+            _ => false,
+        };
+        command.options.lifecycle.records_snapshot |=
+            may_delete_snapshot && self.machine.cluster.log_format() >= LOG_FORMAT_STORAGE;
+        command.now_ms = now_ms;
+        command
+    }
+
     pub(crate) async fn submit(&self, command: &Command, now_ms: u64) -> Result<Proposal, ProposeError> {
         if self.fatal.reason().is_some() {
             return Err(ProposeError::Stopped);
@@ -106,11 +120,7 @@ impl Group {
             .try_acquire_many_owned(len)
             .map_err(overloaded)?;
         let now_ms = now_ms.max(self.stamped_ms.fetch_max(now_ms, Ordering::AcqRel));
-        let (meta, body) = Command {
-            now_ms,
-            ..command.clone()
-        }
-        .encode();
+        let (meta, body) = self.stamp(command.clone(), now_ms).encode();
         let (responder, answer) = ProposalResponder::new([proposal, bytes]);
         match self
             .raft

@@ -41,7 +41,7 @@ mod write_signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use net::rt::{Mutex, MutexGuard};
 use storage::index::{Batch, Index};
@@ -92,6 +92,8 @@ pub(crate) struct StateMachine {
     /// One past the last entry applied, or a little less. Read without the lock.
     applied_next: AtomicU64,
     pub(crate) release_mark: ReleaseMark,
+    /// Whether a row with an [unrecorded snapshot](StreamRow::has_unrecorded_snapshot) was read since the start.
+    pub(crate) has_unrecorded_snapshots: AtomicBool,
     /// Bytes of streams in the journal.
     hot_bytes: Arc<AtomicU64>,
     pub(crate) limits: Limits,
@@ -255,6 +257,7 @@ impl StateMachine {
             subscription_writes: WriteSignal::default(),
             maintenance_due,
             applied_next,
+            has_unrecorded_snapshots: AtomicBool::new(false),
             hot_bytes,
             limits,
             copying: tokio::sync::Mutex::default(),
@@ -359,13 +362,16 @@ impl StateMachine {
 
     /// The row of a stream, if it exists.
     pub(crate) fn row(&self, state: &mut GroupState, name: &StreamName) -> io::Result<Option<Arc<StreamRow>>> {
-        if let Some(row) = state.row_cache.get(name) {
-            return Ok(Some(row.clone()));
+        let mut row = state.row_cache.get(name).cloned();
+        if row.is_none() {
+            let rows = self.rows(state);
+            row = rows.get(&rows.stream_key(name), StreamRow::decode)?.map(Arc::new);
+            if let Some(row) = &row {
+                state.cache_row(name, row.clone());
+            }
         }
-        let rows = self.rows(state);
-        let row = rows.get(&rows.stream_key(name), StreamRow::decode)?.map(Arc::new);
-        if let Some(row) = &row {
-            state.cache_row(name, row.clone());
+        if row.as_deref().is_some_and(StreamRow::has_unrecorded_snapshot) {
+            self.has_unrecorded_snapshots.store(true, Ordering::Relaxed);
         }
         Ok(row)
     }

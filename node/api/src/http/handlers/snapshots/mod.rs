@@ -91,7 +91,8 @@ pub(super) async fn read(cx: &Context, stream: &StreamName, read: &ReadRequest) 
             // A snapshot that was published meanwhile may have allowed a trim, which the response would silently skip.
             let now = cx.node.reader.look(stream, true, cx.deadline()).await;
             let now = now.map_err(refusal::read_failed)?;
-            if now.snapshot.is_none() && !now.lifecycle.had_snapshot {
+            let is_incomplete = cx.node.reader.has_incomplete_state(now.clone(), cx.deadline()).await;
+            if now.snapshot.is_none() && !is_incomplete.map_err(refusal::read_failed)? {
                 return Ok(response);
             }
             continue;

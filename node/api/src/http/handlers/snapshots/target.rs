@@ -55,14 +55,16 @@ impl Target {
         Ok((row, blob, rest))
     }
 
-    /// As [`Target::bootstrap`], but fails if retention has deleted the snapshot: the rest would look complete.
+    /// As [`Target::bootstrap`], but fails if retention has deleted the snapshot, or a fork has not inherited it: the
+    /// rest would look complete.
     pub(super) async fn complete_state(
         &self,
         cx: &Context,
         local: bool,
     ) -> Result<(Arc<StreamRow>, Option<Reading>, Reading), ApiError> {
         let (row, blob, rest) = self.bootstrap(cx, local).await?;
-        if blob.is_none() && row.lifecycle.had_snapshot {
+        let is_incomplete = cx.node.reader.has_incomplete_state(row.clone(), cx.deadline()).await;
+        if is_incomplete.map_err(refusal::read_failed)? {
             return Err(refusal::incomplete_state(row.earliest).with_token(Some(rest.token())));
         }
         Ok((row, blob, rest))
