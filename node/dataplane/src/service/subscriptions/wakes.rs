@@ -31,6 +31,10 @@ pub(super) const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The pause after a step that changed nothing, so that a stale replica or a clock that went back causes no busy loop.
 const IDLE_PAUSE: Duration = Duration::from_millis(20);
 
+/// The shortest interval between two wake events of a subscription. Each costs three log entries and reaches all idle
+/// workers, while busy ones claim without it.
+const EVENT_INTERVAL: Duration = Duration::from_millis(10);
+
 /// A leader that finds an expired lease so late was not running in time, in milliseconds.
 const EXPIRY_LATE_MS: u64 = 1000;
 
@@ -70,7 +74,11 @@ impl Subscriptions {
         let has_advanced = match self.due(&id)? {
             None => false,
             Some((_, WakeStep::Expire)) => Box::pin(self.expire(&id, Action::Expire { jitter: self.jitter() })).await?,
-            Some((row, _)) if !row.config.is_webhook() => Box::pin(self.wake(&row)).await?,
+            Some((row, _)) if !row.config.is_webhook() => {
+                let has_woken = Box::pin(self.wake(&row)).await?;
+                rt::sleep(EVENT_INTERVAL).await;
+                has_woken
+            }
             // Many subscriptions may wait here, so the rest is boxed.
             Some((row, _)) => match self
                 .wait_for_slot(&row, |now| Ok(has_leases(now) == has_leases(&row)))

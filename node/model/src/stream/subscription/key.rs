@@ -33,6 +33,14 @@ impl SubscriptionRow {
     /// The prefix of the keys of all [`Change`](super::Change) rows.
     pub const OUTBOX_PREFIX: &[u8] = &[Table::Change as u8];
 
+    /// Whether `from..to` begins in a [`Queue`] of one subscription, and ends with it.
+    #[must_use]
+    pub fn is_queue_range(from: &[u8], to: &[u8]) -> bool {
+        let tables = [Table::Pending, Table::Deferred, Table::Backlog].map(|table| table as u8);
+        let prefix = from.split(|byte| *byte == 0).next().unwrap_or_default();
+        prefix.first().is_some_and(|table| tables.contains(table)) && matches!(to.strip_prefix(prefix), Some([1]))
+    }
+
     /// Its key among the subscription rows of its group. The first byte is below `0xff`.
     #[must_use]
     pub fn key(&self) -> Vec<u8> {

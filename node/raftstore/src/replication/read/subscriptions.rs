@@ -20,7 +20,7 @@ impl GroupView {
         read: impl FnOnce(&SubscriptionView<'_>, &SubscriptionCatalog) -> io::Result<T>,
     ) -> io::Result<T> {
         let state = self.machine.state();
-        let source = SubscriptionSource::new(self.machine.rows(&state), Some(&state.backlog.outbox));
+        let source = SubscriptionSource::new(self.machine.rows(&state), Some(&state.backlog));
         read(&View::new(&source), &state.subscriptions)
     }
 

@@ -3,6 +3,8 @@
 //! A deleted row stays in the index as a tombstone until it is compacted, and a scan passes over every tombstone in its range. Polling a
 //! queue from its beginning would therefore cost as much as all work done before. The backlog observes every batch that changes a queue.
 
+mod fronts;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Bound::{Included, Unbounded};
@@ -10,6 +12,7 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 use storage::index::{Batch, Change, Index, Page};
 
+use self::fronts::Fronts;
 use super::rows::Rows;
 use crate::ids::GroupId;
 use crate::keys::KeyRange;
@@ -21,6 +24,7 @@ pub(crate) struct Backlog {
     pub(crate) unconfirmed_references: Queue,
     pub(crate) bucket_deletions: Queue,
     pub(crate) outbox: Queue,
+    pub(crate) link_queues: Fronts,
     pub(crate) deadlines: Schedule,
 }
 
@@ -34,6 +38,7 @@ impl Backlog {
             unconfirmed_references: queue(KeyRange::unconfirmed_references)?,
             bucket_deletions: queue(KeyRange::deleting)?,
             outbox: queue(KeyRange::outbox)?,
+            link_queues: Fronts::default(),
             deadlines: Schedule::new(KeyRange::deadlines(rows.group, rows.generation, u64::MAX)),
         })
     }
@@ -46,6 +51,7 @@ impl Backlog {
             self.unconfirmed_references.observe(change);
             self.bucket_deletions.observe(change);
             self.outbox.observe(change);
+            self.link_queues.observe(change);
             self.deadlines.observe(change);
         }
     }

@@ -10,28 +10,30 @@ use bytes::Bytes;
 use storage::index::Batch;
 
 use super::GroupState;
-use super::backlog::Queue;
+use super::backlog::Backlog;
 use super::changes::{ChangedStream, Changes};
 use super::rows::Rows;
 use crate::keys::KeyRange;
-use crate::stream::subscription::{RowSource, RowWrites, StreamTail, SubscriptionCatalog, SubscriptionOp, Transaction};
+use crate::stream::subscription::{
+    RowSource, RowWrites, StreamTail, SubscriptionCatalog, SubscriptionOp, SubscriptionRow, Transaction,
+};
 use crate::stream::{Command, Op, Outcome, StreamName, StreamRow};
 
 /// The rows of subscriptions in the index of one group.
 pub struct SubscriptionSource<'a> {
     rows: Rows<'a>,
-    /// The keys of the outbox. Without them, a scan of it passes over the tombstones of all entries that were drained.
-    outbox: Option<&'a Queue>,
+    /// Serves the scans of the outbox and of the queues of links.
+    backlog: Option<&'a Backlog>,
     /// Streams that the current batch has changed.
     changed: Option<&'a BTreeMap<StreamName, ChangedStream>>,
 }
 
 impl<'a> SubscriptionSource<'a> {
     /// The rows as of the last batch that was written.
-    pub(crate) fn new(rows: Rows<'a>, outbox: Option<&'a Queue>) -> Self {
+    pub(crate) fn new(rows: Rows<'a>, backlog: Option<&'a Backlog>) -> Self {
         Self {
             rows,
-            outbox,
+            backlog,
             changed: None,
         }
     }
@@ -59,7 +61,11 @@ impl RowSource for SubscriptionSource<'_> {
             from: self.rows.subscription_key(from),
             to: self.rows.subscription_key(to),
         };
-        if let Some(outbox) = self.outbox.filter(|outbox| outbox.covers(&range)) {
+        if let Some(backlog) = self.backlog.filter(|_| SubscriptionRow::is_queue_range(from, to)) {
+            return backlog.link_queues.scan(index, range, limit);
+        }
+        let outbox = self.backlog.map(|backlog| &backlog.outbox);
+        if let Some(outbox) = outbox.filter(|outbox| outbox.covers(&range)) {
             let keys = outbox.keys_from(&range.from).take_while(|key| range.contains(key));
             return keys.filter_map(|key| index.get(key).transpose()).take(limit).collect();
         }
@@ -145,7 +151,7 @@ impl Changes<'_> {
     ) -> T {
         let source = SubscriptionSource {
             rows: self.rows,
-            outbox: Some(&state.backlog.outbox),
+            backlog: Some(&state.backlog),
             changed: Some(&self.streams),
         };
         let now_ms = state.position.last_now_ms;
