@@ -9,6 +9,7 @@ mod state_offsets;
 use std::{collections::VecDeque, io::Write as _};
 
 use bytes::{Buf as _, Bytes};
+use memchr::{memchr, memchr_iter, memrchr};
 use net::rt::{self, Quantum};
 
 pub(super) use state_offsets::StateOffsets;
@@ -48,8 +49,7 @@ impl Form {
 
     /// An upper bound of what [`encode`] writes for these pieces, unless a message repeats the name `headers`.
     pub(super) fn max_len(self, pieces: &[Bytes]) -> usize {
-        let bytes = pieces.iter().flat_map(|piece| piece.iter());
-        let messages = bytes.filter(|byte| **byte == json::END).count();
+        let messages: usize = pieces.iter().map(|piece| memchr_iter(json::END, piece).count()).sum();
         let overhead =
             usize::from(self.envelope) * OVERHEAD_MAX + usize::from(self.state_offsets) * state_offsets::OVERHEAD_MAX;
         pieces.iter().map(Bytes::len).sum::<usize>() + messages * overhead + "[]".len()
@@ -75,10 +75,38 @@ pub(super) fn encode(reading: &Reading, from: Offset, pieces: &[Bytes], form: Fo
     Some(())
 }
 
+/// Formats offsets as JSON strings. It keeps the last one, which the next message usually repeats.
+struct QuotedOffsets {
+    qualifier: Option<IncarnationToken>,
+    last: Offset,
+    text: Vec<u8>,
+}
+
+impl QuotedOffsets {
+    fn new(qualifier: Option<IncarnationToken>) -> Self {
+        Self {
+            qualifier,
+            last: Offset(0),
+            text: Vec::new(),
+        }
+    }
+
+    fn of(&mut self, offset: Offset) -> &[u8] {
+        if self.text.is_empty() || self.last != offset {
+            self.last = offset;
+            self.text.clear();
+            let written = write!(self.text, "\"{}\"", PrintedOffset(offset, self.qualifier));
+            debug_assert!(written.is_ok(), "a write to memory failed");
+        }
+        &self.text
+    }
+}
+
 /// Encodes one array.
 pub(super) struct Encoder {
     form: Form,
-    state_offsets: Option<StateOffsets>,
+    state_offsets: Option<Box<StateOffsets>>,
+    quoted: QuotedOffsets,
     /// Fetched bytes that are not encoded yet.
     piece: Bytes,
     /// The offset of these.
@@ -104,7 +132,8 @@ impl Encoder {
     pub(super) fn new(form: Form) -> Self {
         Self {
             form,
-            state_offsets: form.state_offsets.then(|| StateOffsets::new(form.qualifier)),
+            state_offsets: form.state_offsets.then(|| Box::new(StateOffsets::new(form.qualifier))),
+            quoted: QuotedOffsets::new(form.qualifier),
             piece: Bytes::new(),
             at: Offset(0),
             state: State::Start,
@@ -129,6 +158,7 @@ impl Encoder {
                 self.at = reading.at();
                 self.piece = reading.next().await?;
             }
+            out.reserve(self.piece.len().min(STEP_BYTES.get()));
             self.write_at_hand(reading, reading.at(), out, begin + STEP_BYTES.get());
             if self.piece.is_empty() && reading.left() == 0 {
                 self.finish(out);
@@ -159,12 +189,20 @@ impl Encoder {
         limit: usize,
     ) {
         while !self.piece.is_empty() && out.len() < limit {
-            let part = self.piece.len().min(limit - out.len());
+            let room = limit - out.len();
+            let part = self.piece.len().min(room);
             if self.state != State::Inside && self.open(times, out).is_none() {
                 return;
             }
-            let end = self.piece[..part].iter().position(|byte| *byte == json::END);
-            let text = &self.piece[..end.unwrap_or(part)];
+            // Without envelopes, all messages that certainly fit are written at once.
+            let batch = if self.form.envelope {
+                0
+            } else {
+                part.min(room / state_offsets::GROWTH_MAX)
+            };
+            let end = memrchr(json::END, &self.piece[..batch]).or_else(|| memchr(json::END, &self.piece[..part]));
+            let text = &self.piece[..end.map_or(part, |end| end + 1)];
+            let begin = out.len();
             let written = if let Some(offsets) = &mut self.state_offsets {
                 offsets.write(self.at, text, ends, out)
             } else {
@@ -172,14 +210,20 @@ impl Encoder {
                 text.len()
             };
             let is_stopped = written < text.len();
-            let is_closed = end.is_some() && !is_stopped;
-            let consumed = written + usize::from(is_closed);
-            self.piece.advance(consumed);
-            self.at = Offset(self.at.0 + consumed as u64);
-            if is_closed {
-                self.close(out);
-            } else if is_stopped {
+            self.piece.advance(written);
+            self.at = Offset(self.at.0 + written as u64);
+            if batch > 0 {
+                for byte in &mut out[begin..] {
+                    // The unconditional store lets the compiler vectorize the loop.
+                    *byte = if *byte == json::END { b',' } else { *byte };
+                }
+            }
+            if is_stopped {
                 return;
+            }
+            if end.is_some() {
+                out.pop();
+                self.close(out);
             }
         }
     }
@@ -211,7 +255,7 @@ impl Encoder {
 
     fn open_envelope(&mut self, out: &mut Vec<u8>, time_ms: Option<u64>) {
         out.extend_from_slice(br#"{"offset":"#);
-        self.write_offset(out);
+        out.extend_from_slice(self.quoted.of(self.at));
         out.extend_from_slice(br#","time":"#);
         match time_ms {
             Some(time_ms) => {
@@ -227,15 +271,10 @@ impl Encoder {
     fn close(&mut self, out: &mut Vec<u8>) {
         if self.form.envelope {
             out.extend_from_slice(br#","next":"#);
-            self.write_offset(out);
+            out.extend_from_slice(self.quoted.of(self.at));
             out.push(b'}');
         }
         self.state = State::Between;
-    }
-
-    fn write_offset(&self, out: &mut Vec<u8>) {
-        let written = write!(out, "\"{}\"", PrintedOffset(self.at, self.form.qualifier));
-        debug_assert!(written.is_ok(), "a write to memory failed");
     }
 
     fn finish(&self, out: &mut Vec<u8>) {

@@ -3,10 +3,13 @@
 //! As on the reference server, an event is an object whose `headers` has a string in `operation` or `control`. A stored offset is
 //! replaced, and all other bytes stay as they are. Only `headers` is buffered, so a message of any length is sent while it is fetched.
 
-use std::{collections::VecDeque, io::Write as _, ops::Range};
+use std::{borrow::Cow, collections::VecDeque, ops::Range};
 
+use memchr::{memchr, memchr2, memmem, memrchr};
+
+use super::QuotedOffsets;
 use crate::{
-    http::offsets::PrintedOffset,
+    http::json::END,
     service::{ReadFailure, read::Reading},
     stream::{IncarnationToken, Offset},
 };
@@ -17,12 +20,20 @@ const HEADERS_BYTES_MAX: usize = 64 * 1024;
 /// The longest spelling of `"headers":`, with every letter escaped.
 const KEY_BYTES_MAX: usize = 7 * 6 + 3;
 
+/// How the member `headers` begins, unless its name has escapes.
+const HEADERS_START: &[u8] = br#""headers":{"#;
+
+/// No event becomes more than this many times as long.
+pub(super) const GROWTH_MAX: usize = 3;
+
 /// The most that an event grows by: with a qualified offset.
 pub(super) const OVERHEAD_MAX: usize = 49;
 
 /// Rewrites stored messages, which are compact JSON, in pieces of any length.
 pub(in crate::http) struct StateOffsets {
-    qualifier: Option<IncarnationToken>,
+    quoted: QuotedOffsets,
+    /// Boxed to keep the futures of readers small.
+    finder: Box<memmem::Finder<'static>>,
     lexer: Lexer,
     /// The beginning of the current member of the message.
     key: Vec<u8>,
@@ -59,7 +70,8 @@ impl StateOffsets {
     /// A rewriter whose offsets have the `qualifier`.
     pub(in crate::http) fn new(qualifier: Option<IncarnationToken>) -> Self {
         Self {
-            qualifier,
+            quoted: QuotedOffsets::new(qualifier),
+            finder: Box::new(memmem::Finder::new(HEADERS_START)),
             lexer: Lexer::default(),
             key: Vec::new(),
             headers: Vec::new(),
@@ -102,6 +114,83 @@ impl StateOffsets {
         ends: &impl Fn(Offset) -> Vec<Offset>,
         out: &mut Vec<u8>,
     ) -> usize {
+        let after = |done: usize| Offset(at.0 + done as u64);
+        let start = match self.lexer {
+            Lexer {
+                depth: 0,
+                in_string: false,
+                ..
+            } => 0,
+            _ => memchr(END, bytes).map_or(bytes.len(), |end| end + 1),
+        };
+        let mut done = self.write_bytewise(at, &bytes[..start], ends, out);
+        if done < start {
+            return done;
+        }
+        let whole = &bytes[start..memrchr(END, bytes).map_or(start, |end| end + 1)];
+        if !may_escape_letters(whole) {
+            done += self.write_whole(after(done), whole, ends, out);
+            if done < start + whole.len() {
+                return done;
+            }
+        }
+        done + self.write_bytewise(after(done), &bytes[done..], ends, out)
+    }
+
+    /// [`Self::write`] for whole messages without escaped letters. It skips from one `headers` to the next.
+    fn write_whole(
+        &mut self,
+        at: Offset,
+        bytes: &[u8],
+        ends: &impl Fn(Offset) -> Vec<Offset>,
+        out: &mut Vec<u8>,
+    ) -> usize {
+        let (mut copied, mut searched) = (0, 0);
+        let (mut lexer, mut lexed) = (Lexer::default(), 0);
+        while let Some(found) = self.finder.find(&bytes[searched..]) {
+            let key = searched + found;
+            let open = key + HEADERS_START.len() - 1;
+            let headers = Headers::parse(&bytes[open..]);
+            let close = open + headers.len;
+            searched = close;
+            let is_member_of_message = match (&bytes[..key], &bytes[close..]) {
+                // The end of a longer name.
+                ([.., b'\\'], _) => false,
+                ([b'{'] | [.., END, b'{'], _) | (_, [b'}', b'}', END, ..]) => true,
+                _ => {
+                    if let Some(end) = memrchr(END, &bytes[lexed..key]) {
+                        (lexer, lexed) = (Lexer::default(), lexed + end);
+                    }
+                    for byte in &bytes[lexed..key] {
+                        lexer.step(*byte);
+                    }
+                    lexed = key;
+                    lexer.depth == 1
+                }
+            };
+            if !is_member_of_message || !headers.is_event || headers.len >= HEADERS_BYTES_MAX {
+                continue;
+            }
+            let Some(end) = self.end_of_append(Offset(at.0 + close as u64), ends) else {
+                out.extend_from_slice(&bytes[copied..key]);
+                self.lexer.depth = 1;
+                return key;
+            };
+            headers.write(&bytes[copied..close], self.quoted.of(end), out);
+            copied = close;
+        }
+        out.extend_from_slice(&bytes[copied..]);
+        bytes.len()
+    }
+
+    /// [`Self::write`] for any part of any messages.
+    fn write_bytewise(
+        &mut self,
+        at: Offset,
+        bytes: &[u8],
+        ends: &impl Fn(Offset) -> Vec<Offset>,
+        out: &mut Vec<u8>,
+    ) -> usize {
         // The bytes before this index are in `out` or in `headers`.
         let mut copied = 0;
         for (index, &byte) in bytes.iter().enumerate() {
@@ -119,7 +208,13 @@ impl StateOffsets {
                     copied = index + 1;
                 }
             } else if is_structure && self.lexer.depth <= 1 && byte != b':' {
-                if byte == b'{' && lexer.depth == 2 && value_of(&self.key, "headers").is_some() {
+                if byte == b'{'
+                    && lexer.depth == 2
+                    && self
+                        .key
+                        .strip_suffix(b":")
+                        .is_some_and(|key| *unescaped(key) == *br#""headers""#)
+                {
                     out.extend_from_slice(&bytes[copied..index]);
                     self.headers.push(byte);
                     copied = index + 1;
@@ -136,56 +231,117 @@ impl StateOffsets {
 
     /// Writes `headers` up to its closing brace, which is at `at`. `None`, and nothing is written, if the end of its append is missing.
     fn finish_headers(&mut self, at: Offset, ends: &impl Fn(Offset) -> Vec<Offset>, out: &mut Vec<u8>) -> Option<()> {
-        let headers = &self.headers;
-        let (mut operation, mut control, mut stored) = (None, None, None);
-        // Of repeated names the last counts, as in JavaScript.
-        for member in members(headers) {
-            let text = &headers[member.clone()];
-            operation = value_of(text, "operation").or(operation);
-            control = value_of(text, "control").or(control);
-            stored = value_of(text, "offset")
-                .map(|value| member.end - value.len()..member.end)
-                .or(stored);
-        }
-        let is_string = |value: Option<&[u8]>| value.is_some_and(|value| value.starts_with(b"\""));
-        if !is_string(operation) && !is_string(control) {
+        let headers = Headers::parse(&self.headers);
+        if headers.is_event {
+            let end = self.end_of_append(at, ends)?;
+            headers.write(&self.headers, self.quoted.of(end), out);
+            self.headers.clear();
+        } else {
             out.append(&mut self.headers);
-            return Some(());
         }
+        Some(())
+    }
+
+    /// The end of the append that contains the byte at `at`, if it is known.
+    fn end_of_append(&mut self, at: Offset, ends: &impl Fn(Offset) -> Vec<Offset>) -> Option<Offset> {
         while self.ends.pop_front_if(|end| *end <= at).is_some() {}
         if self.ends.is_empty() {
             self.ends = ends(at).into();
         }
-        let offset = PrintedOffset(*self.ends.front()?, self.qualifier);
-        let (key, value) = stored.map_or((r#","offset":"#, headers.len()..headers.len()), |value| ("", value));
-        out.extend_from_slice(&headers[..value.start]);
-        let written = write!(out, "{key}\"{offset}\"");
-        debug_assert!(written.is_ok(), "a write to memory failed");
-        out.extend_from_slice(&headers[value.end..]);
-        self.headers.clear();
-        Some(())
+        self.ends.front().copied()
     }
 }
 
-/// The members of an object that lacks its closing brace.
-fn members(object: &[u8]) -> impl Iterator<Item = Range<usize>> {
-    let mut lexer = Lexer::default();
-    let is_separator = move |index: &usize| lexer.step(object[*index]) && lexer.depth == 1 && object[*index] == b',';
-    let mut start = 1;
-    let ends = (0..object.len()).filter(is_separator).chain([object.len()]);
-    ends.map(move |end| std::mem::replace(&mut start, end + 1)..end)
+/// The value of a member `headers`.
+struct Headers {
+    /// Its length without the closing brace.
+    len: usize,
+    is_event: bool,
+    /// The value of its member `offset`.
+    stored: Option<Range<usize>>,
 }
 
-/// What follows the colon, if a member has this name.
-fn value_of<'a>(member: &'a [u8], name: &str) -> Option<&'a [u8]> {
-    // No spelling of a name has a colon.
-    let (key, value) = member.split_at(member.iter().position(|byte| *byte == b':')?);
-    let is_name = match key {
-        _ if key.contains(&b'\\') => serde_json::from_slice::<String>(key).is_ok_and(|key| key == name),
-        [b'"', key @ .., b'"'] => key == name.as_bytes(),
-        _ => false,
-    };
-    is_name.then(|| &value[1..])
+impl Headers {
+    /// Parses the object with which `bytes` begin. They may end before its closing brace.
+    fn parse(bytes: &[u8]) -> Self {
+        let (mut has_operation, mut has_control, mut stored) = (false, false, None);
+        let mut at = 1;
+        // Of repeated names the last counts, as in JavaScript.
+        while bytes.get(at) == Some(&b'"') {
+            let colon = end_of_string(bytes, at);
+            let value = colon + 1..end_of_value(bytes, colon + 1);
+            let is_string = bytes.get(value.start) == Some(&b'"');
+            match &*unescaped(&bytes[at..colon]) {
+                br#""operation""# => has_operation = is_string,
+                br#""control""# => has_control = is_string,
+                br#""offset""# => stored = Some(value.clone()),
+                _ => {}
+            }
+            at = value.end + usize::from(bytes.get(value.end) == Some(&b','));
+        }
+        Self {
+            len: at,
+            is_event: has_operation || has_control,
+            stored,
+        }
+    }
+
+    /// Writes `text`, which ends before the closing brace of these headers, with this offset in them.
+    fn write(&self, text: &[u8], offset: &[u8], out: &mut Vec<u8>) {
+        if let Some(stored) = &self.stored {
+            let open = text.len() - self.len;
+            out.extend_from_slice(&text[..open + stored.start]);
+            out.extend_from_slice(offset);
+            out.extend_from_slice(&text[open + stored.end..]);
+        } else {
+            out.extend_from_slice(text);
+            out.extend_from_slice(br#","offset":"#);
+            out.extend_from_slice(offset);
+        }
+    }
+}
+
+/// The index after the string that begins at `open`.
+fn end_of_string(bytes: &[u8], open: usize) -> usize {
+    let mut at = open + 1;
+    while let Some(found) = bytes.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
+        if bytes[at + found] == b'"' {
+            return at + found + 1;
+        }
+        at += found + 2;
+    }
+    bytes.len()
+}
+
+/// The index after the value that begins at `at`.
+fn end_of_value(bytes: &[u8], mut at: usize) -> usize {
+    let mut depth = 0_usize;
+    while let Some(byte) = bytes.get(at) {
+        match byte {
+            b'"' => at = end_of_string(bytes, at) - 1,
+            b',' | b'}' | b']' if depth == 0 => return at,
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth -= 1,
+            _ => {}
+        }
+        at += 1;
+    }
+    bytes.len()
+}
+
+/// A string with its quotes, and with its escapes resolved.
+fn unescaped(string: &[u8]) -> Cow<'_, [u8]> {
+    if string.contains(&b'\\')
+        && let Ok(text) = serde_json::from_slice::<String>(string)
+    {
+        return format!("\"{text}\"").into_bytes().into();
+    }
+    string.into()
+}
+
+/// Whether a lowercase ASCII letter may be written as an escape, which common serializers never do.
+fn may_escape_letters(bytes: &[u8]) -> bool {
+    memchr::memchr_iter(b'\\', bytes).any(|at| matches!(bytes[at + 1..], [b'u', b'0', b'0', b'6' | b'7', ..]))
 }
 
 #[cfg(test)]
