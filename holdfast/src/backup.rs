@@ -10,25 +10,38 @@ use std::{
 use clap::Args;
 use net::clock::{Clock as _, SystemClock};
 use net::rt;
-use node::backup::restore::{self, Progress, Scratch, Verified, timestamp};
+use node::backup::restore::{self, Progress, Scratch, Target, Verified, timestamp};
 use node::config::{Checked, ColdBackend, Config};
 use node::identity::UniqueId;
-use storage::local::LocalDisk;
+use storage::{cold::ColdStore, local::LocalDisk};
 use tracing::Level;
 
 use crate::{
     Failure,
-    cli::progress::counted,
+    cli::{past_time_ms, progress::counted},
     log::{self, Notice},
     print, print_json, s3,
-    serve::{CLOSE_TIMEOUT, open_index},
+    serve::{CLOSE_TIMEOUT, StopSignals, open_index},
     settings::{ConfigArgs, start_log},
 };
+
+/// The help of `--at`.
+pub(crate) const AT_HELP: &str =
+    "A time in the restorable period: an RFC 3339 timestamp, or a duration ago such as 15m";
 
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     source: BackupSource,
+    #[arg(long, value_name = "TIME", value_parser = past_time_ms, help = AT_HELP)]
+    at: Option<u64>,
+    /// Copy the backup to the configured S3 bucket as a new cluster, with new webhook keys and paused subscriptions. The
+    /// original is only read, and may be running.
+    #[arg(long)]
+    clone: bool,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     settings: ConfigArgs,
 }
@@ -36,12 +49,12 @@ pub(crate) struct RestoreArgs {
 #[derive(Args)]
 pub(crate) struct VerifyArgs {
     #[command(flatten)]
-    source: BackupSource,
-    #[command(flatten)]
-    settings: ConfigArgs,
-    /// Scratch directory, which must not exist. Default: a new directory in the system's temporary directory.
-    #[arg(long, value_name = "DIR")]
-    scratch: Option<PathBuf>,
+    replay: ReplayArgs,
+    #[arg(long, value_name = "TIME", value_parser = past_time_ms, help = AT_HELP)]
+    at: Option<u64>,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
     /// List every stream with the offset up to which it would be restored.
     #[arg(long)]
     streams: bool,
@@ -57,9 +70,82 @@ struct BackupSource {
     /// Cluster id, required if the S3 bucket contains several clusters.
     #[arg(long, value_name = "NUMBER")]
     cluster: Option<String>,
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
+}
+
+/// Arguments of the commands that replay a backup in a scratch directory.
+#[derive(Args)]
+pub(crate) struct ReplayArgs {
+    #[command(flatten)]
+    source: BackupSource,
+    /// Scratch directory, which must not exist. Default: a new directory in the system's temporary directory.
+    #[arg(long, value_name = "DIR")]
+    scratch: Option<PathBuf>,
+    #[command(flatten)]
+    settings: ConfigArgs,
+}
+
+/// What such a command works with.
+pub(crate) struct Replay {
+    pub(crate) config: Config,
+    pub(crate) cold: Arc<dyn ColdStore>,
+    pub(crate) cluster: Option<UniqueId>,
+    scratch: PathBuf,
+}
+
+impl ReplayArgs {
+    /// Runs a command, and removes the scratch directory, also after a signal: it holds stream data.
+    pub(crate) fn run<T>(self, command: impl AsyncFnOnce(Replay) -> Result<T, Failure>) -> Result<T, Failure> {
+        let mut checked = self.source.config(self.settings)?;
+        checked.config.cold.backend = ColdBackend::S3;
+        let cluster = self.source.cluster()?;
+        start_log(&checked)?;
+        let temporary = || std::env::temp_dir().join(format!("holdfast-backup-{:016x}", rt::random_u64()));
+        let scratch = self.scratch.unwrap_or_else(temporary);
+        if exists(&scratch) {
+            let message = format!(
+                "scratch directory {} already exists; specify a new path",
+                scratch.display()
+            );
+            return Err(Failure::refused(message));
+        }
+        let running = async {
+            let (config, scratch) = (checked.config, scratch.clone());
+            let cold = s3::open_read_only(&config.s3).await?;
+            let mut stop = StopSignals::new().map_err(Failure::refused)?;
+            let interrupted = async {
+                stop.recv().await;
+                Err(Failure::failed("interrupted"))
+            };
+            rt::race(
+                Box::pin(command(Replay {
+                    config,
+                    cold,
+                    cluster,
+                    scratch,
+                })),
+                interrupted,
+            )
+            .await
+            .into_inner()
+        };
+        let result = rt::block_on_and_shut_down(running, CLOSE_TIMEOUT).map_err(Failure::failed);
+        if exists(&scratch) {
+            remove(&scratch);
+        }
+        result?
+    }
+}
+
+impl Replay {
+    /// Opens a new subdirectory of the scratch directory.
+    pub(crate) fn scratch(&self, number: u64) -> Result<Scratch, Failure> {
+        let path = self.scratch.join(number.to_string());
+        Ok(Scratch {
+            disk: Arc::new(LocalDisk::open(&path).map_err(Failure::refused)?),
+            index: Arc::new(open_index(&self.config, &path.join("index"))?),
+            clock: Arc::new(SystemClock),
+        })
+    }
 }
 
 impl BackupSource {
@@ -116,7 +202,10 @@ fn parse_s3_url(url: &str) -> Result<(String, String), Failure> {
 
 /// `holdfast restore`
 pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
-    let checked = args.source.config(args.settings)?;
+    let checked = match args.clone {
+        true => read_quietly(args.settings)?,
+        false => args.source.config(args.settings)?,
+    };
     let config = &checked.config;
     if config.cold.backend != ColdBackend::S3 {
         return Err(Failure::refused(
@@ -124,73 +213,60 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
              configuration",
         ));
     }
-    let (cluster, json) = (args.source.cluster()?, args.source.json);
+    let target = Target {
+        cluster: args.source.cluster()?,
+        at_ms: args.at,
+    };
+    let mut original = config.s3.clone();
+    if let Some(from) = &args.source.from {
+        let (bucket, prefix) = parse_s3_url(from)?;
+        (original.bucket, original.prefix) = (Some(bucket), (!prefix.is_empty()).then_some(prefix));
+    }
     start_log(&checked)?;
     let _handover = crate::ownership::Handover::of(&config.server.data_dir);
     let found = rt::block_on(async {
         let disk = Arc::new(LocalDisk::open(Path::new(&config.server.data_dir)).map_err(Failure::refused)?);
         let cold = s3::open(&config.s3).await?;
-        let now_ms = SystemClock.now_ms();
-        restore::prepare(config, disk, cold, now_ms, cluster, &mut ProgressReport::default())
-            .await
-            .map_err(Failure::refused)
+        let (now_ms, progress) = (SystemClock.now_ms(), &mut ProgressReport::default());
+        let prepared = if args.clone {
+            let source = s3::open_read_only(&original).await?;
+            restore::prepare_clone(config, disk, source, cold, now_ms, target, progress).await
+        } else {
+            restore::prepare(config, disk, cold, now_ms, target, progress).await
+        };
+        prepared.map_err(Failure::refused)
     })
     .map_err(Failure::failed)??;
-    if json {
+    if args.json {
         return print_json(&found);
     }
     print(format_args!("{found}\n"))?;
+    let advice = if args.clone {
+        "The clone's subscriptions are paused; check their webhook URLs before you resume them. It uses only the \
+         objects below its own cluster id."
+    } else {
+        "Never start the old nodes again, but keep their data directories until you have checked the restored data."
+    };
     print(format_args!(
         "Start node {} with the same configuration (`holdfast serve`). It restores the cluster into {}, and logs \
          each fork that has lost inherited data. Then start the other nodes with empty data directories; they \
-         replicate from this node. Never start the old nodes again, but keep their data directories until you have \
-         checked the restored data.",
+         replicate from this node. {advice}",
         config.server.node_id, config.server.data_dir
     ))
 }
 
 /// `holdfast backup verify`
 pub(crate) fn verify(args: VerifyArgs) -> Result<(), Failure> {
-    let mut checked = args.source.config(args.settings)?;
-    checked.config.cold.backend = ColdBackend::S3;
-    let config = &checked.config;
-    let (cluster, json) = (args.source.cluster()?, args.source.json);
-    start_log(&checked)?;
-    let scratch = match args.scratch {
-        Some(scratch) => scratch,
-        None => std::env::temp_dir().join(format!("holdfast-verify-{:016x}", rt::random_u64())),
-    };
-    if exists(&scratch) {
-        let message = format!(
-            "scratch directory {} already exists; specify a new path",
-            scratch.display()
-        );
-        return Err(Failure::refused(message));
-    }
-    let verified = rt::block_on_and_shut_down(
-        async {
-            let disk = Arc::new(LocalDisk::open(&scratch).map_err(Failure::refused)?);
-            let index = Arc::new(open_index(config, &scratch.join("index"))?);
-            let cold = s3::open_read_only(&config.s3).await?;
-            let clock = Arc::new(SystemClock);
-            let environment = Scratch { disk, index, clock };
-            restore::verify(
-                config,
-                environment,
-                cold,
-                cluster,
-                args.streams,
-                &mut ProgressReport::default(),
-            )
-            .await
-            .map_err(Failure::failed)
-        },
-        CLOSE_TIMEOUT,
-    )
-    .map_err(Failure::failed);
-    remove(&scratch);
-    let verified = verified??;
-    if json {
+    let verified = args.replay.run(async |replay| {
+        let target = Target {
+            cluster: replay.cluster,
+            at_ms: args.at,
+        };
+        let (scratch, progress) = (replay.scratch(0)?, &mut ProgressReport::default());
+        let verifying = restore::verify(&replay.config, scratch, replay.cold, target, args.streams, progress);
+        verifying.await.map_err(Failure::failed)
+    })?;
+    if args.json {
         print_json(&verified)?;
     } else {
         print_result(&verified)?;

@@ -90,12 +90,12 @@ enum Command {
     /// Inspect the journal of a node.
     #[command(subcommand)]
     Journal(JournalCommand),
-    /// Prepare an empty data directory to restore a lost cluster from its S3 backup.
+    /// Prepare an empty data directory to restore or clone a cluster from its S3 backup.
     Restore(backup::RestoreArgs),
     /// Force a stopped node to form a single-node cluster after a permanent loss of quorum. May lose acknowledged writes: use
     /// --dry-run first.
     Recover(recover::RecoverArgs),
-    /// Verify the S3 backup of a cluster.
+    /// Update or verify the S3 backup of a cluster, and bring back deleted streams.
     #[command(subcommand)]
     Backup(BackupCommand),
     /// Print a shell completion script.
@@ -139,6 +139,22 @@ enum BackupCommand {
     /// Restore the backup into a temporary directory, and read all stream data. Does not write to the S3 bucket, and is safe while
     /// the cluster is running.
     Verify(backup::VerifyArgs),
+    /// Back up all earlier writes, and wait until that is done.
+    Now(cli::BackupNowArgs),
+    /// List the streams that were deleted, expired or trimmed in the restorable period.
+    Deletions {
+        #[command(flatten)]
+        args: cli::DeletionsArgs,
+        #[command(flatten)]
+        replay: backup::ReplayArgs,
+    },
+    /// Copy streams from the backup into a running cluster or an archive. Without --at, from the latest backup.
+    Extract {
+        #[command(flatten)]
+        args: cli::ExtractArgs,
+        #[command(flatten)]
+        replay: backup::ReplayArgs,
+    },
 }
 
 /// An error that ends the program, with its exit code.
@@ -226,6 +242,19 @@ fn run(command: Command) -> ExitCode {
         Command::Restore(args) => backup::restore(args),
         Command::Recover(args) => recover::recover(args),
         Command::Backup(BackupCommand::Verify(args)) => backup::verify(args),
+        Command::Backup(BackupCommand::Now(args)) => return run_client(|variables, io| args.run(variables, io)),
+        Command::Backup(BackupCommand::Deletions { args, replay }) => {
+            let code = replay.run(async |replay| Ok(args.run(replay, standard_streams()).await));
+            return code.map_or_else(Failure::report, ExitCode::from);
+        }
+        Command::Backup(BackupCommand::Extract { args, replay }) => {
+            let code = replay.run(async |replay| {
+                Ok(args
+                    .run(replay, settings::client_variables()?, standard_streams())
+                    .await)
+            });
+            return code.map_or_else(Failure::report, ExitCode::from);
+        }
         Command::Config(ConfigCommand::Check(args)) => check::check(args),
         Command::Journal(JournalCommand::Inspect { dir, json, segment }) => inspect::inspect(&dir, json, segment),
         Command::Completions { shell } => print(manual::completions(shell)),
@@ -263,13 +292,16 @@ fn run_client<F: Future<Output = u8>>(command: impl FnOnce(Variables, IoStreams)
 }
 
 fn run_client_command<F: Future<Output = u8>>(command: impl FnOnce(Variables, IoStreams) -> F) -> Result<u8, Failure> {
-    let io = IoStreams {
+    rt::block_on(command(settings::client_variables()?, standard_streams())).map_err(no_runtime(Failure::failed))
+}
+
+fn standard_streams() -> IoStreams {
+    IoStreams {
         stdin: Box::new(io::stdin()),
         stdout: Box::new(io::BufWriter::new(io::stdout())),
         stderr: Box::new(io::stderr()),
         show_progress: io::stderr().is_terminal() && !io::stdout().is_terminal(),
-    };
-    rt::block_on(command(settings::client_variables()?, io)).map_err(no_runtime(Failure::failed))
+    }
 }
 
 /// Explains why the runtime could not start.

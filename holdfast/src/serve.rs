@@ -69,13 +69,13 @@ enum Ended {
 }
 
 /// SIGTERM and SIGINT.
-struct StopSignals {
+pub(crate) struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl StopSignals {
-    fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -83,7 +83,7 @@ impl StopSignals {
     }
 
     /// Waits for the next signal of either kind.
-    async fn recv(&mut self) {
+    pub(crate) async fn recv(&mut self) {
         let signal = rt::race(self.terminate.recv(), self.interrupt.recv()).await;
         if signal.into_inner().is_none() {
             // No signal can arrive any more.

@@ -13,7 +13,7 @@ use node_controlplane::{admin, control_tasks};
 pub use node_controlplane::{backup, operations, recovery};
 pub use node_dataplane::{admin_api, service};
 pub use node_membership::{cluster, identity, peer};
-pub use node_model::{ids, lock_labels, stream};
+pub use node_model::{ids, lock_labels, stream, timestamp};
 pub use node_policy::{access, config, decision_row, webhook};
 pub use node_raftstore::{keys, objects, replication};
 pub use server::{Ending, Environment, FatalError, Node, RestartReason, StartError};

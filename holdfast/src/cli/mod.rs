@@ -11,6 +11,7 @@
 //! | `compact` | folds State Protocol events into a snapshot |
 //! | `subscription` | manages subscriptions; runs a worker |
 //! | `cluster` | nodes of a cluster, and operations on it |
+//! | `backup` | requests a backup; lists its deletions; extracts streams from it |
 //! | `bench` | measures a server |
 //! | `health` | whether a node can serve clients |
 //! | `token` | manages tokens; needs no server |
@@ -25,6 +26,7 @@
 mod access_token;
 mod address;
 mod append;
+mod backup;
 mod bench;
 mod bucket;
 mod client;
@@ -67,6 +69,7 @@ use std::{
 
 use clap::{Args, Subcommand, ValueEnum};
 
+pub(crate) use backup::{BackupNowArgs, DeletionsArgs, ExtractArgs};
 pub(crate) use bench::BenchArgs;
 pub(crate) use bucket::BucketArgs;
 use client::Server;
@@ -80,6 +83,7 @@ use retention::{RetentionArgs, RetentionChange};
 use source::{Position, WindowArgs};
 pub(crate) use subscription::SubscriptionArgs;
 pub(crate) use token::TokenCommand;
+pub(crate) use units::past_time_ms;
 
 /// Variables that every command takes.
 #[derive(Debug, Clone, Default)]

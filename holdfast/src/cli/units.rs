@@ -13,7 +13,7 @@ const NUMBER_MAX: u64 = (1 << 53) - 1;
 
 /// Why the value of a flag is rejected.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum UnitError {
+pub(crate) enum UnitError {
     #[error("expected a whole number, such as 3")]
     Number,
     #[error("expected a whole number from {0} to {1}")]
@@ -75,6 +75,11 @@ pub(super) fn past_time(text: &str) -> Result<String, UnitError> {
     let ago_ms = seconds(text).map_err(|_| UnitError::Time)?.saturating_mul(1000);
     let time = UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms().saturating_sub(ago_ms));
     Ok(humantime::format_rfc3339_millis(time).to_string())
+}
+
+/// As [`past_time`], in Unix milliseconds.
+pub(crate) fn past_time_ms(text: &str) -> Result<u64, UnitError> {
+    node::timestamp::parse(&past_time(text)?).ok_or(UnitError::Time)
 }
 
 /// Parses a retention age.

@@ -12,7 +12,7 @@ pub mod http;
 pub mod listener;
 pub mod traces;
 
-use node_controlplane::{admin, operations};
+use node_controlplane::{admin, backup, operations};
 use node_dataplane::{admin_api, service};
 use node_membership::{identity, peer};
 use node_model::{stream, timestamp};

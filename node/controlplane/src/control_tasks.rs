@@ -1,8 +1,9 @@
 //! The background tasks that manage a cluster and its data, boxed as those of [`crate::service::tasks`].
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use net::rng::RngStream;
+use net::rng::{RngSource, RngStream};
+use net::rt;
 
 use crate::{
     admin::events,
@@ -27,6 +28,11 @@ pub fn tier(service: &Arc<Service>, store: &Arc<Store>, rng: RngStream) -> Task 
 
 pub fn back_up(service: &Arc<Service>, store: &Arc<Store>, rng: RngStream) -> Task {
     Box::pin(backup::back_up_groups(service.clone(), store.clone(), rng))
+}
+
+pub fn back_up_before_stop(service: &Arc<Service>, timeout: Duration) -> Task {
+    let rng = RngSource::from_seed(rt::random_u64()).stream("last backup");
+    Box::pin(backup::back_up_before_stop(service.clone(), rng, timeout))
 }
 
 pub fn send_heartbeats(service: &Arc<Service>, store: &Arc<Store>) -> Task {

@@ -250,6 +250,9 @@ pub struct GroupReport {
     /// The backup has all writes that are older than this. `None`: its leader has not completed a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_age_ms: Option<u64>,
+    /// The earliest time to which it can be restored, in Unix milliseconds. `None`: only to its latest backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restorable_since_ms: Option<u64>,
     /// What its membership change waits for, if the server is its leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,

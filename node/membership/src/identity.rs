@@ -155,6 +155,24 @@ pub struct RestoredCluster {
     pub generation: u64,
 }
 
+/// How a restore differs from that of the latest backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestorePlan {
+    /// The last entry to restore, by group. Empty for the latest backup.
+    pub ends: Vec<BackupPosition>,
+    /// Whether the cluster is a clone, which must not act as its original.
+    pub is_clone: bool,
+}
+
+/// A log entry in a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPosition {
+    /// The generation of the cluster that committed it.
+    pub generation: u64,
+    /// Its log index.
+    pub index: u64,
+}
+
 /// The last restore or forced recovery of a cluster. Either may drop acknowledged writes, so that offsets are assigned again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore {

@@ -8,6 +8,7 @@ use tokio::sync::OnceCell;
 use super::{lifecycle::Lifecycle, usage_exchange};
 use crate::{
     admin::{answer_reach, clocks::encode_clock},
+    backup::answer_back_up,
     ids::{GroupId, MemberId},
     operations::{Operations, answer_health},
     peer::{Handler, Message, NotExecuted, Reply},
@@ -41,6 +42,7 @@ impl PeerRequests {
                 Message::ReadIndex => service.leaders.answer_read_index(group).await,
                 Message::Reach => answer_reach(&service, operations.followed().as_deref(), &payload).await,
                 Message::Health => answer_health(&service, &payload).await,
+                Message::BackUp => answer_back_up(&service, &payload),
                 Message::Capacity => Ok(operations.answer_capacity()),
                 Message::Fitness => Ok(service.fitness.answer(&payload).await),
                 Message::FindMark => service.store_check.answer(&payload).await,

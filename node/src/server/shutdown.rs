@@ -1,6 +1,6 @@
 //! Graceful shutdown of a node: transfers leadership, drains requests, and stops its parts in the reverse order of their start.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
 
@@ -9,7 +9,7 @@ use super::{
     lifecycle::Lifecycle,
     notices,
 };
-use crate::{listener::Listener, operations::Operations, service::Service};
+use crate::{control_tasks, listener::Listener, operations::Operations, service::Service};
 
 /// The pause between two checks whether this node leads a group again.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -17,7 +17,10 @@ const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// How long other nodes may take to reconnect before they count as gone.
 const RECONNECT: Duration = Duration::from_millis(1500);
 
-pub(super) async fn shutdown(service: &Service, listener: &Listener, lifecycle: &Lifecycle, drain: Duration) {
+/// A quarter of the drain time, up to this much, is reserved for the last backup: a slow client would use it all.
+const LAST_BACKUP: Duration = Duration::from_secs(5);
+
+pub(super) async fn shutdown(service: &Arc<Service>, listener: &Listener, lifecycle: &Lifecycle, drain: Duration) {
     if lifecycle.begun.is_begun() {
         return lifecycle.done.begun().await;
     }
@@ -25,7 +28,11 @@ pub(super) async fn shutdown(service: &Service, listener: &Listener, lifecycle: 
     listener.close();
     service.waiters.end();
     let began = Instant::now();
-    let deadline = began + drain;
+    let reserved = match service.config.cold.has_backup() {
+        true => LAST_BACKUP.min(drain / 4),
+        false => Duration::ZERO,
+    };
+    let deadline = began + (drain - reserved);
     let notices = &lifecycle.notices;
     notices.leave();
     // If all nodes shut down at once, they know it before the first transfer.
@@ -68,6 +75,8 @@ pub(super) async fn shutdown(service: &Service, listener: &Listener, lifecycle: 
     }
     listener.cut();
     service.peers.shutdown();
+    let timeout = drain.saturating_sub(began.elapsed()).max(reserved);
+    control_tasks::back_up_before_stop(service, timeout).await;
     service.groups.shutdown().await;
     lifecycle.done.begin();
 }

@@ -243,7 +243,7 @@ fn a_backup_is_used_only_if_it_is_complete_and_of_the_same_generation() {
                 node.disk.clone(),
                 store.clone(),
                 0,
-                None,
+                restore::Target::default(),
                 &mut (),
             ))
             .await
@@ -320,7 +320,15 @@ fn a_backup_is_verified_in_an_empty_directory() {
     });
     let Environment { disk, index, clock, .. } = environment();
     let scratch = Scratch { disk, index, clock };
-    let verified = within(Box::pin(restore::verify(&config, scratch, store, None, true, &mut ()))).unwrap();
+    let verified = within(Box::pin(restore::verify(
+        &config,
+        scratch,
+        store,
+        restore::Target::default(),
+        true,
+        &mut (),
+    )))
+    .unwrap();
     assert!(
         verified.problems.is_empty() && verified.checked.streams > 0,
         "{verified:?}"
@@ -367,7 +375,14 @@ fn a_cluster_sends_heartbeats_and_a_restore_waits_for_three_intervals_without_on
             heartbeat: format!("{prefix}0"),
             wait_seconds: 0,
         };
-        let restoring = restore::prepare(&config, environment().disk, store, 0, None, &mut running);
+        let restoring = restore::prepare(
+            &config,
+            environment().disk,
+            store,
+            0,
+            restore::Target::default(),
+            &mut running,
+        );
         let error = Box::pin(restoring).await.expect_err("the cluster runs");
         assert!(matches!(error, RestoreError::StillRunning { .. }), "{error}");
         assert_eq!(running.wait_seconds, 1);

@@ -56,7 +56,7 @@ impl Cluster {
             let (config, disk, clock) = (self.config(first.id), first.disk.mount(), first.clock.mount());
             let cold = self.mount_cold(clock.clone());
             let preparing = self.0.control.spawn_on(first.host, "restore", async move {
-                restore::prepare(&config, disk, cold, clock.now_ms(), None, &mut ()).await
+                restore::prepare(&config, disk, cold, clock.now_ms(), restore::Target::default(), &mut ()).await
             });
             // Now and then the machine loses power in between.
             let dies = self.rng().random_bool(0.2) && attempt + 5 < TRIES;
@@ -119,7 +119,7 @@ impl Cluster {
         let disk = disk.mount();
         let host = self.0.clients[client % self.0.clients.len()];
         let preparing = self.0.control.spawn_on(host, "restore elsewhere", async move {
-            restore::prepare(&config, disk, cold, now_ms, None, &mut ()).await
+            restore::prepare(&config, disk, cold, now_ms, restore::Target::default(), &mut ()).await
         });
         match preparing.await {
             Ok(Ok(found)) => Ok(found.generation),

@@ -3,6 +3,7 @@
 use node::admin_api::{
     ClusterReport, DiskCondition, GroupMember, GroupReport, NodeReport, NodeRole, OutageScope, Role,
 };
+use node::timestamp;
 
 use super::{describe_operation, get, parse, placement, print_json, printable, size, table};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
@@ -64,11 +65,23 @@ fn describe(report: &ClusterReport) -> String {
     if let Some(placement) = &report.placement {
         lines.extend(placement::describe(placement, &report.nodes));
     }
+    lines.extend(restorable_period(report));
     let open = report.operations.iter().filter(|(_, operation)| operation.is_open());
     lines.extend(open.map(|(number, operation)| describe_operation(*number, operation)));
     lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
     lines.extend(summary(report));
     lines.join("\n")
+}
+
+/// The times to which all groups can be restored.
+fn restorable_period(report: &ClusterReport) -> Option<String> {
+    let max_of = |field: fn(&GroupReport) -> Option<u64>| {
+        let values: Option<Vec<u64>> = report.groups.iter().map(field).collect();
+        values?.into_iter().max()
+    };
+    let since = timestamp::format(max_of(|group| group.restorable_since_ms)?);
+    let until = max_of(|group| group.backup_age_ms).map(|ms| format!(" until {}s ago", ms.div_ceil(1000)));
+    Some(format!("backup: restorable from {since}{}", until.unwrap_or_default()))
 }
 
 fn summary(report: &ClusterReport) -> Option<String> {

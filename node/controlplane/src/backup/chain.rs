@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::format::{SectionContent, StateName, file_prefix, sections_in};
+use crate::identity::BackupPosition;
 use crate::ids::GroupId;
 use crate::objects::{Store, StoreError};
 
@@ -10,9 +11,18 @@ use crate::objects::{Store, StoreError};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BackupFiles {
     files: Vec<File>,
-    /// The newest complete state of each group, with its generation. Before and after a restore there are two
-    /// histories: no log of the one follows a state of the other.
-    newest: BTreeMap<GroupId, (u64, StateName)>,
+    /// The complete states of each group, from the oldest to the newest.
+    states: BTreeMap<GroupId, Vec<StoredState>>,
+}
+
+/// A complete state of a group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct StoredState {
+    /// Each restore begins a new history: no log of one generation follows a state of another.
+    pub(super) generation: u64,
+    pub(super) name: StateName,
+    /// In order; at least one.
+    pub(super) parts: Vec<Piece>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,20 +44,27 @@ pub struct Piece {
 /// What can be restored of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Chain {
-    /// The parts of the newest complete state, in order; none if there is none.
+    /// The parts of a complete state, in order; none if there is none.
     pub state: Vec<Piece>,
     /// The pieces of the log after it, without a gap.
     pub log: Vec<Piece>,
+}
+
+impl Piece {
+    /// The last entry in it.
+    pub(super) fn end(&self) -> u64 {
+        match self.holds {
+            SectionContent::State { state, .. } => state.index,
+            SectionContent::Log { to, .. } => to,
+        }
+    }
 }
 
 impl Chain {
     /// The last entry in it.
     #[must_use]
     pub fn end(&self) -> Option<u64> {
-        Some(match self.last()?.holds {
-            SectionContent::State { state, .. } => state.index,
-            SectionContent::Log { to, .. } => to,
-        })
+        self.last().map(Piece::end)
     }
 
     /// Its last piece.
@@ -59,7 +76,7 @@ impl Chain {
 
 impl BackupFiles {
     /// Lists them, for a restore or an audit.
-    pub(super) async fn list(store: &Store, cluster: u128) -> Result<Self, StoreError> {
+    pub(crate) async fn list(store: &Store, cluster: u128) -> Result<Self, StoreError> {
         Ok(Self::among(cluster, store.names(&file_prefix(cluster), None).await?))
     }
 
@@ -80,76 +97,124 @@ impl BackupFiles {
             })
         };
         let files: Vec<File> = names.into_iter().filter_map(file).collect();
-        // The number of parts of each state, and how many it must have.
-        let mut parts = BTreeMap::<(GroupId, (u64, StateName)), (u32, Option<u32>)>::new();
+        // The parts of each state, and how many it must have.
+        let mut found = BTreeMap::<_, (BTreeMap<u32, Piece>, Option<usize>)>::new();
         for file in &files {
-            for (group, holds) in &file.sections {
-                if let SectionContent::State { state, part, is_last } = *holds {
-                    let (there, of) = parts.entry((*group, (file.generation, state))).or_default();
-                    *there += 1;
-                    *of = of.or(is_last.then_some(part.saturating_add(1)));
+            for &(group, holds) in &file.sections {
+                if let SectionContent::State { state, part, is_last } = holds {
+                    let (parts, count) = found.entry((group, file.generation, state)).or_default();
+                    parts.insert(
+                        part,
+                        Piece {
+                            key: file.key.clone(),
+                            holds,
+                        },
+                    );
+                    *count = count.or(is_last.then_some(part.saturating_add(1) as usize));
                 }
             }
         }
-        let whole = parts.into_iter().filter(|(_, (there, of))| Some(*there) == *of);
-        // They are in order, and the last one of a group counts.
-        let newest = whole.map(|((group, state), _)| (group, state)).collect();
-        Self { files, newest }
+        let mut states = BTreeMap::<GroupId, Vec<StoredState>>::new();
+        for ((group, generation, name), (parts, count)) in found {
+            if Some(parts.len()) == count {
+                let parts = parts.into_values().collect();
+                states.entry(group).or_default().push(StoredState {
+                    generation,
+                    name,
+                    parts,
+                });
+            }
+        }
+        Self { files, states }
+    }
+
+    /// The name, generation and sections of each file.
+    pub(crate) fn files(&self) -> impl Iterator<Item = (&str, u64, &[(GroupId, SectionContent)])> {
+        self.files
+            .iter()
+            .map(|file| (&file.key[..], file.generation, &file.sections[..]))
+    }
+
+    /// The complete states of a group, from the oldest to the newest.
+    pub(super) fn states(&self, group: GroupId) -> &[StoredState] {
+        self.states.get(&group).map_or(&[], Vec::as_slice)
     }
 
     /// The generation of the cluster that a group can be restored from.
     #[must_use]
     pub fn generation(&self, group: GroupId) -> Option<u64> {
-        self.newest.get(&group).map(|(generation, _)| *generation)
+        self.states(group).last().map(|state| state.generation)
     }
 
-    /// What can be restored of a group.
+    /// The latest backup of a group.
     #[must_use]
     pub fn chain(&self, group: GroupId) -> Chain {
-        let Some((generation, newest)) = self.newest.get(&group) else {
-            return Chain::default();
-        };
-        let (mut state, mut logs) = (BTreeMap::new(), Vec::new());
-        for file in self.files.iter().filter(|file| file.generation == *generation) {
-            for (of, holds) in &file.sections {
-                let piece = || Piece {
-                    key: file.key.clone(),
-                    holds: *holds,
-                };
-                match *holds {
-                    _ if *of != group => {}
-                    SectionContent::State { state: name, part, .. } if name == *newest => {
-                        drop(state.insert(part, piece()))
-                    }
-                    SectionContent::Log { from, to } if to > newest.index => logs.push((from, to, piece())),
-                    _ => {}
+        let newest = self.states(group).last();
+        newest.map_or_else(Chain::default, |state| self.chain_from(group, state, u64::MAX))
+    }
+
+    /// The chain whose last piece has this entry; empty if there is none.
+    pub(super) fn chain_to(&self, group: GroupId, end: BackupPosition) -> Chain {
+        let mut states = self.states(group).iter();
+        let state = states.rfind(|state| state.generation == end.generation && state.name.index <= end.index);
+        let chain = state.map(|state| self.chain_from(group, state, end.index));
+        chain.filter(|chain| chain.end() >= Some(end.index)).unwrap_or_default()
+    }
+
+    /// A state and the log after it, up to the first gap or the piece with the entry `last`.
+    pub(super) fn chain_from(&self, group: GroupId, state: &StoredState, last: u64) -> Chain {
+        let mut logs = Vec::new();
+        for file in self.files.iter().filter(|file| file.generation == state.generation) {
+            for (_, holds) in file.sections.iter().filter(|(of, _)| *of == group) {
+                if let SectionContent::Log { from, to } = *holds
+                    && to > state.name.index
+                {
+                    logs.push((from, to, &file.key));
                 }
             }
         }
-        let (mut log, mut next) = (Vec::new(), newest.index + 1);
-        // Among pieces that begin early enough, the one that reaches furthest.
-        while let Some((_, to, piece)) = logs
-            .iter()
-            .filter(|(from, to, _)| *from <= next && *to >= next)
-            .max_by_key(|(_, to, _)| *to)
-        {
-            log.push(piece.clone());
-            next = to + 1;
+        logs.sort_unstable();
+        let (mut log, mut end, mut rest) = (Vec::new(), state.name.index, &logs[..]);
+        while end < last {
+            // Among pieces that begin early enough, the one that reaches furthest.
+            let (begun, later) = rest.split_at(rest.partition_point(|(from, ..)| *from <= end + 1));
+            let Some(&(from, to, key)) = begun.iter().filter(|(_, to, _)| *to > end).max_by_key(|(_, to, _)| *to)
+            else {
+                break;
+            };
+            log.push(Piece {
+                key: key.clone(),
+                holds: SectionContent::Log { from, to },
+            });
+            (end, rest) = (to, later);
         }
         Chain {
-            state: state.into_values().collect(),
+            state: state.parts.clone(),
             log,
         }
     }
 
-    /// The files that no group needs: all groups in them have a newer state.
+    /// The first state of this generation that a chain does not reach, because the log has a gap.
+    pub(super) fn state_after(&self, group: GroupId, generation: u64, chain: &Chain) -> Option<&StoredState> {
+        let mut states = self.states(group).iter();
+        states.find(|state| state.generation == generation && Some(state.name.index) > chain.end())
+    }
+
+    /// The files that the latest backup does not need: all groups in them have a newer state.
     pub fn obsolete(&self) -> impl Iterator<Item = &String> {
-        let is_needless = |of: u64, group: &GroupId, holds: &SectionContent| match (self.newest.get(group), holds) {
-            (None, _) => false,
-            (Some((generation, _)), _) if of != *generation => of < *generation,
-            // A newer one may be in the making by a leader that has seen more.
-            (Some((_, newest)), SectionContent::State { state, .. }) => state < newest,
-            (Some((_, newest)), SectionContent::Log { to, .. }) => *to <= newest.index,
+        self.before(BTreeMap::new())
+    }
+
+    /// The files that precede these states, and the newest state of any other group.
+    pub(super) fn before<'a>(&'a self, kept: BTreeMap<GroupId, &'a StoredState>) -> impl Iterator<Item = &'a String> {
+        let is_needless = move |generation: u64, group: &GroupId, holds: &SectionContent| {
+            match (kept.get(group).copied().or(self.states(*group).last()), holds) {
+                (None, _) => false,
+                (Some(kept), _) if generation != kept.generation => generation < kept.generation,
+                // A newer one may be in the making by a leader that has seen more.
+                (Some(kept), SectionContent::State { state, .. }) => *state < kept.name,
+                (Some(kept), SectionContent::Log { to, .. }) => *to <= kept.name.index,
+            }
         };
         let obsolete = self.files.iter().filter(move |file| {
             let mut sections = file.sections.iter();

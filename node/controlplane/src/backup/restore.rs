@@ -6,20 +6,28 @@
 //!
 //! | file | holds |
 //! |---|---|
+//! | `clone` | makes an independent cluster from a backup |
+//! | `deletions` | lists what was deleted in the restorable period |
 //! | `error` | why a backup cannot be read or restored |
+//! | `extract` | reads the streams of a backup |
 //! | `found` | the clusters in a bucket, and up to when their groups are backed up |
 //! | `guard` | keeps empty nodes from bootstrapping a new cluster over their backup |
 //! | `offline` | groups that run without a node |
 //! | `reader` | reads a backup |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
+//! | `timeline` | the restorable period, and the entry that corresponds to a time |
 //! | `verify` | checks that a backup is complete and undamaged |
 
+mod clone;
+mod deletions;
 mod error;
+mod extract;
 mod found;
 mod guard;
 pub(crate) mod offline;
 mod reader;
 mod replay;
+mod timeline;
 mod verify;
 
 use std::sync::Arc;
@@ -34,11 +42,14 @@ use crate::objects::{HEARTBEATS_MISSED, Options, Owner, Store};
 use crate::{
     cluster::{ClusterMembership, IdentityError, MembershipSettings, Mismatch},
     config::GROUPS_DEFAULT,
-    identity::{RestoredCluster, UniqueId},
+    identity::{RestorePlan, RestoredCluster, UniqueId},
 };
 
+pub use clone::prepare_clone;
+pub use deletions::{Deletion, DeletionKind, Deletions};
 pub use error::RestoreError;
-pub use found::{Found, GroupFound, timestamp};
+pub use extract::Extraction;
+pub use found::{Found, GroupFound, Target, timestamp};
 pub(crate) use reader::BackupReader;
 pub use replay::RestoringBootstrap;
 pub(crate) use replay::{
@@ -70,38 +81,68 @@ pub async fn prepare(
     disk: Arc<dyn Disk>,
     cold: Arc<dyn ColdStore>,
     now_ms: u64,
-    wanted: Option<UniqueId>,
+    target: Target,
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
     let store = Arc::new(Store::new(cold, Options::of(&config.cold)));
-    let mut settings = MembershipSettings::of(config);
+    let settings = bootstrap_settings(config)?;
+    let cluster = found::choose(&store, target.cluster).await?;
+    store.set_cluster(cluster.0);
+    let (last, owner) = found::owner(&store, cluster).await?;
+    let membership = open_directory(disk, settings, cluster, owner.groups).await?;
+    if target.at_ms.is_some() {
+        // Reports a wrong time without the wait for heartbeats.
+        found::found(&store, cluster, &owner, target.at_ms, now_ms, &mut ()).await?;
+        config.cold.retention().ok_or(RestoreError::LaterHistoryNotKept)?;
+    }
+    take_over(
+        store,
+        &membership,
+        cluster,
+        (last, owner),
+        target.at_ms,
+        now_ms,
+        progress,
+    )
+    .await
+}
+
+/// The settings of this node, which must be the bootstrap node.
+fn bootstrap_settings(config: &Config) -> Result<MembershipSettings, RestoreError> {
+    let settings = MembershipSettings::of(config);
     if settings.bootstrap_node_id != settings.node_id {
         return Err(RestoreError::NotBootstrapNode {
             bootstrap_node: settings.bootstrap_node_id,
             this_node: settings.node_id,
         });
     }
-    let cluster = found::choose(&store, wanted).await?;
-    store.set_cluster(cluster.0);
-    let (last, owner) = found::owner(&store, cluster).await?;
+    Ok(settings)
+}
+
+/// Opens the data directory for the restore of a cluster with this many groups.
+async fn open_directory(
+    disk: Arc<dyn Disk>,
+    mut settings: MembershipSettings,
+    cluster: UniqueId,
+    stored: u32,
+) -> Result<ClusterMembership, RestoreError> {
     // The other nodes of the restored cluster have only their configuration to go by.
     let groups = match settings.groups {
-        None if settings.cluster_name.is_empty() => owner.groups,
+        None if settings.cluster_name.is_empty() => stored,
         configured => configured.unwrap_or(GROUPS_DEFAULT),
     };
-    check_groups(cluster, &owner, groups)?;
+    check_groups(cluster, stored, groups)?;
     settings.groups = Some(groups);
-    let membership = ClusterMembership::open(disk, settings)
+    ClusterMembership::open(disk, settings)
         .await
         .map_err(|error| match error {
             IdentityError::Mismatch(Mismatch::OtherGroups { .. }) => RestoreError::ForeignDirectory,
             error => error.into(),
-        })?;
-    take_over(store, &membership, cluster, (last, owner), now_ms, progress).await
+        })
 }
 
-fn check_groups(cluster: UniqueId, owner: &Owner, configured: u32) -> Result<(), RestoreError> {
-    match owner.groups {
+fn check_groups(cluster: UniqueId, stored: u32, configured: u32) -> Result<(), RestoreError> {
+    match stored {
         stored if stored == configured => Ok(()),
         stored => Err(RestoreError::GroupCount {
             cluster,
@@ -117,12 +158,13 @@ async fn take_over(
     membership: &ClusterMembership,
     cluster: UniqueId,
     (last, owner): (u64, Owner),
+    at_ms: Option<u64>,
     now_ms: u64,
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
     membership.may_restore()?;
     wait_for_silence(&store, cluster, progress).await?;
-    let found = found::found(&store, cluster, &owner, progress).await?;
+    let found = found::found(&store, cluster, &owner, at_ms, now_ms, progress).await?;
     let ours = Owner {
         data: membership.status().data.0,
         cluster_name: membership.status().cluster_name,
@@ -133,12 +175,19 @@ async fn take_over(
     if !store.claim_generation(cluster.0, generation, &ours).await? {
         return Err(RestoreError::Contended { cluster });
     }
-    membership.restore(RestoredCluster { cluster, generation }).await?;
     // Again, because the lost cluster may have written until its nodes ended.
-    found::found(&store, cluster, &ours, &mut ()).await.map(|later| Found {
+    let later = found::found(&store, cluster, &ours, at_ms, now_ms, &mut ()).await?;
+    let plan = RestorePlan {
+        ends: later.ends.clone(),
+        is_clone: false,
+    };
+    membership
+        .restore(RestoredCluster { cluster, generation }, plan)
+        .await?;
+    Ok(Found {
         generation,
-        groups: later.groups,
-        ..found
+        cluster_name: found.cluster_name,
+        ..later
     })
 }
 

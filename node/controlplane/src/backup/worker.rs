@@ -9,22 +9,26 @@
 //! are a small multiple of what was appended, and a restore never reads more.
 
 mod audit;
+mod history;
+mod purge;
+mod shutdown;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use net::rng::RngStream;
-use net::rt::{self, Instant, Quantum};
+use net::rt::{self, Either, Instant, Quantum};
 use rand::RngExt;
 
-use super::chain::BackupFiles;
 use super::format::{FileBuilder, Section, SectionContent, StateName};
+use super::restore::{BackupReader, RestoreError};
 use crate::ids::GroupId;
 use crate::objects::{Put, Store, StoreError};
 use crate::service::Service;
 use crate::stream::LOG_FORMAT_STORAGE;
 use crate::tiering::upload_timeout;
+pub(crate) use shutdown::back_up_before_stop;
 
 /// The longest log after a state, in sizes of the state.
 const LOG_PER_STATE: u64 = 4;
@@ -59,6 +63,8 @@ enum BackupError {
     Encoding(#[from] rt::JoinError),
     #[error("backup file {key} was already written by another node")]
     KeyTaken { key: String },
+    #[error(transparent)]
+    Read(#[from] RestoreError),
 }
 
 /// How far one group is backed up.
@@ -77,26 +83,25 @@ struct GroupProgress {
     log_rounds: u32,
     /// The pause after a state could not be written, in rounds, and how many of them are left.
     rest: (u32, u32),
+    /// A state is due that sorts after this one, however short the log is.
+    renews: Option<StateName>,
+    /// Whether the group is known to have a retention record.
+    has_period: bool,
 }
 
 /// Backs up the groups that this node leads, until it is dropped. Apart from tiering, which may take long.
 pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng: RngStream) {
     let every = service.config.cold.record_every;
     let poll = POLL.min(service.config.cold.sweep_every);
-    let mut worker = BackupWorker {
-        service,
-        store,
-        rng,
-        generation: None,
-        audited_at: None,
-        unverified_since: None,
-        groups: BTreeMap::new(),
-        obsolete: BTreeMap::new(),
-    };
+    let mut worker = BackupWorker::new(service, store, rng);
     let mut next_round = Instant::now() + every;
     loop {
-        rt::sleep_until(next_round.min(Instant::now() + poll)).await;
-        let is_due = Instant::now() >= next_round;
+        let pause = rt::sleep_until(next_round.min(Instant::now() + poll));
+        let is_requested = matches!(
+            rt::race(pause, worker.store.backup_requested()).await,
+            Either::Right(())
+        );
+        let is_due = is_requested || Instant::now() >= next_round;
         if let Some(cluster) = worker.store.cluster() {
             worker.step(cluster, is_due).await;
         }
@@ -120,9 +125,28 @@ struct BackupWorker {
     groups: BTreeMap<GroupId, GroupProgress>,
     /// Files that no group needs, and since when this is known.
     obsolete: BTreeMap<String, Instant>,
+    /// The last listing, for its cached heads.
+    listing: Option<Arc<BackupReader>>,
+    /// How many entries of each group were applied at recent times, oldest first. Only with retention.
+    applied_before: VecDeque<(Instant, Vec<u64>)>,
 }
 
 impl BackupWorker {
+    fn new(service: Arc<Service>, store: Arc<Store>, rng: RngStream) -> Self {
+        Self {
+            service,
+            store,
+            rng,
+            generation: None,
+            audited_at: None,
+            unverified_since: None,
+            groups: BTreeMap::new(),
+            obsolete: BTreeMap::new(),
+            listing: None,
+            applied_before: VecDeque::new(),
+        }
+    }
+
     /// Audits the backup and adds to it, as far as either is due, and publishes the result.
     async fn step(&mut self, cluster: u128, is_round_due: bool) {
         let (began, groups) = (Instant::now(), self.service.groups.clone());
@@ -151,6 +175,7 @@ impl BackupWorker {
                 report.backed_up_until = is_complete.then_some(began).or(report.backed_up_until);
             });
         }
+        self.sample_applied();
         for group in groups.ids() {
             self.publish_audit(group, result.as_ref().err());
             self.retain_log(group);
@@ -174,29 +199,60 @@ impl BackupWorker {
             }
         }
         self.put(cluster, file).await?;
-        if !without_log.is_empty() {
-            self.list_files(cluster).await?;
+        // With retention, a new state makes nothing obsolete yet.
+        if self.begin_periods(cluster).await?
+            || !without_log.is_empty() && self.service.config.cold.retention().is_none()
+        {
+            let backup = self.list_files(cluster).await?;
+            self.review(&backup).await?;
         }
         self.clear().await;
         Ok(())
     }
 
-    /// Lists the backup, and the files that no group needs.
-    async fn list_files(&mut self, cluster: u128) -> Result<BackupFiles, BackupError> {
-        let backup_files = BackupFiles::list(&self.store, cluster).await?;
+    async fn list_files(&mut self, cluster: u128) -> Result<Arc<BackupReader>, BackupError> {
+        let backup = BackupReader::open_to(&self.store, cluster, Vec::new()).await?;
+        if let Some(earlier) = self.listing.replace(backup.clone()) {
+            backup.inherit_heads(&earlier);
+        }
+        Ok(backup)
+    }
+
+    /// Finds the files that no group needs, and the states that are due.
+    async fn review(&mut self, backup: &BackupReader) -> Result<(), BackupError> {
+        let starts = self.review_periods(backup).await?;
         let now = Instant::now();
-        let obsolete = backup_files.obsolete().map(|key| {
-            let since = self.obsolete.get(key).copied().unwrap_or(now);
-            (key.clone(), since)
+        let obsolete = backup.expired(&starts).await?.into_iter().map(|key| {
+            let since = self.obsolete.get(&key).copied().unwrap_or(now);
+            (key, since)
         });
         self.obsolete = obsolete.collect();
-        Ok(backup_files)
+        self.review_purge(&backup.backup_files);
+        Ok(())
+    }
+
+    /// The nonce of a new state. It decides between two states of the same entry.
+    fn nonce(&mut self, group: GroupId) -> u64 {
+        match self.groups.get(&group).and_then(|progress| progress.renews) {
+            Some(old) => old.nonce.saturating_add(self.rng.random_range(1..1 << 40)),
+            None => self.rng.random(),
+        }
+    }
+
+    /// The time before which all acknowledged writes of a group are applied here.
+    fn complete_ms(&self, group: GroupId) -> u64 {
+        let groups = &self.service.groups;
+        match groups.leading_term(group) {
+            Some(_) => groups.now_ms(group),
+            None => groups.view(group).now_ms(),
+        }
     }
 
     fn wants_state(&self, group: GroupId) -> bool {
         let object = self.service.config.cold.object;
         self.groups.get(&group).is_none_or(|group_progress| {
             group_progress.next.is_none()
+                || group_progress.renews.is_some()
                 || group_progress.log_bytes > LOG_PER_STATE * group_progress.state_bytes.max(object)
                 || group_progress.log_rounds >= ROUNDS_PER_STATE
         })
@@ -210,7 +266,8 @@ impl BackupWorker {
 
     /// Retains the log from the first entry that is not backed up.
     fn retain_log(&self, group: GroupId) {
-        self.service.groups.retain_log_from(group, self.unwritten(group));
+        let from = self.unwritten(group).or(self.recently_applied(group));
+        self.service.groups.retain_log_from(group, from);
     }
 
     /// Whether a state may be written that failed before.
@@ -224,7 +281,7 @@ impl BackupWorker {
 
     /// Adds the entries of a group applied since the last round; `false` if its log no longer holds them.
     async fn add_log(&mut self, cluster: u128, file: &mut FileBuilder, group: GroupId) -> Result<bool, BackupError> {
-        let at_ms = self.service.groups.now_ms(group);
+        let at_ms = self.complete_ms(group);
         let Some(group_progress) = self.groups.get_mut(&group) else {
             return Ok(true);
         };
@@ -273,7 +330,7 @@ impl BackupWorker {
     async fn add_state(&mut self, cluster: u128, file: &mut FileBuilder, group: GroupId) -> Result<(), BackupError> {
         let object = self.service.config.cold.object;
         let piece_bytes = usize::try_from(object).unwrap_or(usize::MAX).min(READ_BYTES.get());
-        let at_ms = self.service.groups.now_ms(group);
+        let at_ms = self.complete_ms(group);
         let mut taken = match self.service.groups.back_up_state(group, piece_bytes).await {
             Ok(Some(taken)) => taken,
             Ok(None) => return Ok(()),
@@ -282,7 +339,9 @@ impl BackupWorker {
                 return Ok(());
             }
         };
-        let (index, term, nonce) = (taken.at.index, taken.at.term, self.rng.random());
+        let (index, term, nonce) = (taken.at.index, taken.at.term, self.nonce(group));
+        let at_ms = at_ms.max(taken.time_ms);
+        self.close_gap(cluster, group, index).await?;
         // The log after the state must still be there when all of it is written. Where the log continues the present
         // backup, it is retained from there anyway: the safer way, should the state fail.
         if self.unwritten(group).is_none() {
@@ -353,6 +412,7 @@ impl BackupWorker {
     /// Deletes files that were needed by no group for long enough.
     async fn clear(&mut self) {
         let grace = self.service.config.cold.grace;
+        let grace = self.store.active_purge().map_or(grace, |purge| purge.grace.min(grace));
         let due = self.obsolete.iter().filter(|(_, since)| since.elapsed() >= grace);
         for key in due.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             if let Err(because) = self.store.remove(&key).await {
@@ -385,7 +445,7 @@ impl GroupProgress {
                 if is_last {
                     self.next = self.next.max(Some(state.index + 1));
                     (self.state_bytes, self.log_bytes, self.log_rounds) = (self.partial_state_bytes, 0, 0);
-                    self.rest = (0, 0);
+                    (self.rest, self.renews) = ((0, 0), None);
                 }
             }
         }

@@ -6,11 +6,11 @@
 //!
 //! Garbage stays for a grace period, for readers that are under way and nodes that lag. The period is measured by this
 //! leader from when it first saw the garbage, so that no clock matters. And it stays until the backup no longer refers
-//! to it, or a restored cluster would miss it.
+//! to it, or a restored cluster would miss it. With `cold.backup_retention`, that includes the earlier backups.
 //!
 //! The same listing audits the group: every object that it references must exist.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,10 +20,11 @@ use storage::disk::Space;
 
 use super::error::TieringError;
 use super::local_space::GarbageTiming;
+use crate::backup::{GroupRetention, retained_from_now};
 use crate::ids::GroupId;
 use crate::objects::Store;
 use crate::objects::key_of;
-use crate::objects::{ObjectAudit, ToDelete, first_listed};
+use crate::objects::{ObjectAudit, Purge, Purged, ToDelete, first_listed, object_of, prefix_of};
 use crate::service::Service;
 use crate::stream::ObjectId;
 
@@ -52,6 +53,8 @@ pub struct GarbageCollector {
     garbage: BTreeMap<ObjectId, (Instant, u64)>,
     /// Objects that are to be deleted now.
     due: VecDeque<ObjectId>,
+    /// The last purge, and what is left of the garbage of its first listing.
+    purging: Option<(Purge, BTreeSet<ObjectId>)>,
 }
 
 impl GarbageCollector {
@@ -82,7 +85,7 @@ impl GarbageCollector {
         term: u64,
         turn: Duration,
     ) {
-        if self.due.is_empty() && self.is_due(service) {
+        if self.due.is_empty() && (self.is_due(service) || store.active_purge().is_some()) {
             self.find(service, store, group, term).await;
         }
         if !self.due.is_empty() {
@@ -95,8 +98,22 @@ impl GarbageCollector {
         // Entries before this one are in the backup.
         let written = service.config.cold.has_backup().then(|| store.recorded(group));
         let grace = self.timing(service).grace;
-        match self.list(service, store, group, term).await {
-            Ok(()) => self.listed_at = Some(Instant::now()),
+        let purge = store.active_purge();
+        let grace = purge.as_ref().map_or(grace, |purge| purge.grace.min(grace));
+        let is_written = |index: u64| written.is_none_or(|next| next > index);
+        let Some(cluster) = store.cluster() else { return };
+        let retention = GroupRetention { store, cluster, group };
+        let listed = async {
+            let names = self.list(service, store, cluster, group, term).await?;
+            let garbage = self
+                .garbage
+                .iter()
+                .map(|(object, (_, index))| (*object, is_written(*index)))
+                .collect();
+            Ok::<_, TieringError>(retention.advance(service, &names, garbage).await?)
+        };
+        let retained = match listed.await {
+            Ok(retained) => retained,
             Err(because) => {
                 return tracing::debug!(
                     group = group.0,
@@ -104,23 +121,53 @@ impl GarbageCollector {
                     "failed to list unreferenced objects; will retry"
                 );
             }
-        }
-        let is_written = |index: u64| written.is_none_or(|next| next > index);
-        if let Some(cluster) = store.cluster() {
-            let run_lists = self.garbage.iter().map(|(object, (since, index))| {
-                ToDelete::new(key_of(cluster, group, *object), *since + grace, !is_written(*index))
-            });
-            store.update_report(group, |report| {
-                report.dead_objects = self.garbage.len() as u64;
-                report.to_delete = first_listed(run_lists);
-            });
-        }
+        };
+        self.listed_at = Some(Instant::now());
+        let to_delete = self.garbage.iter().map(|(object, (since, index))| {
+            let is_in_backup = !is_written(*index) || retained.contains(object);
+            ToDelete::new(key_of(cluster, group, *object), *since + grace, is_in_backup)
+        });
+        store.update_report(group, |report| {
+            report.dead_objects = self.garbage.len() as u64;
+            report.to_delete = first_listed(to_delete);
+        });
         self.due = self
             .garbage
             .iter()
             .filter(|(_, (since, index))| since.elapsed() >= grace && is_written(*index))
             .map(|(object, _)| *object)
+            .filter(|object| !retained.contains(object))
             .collect();
+        self.purging.take_if(|(last, _)| Some(&*last) != purge.as_ref());
+        if let Some(purge) = purge {
+            self.publish_purge(service, store, group, purge, &retained);
+        }
+    }
+
+    fn publish_purge(
+        &mut self,
+        service: &Service,
+        store: &Store,
+        group: GroupId,
+        purge: Purge,
+        retained: &BTreeSet<ObjectId>,
+    ) {
+        let garbage = &self.garbage;
+        let (purge, left) = self
+            .purging
+            .get_or_insert_with(|| (purge, garbage.keys().copied().collect()));
+        left.retain(|object| garbage.contains_key(object));
+        let objects = match left.is_subset(retained) {
+            true if left.is_empty() => Purged::Done,
+            true => retained_from_now(service),
+            false => Purged::Pending,
+        };
+        store.update_purge(purge, group, |progress| {
+            progress.objects = objects;
+            if !service.config.cold.has_backup() {
+                progress.files = Purged::Done;
+            }
+        });
     }
 
     /// Deletes objects, as long as the turn lasts.
@@ -163,20 +210,26 @@ impl GarbageCollector {
         }
     }
 
+    /// Updates the garbage and the audit, and returns the listing.
     async fn list(
         &mut self,
         service: &Arc<Service>,
         store: &Arc<Store>,
+        cluster: u128,
         group: GroupId,
         term: u64,
-    ) -> Result<(), TieringError> {
+    ) -> Result<Vec<String>, TieringError> {
         self.least_space = self.space(service);
         let began = Instant::now();
         // Before the listing, which may lack objects that are uploaded meanwhile.
         let mut unlisted = service.groups.view(group).objects();
-        let stored = store.objects_of(group).await.inspect_err(|error| {
-            store.update_audit(group, |audit| audit.objects = ObjectAudit::Failed(error.to_string()));
-        })?;
+        let names = store
+            .names(&prefix_of(cluster, group), None)
+            .await
+            .inspect_err(|error| {
+                store.update_audit(group, |audit| audit.objects = ObjectAudit::Failed(error.to_string()));
+            })?;
+        let stored: Vec<ObjectId> = names.iter().filter_map(|key| object_of(cluster, group, key)).collect();
         for object in &stored {
             unlisted.remove(object);
         }
@@ -205,7 +258,7 @@ impl GarbageCollector {
             .collect();
         let missing = unlisted.into_keys().filter(|object| in_use.contains_key(object));
         self.publish_audit(store, group, &missing.collect::<Vec<_>>());
-        Ok(())
+        Ok(names)
     }
 
     fn publish_audit(&mut self, store: &Store, group: GroupId, missing: &[ObjectId]) {

@@ -18,7 +18,7 @@ use super::{
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
 };
 use crate::config::GROUPS_DEFAULT;
-use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestoredCluster, UniqueId};
+use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestorePlan, RestoredCluster, UniqueId};
 use crate::ids::{GroupId, MemberId, NodeId};
 
 /// The name of the file. Every data directory that was ever used has it.
@@ -59,6 +59,9 @@ pub(super) struct Identity {
     /// The cluster that this node restores, or has restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restored: Option<RestoredCluster>,
+    /// Present if that is a clone, or a restore to an earlier time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) restore_plan: Option<RestorePlan>,
     /// The newest log format that every member reads; absent while that is the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) log_format: Option<u8>,
@@ -219,6 +222,7 @@ impl Identity {
             refill: None,
             restore: None,
             recovery: None,
+            restore_plan: None,
             layout: None,
         }
     }
@@ -424,6 +428,7 @@ crc32c 628e713b
             refill: None,
             restore: None,
             recovery: None,
+            restore_plan: None,
             layout: None,
         }
     }

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::config::{Config, VOTERS_DEFAULT};
 use crate::decision_row::DecisionRow;
-use crate::identity::{BootstrapRecord, Exclusion, Profile, Restore, RestoredCluster, UniqueId};
+use crate::identity::{BootstrapRecord, Exclusion, Profile, Restore, RestorePlan, RestoredCluster, UniqueId};
 use crate::ids::{MemberId, NodeId};
 use crate::peer::{PeerOptions, Peers};
 
@@ -301,10 +301,11 @@ impl ClusterMembership {
     ///
     /// # Errors
     /// When the directory belongs to a cluster already, or the disk fails.
-    pub async fn restore(&self, restored: RestoredCluster) -> Result<(), BootstrapError> {
+    pub async fn restore(&self, restored: RestoredCluster, plan: RestorePlan) -> Result<(), BootstrapError> {
         self.may_restore()?;
         let restore = |identity: Identity| Identity {
             restored: Some(restored),
+            restore_plan: (plan != RestorePlan::default()).then_some(plan),
             restore: Some(Restore {
                 count: restored.generation,
                 origin: identity.data,
@@ -340,6 +341,11 @@ impl ClusterMembership {
     /// The cluster that this node restores, or has restored, as its bootstrap node.
     pub fn restored(&self) -> Option<RestoredCluster> {
         self.identity().restored
+    }
+
+    /// How it restores that cluster.
+    pub fn restore_plan(&self) -> RestorePlan {
+        self.identity().restore_plan.clone().unwrap_or_default()
     }
 
     /// The cluster that this node belongs to, once there is one.

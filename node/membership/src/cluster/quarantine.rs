@@ -227,6 +227,7 @@ mod tests {
             refill: None,
             restore: None,
             recovery: None,
+            restore_plan: None,
             layout: None,
         }
     }

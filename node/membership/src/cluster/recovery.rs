@@ -122,6 +122,7 @@ impl ClusterMembership {
                 member_id: node_id,
                 bootstrapped: false,
                 restored: None,
+                restore_plan: None,
                 refill: None,
                 restore: Some(restore),
                 recovery: Some(PendingRecovery {

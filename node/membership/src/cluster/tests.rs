@@ -25,7 +25,7 @@ use tokio::io::AsyncReadExt;
 
 use super::roster::{AdminRequest, OperationState, Roster};
 use super::{BootstrapError, ClusterMembership, GroupBootstrap, IdentityError, Joined, MembershipSettings};
-use crate::identity::{Exclusion, RestoredCluster, UniqueId};
+use crate::identity::{Exclusion, RestorePlan, RestoredCluster, UniqueId};
 use crate::ids::{GroupId, MemberId, NodeId};
 use crate::peer::{Handler, HandshakePolicy, NotExecuted, PeerOptions, PeerState, Peers, Reply};
 use crate::stream::LOG_FORMAT;
@@ -862,12 +862,21 @@ fn a_restore_is_rejected_in_the_directory_of_a_member_and_beside_a_running_clust
         let mut nodes = bootstrapped(&hosts).await;
         let cluster = nodes[0].cluster().unwrap();
         let restored = RestoredCluster { cluster, generation: 1 };
-        let in_use = nodes.remove(0).membership.restore(restored).await;
+        let in_use = nodes
+            .remove(0)
+            .membership
+            .restore(restored, RestorePlan::default())
+            .await;
         assert!(matches!(in_use, Err(BootstrapError::InUse { cluster: of }) if of == cluster));
 
         let empty = hosts[0].with_empty_disk();
         let prepared = ClusterMembership::open(Arc::new(empty.disk.clone()), empty.settings.clone());
-        prepared.await.unwrap().restore(restored).await.unwrap();
+        prepared
+            .await
+            .unwrap()
+            .restore(restored, RestorePlan::default())
+            .await
+            .unwrap();
         let error = empty.start().await.joined().await.unwrap_err();
         assert!(
             matches!(error, BootstrapError::Identity(IdentityError::Rejected(_))),

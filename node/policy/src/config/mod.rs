@@ -342,6 +342,12 @@ impl Cold {
     pub fn has_backup(&self) -> bool {
         self.backend == ColdBackend::S3 && !self.record_every.is_zero()
     }
+
+    /// How long the backup can restore earlier times, if at all.
+    #[must_use]
+    pub fn retention(&self) -> Option<Duration> {
+        Some(self.backup_retention).filter(|period| self.has_backup() && !period.is_zero())
+    }
 }
 
 impl ColdBackend {

@@ -412,6 +412,9 @@ settings! {
         /// How often a leader backs up its group, with `cold.backend = "s3"`. A lost cluster can be restored to its last backup.
         /// 0s disables backups; nodes must agree only on that.
         record_every: Duration = secs(30), Time(Duration::ZERO..=hours(24)), SameSwitch;
+        /// How long the backup can restore earlier times. Deleted data stays in the S3 bucket for this long. 0s keeps only the
+        /// latest backup.
+        backup_retention: Duration = Duration::ZERO, Time(Duration::ZERO..=days(35)), Rolling;
         /// What an empty bootstrap node does if the S3 bucket holds a backup of its cluster.
         existing_backup: ExistingBackup = ExistingBackup::Wait, OneOf(&[
             ("wait", ExistingBackup::Wait), ("restore", ExistingBackup::Restore), ("ignore", ExistingBackup::Ignore),

@@ -10,6 +10,19 @@ pub struct Audit {
     pub backup: Option<String>,
     /// From the garbage collector.
     pub objects: ObjectAudit,
+    /// From the backup worker, with `cold.backup_retention`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub period: Option<RestorablePeriod>,
+}
+
+/// The times to which a group can be restored, in Unix milliseconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RestorablePeriod {
+    /// The earliest time. `None`: the period has not begun.
+    pub since_ms: Option<u64>,
+    /// The intervals for which the backup lacks the log, without their bounds.
+    pub gaps: Vec<(u64, u64)>,
 }
 
 /// Whether the objects that a group references exist.

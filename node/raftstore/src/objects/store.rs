@@ -27,6 +27,7 @@ use super::fetch::Runs;
 use super::garbage_report::GarbageReport;
 use super::object::{Directory, FRAMED_OBJECT, OBJECT};
 use super::refetch::Refetch;
+use super::requests::Requests;
 use crate::config;
 use crate::ids::GroupId;
 
@@ -150,6 +151,7 @@ pub struct Store {
     is_verified: AtomicBool,
     /// The claim that is made before the first upload, if clusters are restored from here.
     pub(crate) ownership_claim: Option<OwnershipClaim>,
+    pub(super) requests: Requests,
 }
 
 pub(crate) struct State {
@@ -190,6 +192,7 @@ impl Store {
             traffic: Traffic::default(),
             is_verified: AtomicBool::new(true),
             ownership_claim: None,
+            requests: Requests::default(),
         }
     }
 
@@ -353,7 +356,7 @@ impl Store {
     }
 
     /// A range of an object, with retries until the timeout.
-    pub(crate) async fn get(&self, key: &Arc<str>, range: Range<u64>) -> Result<Bytes, ColdReadError> {
+    pub async fn get(&self, key: &Arc<str>, range: Range<u64>) -> Result<Bytes, ColdReadError> {
         // A large range takes a while on a slow or shared line: a second more for each MiB.
         let travel = Duration::from_micros((range.end - range.start).saturating_mul(1_000_000) >> 20);
         let mut backoff = retries(Instant::now() + self.options.patience + travel);

@@ -54,7 +54,7 @@ impl Cluster {
                 environment.disk,
                 cold,
                 environment.clock.now_ms(),
-                None,
+                restore::Target::default(),
                 &mut (),
             )
             .await

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::{context::Context, revocation, subscriptions};
 use crate::{
     admin_api::{Accepted, Acknowledged, AdminRequest, Checked, ClusterScrub},
+    backup::{BackupNowError, back_up_now},
     http::{
         body,
         connection::ConnectionInfo,
@@ -64,6 +65,11 @@ pub(super) async fn cluster(
             json!(accepted)
         }
         ClusterPath::RevokeToken => json!(revocation::revoke(cx, head, body).await?),
+        ClusterPath::Backup => {
+            Box::pin(back_up_now(&cx.node)).await.map_err(not_backed_up)?;
+            let status = "all earlier writes are backed up".into();
+            json!(Acknowledged { status })
+        }
         ClusterPath::TransferLeader => {
             cx.node.groups.give_up_leadership(&Unavailable {
                 full: cx.node.leaders.full_members(),
@@ -108,6 +114,15 @@ fn check_operator(head: &Parts) -> Result<(), ApiError> {
     Err(ErrorCode::OperatorOnly.with_message(
         "admin requests are accepted only on server.second_listen or, if that is not set, from the node's own host",
     ))
+}
+
+fn not_backed_up(error: BackupNowError) -> ApiError {
+    let code = match error {
+        BackupNowError::Disabled | BackupNowError::Unsupported(_) => ErrorCode::AdminRequestRefused,
+        BackupNowError::NoLeader(_) => ErrorCode::NoLeader,
+        BackupNowError::Incomplete(_) => ErrorCode::ColdUnreachable,
+    };
+    code.with_message(error.to_string())
 }
 
 fn refused(error: AdminRequestRefused) -> ApiError {

@@ -24,6 +24,8 @@ pub(in crate::http) enum ClusterPath {
     Scrub,
     /// `/cluster/revoke-token`
     RevokeToken,
+    /// `/cluster/backup`
+    Backup,
     /// `/cluster/transfer-leader`
     TransferLeader,
     /// `/cluster/trigger-snapshot` and `/cluster/purge-log`
@@ -52,6 +54,7 @@ impl ClusterPath {
             }
             ["scrub"] => Self::Scrub,
             ["revoke-token"] => Self::RevokeToken,
+            ["backup"] => Self::Backup,
             ["transfer-leader"] => Self::TransferLeader,
             ["trigger-snapshot" | "purge-log"] => Self::Flush,
             ["rotate-webhook-key"] => Self::RotateWebhookKey,

@@ -6,7 +6,8 @@ use crate::cluster::{BootstrapError, IdentityError};
 use crate::identity::UniqueId;
 use crate::ids::{GroupId, NodeId};
 use crate::objects::{ColdReadError, StoreError};
-use crate::replication::{ReplayError, StartError};
+use crate::replication::{ReadError, ReplayError, StartError};
+use crate::timestamp::format as time;
 
 /// Why a backup cannot be read or restored.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +53,30 @@ pub enum RestoreError {
         /// The group.
         group: GroupId,
     },
+    /// A group has only its latest backup.
+    #[error(
+        "the backup of group {group} retains no earlier times; that requires `cold.backup_retention` on all nodes, and \
+         log format 11"
+    )]
+    NoRetention { group: GroupId },
+    /// The requested time is too early or too late.
+    #[error("{} is outside the restorable period, which is from {} to {}", time(*.at_ms), time(*.from_ms), time(*.to_ms))]
+    OutsidePeriod { at_ms: u64, from_ms: u64, to_ms: u64 },
+    /// The log around the requested time was purged before its backup, or lost.
+    #[error(
+        "the backup of group {group} has a gap from {} to {}; choose one of these times, or one outside the gap",
+        time(*.from_ms), time(*.to_ms)
+    )]
+    Gap { group: GroupId, from_ms: u64, to_ms: u64 },
+    /// The groups were backed up by different generations at the requested time.
+    #[error("at {}, an earlier restore or recovery was not backed up completely; choose another time", time(*.at_ms))]
+    DuringRestore { at_ms: u64 },
+    /// The restored cluster would delete everything after the requested time.
+    #[error("`--at` requires `cold.backup_retention`; without it, the restored cluster would delete the later history")]
+    LaterHistoryNotKept,
+    /// The data of a stream in the backup cannot be read.
+    #[error(transparent)]
+    Stream(#[from] ReadError),
     /// A backup file does not match its name.
     #[error("backup file {key} lacks a section that its name lists")]
     MissingSection {

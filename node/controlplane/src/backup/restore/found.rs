@@ -4,12 +4,23 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::Serialize;
+use storage::cold::ColdStore;
 
 use super::reader::BackupReader;
 use super::{Progress, RestoreError};
-use crate::identity::UniqueId;
+use crate::config::Config;
+use crate::identity::{BackupPosition, UniqueId};
 use crate::ids::GroupId;
-use crate::objects::{Owner, Store};
+use crate::objects::{Options, Owner, Store};
+
+/// Selects a backup. The default is the latest one of the only cluster.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Target {
+    /// The cluster, if the store has several.
+    pub cluster: Option<UniqueId>,
+    /// A time in the restorable period, in Unix milliseconds.
+    pub at_ms: Option<u64>,
+}
 
 /// The backup of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -22,6 +33,12 @@ pub struct Found {
     pub generation: u64,
     /// Its groups.
     pub groups: Vec<GroupFound>,
+    /// The requested time, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at_ms: Option<u64>,
+    /// The last entry of each group as of that time.
+    #[serde(skip)]
+    pub(super) ends: Vec<BackupPosition>,
 }
 
 /// How far a group is backed up.
@@ -53,6 +70,12 @@ impl fmt::Display for Found {
                 "  {:>5}  {at:<24}  {:>10}  {:>6}",
                 group.group, group.index, group.term
             )?;
+        }
+        if let Some(at) = self.at_ms.map(timestamp) {
+            return write!(
+                f,
+                "Each stream is restored as of {at}. A group with an earlier time has no later entry in the backup."
+            );
         }
         let oldest = self.groups.iter().map(|group| group.at_ms).min().unwrap_or_default();
         write!(
@@ -92,24 +115,49 @@ pub(super) async fn owner(store: &Store, cluster: UniqueId) -> Result<(u64, Owne
     store.owner(cluster.0).await?.ok_or(RestoreError::NoBackup { cluster })
 }
 
-/// How far each group is backed up.
+/// How far each group is backed up, or is restored for a time.
 pub(super) async fn found(
     store: &Arc<Store>,
     cluster: UniqueId,
     owner: &Owner,
+    at_ms: Option<u64>,
+    now_ms: u64,
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
     let backup = BackupReader::open(store, cluster.0).await?;
-    let mut groups = Vec::new();
-    for group in GroupId::all(owner.groups) {
-        progress.step("reading the backup of each group", group.0.into(), owner.groups.into());
-        let end = backup.group_end(group).await?;
-        groups.push(end.ok_or(RestoreError::IncompleteBackup { group })?);
+    let (mut groups, mut ends) = (Vec::new(), Vec::new());
+    if let Some(at_ms) = at_ms {
+        (groups, ends) = backup.ends_at(owner.groups, at_ms, now_ms, progress).await?;
+    } else {
+        for group in GroupId::all(owner.groups) {
+            progress.step("reading the backup of each group", group.0.into(), owner.groups.into());
+            let end = backup.group_end(group).await?;
+            groups.push(end.ok_or(RestoreError::IncompleteBackup { group })?);
+        }
     }
     Ok(Found {
         cluster,
         cluster_name: owner.cluster_name.clone(),
         generation: 0,
         groups,
+        at_ms,
+        ends,
     })
+}
+
+/// Finds a backup, and opens it for reading. Writes nothing.
+pub(super) async fn open(
+    config: &Config,
+    cold: Arc<dyn ColdStore>,
+    target: Target,
+    now_ms: u64,
+    progress: &mut dyn Progress,
+) -> Result<(Found, Arc<BackupReader>), RestoreError> {
+    let store = Arc::new(Store::new(cold, Options::of(&config.cold)));
+    let cluster = choose(&store, target.cluster).await?;
+    store.set_cluster(cluster.0);
+    let (generation, owner) = owner(&store, cluster).await?;
+    let found = found(&store, cluster, &owner, target.at_ms, now_ms, progress).await?;
+    let backup = BackupReader::open_to(&store, cluster.0, found.ends.clone()).await?;
+    Ok((Found { generation, ..found }, backup))
 }

@@ -79,13 +79,22 @@ async fn prepare(
     now_ms: u64,
 ) -> Result<(), RestoreError> {
     let (generation, owner) = found::owner(store, cluster).await?;
-    check_groups(cluster, &owner, membership.groups())?;
+    check_groups(cluster, owner.groups, membership.groups())?;
     // Reports an incomplete backup without the wait for heartbeats.
-    found::found(store, cluster, &owner, &mut ()).await?;
+    found::found(store, cluster, &owner, None, now_ms, &mut ()).await?;
     membership.set_backup_obstacle(Some(format!(
         "checking that cluster {cluster} no longer runs, before its backup is restored"
     )));
-    let found = take_over(store.clone(), membership, cluster, (generation, owner), now_ms, &mut ()).await?;
+    let found = take_over(
+        store.clone(),
+        membership,
+        cluster,
+        (generation, owner),
+        None,
+        now_ms,
+        &mut (),
+    )
+    .await?;
     let as_of = found::timestamp(found.groups.iter().map(|group| group.at_ms).min().unwrap_or_default());
     tracing::warn!(event = "automatic_restore", %cluster, as_of, "restoring the backup; later writes are lost");
     Ok(())

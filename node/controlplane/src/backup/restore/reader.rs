@@ -8,10 +8,11 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use net::rt::Mutex;
 
 use super::{GroupFound, RestoreError};
+use crate::identity::BackupPosition;
 use crate::ids::GroupId;
 use crate::{
     backup::{BackupFiles, Chain, Head, Piece, Section, backup_frames, backup_head},
-    objects::Store,
+    objects::{Store, StoreError},
 };
 
 /// Sections fetched ahead.
@@ -19,8 +20,11 @@ const AHEAD: usize = 4;
 
 /// The backup of a cluster.
 pub(crate) struct BackupReader {
-    store: Arc<Store>,
-    backup_files: BackupFiles,
+    pub(super) store: Arc<Store>,
+    pub(super) cluster: u128,
+    pub(crate) backup_files: BackupFiles,
+    /// The last entry to restore, by group. Empty for the latest backup.
+    ends: Vec<BackupPosition>,
     /// Heads of files: each has sections of many groups.
     heads: Mutex<BTreeMap<String, Arc<Head>>>,
 }
@@ -28,16 +32,45 @@ pub(crate) struct BackupReader {
 impl BackupReader {
     /// Lists the backup.
     pub(crate) async fn open(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, RestoreError> {
+        Ok(Self::open_to(store, cluster, Vec::new()).await?)
+    }
+
+    /// The same, for a restore that ends at these entries.
+    pub(crate) async fn open_to(
+        store: &Arc<Store>,
+        cluster: u128,
+        ends: Vec<BackupPosition>,
+    ) -> Result<Arc<Self>, StoreError> {
         Ok(Arc::new(Self {
             store: store.clone(),
+            cluster,
             backup_files: BackupFiles::list(store, cluster).await?,
+            ends,
             heads: Mutex::default(),
         }))
     }
 
-    /// What can be restored of a group.
+    /// Takes over the cached heads of the files that still exist.
+    pub(crate) fn inherit_heads(&self, earlier: &Self) {
+        let mut cached = std::mem::take(&mut *earlier.heads.acquire());
+        let existing = self
+            .backup_files
+            .files()
+            .filter_map(|(key, ..)| cached.remove_entry(key));
+        *self.heads.acquire() = existing.collect();
+    }
+
+    /// What is restored of a group.
     pub(super) fn chain(&self, group: GroupId) -> Chain {
-        self.backup_files.chain(group)
+        match self.ends.get(group.index()) {
+            Some(end) => self.backup_files.chain_to(group, *end),
+            None => self.backup_files.chain(group),
+        }
+    }
+
+    /// The last entry to restore, unless that is the end of the chain.
+    pub(super) fn last_index(&self, group: GroupId) -> Option<u64> {
+        self.ends.get(group.index()).map(|end| end.index)
     }
 
     /// The generation that a group can be restored from.
@@ -62,16 +95,20 @@ impl BackupReader {
     /// The last section of a chain; none if it is empty.
     pub(super) async fn last(&self, group: GroupId, chain: &Chain) -> Result<Option<Section>, RestoreError> {
         let Some(piece) = chain.last() else { return Ok(None) };
+        Ok(Some(self.section(group, piece).await?))
+    }
+
+    /// The section that a piece names.
+    pub(super) async fn section(&self, group: GroupId, piece: &Piece) -> Result<Section, RestoreError> {
         let head = self.head(&piece.key).await?;
         let (_, section) = found(&head, group, piece)?;
-        Ok(Some(section.clone()))
+        Ok(section.clone())
     }
 
     /// The time before which everything acknowledged is in a chain, from its last section that says one.
     pub(super) async fn as_of_ms(&self, group: GroupId, chain: &Chain) -> Result<u64, RestoreError> {
         for piece in chain.log.iter().rev().chain(chain.state.last()) {
-            let head = self.head(&piece.key).await?;
-            let (_, section) = found(&head, group, piece)?;
+            let section = self.section(group, piece).await?;
             if section.at_ms > 0 {
                 return Ok(section.at_ms);
             }

@@ -14,10 +14,12 @@ use net::rt::{self, Quantum};
 use tokio::sync::Mutex;
 
 use super::RestoreError;
-use super::guard;
 use super::reader::BackupReader;
+use super::{clone, guard};
+use crate::backup::Piece;
 use crate::cluster::{ClusterMembership, GroupBootstrap, GroupError};
 use crate::config::ExistingBackup;
+use crate::identity::RestorePlan;
 use crate::ids::{GroupId, MemberId};
 use crate::objects::Store;
 use crate::replication::{Groups, Restoration};
@@ -85,7 +87,8 @@ impl GroupBootstrap for RestoringBootstrap {
             store.set_cluster(restored.cluster.0);
             let mut filled = self.filled.lock().await;
             if filled.is_none() {
-                *filled = Some(replay_all(&self.groups, store, restored.cluster.0, &self.entropy).await?);
+                let plan = self.membership.restore_plan();
+                *filled = Some(replay_all(&self.groups, store, restored.cluster.0, plan, &self.entropy).await?);
             }
             add_members(&mut filled, group, members).await
         })
@@ -97,10 +100,11 @@ async fn replay_all(
     groups: &Groups,
     store: &Arc<Store>,
     cluster: u128,
+    plan: RestorePlan,
     entropy: &Arc<dyn Entropy>,
 ) -> Result<FilledGroups, RestoreError> {
     let (mut restored, count) = (FilledGroups::new(), groups.count());
-    let backup = BackupReader::open(store, cluster).await?;
+    let backup = BackupReader::open_to(store, cluster, plan.ends).await?;
     for group in GroupId::all(count).filter(|group| !groups.has_members(*group)) {
         let restoration = replay(groups, store, &backup, group).await?;
         let last = restoration.restored();
@@ -110,6 +114,9 @@ async fn replay_all(
     // Where a group has members, this was done before it got them.
     if restored.len() == count as usize {
         reconcile_and_report(groups, &mut restored, entropy).await?;
+        if plan.is_clone {
+            clone::detach(groups, &mut restored).await?;
+        }
     }
     Ok(restored)
 }
@@ -228,18 +235,34 @@ pub(crate) async fn replay_backup(
     restoration: &mut Restoration,
 ) -> Result<(), RestoreError> {
     let chain = backup.chain(group);
-    let mut pieces = backup.frames(group, chain.state);
+    replay_state(backup, group, chain.state, restoration).await?;
+    let mut pieces = backup.frames(group, chain.log);
+    while let Some(frames) = pieces.next().await {
+        for frame in frames? {
+            if restoration
+                .restored()
+                .is_some_and(|last| Some(last.index) == backup.last_index(group))
+            {
+                return Ok(());
+            }
+            restoration.add_entry(&frame).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Installs the state with these parts.
+pub(super) async fn replay_state(
+    backup: &Arc<BackupReader>,
+    group: GroupId,
+    parts: Vec<Piece>,
+    restoration: &mut Restoration,
+) -> Result<(), RestoreError> {
+    let mut pieces = backup.frames(group, parts);
     while let Some(frames) = pieces.next().await {
         for frame in frames? {
             restoration.add_piece(frame).await?;
         }
     }
-    restoration.install_state().await?;
-    let mut pieces = backup.frames(group, chain.log);
-    while let Some(frames) = pieces.next().await {
-        for frame in frames? {
-            restoration.add_entry(&frame).await?;
-        }
-    }
-    Ok(())
+    Ok(restoration.install_state().await?)
 }

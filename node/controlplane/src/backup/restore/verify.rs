@@ -12,14 +12,13 @@ use storage::cold::ColdStore;
 use storage::disk::Disk;
 use storage::index::Index;
 
-use super::found::{self, Found};
+use super::found::{self, Found, Target};
 use super::reader::BackupReader;
 use super::replay::{FilledGroups, reconcile_groups, replay};
 use super::{Progress, RestoreError, offline};
 use crate::config::Config;
-use crate::identity::UniqueId;
 use crate::ids::{GroupId, MemberId};
-use crate::objects::{Options, Store, StoredRun};
+use crate::objects::{Store, StoredRun};
 use crate::replication::{Copies, Groups, Inventory};
 use crate::stream::LostRange;
 
@@ -124,24 +123,20 @@ pub async fn verify(
     config: &Config,
     scratch: Scratch,
     cold: Arc<dyn ColdStore>,
-    wanted: Option<UniqueId>,
+    target: Target,
     list_streams: bool,
     progress: &mut dyn Progress,
 ) -> Result<Verified, RestoreError> {
-    let store = Arc::new(Store::new(cold, Options::of(&config.cold)));
-    let cluster = found::choose(&store, wanted).await?;
-    store.set_cluster(cluster.0);
-    let (generation, owner) = found::owner(&store, cluster).await?;
-    let found = found::found(&store, cluster, &owner, progress).await?;
-    let groups = started(config, owner.groups, scratch, store.clone()).await?;
+    let (found, backup) = found::open(config, cold, target, scratch.clock.now_ms(), progress).await?;
+    let groups = started(config, &found, scratch, backup.store.clone()).await?;
     let mut verified = Verified {
-        found: Found { generation, ..found },
+        found,
         checked: Checked::default(),
         problems: Vec::new(),
         forks: Vec::new(),
         streams: Vec::new(),
     };
-    let done = each_group(&groups, &store, &mut verified, list_streams, progress).await;
+    let done = each_group(&groups, &backup, &mut verified, list_streams, progress).await;
     groups.shutdown().await;
     done?;
     Ok(verified)
@@ -149,17 +144,16 @@ pub async fn verify(
 
 async fn each_group(
     groups: &Groups,
-    store: &Arc<Store>,
+    backup: &Arc<BackupReader>,
     verified: &mut Verified,
     list_streams: bool,
     progress: &mut dyn Progress,
 ) -> Result<(), RestoreError> {
-    let (cluster, count) = (verified.found.cluster.0, groups.count());
+    let (store, count) = (&backup.store, groups.count());
     let mut filled = FilledGroups::new();
-    let backup = BackupReader::open(store, cluster).await?;
     for group in groups.ids() {
         progress.step("groups checked", group.0.into(), count.into());
-        match replay(groups, store, &backup, group).await {
+        match replay(groups, store, backup, group).await {
             Ok(restoration) => drop(filled.insert(group, restoration)),
             Err(because) => {
                 verified.problem(|| format!("group {group} cannot be restored: {because}"));
@@ -227,8 +221,14 @@ async fn runs(store: &Arc<Store>, group: GroupId, inventory: &Inventory, verifie
     }
 }
 
-async fn started(config: &Config, groups: u32, scratch: Scratch, store: Arc<Store>) -> Result<Groups, RestoreError> {
-    let settings = offline::settings(config, MemberId(1), groups, [0; 16]);
+/// Starts empty groups for a backup.
+pub(super) async fn started(
+    config: &Config,
+    found: &Found,
+    scratch: Scratch,
+    store: Arc<Store>,
+) -> Result<Groups, RestoreError> {
+    let settings = offline::settings(config, MemberId(1), found.groups.len() as u32, [0; 16]);
     let no_copies = Arc::new(Copies::default());
     let started = offline::start(
         settings,

@@ -32,13 +32,15 @@ impl BackupWorker {
                 false => Ok(false),
             };
         }
-        let mut is_behind = terms.len() > self.groups.len() || self.audited_at.is_none();
+        let mut is_behind =
+            terms.len() > self.groups.len() || self.audited_at.is_none() || self.store.active_purge().is_some();
         let is_due = is_behind || self.audited_at.is_some_and(|at| at.elapsed() >= cold.sweep_every);
         if terms.is_empty() || !is_due {
             return Ok(false);
         }
-        let files = self.list_files(cluster).await?;
-        let generation = self.audit_owner(cluster, &files).await?;
+        let backup = self.list_files(cluster).await?;
+        let files = &backup.backup_files;
+        let generation = self.audit_owner(cluster, files).await?;
         self.generation = Some(generation);
         for (group, term) in terms {
             // A backup from before a restore is not continued.
@@ -54,6 +56,7 @@ impl BackupWorker {
                 self.publish_audit(group, None);
             }
         }
+        self.review(&backup).await?;
         self.audited_at = Some(Instant::now());
         Ok(is_behind)
     }

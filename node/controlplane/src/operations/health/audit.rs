@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::survey::{Survey, groups_where};
 use crate::objects::{Audit, ObjectAudit};
+use crate::timestamp;
 
 fn audit_of(survey: &Survey, group: usize) -> Option<&Audit> {
     survey.replica(survey.groups[group].leader?, group)?.audit.as_ref()
@@ -35,4 +36,23 @@ pub(super) fn problems(survey: &Survey) -> Vec<String> {
 pub(super) fn warning(survey: &Survey) -> Option<String> {
     let is_pending = |group| audit_of(survey, group).is_some_and(|audit| audit.objects == ObjectAudit::Pending);
     groups_where(survey, is_pending).map(|groups| format!("the objects of {groups} have not been audited yet"))
+}
+
+/// The times that `cold.backup_retention` should cover, but that cannot be restored.
+pub(super) fn period_warnings(survey: &Survey) -> Vec<String> {
+    let period_of = |group| audit_of(survey, group)?.period.as_ref();
+    let not_begun = groups_where(survey, |group| {
+        period_of(group).is_some_and(|period| period.since_ms.is_none())
+    });
+    let not_begun =
+        not_begun.map(|groups| format!("the backup retention of {groups} waits for a first backup with log format 11"));
+    let gaps = (0..survey.groups.len()).filter_map(|group| {
+        let gaps = &period_of(group)?.gaps;
+        let [from, to] = <[u64; 2]>::from(*gaps.last()?).map(timestamp::format);
+        Some(format!(
+            "group {group} cannot be restored to a time between {from} and {to} (gaps in its backup: {})",
+            gaps.len()
+        ))
+    });
+    not_begun.into_iter().chain(gaps).collect()
 }

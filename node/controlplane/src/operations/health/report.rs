@@ -155,6 +155,7 @@ fn group_report(
         as_wanted,
         hot_bytes: group.hot_bytes,
         backup_age_ms: of_leader.and_then(|replica| replica.backup_age_ms),
+        restorable_since_ms: of_leader.and_then(|replica| replica.audit.as_ref()?.period.as_ref()?.since_ms),
         waits_for,
     }
 }

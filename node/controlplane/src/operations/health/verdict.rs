@@ -240,5 +240,6 @@ fn warnings(survey: &Survey, roster: &Roster) -> Vec<String> {
         .chain(earlier)
         .chain(impaired)
         .chain(audit::warning(survey))
+        .chain(audit::period_warnings(survey))
         .collect()
 }

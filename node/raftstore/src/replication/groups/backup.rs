@@ -11,7 +11,7 @@ use super::Groups;
 use crate::ids::GroupId;
 use crate::keys::{Location, ObjectLocation};
 use crate::replication::{
-    adapter::types::Entry,
+    adapter::types::{Entry, Payload},
     group::status::{EntryId, entry_id},
     log::{codec, reader::LogReader},
     read::error::ReadError,
@@ -19,13 +19,15 @@ use crate::replication::{
     state_machine::rows::{LocatedChunk, PAGE},
     transport::wire,
 };
-use crate::stream::{ImageRow, StreamName, StreamRow};
+use crate::stream::{BadFormat, Command, ImageRow, StreamName, StreamRow};
 
 /// The state of a group at one moment, in pieces.
 pub struct StateBackup {
     pieces: Pieces,
     /// The last entry in it.
     pub at: EntryId,
+    /// The group's time after that entry, in Unix milliseconds.
+    pub time_ms: u64,
 }
 
 /// An encoded entry of the log.
@@ -34,6 +36,21 @@ pub struct LoggedEntry {
     pub id: EntryId,
     /// The entry, in pieces that share the memory of its body.
     pub bytes: Vec<Bytes>,
+}
+
+impl LoggedEntry {
+    /// The id of an entry in a backup, and its command if it has one.
+    ///
+    /// # Errors
+    /// If the entry is malformed.
+    pub fn decode(bytes: &Bytes) -> Result<(EntryId, Option<Command>), BadFormat> {
+        let entry = codec::decode_entry(bytes)?;
+        let command = match entry.payload {
+            Payload::Normal(envelope) => Some(Command::decode(&envelope.meta, envelope.body)?),
+            Payload::Blank | Payload::Membership(_) => None,
+        };
+        Ok((entry_id(entry.log_id), command))
+    }
 }
 
 impl StateBackup {
@@ -134,7 +151,8 @@ impl Groups {
     pub async fn back_up_state(&self, group: GroupId, piece_bytes: usize) -> io::Result<Option<StateBackup>> {
         let pieces = Pieces::new(self.group(group).machine.clone(), piece_bytes)?;
         let at = pieces.position().applied.map(entry_id);
-        Ok(at.map(|at| StateBackup { pieces, at }))
+        let time_ms = pieces.position().last_now_ms;
+        Ok(at.map(|at| StateBackup { pieces, at, time_ms }))
     }
 
     /// The last entry applied here.

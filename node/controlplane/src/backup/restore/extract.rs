@@ -1,0 +1,98 @@
+//! Extraction: the streams of a backup, replayed in a scratch directory. The object store is only read.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use storage::cold::ColdStore;
+
+use super::replay::{FilledGroups, reconcile_groups, replay};
+use super::verify::started;
+use super::{BackupReader, Found, Progress, RestoreError, Scratch, Target, found};
+use crate::config::Config;
+use crate::replication::{Groups, ReadError};
+use crate::stream::{LostRange, Offset, SnapshotRef, StreamName, StreamRow, group_of};
+
+/// The groups as a restore would leave them. No leader runs, so nothing expires.
+pub struct Extraction {
+    /// The backup.
+    pub found: Found,
+    /// The caller shuts them down.
+    pub groups: Groups,
+    /// The inherited data that forks lack.
+    pub lost: Vec<LostRange>,
+}
+
+impl Extraction {
+    /// Replays a backup.
+    ///
+    /// # Errors
+    /// See [`RestoreError`].
+    pub async fn open(
+        config: &Config,
+        scratch: Scratch,
+        cold: Arc<dyn ColdStore>,
+        target: Target,
+        progress: &mut dyn Progress,
+    ) -> Result<Self, RestoreError> {
+        let (found, backup) = found::open(config, cold, target, scratch.clock.now_ms(), progress).await?;
+        let groups = started(config, &found, scratch, backup.store.clone()).await?;
+        match fill(&groups, &backup, progress).await {
+            Ok(lost) => Ok(Self { found, groups, lost }),
+            Err(error) => {
+                groups.shutdown().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Up to about a MiB of a stream, including what it inherits as a fork. Empty at its tail.
+    ///
+    /// # Errors
+    /// If the data is missing or corrupt.
+    pub async fn read(&self, name: &StreamName, row: &StreamRow, from: Offset) -> Result<Bytes, RestoreError> {
+        if from >= row.tail {
+            return Ok(Bytes::new());
+        }
+        let mut view = self.groups.view(group_of(name, self.groups.count()));
+        let (mut incarnation, mut to, mut base) = (row.incarnation, row.tail, row.base.clone());
+        while let Some(inherited) = base.filter(|base| from < base.offset) {
+            view = self.groups.view(group_of(&inherited.source, self.groups.count()));
+            let source = view.row(&inherited.source).map_err(RestoreError::Index)?;
+            let source = source.filter(|source| source.incarnation == inherited.incarnation);
+            base = source.ok_or(ReadError::Gone)?.base.clone();
+            (incarnation, to) = (inherited.incarnation, to.min(inherited.offset));
+        }
+        Ok(view.read(incarnation, from, to).await?.concat().into())
+    }
+
+    /// The data of a stream's snapshot.
+    ///
+    /// # Errors
+    /// If it is missing or corrupt.
+    pub async fn read_snapshot(&self, name: &StreamName, snapshot: &SnapshotRef) -> Result<Bytes, RestoreError> {
+        let view = self.groups.view(group_of(name, self.groups.count()));
+        let mut data = Vec::new();
+        while (data.len() as u64) < snapshot.len {
+            for piece in view
+                .read(snapshot.blob, Offset(data.len() as u64), Offset(snapshot.len))
+                .await?
+            {
+                data.extend_from_slice(&piece);
+            }
+        }
+        Ok(data.into())
+    }
+}
+
+async fn fill(
+    groups: &Groups,
+    backup: &Arc<BackupReader>,
+    progress: &mut dyn Progress,
+) -> Result<Vec<LostRange>, RestoreError> {
+    let mut filled = FilledGroups::new();
+    for group in groups.ids() {
+        filled.insert(group, replay(groups, &backup.store, backup, group).await?);
+        progress.step("groups replayed", filled.len() as u64, groups.count().into());
+    }
+    reconcile_groups(groups, &mut filled).await
+}

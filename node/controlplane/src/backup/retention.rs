@@ -1,0 +1,183 @@
+//! Retention record: since when a group can be restored, and which unreferenced objects that takes.
+//!
+//! The record is in the object store, so it survives restarts and leader changes. Its name holds the start of the
+//! restorable period. The leader advances that before anything is deleted that an earlier time needs, so a restore
+//! can rely on it. A group without a record has only its latest backup.
+//!
+//! ```text
+//! CLUSTER/group-0003/retention-START-SEQUENCE
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use net::rt::Instant;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::GroupId;
+use crate::objects::{ColdReadError, Kind, Purged, Put, Store, StoreError, object_of, packed, prefix_of};
+use crate::service::Service;
+use crate::stream::ObjectId;
+use crate::tiering::upload_timeout;
+
+const RETENTION: Kind = Kind {
+    magic: b"HFRT",
+    version: 1,
+    name: "retention record",
+};
+
+/// The name of a record. The greatest one is current.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Version {
+    start_ms: u64,
+    sequence: u64,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Record {
+    /// The restore counter of the writer. A restore to an earlier time references objects again.
+    generation: u64,
+    /// For each object, a time of the group from which on no restore references it.
+    unreferenced: BTreeMap<ObjectId, u64>,
+}
+
+/// The result of a purge whose rest has just become garbage, and waits for the end of its retention.
+pub(crate) fn retained_from_now(service: &Service) -> Purged {
+    let cold = &service.config.cold;
+    let delay = cold.backup_retention + 3 * cold.sweep_every + cold.grace;
+    Purged::Retained {
+        until_ms: service.groups.wall_clock_ms() + delay.as_millis() as u64,
+    }
+}
+
+/// The retention of one group.
+pub(crate) struct GroupRetention<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) cluster: u128,
+    pub(crate) group: GroupId,
+}
+
+impl GroupRetention<'_> {
+    /// The start of the restorable period, if there is one.
+    pub(super) async fn start_ms(&self) -> Result<Option<u64>, StoreError> {
+        let names = self.store.names(&self.prefix(), None).await?;
+        Ok(self.versions(&names).last().map(|version| version.start_ms))
+    }
+
+    /// Begins the period. Every member must support it: earlier versions delete objects regardless.
+    pub(super) async fn begin(&self, start_ms: u64) -> Result<(), StoreError> {
+        self.put(Version { start_ms, sequence: 0 }, &Record::default())
+            .await
+            .map(drop)
+    }
+
+    /// Advances the period, and returns the garbage that it still needs. `names` is a listing of the group. `garbage`
+    /// tells for each object whether the backup has the entry that removed its last reference.
+    pub(crate) async fn advance(
+        &self,
+        service: &Service,
+        names: &[String],
+        garbage: BTreeMap<ObjectId, bool>,
+    ) -> Result<BTreeSet<ObjectId>, StoreError> {
+        let versions = self.versions(names);
+        let Some(&current) = versions.last() else {
+            return Ok(BTreeSet::new());
+        };
+        let is_ours = |data| service.membership.is_member_directory(data);
+        let generation = self.store.generation(self.cluster, is_ours).await?;
+        let Some(period) = service.config.cold.retention() else {
+            self.remove(&versions).await?;
+            return Ok(BTreeSet::new());
+        };
+        let old = self.read(current, generation).await?;
+        let due_ms = service.groups.wall_clock_ms().saturating_sub(period.as_millis() as u64);
+        let start_ms = self.audit(&old, names, current.start_ms.max(due_ms));
+        let now_ms = service.groups.now_ms(self.group);
+        let unreferenced = garbage.iter().filter_map(|(object, is_backed_up)| {
+            let since_ms = old.unreferenced.get(object).copied();
+            Some((*object, since_ms.or(is_backed_up.then_some(now_ms))?))
+        });
+        let record = Record {
+            generation,
+            unreferenced: unreferenced.collect(),
+        };
+        if start_ms != current.start_ms || record.unreferenced != old.unreferenced {
+            let sequence = current.sequence.saturating_add(1);
+            if self.put(Version { start_ms, sequence }, &record).await? == Put::Taken {
+                return Ok(garbage.into_keys().collect());
+            }
+            self.remove(&versions).await?;
+        }
+        let is_needed = |object: &ObjectId| {
+            record
+                .unreferenced
+                .get(object)
+                .is_none_or(|since_ms| *since_ms > start_ms)
+        };
+        Ok(garbage.into_keys().filter(is_needed).collect())
+    }
+
+    /// The earliest time from `start_ms` on that needs no missing object.
+    fn audit(&self, record: &Record, names: &[String], start_ms: u64) -> u64 {
+        let stored: BTreeSet<_> = names
+            .iter()
+            .filter_map(|key| object_of(self.cluster, self.group, key))
+            .collect();
+        let missing = record
+            .unreferenced
+            .iter()
+            .filter(|(object, _)| !stored.contains(object));
+        let intact_ms = missing.map(|(_, since_ms)| *since_ms).fold(start_ms, u64::max);
+        if intact_ms > start_ms {
+            tracing::error!(
+                event = "backup_lost",
+                group = self.group.0,
+                "retained objects are missing from the object store; shortening the restorable period"
+            );
+        }
+        intact_ms
+    }
+
+    /// An unusable record counts as empty, which retains its objects for another period.
+    async fn read(&self, version: Version, generation: u64) -> Result<Record, StoreError> {
+        match self.store.head::<Record>(RETENTION, &self.key(version).into()).await {
+            Ok(record) if record.generation == generation => Ok(record),
+            Ok(_) | Err(ColdReadError::Bad { .. }) => Ok(Record::default()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn put(&self, version: Version, record: &Record) -> Result<Put, StoreError> {
+        let packed = packed(RETENTION, record);
+        let deadline = Instant::now() + upload_timeout(packed.head.len() as u64);
+        self.store.put(&self.key(version), &packed, deadline).await
+    }
+
+    /// Oldest first, so that an interruption does not extend the period.
+    async fn remove(&self, versions: &BTreeSet<Version>) -> Result<(), StoreError> {
+        for version in versions {
+            self.store.remove(&self.key(*version)).await?;
+        }
+        Ok(())
+    }
+
+    fn prefix(&self) -> String {
+        format!("{}retention-", prefix_of(self.cluster, self.group))
+    }
+
+    fn key(&self, Version { start_ms, sequence }: Version) -> String {
+        format!("{}{start_ms:016x}-{sequence:016x}", self.prefix())
+    }
+
+    fn versions(&self, names: &[String]) -> BTreeSet<Version> {
+        let prefix = self.prefix();
+        let parse = |name: &String| {
+            let (start, sequence) = name.strip_prefix(&prefix)?.split_once('-')?;
+            let version = Version {
+                start_ms: u64::from_str_radix(start, 16).ok()?,
+                sequence: u64::from_str_radix(sequence, 16).ok()?,
+            };
+            (self.key(version) == *name).then_some(version)
+        };
+        names.iter().filter_map(parse).collect()
+    }
+}
