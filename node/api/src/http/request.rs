@@ -24,7 +24,9 @@ pub(super) use lifecycle::{is_keep_alive, lifecycle};
 pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};
 pub(super) use snapshots::SnapshotRequest;
 pub(super) use subscriptions::{OperatorRequest, SubscriptionRequest, WakeRequest};
-pub(super) use write::{RetentionRequest, asks_for_json, implied_create, json_mode, no_messages, sequence, typed};
+pub(super) use write::{
+    RetentionRequest, asks_for_json, implied_create, json_mode, no_messages, sequence, start_offset, typed,
+};
 
 use super::{
     console::ConsoleFile,
@@ -235,6 +237,7 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
     if matches!(*method, Method::PUT | Method::POST | Method::PATCH | Method::DELETE) {
         // Evaluated when the stream is known; an invalid one is refused before the body arrives.
         condition(headers, &header::IF_NONE_MATCH)?;
+        start_offset(method, headers)?;
     }
     Ok(match *method {
         Method::GET => ApiRequest::Read(stream, read::read(uri, headers, config.http.state_offsets)?),

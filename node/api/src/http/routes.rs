@@ -193,7 +193,9 @@ fn below_root(rest: &str) -> Result<Route<'_>, ApiError> {
 fn in_bucket(path: &str) -> Result<Route<'_>, ApiError> {
     let mut segments = path.strip_prefix('/').unwrap_or(path).split('/');
     let bucket = segments.next().unwrap_or_default();
-    if bucket.is_empty() || SERVER_SEGMENTS.contains(&bucket) || ["__ds", STREAMS].contains(&bucket) {
+    // `/v1/stream/{path}` can create a bucket with a reserved name, so that has a listing too.
+    let is_reserved = SERVER_SEGMENTS.contains(&bucket) || bucket == STREAMS;
+    if bucket.is_empty() || bucket == "__ds" || (is_reserved && !segments.clone().eq([STREAMS])) {
         return Err(nothing_here());
     }
     let Some(stream) = segments.next() else {

@@ -197,9 +197,10 @@ impl<'a> Evaluation<'a> {
             // An abandoned upload is dropped, whatever has become of its stream.
             Op::Snapshot(op @ SnapshotOp::Drop { .. }) => self.snapshot(op),
             _ if self.state.row.is_some_and(|row| row.is_tombstone) => Err(Refusal::Gone),
-            Op::Create(create) => self.create(create, &SequenceHeaders::default()),
+            Op::Create(create) => self.create(create, None, &SequenceHeaders::default()),
             Op::SequencedCreate(create) => match &create.kind {
-                CreateKind::Stream(stream) => self.create(stream, &create.sequence),
+                CreateKind::Stream(stream) => self.create(stream, None, &create.sequence),
+                CreateKind::StreamAt(stream, start) => self.create(stream, Some(*start), &create.sequence),
                 CreateKind::Fork(fork) => self.commit_fork(fork, &create.sequence),
             },
             Op::EvictProducer(evict) => self.evict_producer(*evict),
@@ -248,14 +249,16 @@ impl<'a> Evaluation<'a> {
     }
 
     /// `PUT`. Where the stream exists, nothing is stored, and `sequence` only tells whether this is a retry.
-    fn create(self, create: &Create, sequence: &SequenceHeaders) -> Result<Transition, Refusal> {
+    fn create(self, create: &Create, start: Option<Offset>, sequence: &SequenceHeaders) -> Result<Transition, Refusal> {
+        let earliest = start.unwrap_or_default();
+        let tail = Offset(earliest.0.checked_add(self.body_len).ok_or(Refusal::Full)?);
         if let Some(row) = self.state.row {
             let position = row.position();
             if self.repeats(row.lifecycle.created_by) {
                 let position = if create.closed {
                     position
                 } else {
-                    position.rewound_to(Offset(self.body_len))
+                    position.rewound_to(tail)
                 };
                 return Ok(self.unchanged(Outcome::Created { position }));
             }
@@ -270,7 +273,8 @@ impl<'a> Evaluation<'a> {
                 // It may have been closed since the first attempt.
                 && (position.closed == create.closed || (position.closed && duplicate.is_some()))
                 && row.lifetime == create.lifetime
-&& row.lifecycle.matches(&self.options.lifecycle)
+                && row.lifecycle.matches(&self.options.lifecycle)
+                && (start.is_none_or(|start| start == row.earliest) || duplicate.is_some())
                 && create.retention.or(row.retention) == row.retention;
             if !same {
                 return Err(Refusal::Conflict { position, content_type });
@@ -287,13 +291,14 @@ impl<'a> Evaluation<'a> {
         }
         sequence.may_begin()?;
         let row = StreamRow {
-            tail: Offset(self.body_len),
+            earliest,
+            tail,
             closed: create.closed.then(|| sequence.closing()),
             lifetime: create.lifetime,
             retention: create.retention.or(create.retention_default),
             ..StreamRow::new(self.index, create.content_type.clone(), self.now_ms)
         };
-        Ok(self.created(row, Offset(0), sequence))
+        Ok(self.created(row, earliest, sequence))
     }
 
     /// A new stream with this row, whose first own byte is at `start`.

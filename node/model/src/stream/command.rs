@@ -193,7 +193,7 @@ pub struct SetRetention {
     pub if_match: Option<Condition>,
 }
 
-/// A `PUT` with sequence headers.
+/// A `PUT` with sequence headers or a start offset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SequencedCreate {
     /// What to create.
@@ -213,6 +213,8 @@ pub enum CreateKind {
     Stream(Create),
     /// A fork, as by [`ForkOp::Commit`].
     Fork(CommitFork),
+    /// An independent stream whose first byte is at this offset, as if the data before it had been trimmed.
+    StreamAt(Create, Offset),
 }
 
 /// The headers that tell an append from its retries and from other appends.
@@ -363,7 +365,7 @@ impl Command {
         match &self.op {
             _ if self.stream.is_reserved() => false,
             Op::Create(_) | Op::Append(_) | Op::Delete(_) => true,
-            Op::SequencedCreate(create) => matches!(create.kind, CreateKind::Stream(_)),
+            Op::SequencedCreate(create) => !matches!(create.kind, CreateKind::Fork(_)),
             Op::Snapshot(op) => matches!(op, SnapshotOp::Begin { .. } | SnapshotOp::Trim { .. }),
             Op::Trim(_)
             | Op::RenewTtl(_)
@@ -396,7 +398,7 @@ impl Command {
         match &mut self.op {
             Op::Create(create) => Some(create),
             Op::SequencedCreate(create) => match &mut create.kind {
-                CreateKind::Stream(create) => Some(create),
+                CreateKind::Stream(create) | CreateKind::StreamAt(create, _) => Some(create),
                 CreateKind::Fork(_) => None,
             },
             _ => None,
@@ -409,7 +411,7 @@ impl Command {
             Op::Fork(ForkOp::Commit(commit)) => Some(commit),
             Op::SequencedCreate(create) => match &create.kind {
                 CreateKind::Fork(commit) => Some(commit),
-                CreateKind::Stream(_) => None,
+                CreateKind::Stream(_) | CreateKind::StreamAt(..) => None,
             },
             _ => None,
         }

@@ -65,7 +65,7 @@ pub(super) fn check_lengths(command: &Command) -> Result<(), Refusal> {
         Op::Append(append) => (append.content_type.as_ref(), append.seq.as_ref()),
         Op::SequencedCreate(create) => {
             let content_type = match &create.kind {
-                CreateKind::Stream(stream) => &stream.content_type,
+                CreateKind::Stream(stream) | CreateKind::StreamAt(stream, _) => &stream.content_type,
                 CreateKind::Fork(fork) => &fork.content_type,
             };
             (Some(content_type), create.sequence.seq.as_ref())

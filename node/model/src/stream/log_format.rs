@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::bucket::BucketOp;
-use super::command::{Append, Command, ExternalBody, LifecycleOptions, Op, PIECE_BYTES, WriteOptions};
+use super::command::{Append, Command, CreateKind, ExternalBody, LifecycleOptions, Op, PIECE_BYTES, WriteOptions};
 use super::etag::Condition;
 use super::tiered::FrameLen;
 use super::versioned::{self, BadFormat};
@@ -89,6 +89,7 @@ impl Command {
             Op::Subscription(op) => op.log_format(),
             Op::WakeEvent => VERSION_SUBSCRIPTIONS,
             op if self.options.lifecycle.records_snapshot && !matches!(op, Op::Snapshot(_)) => VERSION_STORAGE,
+            Op::SequencedCreate(create) if matches!(create.kind, CreateKind::StreamAt(..)) => VERSION_STORAGE,
             Op::KeepAlive | Op::CloseIdle => VERSION_ENDINGS,
             _ if self.options.lifecycle != LifecycleOptions::default() => VERSION_ENDINGS,
             _ if self.options != WriteOptions::default() => VERSION_HISTORY,

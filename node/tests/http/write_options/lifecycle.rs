@@ -191,7 +191,7 @@ fn an_invalid_header_is_named() {
             ("POST", &[KEEP_ALIVE, TEXT[0]], b"a"),
             ("POST", &[KEEP_ALIVE, CLOSE], b""),
             ("POST", &[KEEP_ALIVE, CREATE], b""),
-            ("POST", &[(REASON, "abandoned"), CLOSE], b""),
+            ("POST", &[(REASON, "finished"), CLOSE], b""),
             ("POST", &[(REASON, "failed"), TEXT[0]], b"a"),
             ("POST", &[TRANSIENT[4], TEXT[0]], b"a"),
             ("POST", &[("producer-retry-age", "1"), TEXT[0]], b"a"),

@@ -13,8 +13,8 @@ use crate::{
     },
     service::log_format,
     stream::{
-        Append, IncarnationToken, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LifecycleOptions, StreamName, StreamPosition,
-        StreamRow, same_content_type,
+        Append, IncarnationToken, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE, LifecycleOptions, Offset,
+        StreamName, StreamPosition, StreamRow, same_content_type,
     },
 };
 
@@ -38,6 +38,16 @@ pub(super) async fn lifecycle(cx: &Context, head: &Parts, may_create: bool) -> R
         require_lifecycle(cx).await?;
     }
     Ok(options)
+}
+
+/// The `Stream-Start-Offset` of a PUT, if the cluster supports it.
+pub(super) async fn start_offset(cx: &Context, head: &Parts) -> Result<Option<Offset>, ApiError> {
+    let start = request::start_offset(&head.method, &head.headers)?;
+    if start.is_some() {
+        let negotiated = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_STORAGE)).await;
+        negotiated.map_err(|_| refusal::upgrade_unfinished())?;
+    }
+    Ok(start)
 }
 
 /// The `Stream-Incarnation` of a write, for the options of its command.

@@ -43,6 +43,7 @@ where
     let json_mode = request::json_mode(&head.headers, &create.content_type)?;
     let lifecycle = conditions::lifecycle(cx, head, true).await?;
     let incarnation = conditions::incarnation(cx, head).await?;
+    let start = conditions::start_offset(cx, head).await?;
     if json_mode {
         conditions::require_upgrade(cx).await?;
     }
@@ -57,10 +58,13 @@ where
         .await;
     let sequence = sequence.map_err(refusal::sequence_unsupported)?;
     let tuple = sequence.producer.clone();
-    let op = if sequence.is_empty() {
+    let op = if sequence.is_empty() && start.is_none() {
         Op::Create(create)
     } else {
-        let kind = CreateKind::Stream(create);
+        let kind = match start {
+            Some(start) => CreateKind::StreamAt(create, start),
+            None => CreateKind::Stream(create),
+        };
         Op::SequencedCreate(Box::new(SequencedCreate { kind, sequence }))
     };
     let command = Command {

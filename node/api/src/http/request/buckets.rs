@@ -5,7 +5,9 @@ use http::{HeaderMap, HeaderName, Method};
 use crate::{
     http::{
         errors::{ApiError, ErrorCode, not_allowed},
-        headers::{FORKED_FROM, PRODUCER_ID, STREAM_CLOSED, STREAM_IDLE_TIMEOUT, STREAM_MODE, STREAM_SEQ},
+        headers::{
+            FORKED_FROM, PRODUCER_ID, STREAM_CLOSED, STREAM_IDLE_TIMEOUT, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET,
+        },
         lifetime::{self, STREAM_EXPIRES_AT, STREAM_TTL},
         query::is_local,
         routes::check_bucket_name,
@@ -14,7 +16,8 @@ use crate::{
 };
 
 /// Request headers that show that a PUT was meant to create a stream.
-const STREAM_HEADERS: [HeaderName; 8] = [
+const STREAM_HEADERS: [HeaderName; 9] = [
+    STREAM_START_OFFSET,
     STREAM_CLOSED,
     STREAM_TTL,
     STREAM_IDLE_TIMEOUT,

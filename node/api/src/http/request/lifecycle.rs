@@ -85,8 +85,15 @@ fn close_reason(headers: &HeaderMap) -> Result<Option<CloseReason>, ApiError> {
         let name = reason.map_or("complete", CloseReason::as_str);
         sent.as_bytes().eq_ignore_ascii_case(name.as_bytes())
     };
-    let found = [None, Some(CloseReason::Failed), Some(CloseReason::Cancelled)]
-        .into_iter()
-        .find(is_sent);
-    found.ok_or_else(|| ErrorCode::BadHeader.with_message("Stream-Close-Reason must be complete, failed or cancelled"))
+    let found = [
+        None,
+        Some(CloseReason::Failed),
+        Some(CloseReason::Cancelled),
+        Some(CloseReason::Abandoned),
+    ]
+    .into_iter()
+    .find(is_sent);
+    found.ok_or_else(|| {
+        ErrorCode::BadHeader.with_message("Stream-Close-Reason must be complete, failed, cancelled or abandoned")
+    })
 }

@@ -68,7 +68,7 @@ pub(in crate::http) struct ReadRequest {
     pub(in crate::http) cursor: Option<Cursor>,
     /// `?envelope=true`
     pub(in crate::http) envelope: bool,
-    /// `http.state_offsets`
+    /// `http.state_offsets`, unless the query has `state_offsets=false`.
     pub(in crate::http) state_offsets: bool,
     /// `?offsets=qualified`
     pub(in crate::http) qualified: bool,
@@ -137,7 +137,8 @@ pub(in crate::http) struct HeadRequest {
 pub(super) fn read(uri: &Uri, headers: &HeaderMap, state_offsets: bool) -> Result<ReadRequest, ApiError> {
     let mut query = Query::parse(uri)?;
     query.live.take_if(|live| live == "false");
-    let [tail, before, since, envelope] = query::parameters(uri, ["tail", "before", "since", "envelope"])?;
+    let [tail, before, since, envelope, rewrite] =
+        query::parameters(uri, ["tail", "before", "since", "envelope", "state_offsets"])?;
     let last_event = match query.live.as_deref() {
         Some("sse") => last_event_id(headers)?,
         _ => None,
@@ -192,7 +193,7 @@ pub(super) fn read(uri: &Uri, headers: &HeaderMap, state_offsets: bool) -> Resul
         // Any other value than a cursor of this server is ignored.
         cursor: query.cursor.as_deref().and_then(Cursor::parse),
         envelope: query::envelope(envelope.as_deref())?,
-        state_offsets,
+        state_offsets: state_offsets && rewrite.as_deref() != Some("false"),
         qualified: query::is_qualified(uri)?,
         local: query.local,
         max_bytes,

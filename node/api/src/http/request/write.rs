@@ -1,23 +1,41 @@
 //! Parser of PUT, POST, PATCH and DELETE of a stream.
 
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue, Method, header};
 
 use crate::{
     http::{
         errors::{ApiError, ErrorCode},
         headers::{
-            DEFAULT_CONTENT_TYPE, JSON_MODE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED, STREAM_CREATE,
-            STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, condition, content_type, flag, integer, single, text,
+            DEFAULT_CONTENT_TYPE, FORKED_FROM, JSON_MODE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED,
+            STREAM_CREATE, STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET, condition, content_type,
+            flag, integer, single, text,
         },
         lifetime,
     },
     stream::{
-        Append, Create, Delete, PRODUCER_ID_BYTES_MAX, ProducerTuple, Retention, STREAM_SEQ_BYTES_MAX, SequenceHeaders,
-        has_json_suffix, is_json,
+        Append, Create, Delete, Offset, PRODUCER_ID_BYTES_MAX, ProducerTuple, ReadPosition, Retention,
+        STREAM_SEQ_BYTES_MAX, SequenceHeaders, has_json_suffix, is_json,
     },
 };
 
 pub(in crate::http) use crate::service::retention::RetentionRequest;
+
+/// Leaves a stream room to grow while its offsets remain exact as JSON numbers, which listings use.
+const START_OFFSET_MAX: Offset = Offset(1 << 52);
+
+/// `Stream-Start-Offset` of a write.
+pub(in crate::http) fn start_offset(method: &Method, headers: &HeaderMap) -> Result<Option<Offset>, ApiError> {
+    let Some(sent) = single(headers, &STREAM_START_OFFSET)? else {
+        return Ok(None);
+    };
+    let message = match sent.to_str().map(Offset::parse) {
+        _ if method != Method::PUT => "Stream-Start-Offset requires PUT",
+        _ if headers.contains_key(FORKED_FROM) => "Stream-Start-Offset cannot be combined with Stream-Forked-From",
+        Ok(Ok(ReadPosition::At(offset))) if offset <= START_OFFSET_MAX => return Ok(Some(offset)),
+        _ => "Stream-Start-Offset must be an offset from 0 to 2^52",
+    };
+    Err(ErrorCode::BadHeader.with_message(message))
+}
 
 /// PUT, without its body.
 pub(super) fn create(headers: &HeaderMap) -> Result<Create, ApiError> {
