@@ -41,7 +41,8 @@ use std::{
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use cli::{
-    BenchArgs, BucketArgs, ClusterArgs, HealthArgs, IoStreams, StreamArgs, SubscriptionArgs, TokenCommand, Variables,
+    BenchArgs, BucketArgs, ClusterArgs, ExportArgs, HealthArgs, ImportArgs, IoStreams, StreamArgs, SubscriptionArgs,
+    TokenCommand, Variables,
 };
 use log::Notice;
 use net::rt;
@@ -71,6 +72,10 @@ enum Command {
     DemoNode(ConfigArgs),
     /// Create, append to, read and follow streams on any Durable Streams server.
     Stream(StreamArgs),
+    /// Write streams of a running server to a tar archive.
+    Export(ExportArgs),
+    /// Verify an archive, and copy its streams to a running cluster.
+    Import(ImportArgs),
     /// List, create, update and delete buckets.
     Bucket(BucketArgs),
     /// Create, list, inspect and delete subscriptions, and run workers for them.
@@ -219,6 +224,8 @@ fn run(command: Command) -> ExitCode {
     }
     let result = match command {
         Command::Stream(args) => return run_client(|variables, io| args.run(variables, io)),
+        Command::Export(args) => return run_client(|variables, io| args.run(variables, io)),
+        Command::Import(args) => return run_client(|variables, io| args.run(variables, io)),
         Command::Bucket(args) => return run_client(|variables, io| args.run(variables, io)),
         Command::Subscription(args) => return run_client(|variables, io| args.run(variables, io)),
         Command::Cluster(args) => return run_client(|variables, io| args.run(variables, io)),

@@ -218,7 +218,7 @@ fn variables() -> Result<Vec<(String, String)>, Failure> {
     let own = env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"HOLDFAST_"));
     let settings = own.filter_map(|(name, value)| match name.to_str() {
         // For commands that send requests.
-        Some(URL | TOKEN | CA) => None,
+        Some(URL | TOKEN | FROM_TOKEN | CA) => None,
         // A short name, because it is set by hand so often.
         Some("HOLDFAST_LOG") => Some((FILTER.into(), value)),
         _ => Some((name, value)),
@@ -270,6 +270,7 @@ pub(crate) fn detect_log_format() {
 
 const URL: &str = "HOLDFAST_URL";
 const TOKEN: &str = "HOLDFAST_TOKEN";
+const FROM_TOKEN: &str = "HOLDFAST_FROM_TOKEN";
 const CA: &str = "HOLDFAST_CA";
 
 /// The variables for commands that send requests.
@@ -282,6 +283,7 @@ pub(crate) fn client_variables() -> Result<Variables, Failure> {
     Ok(Variables {
         url: read(URL)?,
         token: read(TOKEN)?,
+        source_token: read(FROM_TOKEN)?,
         ca: read(CA)?.map(PathBuf::from),
     })
 }

@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     ServerArgs, Variables, access_token::AccessToken, address::ImpliedScheme, failure::Failure, hints, nodes::Nodes,
-    tls::Certificates,
+    tls::Certificates, token_scope::TokenScope,
 };
 use crate::http_client::{USER_AGENT, origin, redirect, root_cause, tls_error};
 
@@ -58,6 +58,9 @@ pub(super) struct Server {
     /// `--json`.
     pub(super) json: bool,
     pub(super) access_token: Option<AccessToken>,
+    pub(super) token_scope: TokenScope,
+    /// Whether `--from` names it.
+    is_source: bool,
     certificates: Certificates,
     /// For `http://` and `https://`, each created on first use: only the second needs the system's trust store.
     clients: Mutex<[Option<HttpClient>; 2]>,
@@ -68,7 +71,9 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn new(args: &ServerArgs, variables: Variables) -> Result<Self, Failure> {
         let access_token = AccessToken::new(args.token_file.as_deref(), variables.token.as_deref())?;
-        let urls = (!args.url.is_empty()).then(|| args.url.join(",")).or(variables.url);
+        let urls = (!args.url.is_empty())
+            .then(|| args.url.join(","))
+            .or(variables.url.clone());
         let scheme = ImpliedScheme {
             has_certificates: args.ca.is_some() || args.cert.is_some() || variables.ca.is_some(),
             has_token: access_token.is_some(),
@@ -80,10 +85,34 @@ impl Server {
             scheme,
             json: args.json,
             access_token,
+            token_scope: TokenScope::new(args, &variables, scheme),
+            is_source: false,
             certificates: Certificates::read(args, variables.ca.as_deref())?,
             clients: Mutex::default(),
             was_reached: AtomicBool::new(false),
         })
+    }
+
+    /// The source of a copy, which shares no credentials with the destination.
+    pub(super) fn of_source(args: &ServerArgs, token: Option<String>) -> Result<Self, Failure> {
+        let variables = Variables {
+            token,
+            ..Variables::default()
+        };
+        let server = Self::new(args, variables).map_err(Failure::of_source)?;
+        Ok(Self {
+            is_source: true,
+            ..server
+        })
+    }
+
+    pub(super) fn urls(&self) -> impl Iterator<Item = &str> {
+        (0..self.nodes.count()).map(|node| self.nodes.url(node))
+    }
+
+    /// Makes a failure name the options of this server.
+    pub(super) fn attribute(&self, failure: Failure) -> Failure {
+        if self.is_source { failure.of_source() } else { failure }
     }
 
     /// The URL of the node that gets the next request.

@@ -222,6 +222,14 @@ impl Failure {
         }
     }
 
+    /// Names the options of a copy's source instead of those of its destination.
+    pub(super) fn of_source(mut self) -> Self {
+        for (general, of_source) in hints::SOURCE_OPTIONS {
+            self.message = self.message.replace(general, of_source);
+        }
+        self.about("source")
+    }
+
     pub(super) fn with_message(mut self, message: impl Into<String>) -> Self {
         self.message = message.into();
         self

@@ -24,7 +24,7 @@ pub(super) fn message(code: &str, original: String, fields: &Value) -> String {
         "bucket_exists" => "the bucket already exists: change its retention policy with `holdfast bucket update`".into(),
         "incarnation_mismatch" => "the stream was deleted and created again, or restored: its offsets are no longer valid".into(),
         "bucket_not_empty" => {
-            "the bucket is not empty: list its streams with `holdfast stream ls`, and delete them with `holdfast stream rm`. \
+            "the bucket is not empty: delete its streams with `holdfast stream rm --prefix BUCKET/`. \
              Expired streams, and deleted streams with forks, count until they are collected"
                 .into()
         }
@@ -91,6 +91,17 @@ fn with_flag(message: String) -> String {
         _ => message,
     }
 }
+
+/// The options of a server, and their counterparts for the source of a copy.
+pub(super) const SOURCE_OPTIONS: [(&str, &str); 7] = [
+    ("--token-file", "--from-token-file"),
+    ("--url or HOLDFAST_URL", "--from"),
+    ("--url", "--from"),
+    ("--ca", "--from-ca"),
+    ("--cert", "--from-cert"),
+    ("--key", "--from-key"),
+    ("HOLDFAST_TOKEN", "HOLDFAST_FROM_TOKEN"),
+];
 
 /// The message for 401 to a request without a token.
 pub(super) const NO_TOKEN: &str = "the server requires a token: set HOLDFAST_TOKEN";

@@ -32,6 +32,9 @@ pub(super) struct ListArgs {
     /// List the streams of all buckets that the access token may read, as BUCKET/NAME.
     #[arg(long, short = 'a', conflicts_with = "bucket")]
     all: bool,
+    /// Print BUCKET/NAME, which the other commands take, instead of the name within the bucket.
+    #[arg(long)]
+    full_names: bool,
     #[command(flatten)]
     listing: Listing,
 }
@@ -47,7 +50,20 @@ pub(super) async fn streams(server: &Server, args: ListArgs, io: &mut IoStreams)
     if is_all {
         return all_streams(server, listing, io).await;
     }
-    let listed = streams_of(server, bucket, &listing, io, |entry, io| print(server, &entry, io)).await;
+    let mut may_warn = !server.json;
+    let print_entry = |entry: Value, io: &mut IoStreams| {
+        if args.full_names {
+            return print_full(server, bucket, entry, io);
+        }
+        let is_ambiguous = bucket != DEFAULT_BUCKET || name(&entry).is_some_and(|name| name.contains('/'));
+        if is_ambiguous && std::mem::take(&mut may_warn) {
+            io.warn(
+                "these names lack their bucket, so `stream rm` would take them for other streams; add --full-names",
+            );
+        }
+        print(server, &entry, io)
+    };
+    let listed = streams_of(server, bucket, &listing, io, print_entry).await;
     if path.is_none() {
         return explain_default(server, listed, io).await;
     }
@@ -101,15 +117,7 @@ async fn explain_default(server: &Server, listed: Result<usize, Failure>, io: &m
 
 async fn all_streams(server: &Server, mut listing: Listing, io: &mut IoStreams) -> Result<(), Failure> {
     for bucket in bucket_names(server, &Listing::default(), io).await? {
-        let print_with_bucket = |mut entry: Value, io: &mut IoStreams| match (name(&entry), server.json) {
-            (Some(name), false) => io.print(format_args!("{bucket}/{name}")),
-            _ => {
-                if let Some(fields) = entry.as_object_mut() {
-                    fields.insert("bucket_id".to_owned(), bucket.as_str().into());
-                }
-                io.print(entry)
-            }
-        };
+        let print_with_bucket = |entry: Value, io: &mut IoStreams| print_full(server, &bucket, entry, io);
         let count = match streams_of(server, &bucket, &listing, io, print_with_bucket).await {
             Ok(count) => count,
             // It was deleted meanwhile.
@@ -137,7 +145,7 @@ async fn streams_of(
     io: &mut IoStreams,
     each: impl FnMut(Value, &mut IoStreams) -> Result<(), Failure>,
 ) -> Result<usize, Failure> {
-    let target = target::bucket(&server.url, bucket, "/streams")?;
+    let target = target::existing_bucket(&server.url, bucket, "/streams")?;
     listing.visit(server, &target, "streams", io, each).await
 }
 
@@ -175,6 +183,17 @@ fn print(server: &Server, entry: &Value, io: &mut IoStreams) -> Result<(), Failu
         Some(name) if !server.json => io.print(name),
         _ => io.print(entry),
     }
+}
+
+/// As [`print()`], with the bucket.
+fn print_full(server: &Server, bucket: &str, mut entry: Value, io: &mut IoStreams) -> Result<(), Failure> {
+    if let Some(name) = name(&entry).filter(|_| !server.json) {
+        return io.print(format_args!("{bucket}/{name}"));
+    }
+    if let Some(fields) = entry.as_object_mut() {
+        fields.insert("bucket_id".to_owned(), bucket.into());
+    }
+    io.print(entry)
 }
 
 impl Listing {

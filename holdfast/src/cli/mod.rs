@@ -8,6 +8,8 @@
 //! | `follow` | live reads of several streams on one connection |
 //! | `source`, `printer` | the position of a read; its output |
 //! | `manage`, `bucket`, `retention`, `listing` | create, update, close, delete, inspect and list streams and buckets |
+//! | `transfer`, `remove` | copy, export and import; delete by prefix |
+//! | `selection`, `remote`, `notices` | the streams of those commands; their requests and listings; shared standard error |
 //! | `compact` | folds State Protocol events into a snapshot |
 //! | `subscription` | manages subscriptions; runs a worker |
 //! | `cluster` | nodes of a cluster, and operations on it |
@@ -18,6 +20,7 @@
 //! | `client`, `nodes`, `retry`, `tls`, `access_token` | HTTP; failover; backoff; certificates; the bearer token |
 //! | `target`, `decode`, `units`, `table` | URLs; JSON arrays and server-sent events; durations and sizes; columns |
 //! | `address`, `wildcard` | server addresses without a scheme; `*` in names and prefixes |
+//! | `token_scope` | the warning about an access token that leaves its cluster |
 //! | `failure`, `hints` | errors and their exit codes; their messages |
 //!
 //! Exit codes: 0 success; 1 rejected, with the server's code and message; 2 usage error; 3 unknown outcome. Standard output gets the
@@ -42,13 +45,17 @@ mod input;
 mod listing;
 mod manage;
 mod nodes;
+mod notices;
 mod printer;
 mod producer;
 pub(crate) mod progress;
 mod read;
 mod rejection;
+mod remote;
+mod remove;
 mod retention;
 mod retry;
+mod selection;
 mod source;
 mod subscription;
 mod table;
@@ -58,6 +65,8 @@ mod target;
 mod tests;
 mod tls;
 mod token;
+mod token_scope;
+mod transfer;
 mod units;
 mod wildcard;
 
@@ -83,6 +92,7 @@ use retention::{RetentionArgs, RetentionChange};
 use source::{Position, WindowArgs};
 pub(crate) use subscription::SubscriptionArgs;
 pub(crate) use token::TokenCommand;
+pub(crate) use transfer::{ExportArgs, ImportArgs};
 pub(crate) use units::past_time_ms;
 
 /// Variables that every command takes.
@@ -92,6 +102,8 @@ pub(crate) struct Variables {
     pub(crate) url: Option<String>,
     /// `HOLDFAST_TOKEN`: the bearer token.
     pub(crate) token: Option<String>,
+    /// `HOLDFAST_FROM_TOKEN`: the bearer token for the source of a copy.
+    pub(crate) source_token: Option<String>,
     /// `HOLDFAST_CA`: the default of `--ca`.
     pub(crate) ca: Option<PathBuf>,
 }
@@ -130,8 +142,12 @@ struct ServerArgs {
 }
 
 impl ServerArgs {
-    fn server(&self, variables: Variables) -> Result<Server, Failure> {
-        Server::new(self, variables)
+    fn server(&self, variables: Variables, io: &mut IoStreams) -> Result<Server, Failure> {
+        let server = Server::new(self, variables)?;
+        server
+            .urls()
+            .for_each(|url| server.token_scope.warn_if_outside(url, io));
+        Ok(server)
     }
 
     /// Runs a command against the server, reports its failure, and returns the exit code.
@@ -141,7 +157,7 @@ impl ServerArgs {
         mut io: IoStreams,
         command: impl AsyncFnOnce(Server, &mut IoStreams) -> Result<(), Failure>,
     ) -> u8 {
-        let result = match self.server(variables) {
+        let result = match self.server(variables, &mut io) {
             Ok(server) => command(server, &mut io).await,
             Err(failure) => Err(failure),
         };
@@ -199,12 +215,12 @@ enum StreamCommand {
         #[arg(long, default_value = "complete", value_parser = ["complete", "failed", "cancelled"])]
         reason: String,
     },
-    /// Delete a stream.
+    /// Copy streams within a cluster, or from another server. A second run copies only what is new.
+    #[command(visible_alias = "cp")]
+    Copy(transfer::CopyArgs),
+    /// Delete a stream, or all streams with a prefix.
     #[command(visible_alias = "delete")]
-    Rm {
-        #[arg(help = STREAM_HELP)]
-        stream: String,
-    },
+    Rm(remove::RemoveArgs),
     /// List the streams of one bucket, or with --all of every bucket.
     #[command(visible_alias = "list")]
     Ls(listing::ListArgs),
@@ -398,6 +414,7 @@ impl StreamArgs {
     /// Runs the command and returns the exit code.
     pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
         let literal = self.command.stream().and_then(wildcard::literal_name);
+        let source_token = variables.source_token.clone();
         let explain = |failure: Failure| match literal {
             Some(literal) if failure.code() == "stream_not_found" => failure.with_message(format!(
                 "stream not found: {literal}; `holdfast stream ls` lists the streams with a prefix"
@@ -406,26 +423,31 @@ impl StreamArgs {
         };
         self.server
             .run(variables, io, async |server, io| {
-                self.command.execute(server, io).await.map_err(explain)
+                self.command.execute(server, source_token, io).await.map_err(explain)
             })
             .await
     }
 }
 
 impl StreamCommand {
-    /// The existing stream that the command names.
+    /// The stream that the command names.
     fn stream(&self) -> Option<&str> {
         match self {
             Self::Append(AppendArgs { stream, .. })
             | Self::Update { stream, .. }
             | Self::Close { stream, .. }
-            | Self::Rm { stream } => Some(stream),
+            | Self::Create(CreateArgs { stream, .. }) => Some(stream),
+            Self::Compact(args) => Some(&args.stream),
+            Self::Rm(args) => args.stream.as_deref(),
             Self::Read { source, .. } | Self::Tail { source, .. } | Self::Info(source) => Some(&source.stream),
             _ => None,
         }
     }
 
-    async fn execute(self, server: Server, io: &mut IoStreams) -> Result<(), Failure> {
+    async fn execute(self, server: Server, source_token: Option<String>, io: &mut IoStreams) -> Result<(), Failure> {
+        if let Some(stream) = self.stream() {
+            server.token_scope.warn_if_outside(stream, io);
+        }
         let target = |stream: &str| target::stream(&server.url, stream);
         match self {
             Self::Create(args) => {
@@ -452,7 +474,8 @@ impl StreamCommand {
             Self::Update { stream, retention } => retention.send(&server, &target(&stream)?, io).await,
             Self::Compact(args) => compact::compact(&server, args, io).await,
             Self::Close { stream, reason } => manage::close(&server, &target(&stream)?, &reason, io).await,
-            Self::Rm { stream } => manage::delete(&server, &target(&stream)?, io).await,
+            Self::Copy(args) => Box::pin(args.run(server, source_token, io)).await,
+            Self::Rm(args) => remove::remove(server, args, io).await,
             Self::Ls(args) => listing::streams(&server, args, io).await,
             Self::Info(source) => manage::info(&server, &source.url(&server)?, io).await,
         }

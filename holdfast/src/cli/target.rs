@@ -1,6 +1,7 @@
 //! URLs of streams, buckets, subscriptions and nodes.
 
 use http::Uri;
+use node::config::roots::SERVER_SEGMENTS;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::failure::Failure;
@@ -102,6 +103,20 @@ pub(super) fn bucket(server: &str, bucket: &str, suffix: &str) -> Result<Uri, Fa
     }
     let server = server.trim_end_matches('/');
     url(format!("{server}/{}{suffix}", utf8_percent_encode(name, IN_PATH)))
+}
+
+/// As [`bucket`], also for a name that is a route of the server, such as `metrics` or `openapi.json`. Routes are matched
+/// before percent-decoding, so its first letter is encoded.
+pub(super) fn existing_bucket(server: &str, name: &str, suffix: &str) -> Result<Uri, Failure> {
+    let plain = bucket(server, name, suffix)?;
+    let may_be_route = SERVER_SEGMENTS.contains(&name) || name == "streams" || name.contains('.');
+    match name.as_bytes() {
+        [first @ b'a'..=b'z', ..] if may_be_route => {
+            let (server, rest) = (server.trim_end_matches('/'), utf8_percent_encode(&name[1..], IN_PATH));
+            url(format!("{server}/%{first:02X}{rest}{suffix}"))
+        }
+        _ => Ok(plain),
+    }
 }
 
 /// The URL of `path` at another node of the cluster, with the scheme of `server`: the token must not leave TLS.

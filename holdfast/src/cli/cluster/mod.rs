@@ -182,7 +182,7 @@ impl ClusterArgs {
     /// The same, given whether a person can be asked for confirmation.
     pub(super) async fn run_with(self, is_interactive: bool, variables: Variables, mut io: IoStreams) -> u8 {
         let json = self.server.json;
-        let result = match (self.command, self.server.server(variables)) {
+        let result = match (self.command, self.server.server(variables, &mut io)) {
             (Command::Init(args), _) => init::run(&args, json, &mut io.stdout).await,
             (Command::Renew(args), _) => init::renew::run(&args, json, &mut io.stdout),
             (Command::Request(command), Ok(server)) => execute(&server, command, is_interactive, &mut io).await,

@@ -36,7 +36,7 @@ const RESTARTS_MAX: u32 = 8;
 #[derive(Args, Debug)]
 pub(super) struct CompactArgs {
     /// Stream name below /v1/stream/ (such as chat/1), an absolute path, or a URL.
-    stream: String,
+    pub(super) stream: String,
     /// Delete the events that the snapshot covers. All readers must then start at offset=snapshot.
     #[arg(long)]
     trim: bool,

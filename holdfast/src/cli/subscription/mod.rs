@@ -4,14 +4,13 @@
 //! |---|---|
 //! | `show`, `status`, `list` | one subscription with its cursors; its wakes and failing streams; the state of all |
 //! | `change` | changes of a subscription, its cursors and its wakes |
-//! | `work`, `wake`, `notices` | the loop of a worker; the commands of one wake; their standard error |
+//! | `work`, `wake` | the loop of a worker; the commands of one wake |
 //! | `lease`, `wake_stream` | claims and acknowledgements; waiting for a wake |
 //! | `pending`, `process` | the data of a wake; the command that gets it |
 
 mod change;
 mod lease;
 mod list;
-mod notices;
 mod pending;
 mod process;
 mod show;

@@ -21,11 +21,10 @@ use tokio::{
 
 use super::{
     lease::{Claim, Lease},
-    notices::Notices,
     show,
     wake_stream::WakeStream,
 };
-use crate::cli::{IoStreams, client::Server, failure::Failure, retry::Retry, units};
+use crate::cli::{IoStreams, client::Server, failure::Failure, notices::Notices, retry::Retry, units};
 
 /// With `--until-idle`: how often work that is not ready is claimed. Its end causes no event if no work is left.
 const HELD_POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -35,7 +35,7 @@ async fn run(node: &Node, line: &str, typed: Option<&str>) -> Finished {
     let variables = Variables {
         url: Some(format!("http://{}", node.address())),
         token: None,
-        ca: None,
+        ..Variables::default()
     };
     let code = parsed.cluster.run_with(typed.is_some(), variables, io).await;
     Finished {

@@ -144,7 +144,7 @@ async fn run_with_token(url: &str, token: Option<&str>, line: &str, input: &[u8]
     let variables = Variables {
         url: Some(url.to_owned()),
         token: token.map(str::to_owned),
-        ca: None,
+        ..Variables::default()
     };
     let words = line.split_whitespace();
     let code = if line.starts_with("bucket ") {
@@ -248,7 +248,7 @@ fn a_closed_output_is_no_failure() {
         let variables = Variables {
             url: Some(url),
             token: None,
-            ca: None,
+            ..Variables::default()
         };
         assert_eq!(parsed.stream.run(variables, io).await, 0);
         assert_eq!(err.text(), "");

@@ -58,7 +58,7 @@ impl<'a> Fixture<'a> {
             url: Some(format!("http://{}", self.server.config.server.listen)),
             // Must not replace the wake token.
             token: Some("unused".to_owned()),
-            ca: None,
+            ..Variables::default()
         };
         let stop = stream::poll_fn(move |context| stop.poll_recv(context)).chain(stream::pending());
         let code = parsed.args.run_with(|| Ok(stop.boxed_local()), variables, io).await;

@@ -74,7 +74,7 @@ fn an_order_goes_to_the_next_node_after_a_503_but_not_after_an_unknown_outcome()
             let variables = Variables {
                 url: Some(format!("http://{},http://{}", first.address, second.address)),
                 token: None,
-                ca: None,
+                ..Variables::default()
             };
             let command = CommandLine::parse_from(["holdfast", "replace", "1"]).cluster;
             assert_ne!(command.run_with(false, variables, io).await, 0);
@@ -115,7 +115,7 @@ fn a_wait_fails_over_with_tls_and_skips_untrusted_nodes() {
         let variables = Variables {
             url: Some(format!("https://{}", first.address)),
             token: Some("secret".to_owned()),
-            ca: None,
+            ..Variables::default()
         };
         let command = CommandLine::parse_from(line.split_whitespace()).cluster;
         assert_eq!(command.run_with(false, variables, io).await, 0, "{}", err.text());
@@ -231,7 +231,7 @@ fn an_unreachable_server_is_reported_before_any_input_arrives() {
     let variables = Variables {
         url: Some(format!("http://{address}")),
         token: None,
-        ca: None,
+        ..Variables::default()
     };
     let command = super::CommandLine::parse_from(["stream", "append", "a", "-t", "text", "--lines"]).stream;
     let code = rt::block_on(async { rt::timeout(Duration::from_secs(60), command.run(variables, io)).await });

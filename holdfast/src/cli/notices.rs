@@ -1,4 +1,4 @@
-//! Standard error, shared by the concurrent parts of a worker.
+//! Standard error, shared by the concurrent parts of a command.
 
 use std::{
     cell::RefCell,
