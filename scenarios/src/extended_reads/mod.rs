@@ -14,12 +14,14 @@
 //! | `create-on-append-idempotence` | the appends of producers that race to create a stream are stored exactly once |
 //! | `stream-ending` | a stream with an idle timeout always ends, with the right reason, and is never abandoned early |
 //! | `create-close-at-most-once` | a repeat by the server neither revives a deleted stream nor closes a recreated one |
+//! | `import-fidelity` | a stream that is created at an offset behaves as a trimmed one, and a copy's appends are stored once |
 
 mod client;
 mod creators;
 mod ending_model;
 mod endings;
 mod follow;
+mod imports;
 mod observations;
 mod pages;
 mod records;
@@ -42,7 +44,7 @@ use self::client::{Client, SharedObservations};
 pub(crate) use self::observations::Counts;
 use self::records::{PERMANENT, is_json};
 use self::violation::{
-    CREATION, CheckError, CheckResult, ENDING, FOLLOW, PAGES, RESUMPTION, SINCE, STATE_OFFSETS, TIMES,
+    CREATION, CheckError, CheckResult, ENDING, FOLLOW, IMPORT, PAGES, RESUMPTION, SINCE, STATE_OFFSETS, TIMES,
 };
 use crate::ledger::Failure;
 use crate::transport::SimTransport;
@@ -59,6 +61,7 @@ enum Role {
     Creators,
     StateEvents,
     Responder(Option<endings::Responder>),
+    Importer(Vec<imports::Import>),
     /// With its rival.
     Repeater(Box<Client>),
 }
@@ -74,6 +77,7 @@ enum FinalCheck {
     Creation,
     StateOffsets,
     Endings,
+    Import,
 }
 
 /// See the [module](self).
@@ -108,6 +112,7 @@ impl ExtendedReaders {
             (Role::StateEvents, 200..1500),
             (Role::Responder(None), 50..500),
             (Role::Repeater(Box::new(self.client("rival"))), 20..400),
+            (Role::Importer(Vec::new()), 100..900),
         ];
         let clients = roles.into_iter().enumerate();
         let turns = clients.map(|(number, (role, pause_ms))| self.take_turns(number, role, pause_ms, &state));
@@ -152,6 +157,7 @@ impl ExtendedReaders {
                 Role::Creators => client.race_to_create().boxed(),
                 Role::StateEvents => client.check_state_events().boxed(),
                 Role::Responder(responder) => client.respond(responder).boxed(),
+                Role::Importer(imports) => client.import_any(imports).boxed(),
                 Role::Repeater(rival) => client.race_with_repeats(rival).boxed(),
             };
             match turn.await {
@@ -176,6 +182,7 @@ impl ExtendedReaders {
             FinalCheck::Creation,
             FinalCheck::StateOffsets,
             FinalCheck::Endings,
+            FinalCheck::Import,
         ];
         let checks = checks.into_iter().chain(running.map(FinalCheck::Times));
         try_join_all(checks.map(|check| self.conclude(check))).await.map(drop)
@@ -191,6 +198,7 @@ impl ExtendedReaders {
             FinalCheck::Creation => CREATION,
             FinalCheck::StateOffsets => STATE_OFFSETS,
             FinalCheck::Endings => ENDING,
+            FinalCheck::Import => IMPORT,
         };
         let mut client = self.client(property);
         let mut attempt = 1;
@@ -232,5 +240,6 @@ async fn final_check(client: &mut Client, check: FinalCheck) -> CheckResult {
         FinalCheck::Creation => client.race_to_create().await,
         FinalCheck::StateOffsets => client.check_state_events().await,
         FinalCheck::Endings => client.check_all_end().await,
+        FinalCheck::Import => client.import_conclusively().await,
     }
 }

@@ -10,6 +10,7 @@ pub(super) const FOLLOW: &str = "follow-exactly-once";
 pub(super) const STATE_OFFSETS: &str = "state-offsets";
 pub(super) const CREATION: &str = "create-on-append-idempotence";
 pub(super) const ENDING: &str = "stream-ending";
+pub(super) const IMPORT: &str = "import-fidelity";
 pub(super) const AT_MOST_ONCE: &str = "create-close-at-most-once";
 
 /// Why a check did not pass.
