@@ -145,6 +145,8 @@ pub enum Loss {
     AllNodesAndTwoRestores,
     /// All nodes with their disks are lost during the fault phase: an earlier state must be restored.
     AllNodesUnderLoad,
+    /// The cluster is stopped under load and restored to a wrong time, which a second restore corrects.
+    WrongTime,
 }
 
 #[cfg(test)]

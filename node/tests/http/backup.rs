@@ -1,5 +1,7 @@
 //! The audit of the object store, empty nodes on a used store, and restored copies.
 
+mod history;
+
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;

@@ -109,6 +109,7 @@ impl Execution {
     /// Waits until nothing is left of abandoned forks and deleted subscriptions, nor unreferenced in the object store; whether that was so in time.
     pub(super) async fn leaves_nothing_behind(&self) -> bool {
         type Leftovers = fn(&Cluster) -> Option<String>;
+        let retention = self.cluster.shape().config.cold.backup_retention;
         let checks: [(_, Leftovers, _); 4] = [
             ("no-storage-leaks", Cluster::leftover, FREED_WITHIN),
             ("no-fork-leaks", Cluster::leaked_fork_state, CLEAN_WITHIN),
@@ -117,7 +118,11 @@ impl Execution {
                 Cluster::leaked_subscription_state,
                 CLEAN_WITHIN,
             ),
-            ("object-reference-integrity", Cluster::cold_store_problem, CLEAN_WITHIN),
+            (
+                "object-reference-integrity",
+                Cluster::cold_store_problem,
+                CLEAN_WITHIN + retention,
+            ),
         ];
         for (property, leftovers, within) in checks {
             let mut left = None;

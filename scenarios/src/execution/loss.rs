@@ -48,15 +48,15 @@ impl Execution {
         if self.cluster.restore_while_running().await.is_ok() {
             return self.fail(ONE_OWNER, "a restore succeeded while the cluster was running");
         }
-        if !self.leaves_nothing_behind().await || !self.lose_and_restore().await {
+        if !self.leaves_nothing_behind().await || !self.lose_and_restore(None).await {
             return false;
         }
         workload::final_reads(manager, &self.state).await;
         self.converges("final-convergence").await && self.leaves_nothing_behind().await
     }
 
-    /// Loses all nodes and restores the cluster; whether that succeeded.
-    pub(super) async fn lose_and_restore(&self) -> bool {
+    /// Loses all nodes and restores the cluster, to a time if one is given; whether that succeeded.
+    pub(super) async fn lose_and_restore(&self, at_ms: Option<u64>) -> bool {
         let cluster = &self.cluster;
         cluster.lose_all();
         cluster.inject(Fault::MendCold);
@@ -70,7 +70,7 @@ impl Execution {
                 format!("two concurrent restores both obtained generation {one}"),
             );
         }
-        if let Err(because) = cluster.prepare_restore().await {
+        if let Err(because) = cluster.prepare_restore_to(at_ms).await {
             return self.fail("restore-completion", format!("the restore failed: {because}"));
         }
         cluster.restart_restored().await;

@@ -23,6 +23,7 @@ use crate::tenants::{self, Tenants};
 use crate::transport::SimTransport;
 use crate::{audit, costs, subscribers};
 
+mod backup_history;
 mod convergence;
 mod loss;
 
@@ -170,6 +171,9 @@ impl Execution {
         if !workload::create_streams(manager, &self.state).await {
             return self.fail("cluster-startup", "the streams could not be created");
         }
+        if !self.begins_restorable_period().await {
+            return false;
+        }
         // A group without a complete backup can't be restored.
         self.loss != Some(Loss::AllNodesUnderLoad) || self.leaves_nothing_behind().await
     }
@@ -267,10 +271,19 @@ impl Execution {
     async fn inject_faults(&self, nemeses: Vec<Box<dyn Nemesis>>, lasts: Duration) -> bool {
         let spawn = |(number, nemesis)| self.spawn_nemesis(number, nemesis);
         let nemeses: Vec<JoinHandle<()>> = (0..).zip(nemeses).map(spawn).collect();
+        let checks = self.spawn_backup_checks(lasts);
         self.cluster.sleep(lasts).await;
         nemeses.iter().for_each(JoinHandle::abort);
         lock(&self.record).faults_to_ns = self.control.now_ns();
-        self.loss != Some(Loss::AllNodesUnderLoad) || self.lose_and_restore().await
+        if let Some((requests, restores)) = checks {
+            requests.abort();
+            restores.await.expect("the host of the clients stays up");
+        }
+        match self.loss {
+            Some(Loss::AllNodesUnderLoad) => self.lose_and_restore(None).await,
+            Some(Loss::WrongTime) => self.restore_to_two_times(lasts).await,
+            _ => true,
+        }
     }
 
     /// The recovery phase: heals everything, and lets the clients go on for a while. Whether they ended.
@@ -339,7 +352,7 @@ impl Execution {
         self.check_rights();
         is_healthy
             && match self.loss {
-                None | Some(Loss::AllNodesUnderLoad) => true,
+                None | Some(Loss::AllNodesUnderLoad | Loss::WrongTime) => true,
                 Some(Loss::MajorityOfDisks) => self.damage_majority(manager).await,
                 Some(Loss::AllNodes | Loss::AllNodesAndTwoRestores) => self.lose_all_nodes(manager).await,
             }

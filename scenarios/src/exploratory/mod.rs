@@ -165,6 +165,10 @@ scenarios! {
         "a leader is suspended during an upload until its successor has uploaded the same data";
     "cluster-restore" = tiering::cluster_restore,
         "all nodes and disks are lost, and the cluster is restored from the object store";
+    "backup-retention" = tiering::backup_retention,
+        "copies of the backup are restored to random times, while leaders change and machines lose power";
+    "point-in-time-restore" = tiering::point_in_time_restore,
+        "the cluster is stopped, restored to a wrong time, and restored again";
     "concurrent-restores" = tiering::concurrent_restores,
         "two operators restore a lost cluster concurrently; one must be rejected";
     "cluster-loss-under-load" = |rng| varied(tiering::cluster_loss_under_load(rng), rng),

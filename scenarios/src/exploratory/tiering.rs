@@ -136,6 +136,43 @@ pub(super) fn cluster_loss_under_load(source: &RngSource) -> Scenario {
     }
 }
 
+/// Streams are deleted and trimmed, and garbage is collected quickly, so that only the retention keeps their data.
+pub(super) fn backup_retention(source: &RngSource) -> Scenario {
+    let rng = &mut source.stream("backup retention");
+    let mut scenario = Scenario {
+        name: "backup-retention",
+        clients: vec![
+            busy(appenders(1)),
+            recreators(2),
+            retention(1),
+            snapshotters(1),
+            forkers(1),
+        ],
+        fault_phase: millis(15_000),
+        ..tiering(source)
+    };
+    let config = &mut scenario.shape.config;
+    config.cold.backup_retention = millis(rng.random_range(2000..8000));
+    config.cold.grace = millis(rng.random_range(200..1000));
+    config.cold.hot_age = millis(300);
+    // Every new leader has the whole log, so a gap in the backup is a violation.
+    config.raft.keep_entries = 10_000;
+    scenario
+}
+
+/// The later history must survive the first restore. As after any rollback, the clients' history cannot be checked.
+pub(super) fn point_in_time_restore(source: &RngSource) -> Scenario {
+    let mut scenario = Scenario {
+        name: "point-in-time-restore",
+        fault_phase: millis(5000),
+        loss: Some(Loss::WrongTime),
+        properties: vec![fork_prefix_integrity::PROPERTY],
+        ..backup_retention(source)
+    };
+    scenario.shape.config.cold.backup_retention = millis(120_000);
+    scenario
+}
+
 fn busy(workload: Workload) -> Workload {
     workload.thinking(millis(10)..millis(150))
 }

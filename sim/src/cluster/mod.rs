@@ -18,10 +18,12 @@
 //! | `rare.rs`, `exemptions.rs` | counters of rare events, and of skipped checks |
 //! | `operator.rs`, `members.rs` | changes of the cluster's members, and checks of them |
 //! | `damage.rs`, `restore.rs` | damaged disks; restore from backup |
+//! | `backup_history.rs` | restores to earlier times; backups on request and before a stop |
 
 pub mod access;
 mod aim;
 mod at_rest;
+mod backup_history;
 mod chunks;
 mod cold;
 mod damage;
@@ -227,6 +229,7 @@ struct State {
     invariants: Invariants,
     swept: ObjectGracePeriod,
     names: cold::Names,
+    backups: backup_history::BackupHistory,
     /// The first violated invariant, and when, in simulated nanoseconds.
     broken: Option<(u64, Violation)>,
     /// Faults as injected, with the time in simulated nanoseconds.

@@ -49,6 +49,15 @@ impl Cluster {
     /// # Errors
     /// The last error.
     pub async fn prepare_restore(&self) -> Result<(), String> {
+        self.prepare_restore_to(None).await
+    }
+
+    /// The same, to a time in Unix milliseconds.
+    ///
+    /// # Errors
+    /// The last error.
+    pub async fn prepare_restore_to(&self, at_ms: Option<u64>) -> Result<(), String> {
+        let target = restore::Target { cluster: None, at_ms };
         let first = &self.0.machines[0];
         let mut error = String::new();
         for attempt in 0..TRIES {
@@ -56,7 +65,7 @@ impl Cluster {
             let (config, disk, clock) = (self.config(first.id), first.disk.mount(), first.clock.mount());
             let cold = self.mount_cold(clock.clone());
             let preparing = self.0.control.spawn_on(first.host, "restore", async move {
-                restore::prepare(&config, disk, cold, clock.now_ms(), restore::Target::default(), &mut ()).await
+                restore::prepare(&config, disk, cold, clock.now_ms(), target, &mut ()).await
             });
             // Now and then the machine loses power in between.
             let dies = self.rng().random_bool(0.2) && attempt + 5 < TRIES;
@@ -81,7 +90,10 @@ impl Cluster {
                 Ok(Ok(found)) => {
                     let mut state = self.state();
                     for group in found.groups {
-                        state.invariants.comes_back(group.group.0, group.index);
+                        // A second restore may return to entries that the first one replaced.
+                        let shared = at_ms.and_then(|_| state.backups.rewound_to.insert(group.group, group.index));
+                        let shared = shared.map_or(group.index, |index| index.min(group.index));
+                        state.invariants.comes_back(group.group.0, shared);
                         state.applied_marks.insert(group.group.0, group.index);
                     }
                     return Ok(());

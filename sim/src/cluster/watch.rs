@@ -206,6 +206,7 @@ impl Cluster {
         let mut all = Vec::new();
         for status in groups {
             self.check_replica(id, node, &status)?;
+            self.record_group_state(node, status.group);
             let seen = observe(node, &status, at_ns, incarnation);
             let mut state = self.state();
             let snapshots = state

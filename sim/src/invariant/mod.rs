@@ -27,6 +27,7 @@
 //! | [`mod@no_fork_leaks`] | failed forks leave no state behind, at the end of a run |
 //! | [`mod@no_subscription_leaks`] | no watch, change or link outlives its subscription, at the end of a run |
 //! | [`mod@object_reference_integrity`] | every object is referenced, and every referenced object exists, at the end of a run |
+//! | [`point_in_time_restore`] | a restore to a time in the restorable period equals the state at that time |
 //! | [`unowned_object`] | an ownership claim precedes the first object |
 //! | [`object_grace_period`] | unreferenced objects are kept for the grace period |
 
@@ -50,6 +51,7 @@ pub mod object_reference_integrity;
 pub mod one_leader_per_term;
 pub mod one_log_per_replica_id;
 pub mod placement_is_reached;
+pub mod point_in_time_restore;
 pub mod quarantine_safety;
 pub mod raft_state_monotonicity;
 pub mod readiness_accuracy;

@@ -108,12 +108,12 @@ impl Cluster {
         }
     }
 
-    fn empty_store(&self) -> SimulatedColdStore {
+    pub(in crate::cluster) fn empty_store(&self) -> SimulatedColdStore {
         let name = format!("other store {}", self.engine().now_ns());
         SimulatedColdStore::new(&self.engine().rng().fork(&name), EventSink::none())
     }
 
-    pub(super) async fn copy_of_store(&self) -> SimulatedColdStore {
+    pub(in crate::cluster) async fn copy_of_store(&self) -> SimulatedColdStore {
         let store = self.empty_store();
         let (from, to) = (self.0.cold.objects(), store.objects());
         for name in from.keys() {

@@ -9,10 +9,7 @@ use crate::stream::{CrossGroupState, ForkIntent, REGISTRY_GROUP, Reference, Stre
 
 impl GroupView {
     /// Visits the rows of all streams, also tombstones, while nothing is applied. It must not run on a thread of the runtime.
-    pub(crate) fn each_stream(
-        &self,
-        mut visit: impl FnMut(&StreamName, &StreamRow) -> io::Result<()>,
-    ) -> io::Result<()> {
+    pub fn each_stream(&self, mut visit: impl FnMut(&StreamName, &StreamRow) -> io::Result<()>) -> io::Result<()> {
         let rows = self.machine.rows(&self.machine.state());
         rows.each(&KeyRange::streams(rows.group, rows.generation), |key, row| match key {
             Key::Stream { bucket, name, .. } => visit(&StreamName::from_parts(bucket, name), &StreamRow::decode(row)?),
