@@ -253,7 +253,7 @@ fn a_clone_beside_its_running_original_has_its_own_identity_and_keys_and_paused_
         let own_keys = text_at(&clone, KEYS).await;
         assert!(own_keys.contains("kid") && own_keys != keys, "{own_keys}");
         let subscription: Value = serde_json::from_str(&text_at(&clone, SUBSCRIPTION).await).unwrap();
-        assert_eq!(subscription["paused"], true, "{subscription}");
+        assert_eq!(subscription["status"], "paused", "{subscription}");
         until_healthy(&original).await;
         assert!(original.node.fatal().now_or_never().is_none());
         end(vec![original, clone]).await;
