@@ -98,8 +98,8 @@ settings! {
         /// nodes. "learner" holds a non-voting replica of every group.
         role: NodeRole = NodeRole::Storage,
             OneOf(&[("storage", NodeRole::Storage), ("edge", NodeRole::Edge), ("learner", NodeRole::Learner)]), Local;
-        /// Graceful shutdown timeout, for transferring leadership and completing requests. The default is below the 30 s after
-        /// which many supervisors kill a process.
+        /// Graceful shutdown timeout, for transferring leadership, completing requests and a last backup. The default
+        /// is below the 30 s after which many supervisors kill a process.
         drain: Duration = secs(10), Time(Duration::ZERO..=mins(10)), Local;
     }
 
@@ -412,8 +412,7 @@ settings! {
         /// How often a leader backs up its group, with `cold.backend = "s3"`. A lost cluster can be restored to its last backup.
         /// 0s disables backups; nodes must agree only on that.
         record_every: Duration = secs(30), Time(Duration::ZERO..=hours(24)), SameSwitch;
-        /// How long the backup can restore earlier times. Deleted data stays in the S3 bucket for this long. 0s keeps only the
-        /// latest backup.
+        /// How long earlier times stay restorable. 0s keeps only the latest backup.
         backup_retention: Duration = Duration::ZERO, Time(Duration::ZERO..=days(35)), Rolling;
         /// What an empty bootstrap node does if the S3 bucket holds a backup of its cluster.
         existing_backup: ExistingBackup = ExistingBackup::Wait, OneOf(&[
