@@ -21,6 +21,7 @@ mod answer;
 mod background;
 mod cold;
 mod compare;
+mod copy;
 mod cpu_timer;
 mod follower;
 #[path = "../../src/cli/bench/generator.rs"]
@@ -80,6 +81,7 @@ const ALL: &[&str] = &[
     "idle",
     "restart",
     "replace",
+    "copy",
     "slow-readers",
     "fan-out",
     "follow",
@@ -131,6 +133,7 @@ fn main() {
                 "idle" => idle().await,
                 "restart" => restart::restart(100).await,
                 "replace" => replace::replace(1024, &spread).await,
+                "copy" => copy::copy(50).await,
                 "slow-readers" => slow_readers(8, 1024).await,
                 "fan-out" => fan_out(1000).await,
                 "follow" => reads::follow(10, 200).await,

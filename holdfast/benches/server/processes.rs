@@ -36,20 +36,25 @@ impl Usage for Server {
     }
 
     fn memory_kib(&self) -> (u64, u64) {
-        let status = fs::read_to_string(format!("/proc/{}/status", pid(self))).unwrap_or_default();
-        let of = |name: &str| {
-            let line = status.lines().find(|line| line.starts_with(name)).unwrap_or_default();
-            line.split_whitespace()
-                .nth(1)
-                .and_then(|kib| kib.parse().ok())
-                .unwrap_or(0)
-        };
-        (of("VmRSS:"), of("VmHWM:"))
+        memory_kib_of(&pid(self))
     }
 
     fn reset_peak(&self) -> bool {
         fs::write(format!("/proc/{}/clear_refs", pid(self)), "5").is_ok()
     }
+}
+
+/// Resident memory of a process in KiB: present and peak.
+pub(crate) fn memory_kib_of(process: &str) -> (u64, u64) {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let of = |name: &str| {
+        let line = status.lines().find(|line| line.starts_with(name)).unwrap_or_default();
+        line.split_whitespace()
+            .nth(1)
+            .and_then(|kib| kib.parse().ok())
+            .unwrap_or(0)
+    };
+    (of("VmRSS:"), of("VmHWM:"))
 }
 
 fn pid(server: &Server) -> String {
@@ -145,7 +150,7 @@ pub(crate) fn join(folder: &Path, cluster: &mut Vec<Server>, settings: &str) {
     cluster.push(server);
 }
 
-fn program() -> OsString {
+pub(crate) fn program() -> OsString {
     std::env::var_os("SERVER").unwrap_or_else(|| env!("CARGO_BIN_EXE_holdfast").into())
 }
 

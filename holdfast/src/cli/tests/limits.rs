@@ -64,6 +64,11 @@ fn each_command_needs_only_its_own_permission() {
                 run("delete", "rm STREAM").await;
             }
             server.succeed_as("create", "create logs/app/x", b"").await;
+            let directory = tempfile::tempdir().unwrap();
+            let export = format!("export {}/a.tar", directory.path().display());
+            let incomplete = server.run_as("read", &export, b"").await;
+            assert!(incomplete.code == 1 && incomplete.err.contains("does not permit reading all streams"));
+            server.succeed_as("read", &format!("{export} logs/app/"), b"").await;
             let partial = server.run_as("read", "ls --all", b"").await;
             assert!(
                 partial.code == 0 && partial.err.contains("logs is not listed"),

@@ -4,12 +4,14 @@ mod cluster;
 mod compact;
 mod input;
 mod limits;
+mod proxy;
 mod reads;
 mod reference;
 mod spellings;
 mod subscriptions;
 mod summaries;
 mod tls;
+mod transfer;
 mod transport;
 
 use std::{
@@ -24,7 +26,7 @@ use node::{Node, access::Access, config::Config, server::Environment};
 use node_testkit::time::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{BucketArgs, IoStreams, StreamArgs, Variables};
+use super::{BucketArgs, ExportArgs, ImportArgs, IoStreams, StreamArgs, Variables};
 
 #[derive(Parser)]
 struct CommandLine {
@@ -33,9 +35,10 @@ struct CommandLine {
 }
 
 #[derive(Parser)]
-struct BucketCommandLine {
-    #[command(flatten)]
-    bucket: BucketArgs,
+enum OtherCommandLine {
+    Bucket(BucketArgs),
+    Export(ExportArgs),
+    Import(ImportArgs),
 }
 
 /// The output of a command, which a test can read while it runs.
@@ -132,7 +135,7 @@ async fn run_command(url: &str, line: &str, input: &[u8], out: Output) -> Finish
     run_with_token(url, None, line, input, out).await
 }
 
-/// Runs `holdfast bucket …`, or else `holdfast stream LINE`.
+/// Runs an [`OtherCommandLine`], or else `holdfast stream LINE`.
 async fn run_with_token(url: &str, token: Option<&str>, line: &str, input: &[u8], out: Output) -> Finished {
     let err = Output::default();
     let io = IoStreams {
@@ -147,9 +150,13 @@ async fn run_with_token(url: &str, token: Option<&str>, line: &str, input: &[u8]
         ..Variables::default()
     };
     let words = line.split_whitespace();
-    let code = if line.starts_with("bucket ") {
-        let parsed = BucketCommandLine::try_parse_from(words).unwrap_or_else(|error| panic!("{line}: {error}"));
-        parsed.bucket.run(variables, io).await
+    let code = if matches!(words.clone().next(), Some("bucket" | "export" | "import")) {
+        let parsed = OtherCommandLine::try_parse_from(["holdfast"].into_iter().chain(words));
+        match parsed.unwrap_or_else(|error| panic!("{line}: {error}")) {
+            OtherCommandLine::Bucket(args) => args.run(variables, io).await,
+            OtherCommandLine::Export(args) => Box::pin(args.run(variables, io)).await,
+            OtherCommandLine::Import(args) => Box::pin(args.run(variables, io)).await,
+        }
     } else {
         let parsed = CommandLine::try_parse_from(["stream"].into_iter().chain(words));
         let parsed = parsed.unwrap_or_else(|error| panic!("{line}: {error}"));
@@ -342,7 +349,7 @@ fn hints_name_commands_and_flags() {
             ("append chat/missing", "`holdfast stream create`"),
             ("info chat/missing", "`holdfast stream create`"),
             ("create /missing/a", "`holdfast bucket create`"),
-            ("bucket delete chat", "`holdfast stream rm`"),
+            ("bucket delete chat", "`holdfast stream rm --prefix BUCKET/`"),
             ("create chat/m -t text", "`holdfast stream info`"),
             ("create chat/n --expires-at tomorrow", "--expires-at"),
             ("append chat/m -t text", "application/json: correct or omit -t"),

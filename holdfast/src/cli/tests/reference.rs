@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use net::rt;
 
-use super::{Finished, Output, run_command, until};
+use super::{Finished, Output, TestServer, any_bytes, run_command, until};
 
 struct ReferenceServer {
     url: String,
@@ -41,6 +41,7 @@ fn every_command_works_with_the_reference_server() {
             check_tail(&server, live).await;
         }
         check_missing_buckets(&server).await;
+        check_copy(&server).await;
     };
     let finished = rt::block_on(async { rt::timeout(Duration::from_secs(120), all).await });
     finished.expect("a runtime").expect("no test takes two minutes");
@@ -126,4 +127,32 @@ async fn check_missing_buckets(server: &ReferenceServer) {
     let finished = server.run("ls chat", b"").await;
     assert_eq!(finished.code, 1, "{}", finished.err);
     assert!(finished.err.contains("does not support buckets"), "{}", finished.err);
+}
+
+async fn check_copy(server: &ReferenceServer) {
+    let own = TestServer::start(Default::default(), |_| {}).await;
+    for (kind, input) in [
+        ("bytes", any_bytes()),
+        ("json", br#"[{"a": [1, "x y"]}, [2]]"#.to_vec()),
+    ] {
+        let stream = name(&format!("copied-{kind}"));
+        server
+            .succeed(&format!("create {stream} -t {kind} --ttl 600"), b"")
+            .await;
+        for command in ["append", "append", "close"] {
+            server.succeed(&format!("{command} {stream}"), &input).await;
+            own.expect(
+                &format!("copy {stream} --from {}", server.url),
+                b"",
+                0,
+                "copied 1 stream",
+            )
+            .await;
+            let read = format!("read {stream}");
+            assert!(own.succeed(&read, b"").await == server.succeed(&read, b"").await);
+        }
+    }
+    own.expect(&format!("copy * --from {}", server.url), b"", 1, "--names")
+        .await;
+    own.node.shutdown(Duration::ZERO).await;
 }

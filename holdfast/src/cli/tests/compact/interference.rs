@@ -7,14 +7,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use node::config::Config;
 use serde_json::Value;
 
-use super::{
-    Stream, delete,
-    proxy::{Delivery, run_intercepted},
-    write,
-};
+use super::{Stream, delete, write};
 use crate::cli::{
     client::{is_true, next_offset},
-    tests::{Finished, TestServer, with_configured_server},
+    tests::{
+        Finished, TestServer,
+        proxy::{Delivery, run_intercepted},
+        with_configured_server,
+    },
 };
 
 /// The requests of an undisturbed compaction.

@@ -1,7 +1,6 @@
 //! `holdfast stream compact` against a node in this process.
 
 mod interference;
-mod proxy;
 
 use std::sync::Arc;
 

@@ -156,12 +156,9 @@ impl ContainerWriter {
         append(&mut self.tar, path, content)
     }
 
-    /// Completes the file, and makes it durable.
     pub(super) fn finish(mut self) -> io::Result<File> {
         append(&mut self.tar, CHECKSUMS, self.checksums.into_inner()?)?;
-        let file = self.tar.into_inner()?.into_inner()?;
-        file.sync_all()?;
-        Ok(file)
+        Ok(self.tar.into_inner()?.into_inner()?)
     }
 }
 

@@ -92,7 +92,8 @@ impl<'a> ArchiveWriter<'a> {
     pub(in crate::cli::transfer) fn finish(self) -> Result<(), Failure> {
         let path = self.path;
         let finish = || {
-            let _locked = self.container.into_inner().finish()?;
+            let file = self.container.into_inner().finish()?;
+            file.sync_all()?;
             self.partial.persist(path)?;
             File::open(&self.directory)?.sync_all()
         };
