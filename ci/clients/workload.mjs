@@ -78,7 +78,7 @@ export class Workload {
     const silent = this.#respond(this.#backend, "complete", 10_000, 12_000);
     const writers = [...this.#writers, this.#enqueue("poison"), this.#enqueue("slow"), silent];
     await within(`the writers of ${name}`, Promise.all(writers));
-    const closes = [this.written, this.appended].map((stream) => this.#close(stream));
+    const closes = [this.written, this.appended].map((stream) => this.#backend.run("close", { stream }));
     await within(`the closes of ${name}`, Promise.all(closes));
     await until(`the jobs of ${name} to finish or be parked`, async () => {
       // The status lags behind appends, so it counts only once a stream's last job has been delivered.
@@ -160,13 +160,6 @@ export class Workload {
       Object.assign(append, { resolved: !error && !killed, error, killed });
       await sleep(this.cluster.paceMs());
     }
-  }
-
-  /** A package need not repeat a close by itself, because the stream may have been recreated. */
-  async #close(stream) {
-    const { error } = await this.#backend.attempt("close", { stream });
-    if (error?.code === "outcome_unknown") await this.#close(stream);
-    else if (error) throw new Error(`the close of ${stream} has failed: ${JSON.stringify(error)}`);
   }
 
   #reader(op, ...streams) {

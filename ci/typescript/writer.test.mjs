@@ -107,6 +107,22 @@ describe("writer", TOGETHER, () => {
     ]);
   });
 
+  for (const isRecreated of [false, true]) {
+    it(`repeats a plain close only for its own incarnation (recreated: ${isRecreated})`, async () => {
+      const stream = `writer/plain-close-${isRecreated}`;
+      await create(stream, [1]);
+      let closes = 0;
+      const client = faulty(async (send, _, { headers }) => {
+        const response = await send();
+        if (!headers.has("stream-closed") || closes++) return response;
+        if (isRecreated) await remove(stream).then(() => create(stream, [2]));
+        throw new TypeError("the response is lost");
+      });
+      assert.deepEqual(await codes([client.stream(stream).close()]), [isRecreated ? "outcome_unknown" : "stored"]);
+      assert.equal((await holdfast.stream(stream).head()).streamClosed, !isRecreated);
+    });
+  }
+
   it("does not continue into a recreated stream", async () => {
     const writer = holdfast.writer("writer/recreated", { create: true });
     await writer.append(1);

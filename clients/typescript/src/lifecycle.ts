@@ -1,8 +1,9 @@
 // Creates a stream, keeps it open, and closes it.
-import { hasCode, HoldfastError, unsupported } from "./error.js";
+import { hasCode, HoldfastError, unknownOutcome, unsupported } from "./error.js";
 import { type CloseReason, closeReasonOf, isBeginning } from "./message.js";
 import { query, streamPath } from "./paths.js";
-import type { Call, Transport } from "./transport.js";
+import { isProxyPage, outcomeOf } from "./retry.js";
+import type { Call, Result, Transport } from "./transport.js";
 
 export interface CreateOptions {
   /** The stream closes as `abandoned` when no writer has been alive for this long. */
@@ -92,6 +93,31 @@ export class Lifecycle {
     this.observe(response);
     return response;
   }
+}
+
+/** Sends a close without data. Once it names its incarnation, a repetition cannot close a recreated stream. */
+export async function sendClose(transport: Transport, path: string, call: Call): Promise<Result> {
+  const headers = new Headers(call.init?.headers);
+  const isConditional = ["if-match", "if-none-match", "stream-seq", "stream-create"].some((name) => headers.has(name));
+  if (isConditional) return transport.send(path, call);
+  if (!headers.has("stream-incarnation")) {
+    const init = { ...call.init, headers: new Headers(headers) };
+    for (const name of ["stream-closed", "stream-close-reason"]) init.headers.delete(name);
+    init.headers.set("stream-keep-alive", "true");
+    const probe = await transport.send(path, { ...call, init, idempotent: true, needsUpgrade: true });
+    const { response, error } = probe;
+    if (error && outcomeOf(error) !== "permanent" && error.code !== "upgrade_unfinished") return probe;
+    const incarnation = response?.headers.get("stream-incarnation");
+    // The cluster has no keep-alives, or the close is rejected too.
+    if (!incarnation) return transport.send(path, call);
+    headers.set("stream-incarnation", incarnation);
+  }
+  let mayBeClosed = false;
+  const onRetry = (error: HoldfastError) => { mayBeClosed ||= outcomeOf(error) === "unknown" || isProxyPage(error); };
+  const result = await transport.send(path, { ...call, init: { ...call.init, headers }, idempotent: true, onRetry });
+  if (!result.error || result.error.code === "outcome_unknown") return result;
+  const isUnknown = mayBeClosed || outcomeOf(result.error) === "unknown";
+  return isUnknown ? { error: unknownOutcome(`POST ${path}`, result.error) } : result;
 }
 
 export function endingOf(headers: Headers): Ending {

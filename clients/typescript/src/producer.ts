@@ -1,5 +1,6 @@
 // Appends with the headers of a short-lived producer, which make a repetition harmless.
 import { hasCode, HoldfastError, unknownOutcome } from "./error.js";
+import { sendClose } from "./lifecycle.js";
 import { isFromCluster, isProxyPage, outcomeOf } from "./retry.js";
 import type { Call, Result, Transport } from "./transport.js";
 
@@ -63,11 +64,14 @@ export class Producers {
     return error.code === "insufficient_scope" ? asForbidden(error) : result;
   }
 
-  /** Sends any request, and makes it idempotent if it is an append without a producer. */
+  /** Sends any request, and makes it idempotent if it is an append or a close without a producer. */
   async sendPlain(path: string, call: Call): Promise<Result> {
-    const { method, headers, body } = call.init!;
-    const isAppend = method === "POST" && (body as ArrayBuffer).byteLength > 0;
-    if (!isAppend || new Headers(headers).has("producer-id")) return this.#transport.send(path, call);
+    const { method, body } = call.init!;
+    const headers = new Headers(call.init!.headers);
+    if (method !== "POST" || headers.has("producer-id")) return this.#transport.send(path, call);
+    if ((body as ArrayBuffer).byteLength === 0) {
+      return headers.has("stream-closed") ? sendClose(this.#transport, path, call) : this.#transport.send(path, call);
+    }
     // A new epoch is valid in every stream, whatever became of the previous append.
     const { id, epoch } = this.#idle.pop() ?? { id: randomId(), epoch: -1 };
     const append = { id, epoch: epoch + 1, seq: 0 };
