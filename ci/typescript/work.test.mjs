@@ -235,6 +235,31 @@ describe("work", TOGETHER, () => {
     assert.deepEqual([workers.handled, workers.errors], [{ "jobs/a": [1] }, []]);
   });
 
+  it("counts no attempt for a lost claim or an outage of the token function", async (test) => {
+    const { url } = await startNode(test, "worker-outages", { access: JWT_ACCESS });
+    const admin = new Holdfast({ urls: url, token: sign("admin", "read append create subscribe") });
+    const config = { pattern: "jobs/*", wake_stream: "wake/jobs", lease_ttl_ms: 6000, max_attempts: 1 };
+    const jobs = await admin.subscription("jobs").create(config);
+    await admin.stream("jobs/a").create({ body: "1" });
+    let [claims, isDown] = [0, false];
+    const holdfast = new Holdfast({
+      urls: url,
+      token: () => (isDown ? assert.fail("the token endpoint is down") : sign("worker", "read subscribe", 3)),
+      async fetch(url, init) {
+        const response = await fetch(url, init);
+        return url.endsWith("/claim") && response.ok && claims++ === 0 ? page(502) : response;
+      },
+    });
+    const handler = (_, { signal }) => {
+      isDown = true;
+      return once(signal, "abort");
+    };
+    pool(test, "jobs", handler, { holdfast });
+    await until(async () => (await jobs.status()).last_ending);
+    const { last_ending, parked_streams } = await jobs.status();
+    assert.deepEqual([last_ending, parked_streams], ["revoked", 0]);
+  });
+
   it("creates and controls a subscription to existing data and closes", async (test) => {
     const holdfast = new Holdfast({ urls });
     assert.deepEqual(await toArray(holdfast.list("managed")), []);

@@ -46,6 +46,20 @@ def test_blocking_job_outlasts_its_lease_and_access_token(secured, name):
         assert subscription.status()["pending_streams"] == 0
 
 
+def test_outage_of_the_token_function_counts_no_attempt(secured, name):
+    down = threading.Event()
+
+    def token():
+        assert not down.is_set()
+        return sign("worker", seconds=2)
+
+    with Holdfast(secured, token=sign("admin")) as admin, Holdfast(secured, token=token) as client:
+        subscription = subscribe(admin, name, {"a": [1]}, lease=3, max_attempts=1)
+        client.work(name, lambda _, job: (down.set(), job.cancelled.wait()), stop=down)
+        until(lambda: subscription.status().get("last_ending"))
+        assert subscription.status()["last_ending"] == "revoked"
+
+
 def test_failures_are_counted_and_park_only_their_stream(client, name):
     errors = {"later": RetryLater(0), "park": Park("no"), "exit": SystemExit(), "text": ValueError("\ud800é" * 200)}
     kinds = [*errors, "hang", "fine"]

@@ -93,6 +93,8 @@ export class Lease {
     await this.#transport.request(this.#path, {
       json,
       anonymous: !this.#presentsAccessToken,
+      // Its rejection tells the server that an expiry of the lease is not the fault of the streams.
+      usesLastToken: true,
       amend: (request, access_token) => {
         request.headers.set("authorization", `Bearer ${token}`);
         if (access_token) request.body = JSON.stringify({ ...json, access_token });

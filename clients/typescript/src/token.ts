@@ -20,6 +20,8 @@ const RENEWAL_RETRY_MS = 5000;
 
 /** The tokens between two calls of `resetToken()`. A late result of the source stays in the session that asked. */
 export class Session {
+  /** The newest token, even if it has expired or was rejected. */
+  last: Token | undefined;
   readonly #source: TokenSource | undefined;
   #token: Token | undefined;
   #pending: Promise<Token> | undefined;
@@ -74,7 +76,7 @@ export class Session {
     // If the local clock says that a new token has expired, only the server can tell when it does.
     const expiresAt = exp * 1000 > now ? exp * 1000 : Infinity;
     this.#user ||= sub ?? value ?? "";
-    this.#token = { value, expiresAt, renewAt: (now + expiresAt) / 2 };
+    this.#token = this.last = { value, expiresAt, renewAt: (now + expiresAt) / 2 };
     return this.#token;
   }
 }

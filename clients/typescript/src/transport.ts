@@ -32,6 +32,8 @@ export interface Call extends Pick<HoldfastOptions, "timeoutMs" | "retryMs" | "o
   idempotent?: boolean;
   /** The request needs no access token. */
   anonymous?: boolean;
+  /** While the token function fails, it is sent with the last access token. */
+  usesLastToken?: boolean;
   /** It is retried also after a proxy's page, and by default without limit. */
   persistent?: boolean;
   /** An attempt ends when another request finds its node unresponsive, or the token is reset. */
@@ -187,12 +189,15 @@ export class Transport {
     };
 
     let token: Token | undefined;
+    let tokenFailure: Result | undefined;
     if (!call.anonymous && !headers.has("authorization")) {
       const session = this.#session;
       try {
         token = await session.token(timeoutMs, signal);
       } catch (cause) {
-        return failure("token_unavailable", "the token function failed", cause);
+        tokenFailure = failure("token_unavailable", "the token function failed", cause);
+        token = session.last;
+        if (!token || !call.usesLastToken) return tokenFailure;
       }
       if (session !== this.#session) return this.#attempt(node, path, init, call);
       if (call.session && !session.hasUserOf(call.session)) {
@@ -218,6 +223,7 @@ export class Transport {
       const isSuccess = call.persistent ? isGenuine : response.ok;
       const error = isSuccess ? undefined : await errorOf(response.clone(), url);
       this.#hasReachedCluster ||= error ? error.code !== UNEXPECTED_RESPONSE : isGenuine;
+      if (tokenFailure && error?.status === 401) return tokenFailure;
       return error ? { response, token, error } : { response };
     } catch (cause) {
       return failure("unreachable", `${this.urls[node]} is unreachable`, cause);

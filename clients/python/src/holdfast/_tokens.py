@@ -42,6 +42,7 @@ class Author:
 class Tokens:
     def __init__(self, source: TokenSource, timeout: float) -> None:
         self.resets = 0
+        self.last: Token | None = None
         self._source = source if callable(source) else Token(source)
         self._timeout = timeout
         self._cached: Token | None = None
@@ -66,7 +67,7 @@ class Tokens:
 
     def reset(self) -> None:
         self.resets += 1
-        self._cached = self._pending = None
+        self._cached = self._pending = self.last = None
 
     async def _current(self) -> Token:
         if isinstance(self._source, Token):
@@ -91,5 +92,5 @@ class Tokens:
             raise Unavailable("token_unavailable", f"the token function {reason}") from error
         token = Token(value)
         if resets == self.resets:
-            self._cached = token
+            self._cached = self.last = token
         return token

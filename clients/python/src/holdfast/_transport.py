@@ -43,6 +43,8 @@ class Call:
     """Ends the retries with `Interrupted`, but lets an attempt finish."""
     is_idempotent: bool = True
     is_anonymous: bool = False
+    uses_last_token: bool = False
+    """While the token function fails, it is sent with the last access token."""
     is_live: bool = False
     author: Author | None = None
     """Marks a write whose outcome the application must learn."""
@@ -211,6 +213,9 @@ class Transport:
                 node = self._nodes[self._current]
                 return await self._attempt(node, call, token)
             except HoldfastError as error:
+                if error.code == "token_unavailable" and call.uses_last_token and self.tokens.last:
+                    with suppress(HoldfastError):
+                        return await self._attempt(self._nodes[self._current], call, self.tokens.last)
                 is_denied = error.status in (401, 403) and not is_temporary(error)
                 if is_denied and token and not is_token_renewed and self.tokens.reject(token):
                     is_token_renewed = True

@@ -208,5 +208,7 @@ class Wake:
             retry_time=retry_time,
             max_backoff=self._lease / 10,
             is_anonymous=self._is_webhook or not self._is_upgraded,
+            # Its rejection tells the server that an expiry of the lease is not the fault of the streams.
+            uses_last_token=True,
             prepare=prepare,
         )
