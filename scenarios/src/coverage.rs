@@ -15,7 +15,7 @@ const PROPERTY: &str = "required-coverage";
 type Requirement = (&'static str, fn(Coverage) -> u64, &'static str);
 
 /// Required of every run.
-const OF_EACH_RUN: [Requirement; 9] = [
+const OF_EACH_RUN: [Requirement; 10] = [
     ("one-to-thirty", |met| met.released, NO_RELEASE),
     ("self-repair", |met| met.released, NO_RELEASE),
     (
@@ -27,6 +27,11 @@ const OF_EACH_RUN: [Requirement; 9] = [
         "subscriptions",
         |met| met.completed_wakes.min(met.webhooks),
         "no worker completed a wake, or no webhook arrived",
+    ),
+    (
+        "job-attempts",
+        |met| met.completed_wakes.min(met.webhooks).min(met.leader_changes),
+        "there was no completed wake, no webhook or no new leader",
     ),
     ("lifecycle", |met| met.procedures, "the operator completed no procedure"),
     ("snapshot-catch-up", |met| met.snapshots, NO_SNAPSHOT),

@@ -71,6 +71,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         has_tenants: scenario.has_tenants,
         has_extended_readers: scenario.has_extended_readers,
         has_subscribers: scenario.has_subscribers,
+        checks_attempts: scenario.checks_attempts,
         cues,
         varies_requests: scenario.varies_requests,
         measures_costs: scenario.measures_costs,

@@ -49,6 +49,8 @@ pub struct Scenario {
     pub has_extended_readers: bool,
     /// Whether the subscribers run beside the clients: writers, workers and a webhook receiver.
     pub has_subscribers: bool,
+    /// Whether the subscribers run only their workload for attempt numbers.
+    pub checks_attempts: bool,
     /// Whether clients and the operator aim at races: right after acknowledgements and changes in the cluster, and at lagging nodes.
     pub aims: bool,
     /// Whether requests are sent in equivalent forms: compressed, chunked, over HTTP/2, and with headers that change nothing.
@@ -110,6 +112,7 @@ impl Scenario {
             has_tenants: false,
             has_extended_readers: false,
             has_subscribers: false,
+            checks_attempts: false,
             aims: false,
             varies_requests: false,
             measures_costs: false,

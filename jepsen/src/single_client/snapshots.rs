@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::expected::{Expected, differs, first};
 use super::stream::Stream;
 use super::{Exchange, Kind, Mismatch, Moment};
+use crate::history::Policy;
 use crate::history::extensions::Reply;
 
 /// The content type of a snapshot that is published without one, and of the empty part that replaces a missing snapshot.
@@ -58,9 +59,12 @@ impl Stream {
     }
 
     /// The rejection after retention has deleted the snapshot. It is optional, because a cluster records only the
-    /// snapshots that are published with log format 10.
+    /// snapshots that are published with log format 10, and the source of a fork may publish one at any time.
     fn lost_snapshot(&self, reply: &Reply) -> Option<Expected> {
-        (self.had_snapshot && self.snapshot.is_none() && reply.status == 410)
+        let may_be_trimmed =
+            self.earliest > 0 || self.may_begin_at.iter().any(|at| *at > 0) || self.keeps != Policy::default();
+        let may_be_incomplete = self.had_snapshot || (self.base.is_some() && may_be_trimmed);
+        (may_be_incomplete && self.snapshot.is_none() && reply.status == 410)
             .then(|| Expected::refused(410, "offset_trimmed"))
     }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use super::jobs::JobEvent;
+use super::jobs::{JobEvent, JobOp, Report};
 use crate::history::Timestamp;
 
 /// The length of every record, in bytes. An offset from another incarnation of a stream is therefore still a record boundary.
@@ -151,7 +151,8 @@ impl History {
     /// The number of wakes that were delivered by webhook.
     #[must_use]
     pub fn deliveries(&self) -> usize {
-        self.count(|event| event.op == Op::Delivery)
+        let jobs = self.jobs.iter().filter(|event| matches!(event.op, JobOp::Webhook(_)));
+        jobs.count() + self.count(|event| event.op == Op::Delivery)
     }
 
     /// The number of successful claims.
@@ -169,7 +170,10 @@ impl History {
     /// The number of wakes that a worker ended with an accepted acknowledgement.
     #[must_use]
     pub fn completed_wakes(&self) -> usize {
-        self.count(|event| event.ended_generation().is_some() && !event.acks().is_empty())
+        let is_done =
+            |event: &&JobEvent| event.confirmed_ns.is_some() && matches!(event.op, JobOp::End(_, Report::Done(_)));
+        self.jobs.iter().filter(is_done).count()
+            + self.count(|event| event.ended_generation().is_some() && !event.acks().is_empty())
     }
 
     /// JSON lines: the rollbacks and the job queue, then one event each.

@@ -22,7 +22,7 @@ pub(super) const STREAMS: [&str; 4] = ["batches/0", "batches/1", "batches/2", "b
 /// The content of each stream. Each byte is a job.
 const JOBS: &[u8] = b"1234";
 
-const WAKE_STREAM: &str = "wakes/job-queue";
+pub(super) const WAKE_STREAM: &str = "wakes/job-queue";
 
 /// A request of the job queue that may have taken effect, or a failover.
 #[derive(Clone, Debug, Serialize)]
@@ -46,6 +46,12 @@ pub(super) enum JobOp {
     Claim(Turn),
     /// The end of the wake of this generation.
     End(u64, Report),
+    /// The generations that a claim and its repetition have got.
+    Reclaim(u64, Option<u64>),
+    /// The attempt number in a webhook whose handler never fails.
+    Webhook(u64),
+    /// After the faults, the worker lets every lease expire. It is confirmed once the stream is parked.
+    HangUntilParked,
 }
 
 /// A wake, which has one stream.
@@ -57,6 +63,20 @@ pub(super) struct Turn {
     pub(super) attempt: u64,
     /// Whether it lists the close, and all jobs that are left fit into it.
     pub(super) is_last: bool,
+}
+
+impl Turn {
+    pub(super) fn of(wake: &Value) -> Option<Self> {
+        let listed = &wake["streams"][0];
+        let acked = offset(&listed["acked_offset"])?;
+        Some(Self {
+            generation: wake["generation"].as_u64()?,
+            stream: listed["path"].as_str()?.to_owned(),
+            acked,
+            attempt: listed["attempt"].as_u64()?,
+            is_last: listed["closed"] == true && acked + 1 >= JOBS.len() as u64,
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -131,37 +151,38 @@ impl Subscribers {
         let invoked_ns = self.transport.now_ns();
         let claim = json!({ "worker": format!("worker-{}", self.random(0..4)) });
         let wake = self.call_job_queue(Method::POST, "/claim", &claim).await.ok()?;
-        let listed = &wake["streams"][0];
-        let (generation, acked) = (wake["generation"].as_u64()?, offset(&listed["acked_offset"])?);
-        let next = (acked + 1).min(JOBS.len() as u64);
-        let turn = Turn {
-            generation,
-            stream: listed["path"].as_str()?.to_owned(),
-            acked,
-            attempt: listed["attempt"].as_u64()?,
-            is_last: listed["closed"] == true && next == JOBS.len() as u64,
-        };
-        self.record_job(invoked_ns, true, JobOp::Claim(turn));
-        let (report, field, item) = match self.random(0..10) {
+        let turn = Turn::of(&wake)?;
+        self.record_job(invoked_ns, true, JobOp::Claim(turn.clone()));
+        let report = match self.random(0..10) {
             0..=2 if !self.state.is_stopped() => return None,
-            3 if !self.state.is_stopped() => (Report::Failed, "failed", json!({ "delay_ms": self.random(0..500) })),
-            4 if !self.state.is_stopped() => (Report::Parked, "failed", json!({ "park": true })),
-            5 if !self.state.is_stopped() => (Report::Interrupted, "failed", json!({ "interrupted": true })),
-            _ => (
-                Report::Done(next),
-                "acks",
-                json!({ "stream": listed["path"], "offset": offset_text(next) }),
-            ),
+            3 if !self.state.is_stopped() => Report::Failed,
+            4 if !self.state.is_stopped() => Report::Parked,
+            5 if !self.state.is_stopped() => Report::Interrupted,
+            _ => Report::Done((turn.acked + 1).min(JOBS.len() as u64)),
         };
-        let body = json!({ "wake_id": wake["wake_id"], "generation": generation, "done": true, field: [item] });
-        let request = to_subscription(Method::POST, JOB_QUEUE, "/ack")
-            .header("Authorization", format!("Bearer {}", wake["token"].as_str()?));
-        self.track_job(
-            JobOp::End(generation, report),
-            self.send(request, body.to_string().into()),
-        )
-        .await;
+        self.end_turn(&wake, &turn, report).await;
         Some(())
+    }
+
+    /// Ends a wake. Returns whether that is confirmed.
+    pub(super) async fn end_turn(&self, wake: &Value, turn: &Turn, report: Report) -> bool {
+        let (field, item) = match report {
+            Report::Failed => ("failed", json!({ "delay_ms": self.random(0..500) })),
+            Report::Parked => ("failed", json!({ "park": true })),
+            Report::Interrupted => ("failed", json!({ "interrupted": true })),
+            Report::Done(next) => ("acks", json!({ "stream": turn.stream, "offset": offset_text(next) })),
+        };
+        let request = self.acknowledge_job(wake, json!({ "done": true, field: [item] }));
+        self.track_job(JobOp::End(turn.generation, report), request).await
+    }
+
+    pub(super) async fn acknowledge_job(&self, wake: &Value, mut body: Value) -> Result<(), Outcome> {
+        for field in ["wake_id", "generation"] {
+            body[field] = wake[field].clone();
+        }
+        let authorization = format!("Bearer {}", wake["token"].as_str().unwrap_or_default());
+        let request = to_subscription(Method::POST, JOB_QUEUE, "/ack").header("Authorization", authorization);
+        self.send(request, body.to_string().into()).await.map(drop)
     }
 
     /// Creates the streams, and then the subscription. Returns whether that is confirmed.
@@ -197,22 +218,24 @@ impl Subscribers {
             .await;
     }
 
-    async fn call_job_queue(&self, method: Method, route: &str, body: &Value) -> Result<Value, Outcome> {
+    pub(super) async fn call_job_queue(&self, method: Method, route: &str, body: &Value) -> Result<Value, Outcome> {
         let response = self
             .send(to_subscription(method, JOB_QUEUE, route), body.to_string().into())
             .await?;
         Ok(serde_json::from_slice(response.body()).unwrap_or_default())
     }
 
-    /// Records a request before it is sent. Its outcome stays unknown unless it succeeds.
-    async fn track_job<T>(&self, op: JobOp, request: impl Future<Output = Result<T, Outcome>>) {
+    /// Records a request before it is sent. Its outcome stays unknown unless it succeeds, which is returned.
+    pub(super) async fn track_job<T>(&self, op: JobOp, request: impl Future<Output = Result<T, Outcome>>) -> bool {
         let at = self.record_job(self.transport.now_ns(), false, op);
-        if request.await.is_ok() {
+        let is_confirmed = request.await.is_ok();
+        if is_confirmed {
             self.shared().history.jobs[at].confirmed_ns = Some(self.transport.now_ns());
         }
+        is_confirmed
     }
 
-    fn record_job(&self, invoked_ns: u64, is_confirmed: bool, op: JobOp) -> usize {
+    pub(super) fn record_job(&self, invoked_ns: u64, is_confirmed: bool, op: JobOp) -> usize {
         let event = JobEvent {
             invoked_ns,
             confirmed_ns: is_confirmed.then(|| self.transport.now_ns()),

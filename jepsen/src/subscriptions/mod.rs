@@ -8,6 +8,7 @@
 //! worker, even if a stream was recreated meanwhile. Unless the caller vouches for the clocks, no property depends on when a lease expires.
 
 mod api;
+mod attempts;
 mod checker;
 mod history;
 mod jobs;

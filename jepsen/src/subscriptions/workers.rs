@@ -36,6 +36,9 @@ impl Subscribers {
         let (Some(id), Some(wake)) = (body["subscription_id"].as_str(), parse_wake(&body, "callback_token")) else {
             return response(StatusCode::BAD_REQUEST, "{}");
         };
+        if id == super::attempts::OUTAGES {
+            return self.receive_with_outages(&body).await;
+        }
         self.record(id, Op::Delivery, Outcome::Wake(wake.clone()));
         if self.has_pools() && !is_pool(id) && wake.streams.len() > BODY_STREAMS_MAX {
             return response(StatusCode::PAYLOAD_TOO_LARGE, "{}");
@@ -256,7 +259,7 @@ impl Subscribers {
     }
 }
 
-fn response(status: StatusCode, body: impl Into<Bytes>) -> Response<Bytes> {
+pub(super) fn response(status: StatusCode, body: impl Into<Bytes>) -> Response<Bytes> {
     let mut response = Response::new(body.into());
     *response.status_mut() = status;
     response

@@ -107,6 +107,7 @@ pub(crate) struct Execution {
     pub(crate) has_tenants: bool,
     pub(crate) has_extended_readers: bool,
     pub(crate) has_subscribers: bool,
+    pub(crate) checks_attempts: bool,
     /// `None`: clients do not aim at races.
     pub(crate) cues: Option<Cues>,
     pub(crate) varies_requests: bool,
@@ -221,7 +222,13 @@ impl Execution {
     }
 
     fn spawn_subscribers(&self) -> JoinHandle<()> {
-        let run = subscribers::run(self.cluster.clone(), self.transport(), self.state.clone(), DEADLINE);
+        let run = subscribers::run(
+            self.cluster.clone(),
+            self.transport(),
+            self.state.clone(),
+            DEADLINE,
+            self.checks_attempts,
+        );
         let record = self.record.clone();
         self.spawn_checked("subscribers", async move {
             let report = run.await;

@@ -22,6 +22,7 @@ mod expiry;
 mod extended_reads;
 mod extremes;
 mod forks_under_partitions;
+mod job_attempts;
 mod leader_churn;
 mod lifecycle;
 mod load_balancer;
@@ -159,6 +160,8 @@ scenarios! {
         "paging, commit times, resumption and /v1/follow, across tiering, Raft snapshots, restores and forced recoveries";
     "subscriptions" = |rng| varied(subscriptions::subscriptions(rng), rng),
         "webhook and pull-wake subscriptions with failing workers, across failovers, membership changes, restores and forced recoveries";
+    "job-attempts" = job_attempts::job_attempts,
+        "which failures of a job count: failovers, receiver outages, lost claims, time limits and hangs";
     "tiering" = |rng| varied(tiering::tiering(rng), rng),
         "tiering to an object store that is slow, unavailable or corrupt, while leaders change";
     "stale-leader-upload" = tiering::stale_leader_upload,

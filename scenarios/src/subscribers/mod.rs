@@ -13,7 +13,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future;
+use futures_util::{FutureExt, future};
 use jepsen::subscriptions::{self, JOB_QUEUE, Options, Subscribers};
 use jepsen::transport::Transport;
 use jepsen::verdict::CheckResult;
@@ -26,7 +26,8 @@ use self::signatures::Signatures;
 use crate::transport::SimTransport;
 
 /// The properties that need a cluster which makes progress.
-const NEED_PROGRESS: [&str; 4] = [
+const NEED_PROGRESS: [&str; 5] = [
+    "hanging-jobs-are-parked",
     "jobs-and-closes-complete",
     "failing-streams-delay-no-other",
     "subscriptions-drain",
@@ -59,7 +60,13 @@ impl Report {
 
 /// Runs the workload until it is stopped and has drained, and checks its history. Call it on the host of the webhook endpoint. The
 /// receiver serves until the end of the simulation.
-pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: RunState, deadline: Duration) -> Report {
+pub(crate) async fn run(
+    cluster: Cluster,
+    transport: Arc<SimTransport>,
+    state: RunState,
+    deadline: Duration,
+    checks_attempts: bool,
+) -> Report {
     let endpoint = cluster.webhook_endpoint().expect("a scenario has a client host");
     let options = Options {
         webhook_url: Some(endpoint.url),
@@ -76,7 +83,11 @@ pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: R
         follow_rollbacks(&cluster, &subscribers),
         follow_failovers(&cluster, &transport, &subscribers),
     );
-    future::select(pin!(observers), pin!(subscribers.run())).await;
+    let workload = match checks_attempts {
+        true => subscribers.run_attempts().left_future(),
+        false => subscribers.run().right_future(),
+    };
+    future::select(pin!(observers), pin!(workload)).await;
 
     let mut history = subscribers.history();
     if cluster.has_right_clocks() {

@@ -56,8 +56,25 @@ fn may_intervene(history: &History, op: &JobOp, after: &JobEvent, before: &JobEv
     history.jobs.iter().any(|event| event.op == *op && overlaps(event))
 }
 
-/// The attempt number grows with a reported failure, but not with a turn, an interruption or a failover.
+/// The attempt number grows with a reported failure, but not with a turn, an interruption, a failover or an outage of
+/// the receiver. A repeated claim leaves no lease to expire.
 pub(super) fn check_attempts(history: &History) -> Result<(), String> {
+    for event in &history.jobs {
+        let is_within_lease = history.has_right_clocks && event.returned_ns() < event.invoked_ns + LEASE_NS;
+        match event.op {
+            JobOp::Webhook(attempt) if attempt != 1 => {
+                return Err(format!(
+                    "a webhook has attempt {attempt}, although its handler has never failed"
+                ));
+            }
+            JobOp::Reclaim(first, repeated) if is_within_lease && repeated != Some(first) => {
+                return Err(format!(
+                    "a claim got generation {first}, but its repetition got {repeated:?}"
+                ));
+            }
+            _ => {}
+        }
+    }
     let all = first_era(history);
     let mut latest = BTreeMap::new();
     for wake in all.values() {
@@ -91,6 +108,15 @@ pub(super) fn check_attempts(history: &History) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// A job that always outlasts its lease in a healthy cluster is parked.
+pub(super) fn check_hangs(history: &History) -> Result<(), String> {
+    let is_endless = |event: &JobEvent| event.op == JobOp::HangUntilParked && event.confirmed_ns.is_none();
+    match history.jobs.iter().any(is_endless) {
+        true => Err("every lease of a stream has expired, but it was not parked".to_owned()),
+        false => Ok(()),
+    }
 }
 
 /// No wake is claimed while the subscription is paused, or its stream is parked.
@@ -184,6 +210,17 @@ mod tests {
             assert_eq!(check_attempts(&two_claims(&between, valid)), Ok(()));
             assert!(check_attempts(&two_claims(&between, invalid)).is_err(), "{between:?}");
         }
+    }
+
+    #[test]
+    fn a_counted_outage_a_lost_claim_and_an_endless_hang_are_found() {
+        let mut valid = history([JobOp::HangUntilParked, JobOp::Webhook(1), JobOp::Reclaim(1, Some(1))]);
+        assert_eq!(check_attempts(&valid).and(check_hangs(&valid)), Ok(()));
+        for op in [JobOp::Webhook(2), JobOp::Reclaim(1, None), JobOp::Reclaim(1, Some(2))] {
+            assert!(check_attempts(&history([op])).is_err());
+        }
+        valid.jobs[0].confirmed_ns = None;
+        assert!(check_hangs(&valid).is_err());
     }
 
     #[test]

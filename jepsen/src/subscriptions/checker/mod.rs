@@ -32,7 +32,7 @@ pub struct Property {
 }
 
 /// All properties. Lost work comes last, because it is often a consequence of another violation.
-pub const PROPERTIES: [Property; 15] = [
+pub const PROPERTIES: [Property; 16] = [
     Property {
         name: "generations-grow",
         check: generations::check,
@@ -92,6 +92,10 @@ pub const PROPERTIES: [Property; 15] = [
     Property {
         name: "jobs-and-closes-complete",
         check: jobs::check_completion,
+    },
+    Property {
+        name: "hanging-jobs-are-parked",
+        check: jobs::check_hangs,
     },
 ];
 
