@@ -120,6 +120,35 @@ fn a_fork_divides_a_json_stream_between_messages() {
 }
 
 #[test]
+fn the_fork_of_a_compacted_stream_has_no_complete_state_without_its_own_snapshot() {
+    with_server(async |server: &Server| {
+        let put = async |path: &str, body: &[u8]| {
+            assert!(
+                server.call_at("PUT", path, &TEXT, body).await.status().is_success(),
+                "{path}"
+            );
+        };
+        let branch = async |name: &str, source: &str| {
+            let source = format!("/v1/stream/{source}");
+            assert_eq!(fork(server, name, &[("stream-forked-from", &source)], b"").await.0, 201);
+        };
+        put("/v1/stream/source", b"abc").await;
+        put("/v1/snapshot/source?offset=2", b"state").await;
+        branch("whole", "source").await;
+        put("/v1/retention/source?offset=2", b"").await;
+        branch("child", "source").await;
+        branch("grandchild", "child").await;
+        assert_eq!(status(server, "DELETE", "source").await.0, 204);
+        assert_eq!(server.read("whole?offset=snapshot").await, "abc");
+        for path in ["/v1/stream/child?offset=snapshot", "/v1/bootstrap/grandchild"] {
+            assert_eq!(code(&server.call_at("GET", path, &[], b"").await), "offset_trimmed");
+        }
+        put("/v1/snapshot/child?offset=2", b"own").await;
+        assert_eq!(server.read("child?offset=snapshot").await, "own");
+    });
+}
+
+#[test]
 fn fork_chains_across_groups_work_on_every_node() {
     within(async {
         let servers = three(|_| {}).await;

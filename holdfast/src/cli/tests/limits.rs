@@ -24,7 +24,7 @@ impl TestServer {
         run_with_token(&url, Some(token), line, input, Output::default()).await
     }
 
-    async fn succeed_as(&self, token: &str, line: &str, input: &[u8]) -> String {
+    pub(super) async fn succeed_as(&self, token: &str, line: &str, input: &[u8]) -> String {
         let finished = self.run_as(token, line, input).await;
         assert_eq!(finished.code, 0, "{token}: {line}: {}", finished.err);
         String::from_utf8(finished.out).unwrap()

@@ -1,7 +1,7 @@
 //! `holdfast subscription …` against a node in this process, with shell commands as workers.
 #![expect(clippy::disallowed_methods, reason = "the tests read what child processes write")]
 
-use std::{fs, io, time::Duration};
+use std::{fs, io, sync::Arc, time::Duration};
 
 use clap::Parser;
 use futures_util::{
@@ -10,6 +10,7 @@ use futures_util::{
     stream,
 };
 use net::rt;
+use node::access::{Access, Digest, Rules};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -481,4 +482,53 @@ fn a_second_signal_kills_the_command_and_releases_the_wake() {
         );
         assert_eq!(fixture.file("out"), "data");
     });
+}
+
+#[test]
+fn a_command_outlasts_an_access_token_that_is_replaced_in_its_file() {
+    let rules = |worker: &str| {
+        let entries = [("admin", "unused"), ("worker", worker)].map(|(name, token)| {
+            let (digest, rights) = (Digest::of(token), ["create", "append", "read", "subscribe"]);
+            format!("[[token]]\nname = {name:?}\nsha256 = \"{digest}\"\non = \"all\"\nrights = {rights:?}\n")
+        });
+        Rules::parse(&entries.concat()).unwrap()
+    };
+    let access = Arc::new(Access::closed(None));
+    access.set_rules(rules("first"));
+    with_configured_server(
+        access.clone(),
+        |_| {},
+        async |server| {
+            let fixture = Fixture {
+                server,
+                directory: TempDir::new().unwrap(),
+            };
+            fixture
+                .succeed("create jobs --pattern jobs/* --wake-stream wake/jobs --lease 600s")
+                .await;
+            for line in ["create jobs/a -t text", "append jobs/a"] {
+                fixture.server.succeed_as("unused", line, b"job").await;
+            }
+            let file = fixture.directory.path().join("token");
+            let line = format!("work jobs --until-idle --token-file {}", file.display());
+            let script = "echo 1 >started; until grep -q second token; do sleep 0.05; done";
+            let work = || fixture.run_with(&line, Some(script), unbounded_channel().1);
+            assert_eq!(work().await.code, 2);
+            fs::write(&file, "first\n").unwrap();
+            let replace = async {
+                while fixture.file("started").is_empty() {
+                    rt::sleep(Duration::from_millis(10)).await;
+                }
+                access.set_rules(rules("second"));
+                fs::write(&file, "second\n").unwrap();
+            };
+            let (finished, ()) = join(work(), replace).await;
+            assert_eq!(
+                (finished.code, fixture.cursor("jobs/a").await),
+                (0, 3),
+                "{}",
+                finished.err
+            );
+        },
+    );
 }

@@ -171,14 +171,37 @@ fn a_worker_decides_whether_a_failure_counts_or_parks() {
 }
 
 #[test]
+fn a_repeated_claim_renews_and_returns_its_wake() {
+    with_server(async |server: &Server| {
+        subscribe(server, "s", json!({ "pattern": "chat/*", "lease_ttl_ms": 3000 })).await;
+        write(server, "chat/a").await;
+        let claim = async |worker: &str, id: &str| {
+            call(server, "POST", "s/claim", &json!({ "worker": worker, "claim_id": id })).await
+        };
+        let wake = claim("w", "1").await.expect(200);
+        for _ in 0..2 {
+            net::rt::sleep(Duration::from_secs(2)).await;
+            assert_eq!(claim("w", "1").await.expect(200), wake);
+        }
+        for (worker, id, expected) in [("w", "2", 409), ("other", "1", 409), ("w", "", 400)] {
+            claim(worker, id).await.expect(expected);
+        }
+        in_wake(server, "s/ack", &wake, done("chat/a", 5)).await.expect(200);
+        claim("w", "1").await.expect(409);
+    });
+}
+
+#[test]
 fn the_outage_of_a_receiver_parks_nothing_but_its_handler_does() {
     with_config(admit_loopback, async |server: &Server| {
         let receiver = Receiver::start().await;
         let mut config = webhook(&receiver);
         config["max_attempts"] = json!(1);
+        config["lease_ttl_ms"] = json!(2000);
         call(server, "PUT", "s", &config).await.expect(201);
         write(server, "chat/a").await;
         drop(receiver.next().await);
+        let _frozen = receiver.next().await;
         for code in [502, 500] {
             receiver.next().await.respond(code, "").await;
         }
@@ -186,7 +209,7 @@ fn the_outage_of_a_receiver_parks_nothing_but_its_handler_does() {
             status["parked_streams"] == 1
         })
         .await;
-        assert_eq!(found["deferred_streams"][0]["interruptions"], 2);
+        assert_eq!(found["deferred_streams"][0]["interruptions"], 3);
         assert_eq!(found["last_ending"], "rejected");
     });
 }

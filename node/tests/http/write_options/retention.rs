@@ -12,7 +12,7 @@ use crate::{
     expiry::with_clock,
     pages::fixture::with_fixture,
     server::{TEXT, header, with_server, within},
-    three_nodes::{end, three},
+    three_nodes::{end, three, until_status},
 };
 
 const AGE: &str = "stream-retention-age";
@@ -93,6 +93,40 @@ fn a_new_age_limit_uses_the_commit_times_of_existing_appends() {
         }
         assert_eq!(server.read("log").await, "d");
     });
+}
+
+#[test]
+fn the_loss_of_a_snapshot_from_before_log_format_10_is_reported() {
+    with_fixture(
+        |config| config.raft.log_format = 9,
+        async |fixture| {
+            let streams = [
+                ("appended", (BYTES, "4")),
+                ("patched", (BYTES, "99")),
+                ("aged", (AGE, "100")),
+            ];
+            for (stream, limit) in streams {
+                let server = &fixture.server;
+                server.call("PUT", stream, &[TEXT[0], limit], b"a").await;
+                let path = format!("/v1/snapshot/{stream}?offset=1");
+                assert_eq!(server.call_at("PUT", &path, &TEXT, b"state").await.status(), 204);
+                server.append(stream, b"b").await;
+            }
+            fixture
+                .restart(|config| config.raft.log_format = node::stream::LOG_FORMAT.into())
+                .await;
+            for (stream, _) in streams {
+                assert_eq!(fixture.server.read(&format!("{stream}?offset=snapshot")).await, "state");
+            }
+            fixture.server.append("appended", b"cdefg").await;
+            fixture.server.append("patched", b"more than an eighth").await;
+            fixture.server.call("PATCH", "patched", &[(BYTES, "1")], b"").await;
+            fixture.advance_clock(200_000);
+            for (stream, _) in streams {
+                until_status(&fixture.server, &format!("/v1/stream/{stream}?offset=snapshot"), 410).await;
+            }
+        },
+    );
 }
 
 #[test]

@@ -406,7 +406,12 @@ mod tests {
         };
         let (at_limit, above) = (event(HEADERS_BYTES_MAX), event(HEADERS_BYTES_MAX + 1));
         let expected = at_limit.replace("\"}}", &format!("\",\"offset\":\"{OFFSET}\"}}}}"));
-        assert_eq!(rewritten(&(above.clone() + &at_limit), 1000), above + &expected);
+        for piece_bytes in [1000, 4 * HEADERS_BYTES_MAX] {
+            assert_eq!(
+                rewritten(&(above.clone() + &at_limit), piece_bytes),
+                above.clone() + &expected
+            );
+        }
     }
 
     fn json() -> impl Strategy<Value = Value> {

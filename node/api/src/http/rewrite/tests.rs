@@ -1,6 +1,8 @@
-//! The envelope encoder against a naive model.
+//! The encoder against naive models.
 
-use proptest::{collection::vec, prelude::*};
+use std::cell::Cell;
+
+use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};
 
 use super::*;
@@ -81,7 +83,106 @@ fn message() -> impl Strategy<Value = Value> {
     ]
 }
 
+/// A JSON value that keeps the order, the repetitions and the spelling of its names.
+#[derive(Debug, Clone)]
+enum Tree {
+    Leaf(&'static str),
+    Array(Vec<Tree>),
+    Object(Vec<(&'static str, Tree)>),
+}
+
+impl Tree {
+    fn any() -> impl Strategy<Value = Self> + Clone {
+        let leaves = vec!["1", r#""""#, r#""\\""#, r#""},]\u00e9""#, r#""\"headers\":{""#];
+        let name = prop_oneof![
+            100 => select(vec!["headers", "headers", "operation", "control", "offset", "a:", r#"\"headers"#]),
+            1 => select(vec![r"heade\u0072s", r"\u006fffset", r"\u0063ontrol"]),
+        ];
+        let leaf = select(leaves).prop_map(Self::Leaf).boxed();
+        (0..3).fold(leaf.clone(), |inner, _| {
+            let array = vec(inner.clone(), 0..3).prop_map(Self::Array);
+            let object = vec((name.clone(), inner), 0..5).prop_map(Self::Object);
+            prop_oneof![3 => leaf.clone(), 1 => array, 5 => object].boxed()
+        })
+    }
+
+    fn text(&self) -> String {
+        match self {
+            Self::Leaf(text) => (*text).to_owned(),
+            Self::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(Self::text)).join(",")),
+            Self::Object(members) => {
+                let members = members
+                    .iter()
+                    .map(|(name, value)| format!("\"{name}\":{}", value.text()));
+                format!("{{{}}}", Vec::from_iter(members).join(","))
+            }
+        }
+    }
+
+    /// Sets the offset of an event to `@`.
+    fn mark_offset(&mut self) {
+        let is = |name: &str, wanted: &str| serde_json::from_str::<String>(&format!("\"{name}\"")).unwrap() == wanted;
+        let Self::Object(members) = self else { return };
+        for (_, value) in members.iter_mut().filter(|(name, _)| is(name, "headers")) {
+            let Self::Object(headers) = value else { continue };
+            let [operation, control, offset] =
+                ["operation", "control", "offset"].map(|wanted| headers.iter().rposition(|(name, _)| is(name, wanted)));
+            if operation
+                .into_iter()
+                .chain(control)
+                .any(|at| headers[at].1.text().starts_with('"'))
+            {
+                match offset {
+                    Some(at) => headers[at].1 = Self::Leaf("@"),
+                    None => headers.push(("offset", Self::Leaf("@"))),
+                }
+            }
+        }
+    }
+}
+
 proptest! {
+    #[test]
+    fn state_offsets_change_exactly_the_bytes_that_the_model_does(
+        appends in vec(vec(Tree::any(), 1..6), 0..10),
+        (envelope, is_qualified) in any::<(bool, bool)>(),
+        (piece_bytes, step_bytes) in (1..1500_usize, 1..3000_usize),
+    ) {
+        let qualifier = is_qualified.then(token);
+        let quoted = |at: usize| format!("\"{}\"", PrintedOffset(Offset(at as u64), qualifier));
+        let (mut stored, mut ends, mut expected) = (String::new(), Vec::new(), Vec::new());
+        for messages in appends {
+            let end = stored.len() + messages.iter().map(|message| message.text().len() + 1).sum::<usize>();
+            ends.push(Offset(end as u64));
+            for mut message in messages {
+                let offset = quoted(stored.len());
+                stored += &(message.text() + "\n");
+                message.mark_offset();
+                let (value, next) = (message.text().replace('@', &quoted(end)), quoted(stored.len()));
+                let wrapped = format!(r#"{{"offset":{offset},"time":null,"value":{value},"next":{next}}}"#);
+                expected.push(if envelope { wrapped } else { value });
+            }
+        }
+
+        // Every other lookup fails, which stops the encoder.
+        let is_known = Cell::new(false);
+        let ends = |at| {
+            let end = ends.iter().copied().find(|end| *end > at);
+            Vec::from_iter(end.filter(|_| is_known.replace(!is_known.get())))
+        };
+        let times = |_| vec![TimedRun { end: Offset(u64::MAX), time_ms: None }];
+        let (mut encoder, mut out) = (Encoder::new(Form { envelope, state_offsets: true, qualifier }), Vec::new());
+        for piece in stored.as_bytes().chunks(piece_bytes) {
+            encoder.piece = Bytes::copy_from_slice(piece);
+            while !encoder.piece.is_empty() {
+                let limit = out.len() + step_bytes;
+                encoder.write(&times, &ends, &mut out, limit);
+            }
+        }
+        encoder.finish(&mut out);
+        prop_assert_eq!(String::from_utf8(out).expect("UTF-8"), format!("[{}]", expected.join(",")));
+    }
+
     #[test]
     fn any_pieces_and_steps_give_the_same_array_within_the_bounds(
         appends in vec((vec(message(), 1..4), proptest::option::of(0..3_u64)), 0..12),

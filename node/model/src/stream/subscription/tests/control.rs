@@ -50,6 +50,18 @@ impl Cluster {
         }));
     }
 
+    fn time_out(&mut self, wake: &WakeView) {
+        let generation = wake.claims.generation;
+        let lease = self.home.view().lease(&self.row(), generation).expect("readable");
+        let timer_index = lease.expect("in flight").timer_index;
+        let action = Action::Control(ControlAction::TimeOut {
+            generation,
+            timer_index,
+        });
+        assert_eq!(action.log_format(), 11);
+        self.act(action);
+    }
+
     fn parked(&self) -> u64 {
         self.home.catalog.parked_links()
     }
@@ -119,7 +131,7 @@ fn a_lost_webhook_counts_only_while_the_receiver_serves_other_streams() {
             cluster.append("good", 4);
             while let Some(wake) = cluster.post() {
                 match is_outage || path(&wake) == "bad" {
-                    true if hangs => cluster.lapse(&wake, false),
+                    true if hangs => cluster.time_out(&wake),
                     true => cluster.reject(&wake, Cause::Gateway),
                     false => cluster.accept(&wake),
                 }
@@ -128,6 +140,19 @@ fn a_lost_webhook_counts_only_while_the_receiver_serves_other_streams() {
         }
         assert_eq!(cluster.parked(), u64::from(!is_outage), "hangs: {hangs}");
     }
+}
+
+#[test]
+fn a_frozen_receiver_parks_its_only_stream_only_in_entries_of_log_format_10() {
+    let mut cluster = Cluster::controlled(webhook("*"), &["a"]);
+    for _ in 0..6 {
+        let wake = cluster.post().expect("a wake");
+        cluster.time_out(&wake);
+        cluster.wait(2 * BACKOFF_MS_MAX);
+    }
+    let wake = cluster.post().expect("it is not parked");
+    cluster.lapse(&wake, false);
+    assert_eq!(cluster.parked(), 1);
 }
 
 #[test]

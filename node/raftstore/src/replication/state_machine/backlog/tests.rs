@@ -176,3 +176,45 @@ fn a_deadline_below_the_low_watermark_is_found() {
         }
     });
 }
+
+proptest::proptest! {
+    #[test]
+    fn cached_fronts_agree_with_the_index(
+        steps in proptest::collection::vec((0..6_u8, 0..2_u8, 0..200_u8, 0..70_usize), 0..1500),
+    ) {
+        let (index, mut fronts) = (TombstoneIndex::default(), Fronts::default());
+        for (kind, queue, rank, number) in steps {
+            let key = Bytes::from(vec![queue, rank]);
+            if kind == 0 {
+                let range = KeyRange { from: key, to: vec![queue + 1].into() };
+                let stored = index.scan(&range.from, &range.to, number).unwrap();
+                let stored: Vec<Bytes> = stored.into_iter().map(|(_, row)| row).collect();
+                assert_eq!(fronts.scan(&index, range, number).unwrap(), stored);
+            } else {
+                let row = format!("{rank} {number}");
+                let change = if kind == 1 { Change::Delete(key) } else { Change::Put(key, row.into()) };
+                fronts.observe(&change);
+                index.write(Batch { changes: vec![change] }).unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn consuming_a_queue_rarely_reads_the_index() {
+    let (index, mut fronts) = (TombstoneIndex::default(), Fronts::default());
+    let keys = (0..250).map(|rank| Bytes::from(vec![0, rank]));
+    let changes = keys.clone().map(|key| Change::Put(key.clone(), key)).collect();
+    index.write(Batch { changes }).unwrap();
+    let mut misses = 0;
+    for key in keys {
+        let range = KeyRange {
+            from: key.clone(),
+            to: vec![1].into(),
+        };
+        assert_eq!(fronts.scan(&index, range, 1).unwrap()[0], key);
+        fronts.observe(&Change::Delete(key));
+        misses += usize::from(index.work.swap(0, Relaxed) > 0);
+    }
+    assert!(misses <= 5, "{misses}");
+}
