@@ -21,6 +21,8 @@ pub(crate) struct Evidence<'a> {
     pub rare: Rare,
     /// Reads of the object store.
     pub object_reads: u64,
+    /// Compressed objects and backup files.
+    pub compressed_puts: u64,
 }
 
 /// The event that a node has deleted its replica of a group.
@@ -29,7 +31,7 @@ pub(crate) const REPLICA_RELEASED: &str = "replica released";
 /// A name, and how often it happened.
 type RareEvent = (&'static str, fn(&Evidence<'_>) -> u64);
 
-const ALL: [RareEvent; 26] = [
+const ALL: &[RareEvent] = &[
     ("torn tail cut off a journal", |e| e.logged("journal_tail_cut")),
     ("log entries replaced after a conflict", |e| e.rare.replaced),
     ("journal segment freed", |e| e.rare.freed),
@@ -76,6 +78,7 @@ const ALL: [RareEvent; 26] = [
     (INDEX_MIGRATED, |e| e.logged("index_migrated")),
     (REPLICA_RELEASED, |e| e.logged("replica_released")),
     ("object store read", |e| e.object_reads),
+    ("compressed file uploaded", |e| e.compressed_puts),
     ("disk damage found", |e| e.logged("disk_damage_found")),
     ("node ended after a failed write or sync", |e| {
         e.logged("journal_failed")
@@ -223,6 +226,7 @@ mod tests {
             history: &history,
             rare: Rare::default(),
             object_reads: 0,
+            compressed_puts: 0,
         });
         assert_eq!(counted.len(), ALL.len(), "events that never happened are named, too");
         counted.into_iter().filter(|(_, times)| *times > 0).collect()

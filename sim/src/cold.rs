@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use net::{
     rng::{RngSource, RngStream},
     rt,
@@ -18,6 +19,10 @@ use storage::{cold::ColdStore, disk::Fut, error::ColdError, memory::MemoryColdSt
 
 pub use crate::compat::cold::*;
 use crate::events::{EventSink, word_of};
+use crate::invariant::compression_deferral::{HEAD_BYTES, is_compressed};
+
+/// Shorter responses are not truncated: the same length twice in a row would look like a truncated object.
+const TRUNCATED_BYTES_MIN: usize = 64;
 
 /// The faults of a cold store. The default is a healthy one.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,7 +33,7 @@ pub struct ColdFaults {
     pub fail_after_chance: f64,
     /// Added to every call.
     pub slow: Duration,
-    /// How likely a read returns data with one bit flipped, 0 to 1. The stored object stays intact.
+    /// How likely a read returns data with one bit flipped or its end cut off, 0 to 1. The stored object stays intact.
     pub flip_chance: f64,
     /// Every call fails, without effect.
     pub out: bool,
@@ -47,6 +52,7 @@ struct State {
     rng: RngStream,
     events: EventSink,
     puts: u64,
+    compressed_puts: u64,
     reads: u64,
     bytes_read: u64,
     flipped: u64,
@@ -71,6 +77,7 @@ impl SimulatedColdStore {
             rng: rng.stream("cold"),
             events,
             puts: 0,
+            compressed_puts: 0,
             reads: 0,
             bytes_read: 0,
             flipped: 0,
@@ -113,6 +120,11 @@ impl SimulatedColdStore {
         self.lock().puts
     }
 
+    /// How many of them were compressed.
+    pub fn compressed_puts(&self) -> u64 {
+        self.lock().compressed_puts
+    }
+
     /// How many reads there were.
     pub fn reads(&self) -> u64 {
         self.lock().reads
@@ -123,7 +135,7 @@ impl SimulatedColdStore {
         self.lock().bytes_read
     }
 
-    /// How many reads returned a flipped bit.
+    /// How many reads returned a flipped bit, or were truncated.
     pub fn flipped(&self) -> u64 {
         self.lock().flipped
     }
@@ -131,6 +143,9 @@ impl SimulatedColdStore {
     /// Counts an object that was put, also by way of S3.
     pub(crate) fn count_put(&self, key: &str) {
         self.lock().puts += u64::from(!key.contains(node::objects::MARK_PREFIX));
+        if let Some(Ok(head)) = self.objects.get_range(key, 0..HEAD_BYTES).now_or_never() {
+            self.lock().compressed_puts += u64::from(is_compressed(&head));
+        }
     }
 
     /// Counts a read by way of S3 that returned a flipped bit.
@@ -145,8 +160,8 @@ impl SimulatedColdStore {
         self.lock().faults.clone()
     }
 
-    /// Flips a bit, at random.
-    fn flip_bit(&self, bytes: Bytes) -> Bytes {
+    /// Flips a bit or truncates the response, at random.
+    fn corrupt(&self, bytes: Bytes) -> Bytes {
         let state = &mut *self.lock();
         let chance = state.faults.flip_chance;
         if chance <= 0.0 || bytes.is_empty() || !state.rng.random_bool(chance) {
@@ -154,7 +169,11 @@ impl SimulatedColdStore {
         }
         let mut bytes = bytes.to_vec();
         let at = state.rng.random_range(0..bytes.len());
-        bytes[at] ^= 1 << state.rng.random_range(0..8);
+        if bytes.len() >= TRUNCATED_BYTES_MIN && state.rng.random_bool(0.25) {
+            bytes.truncate(at);
+        } else {
+            bytes[at] ^= 1 << state.rng.random_range(0..8);
+        }
         state.flipped += 1;
         bytes.into()
     }
@@ -237,7 +256,7 @@ impl ColdStore for SimulatedColdStore {
         Box::pin(async move {
             let bytes = self.call("get", &key, self.objects.get_range(&key, range)).await?;
             self.lock().bytes_read += bytes.len() as u64;
-            Ok(self.flip_bit(bytes))
+            Ok(self.corrupt(bytes))
         })
     }
 
@@ -265,7 +284,6 @@ impl fmt::Debug for SimulatedColdStore {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
     use storage::contract;
 
     use super::*;

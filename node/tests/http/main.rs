@@ -19,6 +19,7 @@
 //! | `subscriptions`, `webhook_keys` | pull-wake and webhook subscriptions; the keys that sign webhooks |
 //! | `expiry` | expiry and retention |
 //! | `cold_data`, `tiering` | data in an object store; single rounds of tiering and garbage collection |
+//! | `cold_traffic` | requests and bytes of the object store; compression |
 //! | `backup` | the audit of the object store, empty nodes on a used store, and restored copies |
 //! | `access`, `quotas` | rights and limits |
 //! | `authorization` | private responses, missing permissions, and the end of a live read's authorization |
@@ -41,6 +42,7 @@ mod budgets;
 mod catch_up;
 mod cluster;
 mod cold_data;
+mod cold_traffic;
 mod compression;
 mod connections;
 mod content_encoding;

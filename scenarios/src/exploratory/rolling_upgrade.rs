@@ -13,12 +13,14 @@ use sim::fault::{Fault, Target};
 use crate::nemesis::{RollingRestart, Schedule, millis};
 use crate::scenario::Scenario;
 
-/// Makes a cluster begin as an earlier version: the first one, or one of the last six. Returns its log format.
+/// Makes a cluster begin as an earlier version: the first one, or one of the last seven. Returns its log format.
 pub(super) fn begin_old(shape: &mut Shape, rng: &mut RngStream) -> u64 {
     shape.begins_old = true;
     if rng.random_bool(0.6) {
         let format = rng.random_range(4..=6);
         shape.config.raft.log_format = if rng.random_bool(0.25) { format + 3 } else { format };
+    } else if rng.random_bool(0.4) {
+        shape.config.raft.log_format = 10;
     }
     shape.earlier_log_format()
 }

@@ -15,7 +15,9 @@ use super::Cluster;
 use super::machine::Machine;
 use super::replicas::NO_HOLDER;
 use crate::cold::ColdFaults;
-use crate::invariant::{OfGroup, Referring, Violation, incomplete_backup, object_reference_integrity, unowned_object};
+use crate::invariant::{
+    OfGroup, Referring, Violation, compression_deferral, incomplete_backup, object_reference_integrity, unowned_object,
+};
 
 /// How nodes access the cold store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,6 +107,12 @@ impl Cluster {
         (self.0.cold.puts(), self.0.cold.flipped())
     }
 
+    /// How many compressed objects and backup files were put.
+    #[must_use]
+    pub fn compressed_puts(&self) -> u64 {
+        self.0.cold.compressed_puts()
+    }
+
     /// How many bytes were read from all disks and from the object store.
     #[must_use]
     pub fn bytes_read(&self) -> u64 {
@@ -185,6 +193,10 @@ impl Cluster {
             };
             running = Some(cluster.0);
             let groups = node.groups();
+            // A node that leads is a member, unlike one that waits to join or was removed.
+            let leads = || groups.ids().any(|group| groups.leading_term(group).is_some());
+            let is_old_member = machine.state().runs_old_version && leads();
+            compression_deferral::check(self.0.cold.compressed_puts(), is_old_member.then_some(machine.id))?;
             for group in 0..groups.count() {
                 // The applied entry first: references may be newer, never older.
                 let Some(applied) = groups

@@ -124,8 +124,8 @@ const METRICS: &[Metric<Node>] = metric_table! {
     Counter "holdfast_cold_gets_total" "Range reads from the object store, including retries."
         |node| node.traffic(|now| now.gets);
     Counter "holdfast_cold_get_bytes_total" "Bytes downloaded from the object store." |node| node.traffic(|now| now.get_bytes);
-    Counter "holdfast_cold_cache_hits_total" "Blocks served from the memory cache." |node| node.traffic(|now| now.hits);
-    Counter "holdfast_cold_disk_hits_total" "Blocks served from the disk cache." |node| node.traffic(|now| now.disk_hits);
+    Counter "holdfast_cold_cache_hits_total" "Runs served from the memory cache." |node| node.traffic(|now| now.hits);
+    Counter "holdfast_cold_disk_hits_total" "Runs served from the disk cache." |node| node.traffic(|now| now.disk_hits);
     Counter "holdfast_cold_failures_total" "Failed object store requests, including retries."
         |node| node.traffic(|now| now.failures);
     Counter "holdfast_cold_hedges_total" "Hedged reads: slow reads that were sent a second time."

@@ -128,3 +128,55 @@ fn verified(bytes: Bytes, crc32c: u32) -> Result<Bytes, BadObject> {
     }
     Ok(bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use net::rng::RngSource;
+    use rand::RngExt;
+
+    use super::*;
+
+    fn encoded(records: &[Bytes]) -> Vec<u8> {
+        let pieces = |record: &Bytes| vec![record.slice(..record.len() / 9), record.slice(record.len() / 9..)];
+        encode_compressed(records.iter().map(pieces).collect(), &mut Encoder::default()).concat()
+    }
+
+    #[test]
+    fn records_may_span_blocks_and_be_incompressible() {
+        let mut rng = RngSource::from_seed(1).stream("records");
+        let noise: Bytes = (0..1_500_000).map(|_| rng.random::<u8>()).collect();
+        let records = [
+            "a".into(),
+            "text".repeat(600_000).into(),
+            Bytes::new(),
+            noise,
+            "z".into(),
+        ];
+        let section = encoded(&records);
+        assert!(section.len() < 1_510_000);
+        assert!(decode(&section.into()).unwrap() == records);
+    }
+
+    #[test]
+    fn a_truncated_or_corrupt_section_never_yields_other_records() {
+        let records: Vec<Bytes> = (0..50).map(|number| format!("entry {number}").into()).collect();
+        let section = encoded(&records);
+        assert!(section.len() < records.concat().len());
+        for at in 0..section.len() {
+            assert!(decode(&Bytes::copy_from_slice(&section[..at])).is_err());
+            for bit in 0..8 {
+                let mut flipped = section.clone();
+                flipped[at] ^= 1 << bit;
+                // A frame has unused bits.
+                assert!(!decode(&flipped.into()).is_ok_and(|found| found != records));
+            }
+        }
+        let huge = Block {
+            len: u32::MAX,
+            crc32c: 0,
+            frame_len: None,
+        };
+        let error = decode(&COMPRESSED.seal(&vec![huge])).unwrap_err();
+        assert!(error.to_string().contains("invalid section length"));
+    }
+}

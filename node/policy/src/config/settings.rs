@@ -422,7 +422,7 @@ settings! {
         cache: u64 = 64 * MIB, Size(0..=256 * GIB), Local;
         /// Size of the disk cache for objects, in the directory `cold-cache`. A restart empties it. 0B disables it.
         disk_cache: u64 = 0, Size(0..=64 * TIB), Local;
-        /// Size of the blocks in which objects are fetched and cached.
+        /// Amount of a stream's adjacent data that a request fetches without read-ahead.
         block: u64 = MIB, Size(4 * KIB..=64 * MIB), Local;
         /// Number of blocks to prefetch for a sequential reader. Each request fetches half of them.
         read_ahead: u64 = 8, Number(0..=64), Local;

@@ -178,7 +178,18 @@ fn chunks_with_commit_times_keep_their_format() {
         ..hot.clone()
     };
     assert!(cold.part_times().eq(times));
+    let mut framed = cold.clone();
+    framed.location = Location::Cold(ObjectLocation {
+        object,
+        offset: 300,
+        frame_len: std::num::NonZeroU32::new(99),
+    });
+    assert_eq!(ChunkRef::decode(&framed.encode()), Ok(ChunkRef::from(&framed)));
     for (chunk, golden) in [
+        (
+            &framed,
+            "0501038202ac028008effdb6f50d01 0163 0264c801 0180d095ffbc31 01ac02",
+        ),
         (&hot, "030002ac028008effdb6f50d01 80d095ffbc31"),
         (&cold, "0401038202ac028008effdb6f50d010264c801 0180d095ffbc31 01ac02"),
     ] {

@@ -51,7 +51,7 @@ impl Ring {
     /// Allocates the offset for a run, and evicts what is there. `None` if it is too long, or was written recently.
     fn allocate(&mut self, run: StoredRun, capacity: u64) -> Option<u64> {
         let len = u64::from(run.len);
-        let is_recent = |position: &u64| self.head < capacity || self.head - position <= capacity / 2;
+        let is_recent = |position: &u64| self.head - position <= capacity / 2;
         if len > capacity || self.positions.get(&run).is_some_and(is_recent) {
             return None;
         }

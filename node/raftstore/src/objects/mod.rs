@@ -45,6 +45,8 @@ mod refetch;
 mod requests;
 mod run;
 mod store;
+#[cfg(test)]
+mod tests;
 
 pub use audit::{Audit, ObjectAudit, RestorablePeriod};
 pub use blocking::Blocking;

@@ -260,6 +260,11 @@ impl Fixture {
         response
     }
 
+    /// The object store of the node.
+    pub(crate) fn backend(&self) -> &dyn storage::cold::ColdStore {
+        self.environment.cold.as_deref().expect("an object store")
+    }
+
     /// The number of reads that the node has sent to the object store.
     pub(crate) async fn object_reads(&self) -> u64 {
         let metrics = self.server.call_at("GET", "/metrics", &[], b"").await;

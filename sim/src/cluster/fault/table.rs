@@ -595,7 +595,7 @@ faults! { |cluster|
         faults.fail_after_chance = probability(*after_ppm);
     });
 
-    /// Object store reads return a flipped bit; the stored objects stay intact.
+    /// Object store reads return a flipped bit or are truncated; the stored objects stay intact.
     ColdLies {
         /// Of a million.
         ppm: u32 = "{}ppm",

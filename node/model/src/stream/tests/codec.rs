@@ -187,7 +187,17 @@ fn commands_with_an_external_body_begin_with_its_location() {
     assert_eq!(Command::decode(&meta, body), Ok(command.clone()));
     assert_eq!(command.body_len(), 300_000);
 
+    let framed = |frame_lens: &[u32]| ExternalBody {
+        frame_lens: frame_lens.iter().map(|len| (*len).try_into().ok()).collect(),
+        ..external_body(300_000, vec![1, 2])
+    };
+    assert!(framed(&[9, 0]).pieces().map(|(at, ..)| at).eq([300, 309]));
+    let (meta, body) = of(framed(&[9, 0])).encode();
+    assert!(meta.starts_with(&[11]) && meta.ends_with(&[2, 1, 9, 0]));
+    assert_eq!(Command::decode(&meta, body), Ok(of(framed(&[9, 0]))));
+
     for (bad, body) in [
+        (framed(&[9]), ""),
         (external_body(300_000, vec![1]), ""),
         (external_body(1, vec![1, 2]), ""),
         (external_body(1, vec![1]), "x"),

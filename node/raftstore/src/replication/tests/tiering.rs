@@ -59,6 +59,7 @@ pub(super) async fn move_all(groups: &Groups, store: &Store, object: ObjectId) -
             rest = left;
         }
     }
+    let filling = filling.compressed();
     let (packed, runs) = filling.packed(CLUSTER, GroupId(0), object, 1);
     let put = store.put(&key_of(CLUSTER, GroupId(0), object), &packed, soon()).await;
     assert_eq!(put, Ok(Put::Stored));

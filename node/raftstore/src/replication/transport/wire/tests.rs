@@ -244,7 +244,13 @@ fn runs_take_the_new_forms_only_if_they_have_commit_times() {
         frame_len: None,
     });
     let cold = |times| Vec::from_iter(ColdRun::of(&located(location, vec![2], times)));
+    let mut framed = cold(&[Some(300), Some(304)]);
+    framed[0].location.frame_len = std::num::NonZeroU32::new(4);
     for (content, golden) in [
+        (
+            PieceContent::cold(framed),
+            "0113 0801 070a0102030509010102 01ac020104 0104",
+        ),
         (PieceContent::bytes(vec![hot(None)]), "0107 0201 070a050901"),
         (
             PieceContent::bytes(vec![hot(None), hot(Some(300))]),
