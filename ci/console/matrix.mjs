@@ -28,7 +28,7 @@ const headings = (table) => table.locator("thead th:not(.group, .status)").filte
 export async function layout(node) {
   const { page, show } = await openLarge(node);
   const cluster = await show("Healthy");
-  await shows(page, ".overview", /64 of 64 groups writable\s+30 of 30 nodes[^]*1 node\s+Or the loss of 1 zone[^]*4.4 TiB free[^]*4 seconds old/);
+  await shows(page, ".overview", /64 of 64 groups writable\s+30 of 30 nodes[^]*1 node\s+Or the loss of 1 zone[^]*1.3 TiB free\s+512 GiB of hot data[^]*4 seconds old/);
   await shows(page, "#matrix .zone", "Zone eu-west-1a\nZone eu-west-1b\nZone eu-west-1c");
   assert.deepEqual([await marks(page, "leader"), await marks(page, "voter")], [64, 128]);
   assert.equal(await row(page, 101).getByRole("meter").getAttribute("aria-label"), "28% of the usable disk space");

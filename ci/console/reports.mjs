@@ -28,8 +28,9 @@ export class LargeCluster {
     });
     const nodes = ZONES.flatMap((zone, index) => range(NODES_PER_ZONE).map((at) => {
       const node = 100 * (index + 1) + 1 + at;
-      const hot_bytes = 8 * GIB * groups.filter(({ voters }) => voters.includes(node)).length;
-      return { ...report.nodes[0], node, member: node, zone, address: `10.0.${index}.${at + 1}:4437`, hot_bytes, free_bytes: 200 * GIB - hot_bytes };
+      const replicas = groups.filter(({ voters }) => voters.includes(node)).length;
+      const hot_bytes = 8 * GIB * replicas;
+      return { ...report.nodes[0], node, member: node, zone, address: `10.0.${index}.${at + 1}:4437`, replicas, hot_bytes, free_bytes: 200 * GIB - hot_bytes };
     }));
     const placement = { ...report.placement, placed: true, voters: 3, tolerated_zone_failures: 1 };
     this.report = { ...report, tolerated_failures: 1, nodes, groups, placement };

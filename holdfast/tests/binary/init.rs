@@ -69,11 +69,53 @@ fn a_node_is_added_with_the_settings_of_the_first_and_can_be_moved_anywhere() {
 }
 
 #[test]
+fn flags_become_settings_and_the_groups_suffice() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("cluster");
+    let prints = |line: &str, expected: &str| {
+        let output = init(&directory, &line.split(' ').collect::<Vec<_>>());
+        assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+    };
+    let has = |node: u32, lines: &[&str]| {
+        let text = fs::read_to_string(directory.join(format!("node{node}/holdfast.toml"))).unwrap();
+        for line in lines {
+            assert!(text.replace('"', "").lines().any(|it| it == *line), "{line}: {text}");
+        }
+    };
+    let flags = "--zones x,y,z --data-dir /srv/streams --s3 s3://bucket/a/b --s3-endpoint http://127.0.0.1:1";
+    prints(&format!("a:5001 a:5002 b c d {flags}"), "can grow to 24 storage nodes");
+    has(1, &["zone = x", "data_dir = /srv/streams/node1", "required = true"]);
+    has(2, &["zone = y", "data_dir = /srv/streams/node2"]);
+    has(4, &["zone = x", "data_dir = /srv/streams"]);
+    prints("--add e --zones z", "ReadWritePaths=\"/srv/streams\"");
+    has(6, &["zone = z", "data_dir = /srv/streams", "groups = 8"]);
+    has(
+        6,
+        &["backend = s3", "bucket = bucket", "prefix = a/b", "addressing = path"],
+    );
+    prints("--add f", "--zones was not given");
+
+    fs::remove_dir_all(&directory).unwrap();
+    prints("a:5001 a:5002 b c --groups 1", "1 of the 4 nodes will store nothing");
+    has(2, &["data_dir = {config_dir}/data"]);
+    has(3, &["data_dir = /var/lib/holdfast"]);
+}
+
+#[test]
 fn invalid_arguments_are_rejected_before_anything_is_written() {
     let root = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let used = listener.local_addr().unwrap().to_string();
-    let table: [(&[&str], &str); 6] = [
+    let table: [(&[&str], &str); _] = [
+        (&["a.example", "--zones", "a,b"], "more zones"),
+        (&["a.example", "--zones", "a b"], "server.zone: invalid name"),
+        (&["a.example", "--groups", "0"], "cluster.groups"),
+        (&["a.example", "--data-dir", "data"], "absolute path"),
+        (&["a.example", "--s3", "https://bucket"], "expected s3://"),
+        (
+            &["a.example", "--s3", "s3://bucket", "--s3-endpoint", "store"],
+            "expected a URL",
+        ),
         (&["a.example", "https://b.example"], "without a scheme"),
         (&["localhost:1", "127.0.0.1:1"], "would be two nodes"),
         (&["localhost:1", "a.example"], "cannot reach each other"),

@@ -20,6 +20,7 @@
 mod cold_data;
 mod encryption;
 mod failover;
+mod first_start;
 #[expect(dead_code, reason = "TLS is tested where the backend is")]
 #[path = "../../../storage/s3/tests/moto/mod.rs"]
 mod moto;

@@ -8,7 +8,7 @@ use http::Request;
 use http_body_util::Full;
 use net::rt;
 
-use super::process::{builder, client, get, run};
+use super::process::{builder, client, get, holdfast, run};
 
 /// A node with the data directory `data` and additional settings.
 fn node(folder: &Path, name: &str, settings: &str) -> Server {
@@ -88,6 +88,23 @@ fn a_directory_with_another_number_of_groups_is_refused() {
         node(folder.path(), "second", &settings),
         &["created with 4 groups", "cluster.groups = 4"],
     );
+}
+
+#[test]
+fn a_directory_that_requires_access_control_is_refused_without_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let with = |settings: &str| node(folder.path(), "node", settings);
+    let rules = "access.jwt_secret = '$KILL9_CLUSTER_SECRET'";
+    refuses(with("access.required = true"), &["access control is not configured"]);
+    with(&format!("{rules}\naccess.required = true")).start_ready().unwrap();
+    with(rules).start_ready().unwrap();
+    refuses(with(""), &["requires access control", "`access.required = false`"]);
+    run(async {
+        let checked = holdfast(&["config", "check", &with("").write_config().unwrap()]).await;
+        checked.assert(2, &["requires access control"]);
+    });
+    with("access.required = false").start_ready().unwrap();
+    with("").start_ready().unwrap();
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! | `environment` | the disk, index, object store, clock and random numbers that a node is handed |
 //! | `node` | a running node, as the program and the simulator use it |
 //! | `preflight` | checks before anything is written; the quarantine of corrupt data |
+//! | `required_access` | keeps a protected data directory from being served without access control |
 //! | `corrupt_index` | the rebuild of a node whose index is corrupt |
 //! | `start`, `tasks` | the start; the background tasks |
 //! | `shutdown`, `lifecycle`, `notices` | the graceful shutdown; its state; how a node notifies the others |

@@ -38,6 +38,11 @@ pub(super) fn misconfiguration(source: &RngSource) -> Scenario {
     with_light_load("misconfiguration", shape, procedures)
 }
 
+pub(super) fn redeployment() -> Scenario {
+    let procedures = faults(["start-renamed-node anyone", "drop-access-rules"]);
+    with_light_load("redeployment", Shape::of(3, 2), procedures.into())
+}
+
 pub(super) fn backup_loss(source: &RngSource) -> Scenario {
     let mut procedures = faults(["lose-objects", "restart-empty", "start-restored-copy"]);
     procedures.shuffle(&mut source.stream("backup loss"));

@@ -224,6 +224,8 @@ scenarios! {
         "objects vanish from the store, a supervisor restarts empty nodes, and a restored copy meets its original";
     "corrupt-recovery" = |_| misconfiguration::corrupt_recovery(),
         "a forced recovery, in some seeds from two directories with different corrupt records";
+    "redeployment" = |_| misconfiguration::redeployment(),
+        "a renamed bootstrap node starts behind the Service of the cluster, and a node loses its access rules";
     "impeded-joins" = |_| misconfiguration::impeded_joins(),
         "nodes join while all disks are below their reserve, and after another has failed while it joined";
     "impaired-leader" = degraded_operation::impaired_leader,

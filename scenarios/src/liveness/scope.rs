@@ -123,6 +123,8 @@ pub(super) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::ChangeTimeouts(_)
         | Fault::OtherStore(_)
         | Fault::WipeFirstNodes
+        | Fault::StartRenamedNode(_)
+        | Fault::DropAccessRules
         | Fault::RecoverStaleNode(_)
         | Fault::ImpedeJoin
         | Fault::StartOlderCopy(_)

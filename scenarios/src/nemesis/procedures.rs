@@ -102,6 +102,7 @@ impl Procedures {
             (when(is_redundant && self.has_backup, 1), Fault::JoinWithOtherStore),
             (when(is_redundant, 1), Fault::StartStranger),
             (when(is_redundant, 1), Fault::WipeFirstNodes),
+            (when(is_redundant, 1), Fault::StartRenamedNode(anyone())),
             (when(is_redundant, 1), Fault::RecoverStaleNode(anyone())),
             (when(is_redundant && nodes < machines, 2), Fault::ImpedeJoin),
         ]

@@ -181,6 +181,8 @@ mod tests {
         "start-restored-copy",
         "start-stranger",
         "wipe-first-nodes",
+        "start-renamed-node n1",
+        "drop-access-rules",
         "recover-stale-node n1",
         "impede-join",
         "clone-node n1",

@@ -138,14 +138,16 @@ impl Engine for Shared {
         network.listen(host, addr)
     }
 
-    /// There are no names, so every address stands for one.
+    /// There is no name server: a name consists of its addresses, as in `10.0.0.1_10.0.0.2:4437`.
     fn resolve(&self, addr: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
         let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, format!("invalid address `{addr}`"));
-        let (parsed, network) = (addr.parse().map_err(invalid), self.network());
+        let (hosts, port) = addr.rsplit_once(':').unwrap_or_default();
+        let parsed: Result<Vec<SocketAddr>, _> = hosts.split('_').map(|ip| format!("{ip}:{port}").parse()).collect();
+        let (parsed, network) = (parsed.map_err(invalid), self.network());
         Box::pin(async move {
-            let (addr, (host, network)) = (parsed?, network?);
+            let (addresses, (host, network)) = (parsed?, network?);
             network.lookup(host).await;
-            Ok(vec![addr])
+            Ok(addresses)
         })
     }
 

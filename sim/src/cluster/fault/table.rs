@@ -453,6 +453,15 @@ faults! { |cluster|
     WipeFirstNodes = "wipe-first-nodes", healed by NOTHING, Procedure
         => cluster.queue("wipe the first nodes", cluster.clone().wipe_first_nodes());
 
+    /// An empty bootstrap node shares only its headless Service with the members, of which this one may be down. It
+    /// must not bootstrap a second cluster.
+    StartRenamedNode(target: Target) = "start-renamed-node", healed by NOTHING, Procedure
+        => cluster.queue("start a renamed node", cluster.clone().start_renamed_node(target.clone()));
+
+    /// A single node loses its access rules. It must not start while its directory records `access.required`.
+    DropAccessRules = "drop-access-rules", healed by NOTHING, Procedure
+        => cluster.queue("drop the access rules", cluster.clone().drop_access_rules());
+
     /// A recovery is forced on a node that knows the address of no running member. It must be rejected.
     RecoverStaleNode(whom: Target) = "recover-stale-node", healed by NOTHING, Procedure
         => cluster.queue("recover a stale node", cluster.clone().recover_stale_node(whom.clone()));

@@ -22,6 +22,7 @@
 //! | `self_repair.rs` | a node that stays down until its replicas are rebuilt |
 //! | `slow_network.rs` | catch-up behind a bottleneck, and a restart with slow name lookups |
 //! | `outage.rs` | a temporary loss of the quorum |
+//! | `redeployment.rs` | renamed nodes, and dropped access rules |
 //! | `readiness.rs` | a load balancer and an evictor that act on `/readyz/serving` |
 //! | `corrupt_index.rs` | an unreadable row in the index of a running node |
 //! | `quarantine.rs` | a quarantine that must be denied |
@@ -45,6 +46,7 @@ mod probe;
 mod quarantine;
 mod readiness;
 mod recovery;
+mod redeployment;
 mod second_history;
 mod self_repair;
 mod slow_network;

@@ -16,7 +16,7 @@ use crate::engine::Down;
 const BACKOFF: Duration = Duration::from_secs(2);
 
 /// How long the empty nodes run: longer than a bootstrap node listens.
-const RUN_FOR: Duration = Duration::from_secs(5);
+pub(super) const RUN_FOR: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Two nodes start with empty disks, as the first nodes of a cluster that has grown: they have routes only to each other. The other
@@ -42,7 +42,7 @@ impl Cluster {
                 section.routes = vec![self.machine(route).authority()];
             }
             let machine = self.machine(id).substitute(self.engine());
-            if self.gets_a_cluster(&machine, config).await {
+            if self.gets_a_cluster(&machine, config, RUN_FOR).await {
                 let because = format!("n{id} belongs to a new cluster, while members of the first one are running");
                 self.report("at-most-one-cluster", because);
             }
@@ -55,7 +55,7 @@ impl Cluster {
     }
 
     /// Runs a node that no invariant observes for a while. Returns whether it has become a member of a cluster.
-    async fn gets_a_cluster(&self, machine: &Machine, config: Config) -> bool {
+    pub(super) async fn gets_a_cluster(&self, machine: &Machine, config: Config, limit: Duration) -> bool {
         self.engine().boot(machine.host);
         let environment = self.environment(machine, &config);
         let run = async move {
@@ -67,7 +67,7 @@ impl Cluster {
             }
         };
         let run = self.engine().spawn_on(machine.host, "node", run);
-        let ended = rt::timeout(RUN_FOR, run).await;
+        let ended = rt::timeout(limit, run).await;
         self.kill_machine(machine, Down::Crash);
         matches!(ended, Ok(Ok(())))
     }

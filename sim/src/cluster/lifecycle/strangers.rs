@@ -78,7 +78,7 @@ impl Cluster {
     }
 
     /// Empties the machine outside of the cluster, and returns its configuration as a bootstrap node.
-    async fn config_of_stranger(&self) -> Result<Config, Skipped> {
+    pub(super) async fn config_of_stranger(&self) -> Result<Config, Skipped> {
         require(self.voters().len() > 1, "there is only one voter")?;
         self.quiesce().await;
         let (machine, mut config) = (&self.0.outsider, self.config(self.voters()[0]));
