@@ -20,8 +20,12 @@ spec:
     start: 1
   # No pod is ready before the bootstrap, which needs all three.
   podManagementPolicy: Parallel
-  # During an update, a node has this long to catch up before the next one ends.
-  minReadySeconds: 20
+  # A rolling update would stop a pod while another one is down. After a change, run:
+  #   packaging/restart-pods app.kubernetes.io/name=holdfast
+  updateStrategy:
+    type: OnDelete
+    # Removes the default from a StatefulSet that has used rolling updates.
+    rollingUpdate: null
   selector:
     matchLabels: *labels
   template:
@@ -49,6 +53,8 @@ spec:
       containers:
         - name: holdfast
           image: registry.example.org/holdfast:0.4.0
+          # For `restore` and `recover`, replace this by `command: [sleep, infinity]`, and remove the startup and
+          # liveness probes.
           args: [serve]
           ports:
             - name: http
@@ -75,17 +81,29 @@ spec:
             # The same list for all nodes. Those that are added later find the cluster through these three.
             - name: HOLDFAST_CLUSTER_ROUTES
               value: holdfast-1.holdfast-nodes:4437,holdfast-2.holdfast-nodes:4437,holdfast-3.holdfast-nodes:4437
+            # No cluster is bootstrapped while any pod behind this Service belongs to one.
+            - name: HOLDFAST_CLUSTER_HEADLESS_SERVICE_HOST
+              value: holdfast-nodes.$(POD_NAMESPACE).svc
             # Keeps other pods out of the cluster, and encrypts what its nodes send each other.
             - name: HOLDFAST_CLUSTER_SECRET
               valueFrom:
                 secretKeyRef:
                   name: holdfast
                   key: cluster-secret
+            - name: HOLDFAST_CLUSTER_PREVIOUS_SECRET
+              valueFrom:
+                secretKeyRef:
+                  name: holdfast
+                  key: previous-cluster-secret
+                  optional: true
             - name: HOLDFAST_LOG_FORMAT
               value: json
             # The memory limit below must cover 1280Mi of caches and buffers, and 24Ki for each of these live readers.
             - name: HOLDFAST_HTTP_MAX_WAITERS
               value: "100000"
+            # One for each live reader, and 10,000 for other clients.
+            - name: HOLDFAST_HTTP_MAX_CONNECTIONS
+              value: "110000"
           # With tls.certificate, add `scheme: HTTPS` to each httpGet. Probes need no client certificate.
           # Only readiness depends on other nodes. Earlier versions read the whole journal before /healthz responds.
           startupProbe:

@@ -35,3 +35,4 @@ volumes: [{ name: tls, secret: { secretName: tls } }]
 volumeMounts: [{ name: tls, mountPath: /etc/holdfast/tls }]
 serviceAccountName: streams
 podAnnotations: { prometheus.io/scrape: "true" }
+serviceAccount: { create: true, annotations: { eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/streams" } }

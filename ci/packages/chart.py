@@ -72,6 +72,9 @@ for pod in pods:
     number, unit, _ = re.split("([A-Za-z]+)", pod.spec["containers"][0]["resources"]["limits"]["memory"])
     needed = FIXED_BYTES + int(variables["HOLDFAST_HTTP_MAX_WAITERS"]) * READER_BYTES
     assert 0.8 < needed / (float(number) * UNITS[unit]) <= 1, pod.name
+    connections = min(int(variables["HOLDFAST_HTTP_MAX_WAITERS"]) + 10_000, 1_000_000)
+    assert int(variables["HOLDFAST_HTTP_MAX_CONNECTIONS"]) == connections, pod.name
+    assert variables["HOLDFAST_CLUSTER_HEADLESS_SERVICE_HOST"] == f"{headless['metadata']['name']}.default.svc"
     with tempfile.TemporaryDirectory() as directory:
         image = {"HOLDFAST_SERVER_LISTEN": "0.0.0.0:4437", "HOLDFAST_SERVER_DATA_DIR": f"{directory}/data"}
         environment = image | mount_secrets(pod, directory)

@@ -15,6 +15,7 @@ for pod in pods:
     rights = pod.spec["securityContext"]
     command = ["podman", "run", "--detach", f"--name={pod.name}", "--network=pods", f"--ip={hosts[pod.host]}"]
     command += [f"--add-host={host}:{address}" for host, address in hosts.items()]
+    command += [f"--add-host=holdfast-nodes.default.svc:{hosts[other.host]}" for other in pods]
     command += [f"--env={key}={value}" for key, value in pod.variables().items()]
     command += [f"--user={rights['runAsUser']}:{rights['runAsGroup']}", "--read-only", "--cap-drop=ALL", "--security-opt=no-new-privileges"]
     image = container["image"].split("/")[-1].split(":")[0]

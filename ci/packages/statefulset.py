@@ -31,6 +31,8 @@ class Pod:
                     value = re.sub(r"\$\((\w+)\)", lambda reference: variables[reference[1]], value)
                 case {"valueFrom": {"fieldRef": {"fieldPath": field}}}:
                     value = fields[field]
+                case {"valueFrom": {"secretKeyRef": {"optional": True}}}:
+                    continue
                 case {"valueFrom": {"secretKeyRef": _}}:
                     value = "0123456789abcdef" * 4
                 case _:

@@ -68,6 +68,8 @@ pub const STEPS: &[Step] = &[
         .installs(&["ci/console/run install"]),
     Step::new("packages", "packages under systemd, and containers", |shell| script(shell, "ci/packages/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .only_in_full(&["ci/package", "packaging/", "Dockerfile", "docs/sizing.md", "docs/tls.md"]).installs(&["ci/prepare packages", "ci/package install", "ci/packages/debian"]),
+    Step::new("kubernetes", "the Helm chart and the manifest on a real control plane", |shell| script(shell, "ci/packages/control-plane")).needs(SERVER).after(&["packages"]).in_background()
+        .only_in_full(&["ci/packages/", "packaging/"]).installs(&["ci/packages/control-plane install"]),
     Step::new("server-packages", "the wheel and the npm package of the server, and their test helpers", |shell| script(shell, "ci/server-packages/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .installs(&["ci/server-packages/build install"]),
     Step::new("monitoring", "alert rules and dashboard, with Prometheus", |shell| script(shell, "ci/monitoring/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
@@ -89,7 +91,7 @@ pub const STEPS: &[Step] = &[
     Step::new("client-runtimes", "the same suite in Bun, Deno and workerd", client_runtimes).needs(SERVER).after(&["tools", "clients"]).in_background()
         .only_in_full(&["clients/typescript/src/"]).installs(&["ci/clients/run install bun deno workerd"]),
     // It fills disks as fast as it can, so only simulations run beside it.
-    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "monitoring", "stores", "examples", "typescript", "ecosystem", "python", "python-faults"]).in_background()
+    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "typescript", "ecosystem", "python", "python-faults"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
         .only_in_full(&["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),

@@ -12,7 +12,8 @@ cluster:
   groups: 4
   # Applies at bootstrap. Afterwards, run `holdfast cluster set voters=N`.
   voters: 3
-  # An existing Secret with the key `cluster-secret`, with which nodes authenticate each other.
+  # An existing Secret with the key `cluster-secret`, with which nodes authenticate each other. During a rotation
+  # (docs/tls.md), it also has the key `previous-cluster-secret`.
   secretName: holdfast
 
 # Values of the node label `zoneLabel`. Each zone gets a StatefulSet, and the position of a zone determines the numbers of its nodes:
@@ -35,12 +36,18 @@ storage:
       cpu: 500m
       memory: 1Gi
     limits:
-      # Determines `http.max_waiters`: 1280Mi for caches and buffers, and 24Ki for each live reader.
+      # Determines `http.max_waiters` and `http.max_connections`: 1280Mi for caches and buffers, and 24Ki for each
+      # live reader.
       memory: 4Gi
   nodeSelector: {}
   tolerations: []
   # Never schedules two storage nodes on one machine. Disable it only for a trial.
   onePerMachine: true
+  # OnDelete: pods are updated when packaging/restart-pods restarts them.
+  # RollingUpdate, only without zones: Kubernetes restarts them, even while a pod is down. `helm upgrade` checks that
+  # none is, but `helm template`, `helm rollback` and `kubectl rollout restart` do not.
+  # Default: the strategy of the installed StatefulSet, or else OnDelete.
+  updateStrategy: ""
 
 # Nodes that store no streams, numbered from 1001, behind the service NAME-edge.
 edge:
@@ -71,6 +78,7 @@ access:
   secretName: ""
 
 # Cold storage and continuous backup: see docs/cold.md. `bucket` enables them.
+# To keep earlier states of the backup, add `HOLDFAST_COLD_BACKUP_RETENTION: 7d` to `env`.
 s3:
   bucket: ""
   prefix: ""
@@ -78,7 +86,7 @@ s3:
   # For object stores other than AWS, most of which need `addressing: path`.
   endpoint: ""
   addressing: host
-  # An existing Secret with the keys `access-key-id` and `secret-access-key`. Default: the AWS credential chain, as for `serviceAccountName`.
+  # An existing Secret with the keys `access-key-id` and `secret-access-key`. Default: the AWS credential chain, as for `serviceAccount`.
   secretName: ""
 
 # The service NAME, for clients of the storage nodes.
@@ -100,15 +108,26 @@ ingress:
 
 # The numbers of nodes that `holdfast cluster remove` has removed. An upgrade that would stop any other node is rejected.
 removedNodes: []
+# What an upgrade may remove: any of access, tls, s3 and envFrom. Clear it after the pods have restarted. With `access`,
+# the chart does not turn on `access.required`, which images before 0.4 reject; it recognizes them only by their tag.
+allowRemoval: []
+# Pods run no server, so that `kubectl exec` can run `holdfast restore` or `holdfast recover` on their volumes.
+maintenance: false
 
 # Further settings of all nodes, such as `HOLDFAST_HTTP_MAX_BODY: 8MiB`.
 env: {}
-# Secrets and ConfigMaps with further variables, such as `HOLDFAST_ACCESS_JWT_SECRET`.
+# Secrets and ConfigMaps with further variables, such as `HOLDFAST_ACCESS_JWT_SECRET`. If only these configure access
+# control, add `HOLDFAST_ACCESS_REQUIRED: true` to `env`.
 envFrom: []
 # For further files, such as `tls.client_ca`.
 volumes: []
 volumeMounts: []
 # HTTPS if `env` sets `tls.certificate`. `tls.secretName` implies it.
 probeScheme: HTTP
+# The ServiceAccount of the pods. Default: NAME if the chart creates it, or else that of the namespace.
 serviceAccountName: ""
+serviceAccount:
+  create: false
+  # For workload identity, such as `eks.amazonaws.com/role-arn: ARN`.
+  annotations: {}
 podAnnotations: {}

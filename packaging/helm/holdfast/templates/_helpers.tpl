@@ -58,6 +58,7 @@ possible, and stay the same when the cluster is scaled, so that no pod restarts.
 {{/*
 The variables of a pod that follow from its `resources`, the `settings` and `env`, as a JSON object. `http.max_waiters` is as high as the memory limit
 permits: 1280 MiB are for the default caches and buffers, including those of the index, and each live reader needs 24 KiB (docs/sizing.md).
+Each may have its own connection, and the margin in the 1280 MiB covers 10,000 further connections.
 */}}
 {{- define "holdfast.variables" -}}
 {{- $variables := dict "HOLDFAST_LOG_FORMAT" "json" -}}
@@ -68,8 +69,27 @@ permits: 1280 MiB are for the default caches and buffers, including those of the
     {{- fail (printf "HOLDFAST_HTTP_MAX_WAITERS is %d, but only %d live readers fit into %s.resources.limits.memory (%v): raise the limit, or remove the variable" $wanted $fitting $.role .) -}}
   {{- end -}}
   {{- $_ := set $variables "HOLDFAST_HTTP_MAX_WAITERS" $fitting -}}
+  {{- $_ := set $variables "HOLDFAST_HTTP_MAX_CONNECTIONS" (add (default $fitting $wanted) (min $fitting 10000) | min 1000000) -}}
 {{- end -}}
 {{- toJson (mergeOverwrite $variables .settings (default dict .env)) -}}
+{{- end -}}
+
+{{/* The ServiceAccount of the pods; empty for the default one. */}}
+{{- define "holdfast.serviceAccount" -}}
+{{- if .Values.serviceAccountName -}}
+  {{- .Values.serviceAccountName -}}
+{{- else if (.Values.serviceAccount).create -}}
+  {{- include "holdfast.name" . -}}
+{{- end -}}
+{{- end -}}
+
+{{/* A warning if there are more storage nodes than replicas. */}}
+{{- define "holdfast.groupsWarning" -}}
+{{- $nodes := mul (len (default list .Values.zones)) .Values.storage.replicasPerZone | default (int64 .Values.storage.replicas) -}}
+{{- $replicas := mul .Values.cluster.groups .Values.cluster.voters -}}
+{{- if gt $nodes $replicas -}}
+WARNING: {{ .Values.cluster.groups }} groups use only {{ $replicas }} of the {{ $nodes }} storage nodes. Only a new cluster can have a higher cluster.groups: see docs/scaling.md.
+{{- end -}}
 {{- end -}}
 
 {{/* For what the cluster cannot run without: neither Helm nor Argo CD deletes it. */}}

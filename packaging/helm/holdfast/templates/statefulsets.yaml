@@ -1,4 +1,7 @@
 {{- include "holdfast.checkLayout" . }}
+{{- include "holdfast.checkRemovals" . }}
+{{- include "holdfast.checkRollout" . }}
+{{- $strategy := include "holdfast.updateStrategy" . }}
 {{- $name := include "holdfast.name" . }}
 {{- $seeds := include "holdfast.seeds" . | fromJsonArray }}
 {{- $settings := include "holdfast.settings" . | fromYaml }}
@@ -11,6 +14,9 @@
 {{- range $set := include "holdfast.sets" . | fromJsonArray }}
 {{- $pod := get $.Values $set.role }}
 ---
+{{- with include "holdfast.groupsWarning" $ }}
+# {{ . }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -28,11 +34,16 @@ spec:
     start: {{ int $set.first }}
   # No pod is ready before the bootstrap, which needs three nodes at once.
   podManagementPolicy: Parallel
-  {{- if $set.zone }}
-  # Kubernetes would update the StatefulSets of all zones at the same time, which stops a quorum.
+  {{- if and (eq $set.role "storage") (eq $strategy "OnDelete") }}
   updateStrategy:
     type: OnDelete
+    # Removes the default from a StatefulSet that has used rolling updates.
+    rollingUpdate: null
   {{- else }}
+  {{- if eq $set.role "storage" }}
+  updateStrategy:
+    type: RollingUpdate
+  {{- end }}
   # During an update, a node has this long to catch up before the next one stops.
   minReadySeconds: 20
   {{- end }}
@@ -51,10 +62,10 @@ spec:
       {{- end }}
     spec:
       # preStop, then server.drain (10 s), then up to 10 s for closing files.
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ if $.Values.maintenance }}1{{ else }}60{{ end }}
       enableServiceLinks: false
       automountServiceAccountToken: false
-      {{- with $.Values.serviceAccountName }}
+      {{- with include "holdfast.serviceAccount" $ }}
       serviceAccountName: {{ quote . }}
       {{- end }}
       {{- with $.Values.image.pullSecrets }}
@@ -108,7 +119,11 @@ spec:
       containers:
         - name: holdfast
           image: {{ printf "%s:%s" $.Values.image.repository (default $.Chart.AppVersion $.Values.image.tag) | quote }}
+          {{- if $.Values.maintenance }}
+          command: [sleep, infinity]
+          {{- else }}
           args: [serve]
+          {{- end }}
           ports:
             - name: http
               containerPort: 4437
@@ -146,11 +161,19 @@ spec:
               value: {{ int (first $seeds).number | quote }}
             - name: HOLDFAST_CLUSTER_ROUTES
               value: {{ join "," $routes }}
+            - name: HOLDFAST_CLUSTER_HEADLESS_SERVICE_HOST
+              value: {{ $name }}-nodes.$(POD_NAMESPACE).svc
             - name: HOLDFAST_CLUSTER_SECRET
               valueFrom:
                 secretKeyRef:
                   name: {{ quote $.Values.cluster.secretName }}
                   key: cluster-secret
+            - name: HOLDFAST_CLUSTER_PREVIOUS_SECRET
+              valueFrom:
+                secretKeyRef:
+                  name: {{ quote $.Values.cluster.secretName }}
+                  key: previous-cluster-secret
+                  optional: true
             {{- with $secret := ($.Values.s3).secretName }}
             {{- range list "access-key-id" "secret-access-key" }}
             - name: HOLDFAST_S3_{{ upper . | replace "-" "_" }}
@@ -165,6 +188,7 @@ spec:
               {{- /* Numbers are floats, which would be printed with an exponent. */}}
               value: {{ ternary (int64 $value) $value (kindIs "float64" $value) | quote }}
             {{- end }}
+          {{- if not $.Values.maintenance }}
           # Only readiness depends on other nodes. Earlier versions read the whole journal before /healthz responds.
           startupProbe:
             httpGet: &alive
@@ -178,6 +202,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- end }}
           readinessProbe:
             httpGet:
               path: /readyz/serving

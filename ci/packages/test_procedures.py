@@ -1,0 +1,190 @@
+"""The procedures of docs/install.md, with running nodes."""
+
+import json
+import os
+import re
+import subprocess
+import unittest
+import urllib.request
+
+import control_plane
+from control_plane import CHART, WORK, api, run, spawn, until
+from kubelet import NAMESPACE, Kubelet, address
+
+PREVIOUS = WORK / "previous"
+RESTART = "packaging/restart-pods app.kubernetes.io/name=holdfast"
+STREAM = "/v1/stream/kept"
+STORE = "http://127.0.0.1:9000"
+
+
+def request(node, path, body=None, token=None):
+    headers = {"Content-Type": "text/plain"} | ({"Authorization": f"Bearer {token}"} if token else {})
+    url, method = f"http://{address(node)}:4437{path}", "PUT" if body else "GET"
+    with urllib.request.urlopen(urllib.request.Request(url, body, headers, method=method), timeout=30) as response:
+        return response.read() or response.status
+
+
+def pods():
+    return {item["metadata"]["name"]: item for item in api(f"{NAMESPACE}/pods")["items"]}
+
+
+def ready():
+    """The image tag of each ready pod."""
+    items = [it for it in pods().values() if any(c["status"] == "True" for c in it["status"].get("conditions", []))]
+    return [item["spec"]["containers"][0]["image"].split(":")[1] for item in items]
+
+
+def uids(*nodes):
+    return [pods()[f"holdfast-{node}"]["metadata"]["uid"] for node in nodes]
+
+
+def wait_for_controller():
+    def has_observed():
+        it = api("/apis/apps/v1/namespaces/default/statefulsets/holdfast")
+        return it["status"].get("observedGeneration") == it["metadata"]["generation"]
+
+    until("the controller has seen the change", has_observed)
+
+
+def upgrade(values, error=None):
+    output = run(f"helm upgrade --install holdfast {CHART} --set '{values}'", error)
+    wait_for_controller()
+    return output
+
+
+def apply_template(values):
+    run(f"helm template holdfast {CHART} --set '{values}' | kubectl apply --filename -")
+    wait_for_controller()
+
+
+def wait_for_log(name, text):
+    until(f"{name} logs {text}", lambda: text in (WORK / f"{name}.log").read_text())
+
+
+class Procedures(unittest.TestCase):
+    def setUp(self):
+        control_plane.start()
+        self.token = None
+        self.kubelet = Kubelet()
+        self.kubelet.start()
+
+    def tearDown(self):
+        self.kubelet.stopped.set()
+        self.kubelet.join()
+        run("kubectl delete statefulsets,pods,pvc,services,pdb,secrets --all")
+
+    def write(self):
+        until("three pods are ready", lambda: len(ready()) == 3)
+        until("the stream is created", lambda: request(1, STREAM, b"data", self.token))
+
+    def assert_kept(self, *nodes):
+        until("all pods are ready", lambda: len(ready()) == len(nodes))
+        until("all have the stream", lambda: all(request(node, STREAM, token=self.token) == b"data" for node in nodes))
+
+    def create_rules(self):
+        rules = WORK / f"{self.id()}.toml"
+        self.token = run(f"$HOLDFAST token create app --rights read,append,create --file {rules}").strip()
+        run(f"kubectl create secret generic rules --from-file access.toml={rules}")
+
+    def stop_machine(self):
+        self.kubelet.down = {"holdfast-1"}
+        until("a pod is down", lambda: len(ready()) == 2)
+
+    def execute(self, node, command):
+        """Like `kubectl exec`."""
+        environment = self.kubelet.containers[f"holdfast-{node}"].environment
+        command = re.sub("^holdfast", os.environ["HOLDFAST"], command)
+        directory = environment["HOLDFAST_SERVER_DATA_DIR"]
+        done = subprocess.run(command, shell=True, env=environment, cwd=directory, capture_output=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    def test_a_release_of_the_previous_chart_upgrades_in_place(self):
+        self.create_rules()
+        run(f"helm install holdfast {PREVIOUS / CHART} --set access.secretName=rules")
+        self.write()
+        run(f"helm upgrade holdfast {CHART} --reuse-values --dry-run=server")
+        upgrade("image.tag=next", "remove settings of access")
+        self.stop_machine()
+        upgrade("access.secretName=rules,image.tag=next", "pod holdfast-1 is not ready")
+        self.kubelet.down = set()
+        self.assert_kept(1, 2, 3)
+        upgrade("access.secretName=rules,image.tag=next")
+        until("the pods are updated", lambda: ready() == ["next"] * 3)
+        self.assert_kept(1, 2, 3)
+
+    def test_a_degraded_release_of_the_previous_chart_can_switch_its_strategy(self):
+        run(f"helm install holdfast {PREVIOUS / CHART}")
+        self.write()
+        self.stop_machine()
+        before = uids(2, 3)
+        upgrade("storage.updateStrategy=OnDelete", "First switch to OnDelete")
+        run(re.search("kubectl patch.*", upgrade("image.tag=next", "is not ready"))[0])
+        # The previous image must accept the variables of this chart.
+        upgrade("image.tag=0.3.0")
+        self.assertEqual(uids(2, 3), before)
+        run("kubectl delete pod holdfast-1")
+        self.kubelet.down = set()
+        self.assert_kept(1, 2, 3)
+        run(f"helm upgrade holdfast {CHART} --reuse-values")
+
+    def test_the_manifest_stops_no_second_pod(self):
+        run(f"kubectl apply --filename {PREVIOUS}/packaging/kubernetes.yaml")
+        self.write()
+        self.stop_machine()
+        before = uids(2, 3)
+        run("kubectl apply --filename packaging/kubernetes.yaml")
+        wait_for_controller()
+        # As if pod 1 had failed after its own turn.
+        restart = spawn(f"{RESTART},apps.kubernetes.io/pod-index!=1")
+        wait_for_log("restart-pods", "waiting until the other pods are ready")
+        self.assertEqual(uids(2, 3), before)
+        self.kubelet.down = set()
+        run(f"{RESTART},apps.kubernetes.io/pod-index=1")
+        self.assertEqual(restart.wait(600), 0)
+        self.assert_kept(1, 2, 3)
+        self.assertNotIn("0.3.0", ready())
+
+    def test_a_template_without_the_access_rules_exposes_nothing(self):
+        self.create_rules()
+        apply_template("access.secretName=rules")
+        self.write()
+        apply_template("image.tag=next")
+        run("kubectl delete pod holdfast-3")
+        wait_for_log("holdfast-3", "requires access control")
+        apply_template("allowRemoval={access}")
+        run(RESTART)
+        self.token = None
+        self.assert_kept(1, 2, 3)
+
+    def test_a_template_with_new_zones_extends_the_cluster(self):
+        apply_template("")
+        self.write()
+        apply_template("zones={a,b,c}")
+        self.assert_kept(1, 2, 3, 101, 201, 301)
+
+    def test_recover_and_restore_in_maintenance_mode(self):
+        spawn("ci/s3/moto 9000")
+        creation = urllib.request.Request(f"{STORE}/streams", method="PUT")
+        until("the S3 bucket exists", lambda: urllib.request.urlopen(creation))
+        values = f"s3.bucket=streams,s3.endpoint={STORE},s3.region=us-east-1,s3.addressing=path,s3.secretName=s3"
+        values += ",serviceAccount.create=true,cluster.groups=1,env.HOLDFAST_COLD_RECORD_EVERY=1s"
+        upgrade(values)
+        self.write()
+        for node, command, emptied in [(2, "recover", (1, 3)), (1, "restore", (1, 2, 3))]:
+            until("the cluster is healthy", lambda: json.loads(request(1, "/cluster/nodes"))["healthy"])
+            self.execute(1, f"holdfast backup now --url {address(1)}:4437")
+            upgrade(f"{values},maintenance=true")
+            run("kubectl delete pods --all")
+            until("no node runs", lambda: sum("command" in it.spec for it in [*self.kubelet.containers.values()]) == 3)
+            if command == "recover":
+                target = self.kubelet.containers["holdfast-2"].environment["HOLDFAST_SERVER_DATA_DIR"]
+                self.execute(3, f"tar -c . | tar -xC {target} --one-top-level=from-3")
+            for other in emptied:
+                self.execute(other, "mv * $(mktemp -d .old-XXXX)")
+            # The command runs as root, and must leave no file that the owner of the volume cannot open.
+            self.execute(node, "chown -R 10001 .")
+            self.execute(node, "holdfast recover --from from-3" if command == "recover" else "holdfast restore")
+            self.execute(node, "test -e identity && ! find . -user root | grep . >&2")
+            upgrade(values)
+            run("kubectl delete pods --all")
+            self.assert_kept(1, 2, 3)
