@@ -2,7 +2,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
@@ -57,6 +57,7 @@ pub(crate) struct FaultyDisk {
     pub(crate) unwritable: Arc<Marker>,
     /// Applies to the data of reads.
     pub(crate) unreadable: Arc<Marker>,
+    pub(crate) reads: Arc<AtomicU64>,
 }
 
 impl FaultyDisk {
@@ -67,6 +68,7 @@ impl FaultyDisk {
 
     fn wrap<'a>(&self, file: Fut<'a, io::Result<Arc<dyn File>>>) -> Fut<'a, io::Result<Arc<dyn File>>> {
         let (syncs, unwritable, unreadable) = (self.syncs.clone(), self.unwritable.clone(), self.unreadable.clone());
+        let reads = self.reads.clone();
         Box::pin(async move {
             let file = file.await?;
             Ok(Arc::new(FaultyFile {
@@ -74,6 +76,7 @@ impl FaultyDisk {
                 syncs,
                 unwritable,
                 unreadable,
+                reads,
             }) as Arc<dyn File>)
         })
     }
@@ -110,6 +113,7 @@ struct FaultyFile {
     syncs: Arc<RwLock<()>>,
     unwritable: Arc<Marker>,
     unreadable: Arc<Marker>,
+    reads: Arc<AtomicU64>,
 }
 
 impl File for FaultyFile {
@@ -122,6 +126,7 @@ impl File for FaultyFile {
 
     fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>> {
         Box::pin(async move {
+            self.reads.fetch_add(1, Ordering::Relaxed);
             let bytes = self.file.read_at(offset, len).await?;
             self.unreadable.check(&bytes).map(|()| bytes)
         })

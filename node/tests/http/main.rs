@@ -56,6 +56,7 @@ mod framing;
 mod full_disk;
 mod identity;
 mod invalid_requests;
+mod joining;
 mod live;
 mod methods;
 mod operations;

@@ -131,6 +131,8 @@ scenarios! {
         "retention by size and age during leader changes, with bounded clock skew";
     "journal-compaction" = |rng| varied(retention::journal_compaction(rng), rng),
         "journal compaction during power losses and Raft snapshot transfers";
+    "joining" = retention::joining,
+        "short appends are joined during trims, tiering, corruption and power losses";
     "election-power-loss" = |_| elections::election_power_loss(), "power loss during an election";
     "restart-within-a-lease" = |_| elections::restart_within_a_lease(),
         "followers restart while an isolated leader holds a read lease";

@@ -26,6 +26,8 @@ pub(super) fn request_costs(source: &RngSource) -> Scenario {
     if rng.random_bool(0.2) {
         shape.config.raft.lease = Duration::ZERO;
     }
+    // The budgets include no background work.
+    shape.config.journal.join_after = Duration::from_secs(3600);
     Scenario {
         shape,
         clients: vec![appenders(2), readers(1)],

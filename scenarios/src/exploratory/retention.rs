@@ -35,6 +35,39 @@ pub(super) fn retention_policies() -> Scenario {
     }
 }
 
+/// Short appends are joined all the time, at different moments on each replica.
+///
+/// Critical are a trim, a deletion or tiering during the sync of a copy, a tiered run that ends within a joined chunk,
+/// and corruption of its parts.
+pub(super) fn joining(source: &RngSource) -> Scenario {
+    let rng = &mut source.stream("joining");
+    let outages = faults(["power-loss anyone", "power-loss everyone", "cut-off follower-of-0"]);
+    let disks = faults(["slow-disk anyone by 100ms", "corrupt-record everyone"]);
+    let short = |workload: Workload| Workload {
+        long_one_in: 0,
+        ..workload.thinking(millis(10)..millis(200))
+    };
+    let mut scenario = Scenario {
+        clients: [appenders(2), retention(3), recreators(1), readers(1)]
+            .map(short)
+            .into(),
+        nemeses: vec![
+            inject_and_heal(outages, 2000..4000, 300..2000),
+            inject_and_heal(disks, 100..500, 500..1500),
+        ],
+        fault_phase: millis(10_000),
+        ..Scenario::new("joining")
+    };
+    if rng.random_bool(0.5) {
+        scenario.shape = scenario.shape.with_cold();
+    }
+    let config = &mut scenario.shape.config;
+    config.cache.tail = [0, 8 << 10][rng.random_range(0..2)];
+    config.journal.join_after = millis(rng.random_range(20..150));
+    config.journal.join_min = rng.random_range(2..5);
+    scenario
+}
+
 /// A few bytes that stay are scattered among many that are deleted, in small segments, so that nodes compact their journals all the time.
 ///
 /// Critical are a power loss between a copy and its sync, a reader or a snapshot that has looked up the old location, and a chunk that is

@@ -129,6 +129,10 @@ fn sample(name: &'static str, source: &RngSource, is_spread: bool) -> Scenario {
     }
     let mut scenario = varied(scenario, source);
     scenario.measures_costs = budgets_apply_to(&scenario);
+    if scenario.measures_costs {
+        // The budgets of requests include no background work.
+        scenario.shape.config.journal.join_after = Duration::from_secs(3600);
+    }
     scenario
 }
 

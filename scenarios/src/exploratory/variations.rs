@@ -1,4 +1,4 @@
-//! Variations that suit any scenario: small quanta, aiming clients, and equivalent forms of requests.
+//! Variations that suit any scenario: small quanta, early joining, aiming clients, and equivalent forms of requests.
 
 use std::time::Duration;
 
@@ -32,6 +32,12 @@ pub(super) fn varied(mut scenario: Scenario, source: &RngSource) -> Scenario {
     }
     scenario.aims = rng.random_bool(0.5);
     scenario.varies_requests = rng.random_bool(0.4);
+    let joining = &mut source.stream("variations: joining");
+    if joining.random_bool(0.8) {
+        let journal = &mut scenario.shape.config.journal;
+        journal.join_after = Duration::from_millis(joining.random_range(50..400));
+        journal.join_min = joining.random_range(2..5);
+    }
     // Both use further connections.
     let http = &mut scenario.shape.config.http;
     if http.max_connections < 1000 && (scenario.aims || scenario.varies_requests) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use node::ids::GroupId;
-use node::keys::{Chunk, Key, Location, number};
+use node::keys::{Chunk, Key, Location, SegmentRow, number};
 use node::objects::key_of;
 use node::replication::applied_index;
 use node::stream::Offset;
@@ -13,6 +13,7 @@ use rand::RngExt;
 use super::machine::Machine;
 use super::{Cluster, Exemption};
 use crate::engine::HostId;
+use crate::invariant::chunk_consistency::{chunks_agree, chunks_are_counted_once};
 use crate::invariant::{Violation, chunk_readability};
 
 /// Identifies the same bytes on all replicas: group, incarnation of the stream, and end offset.
@@ -32,22 +33,53 @@ pub(super) struct Corruption {
     pub(super) is_suspended: bool,
 }
 
-/// The chunks of the current generation of each group.
+/// What an index has in the current generation of each group.
+#[derive(Default)]
+struct Contents {
+    /// Joined chunks are divided into their parts.
+    chunks: Vec<(ChunkId, Chunk)>,
+    /// Live bytes by group and segment.
+    live: BTreeMap<(u32, u64), u64>,
+}
+
+impl Contents {
+    fn of(rows: &BTreeMap<Bytes, Bytes>) -> Self {
+        let current = |group| {
+            let row = rows.get(&Key::Generation { group }.encode());
+            row.and_then(|row| number::decode(row).ok()).unwrap_or(0)
+        };
+        let mut contents = Self::default();
+        for (key, value) in rows {
+            match Key::decode(key) {
+                Ok(Key::Chunk {
+                    group,
+                    generation,
+                    incarnation,
+                    end,
+                }) if generation == current(group) => {
+                    let parts = Chunk::decode(value).into_iter().flat_map(|chunk| chunk.parts(end));
+                    contents
+                        .chunks
+                        .extend(parts.map(|(end, part)| ((group.0, incarnation, end), part)));
+                }
+                Ok(Key::SegmentLive {
+                    group,
+                    generation,
+                    segment,
+                }) if generation == current(group) => {
+                    contents
+                        .live
+                        .extend(SegmentRow::decode(value).map(|row| ((group.0, segment), row.live)));
+                }
+                _ => {}
+            }
+        }
+        contents
+    }
+}
+
 fn chunks_in(rows: &BTreeMap<Bytes, Bytes>) -> BTreeMap<ChunkId, Chunk> {
-    let current = |group| {
-        let row = rows.get(&Key::Generation { group }.encode());
-        row.and_then(|row| number::decode(row).ok()).unwrap_or(0)
-    };
-    let chunk = |(key, value): (&Bytes, &Bytes)| match Key::decode(key).ok()? {
-        Key::Chunk {
-            group,
-            generation,
-            incarnation,
-            end,
-        } if generation == current(group) => Some(((group.0, incarnation, end), Chunk::decode(value).ok()?)),
-        _ => None,
-    };
-    rows.iter().filter_map(chunk).collect()
+    Contents::of(rows).chunks.into_iter().collect()
 }
 
 fn segment_path(segment: u64) -> String {
@@ -135,9 +167,26 @@ impl Cluster {
         self.state().corruption.chunks.len()
     }
 
+    /// Checks the chunk rows of each node by themselves, which holds at any time.
+    pub(super) fn check_chunk_rows(&self) -> Result<(), Violation> {
+        self.members().try_for_each(|machine| {
+            let contents = Contents::of(&machine.index.rows());
+            chunks_are_counted_once(machine.id, &contents.chunks, &contents.live)
+        })
+    }
+
     /// Checks that every running replica can read every chunk in its index. The cluster must have converged, and be free of faults.
     pub async fn check_chunks(&self) {
         let machines: Vec<&Machine> = self.members().collect();
+        let running = machines
+            .iter()
+            .filter(|machine| machine.node().is_some() && !self.exempts_replicas(machine.id));
+        let contents: Vec<_> = running
+            .map(|machine| (machine.id, Contents::of(&machine.index.rows())))
+            .collect();
+        if let Err(violation) = chunks_agree(contents.iter().map(|(id, contents)| (*id, &contents.chunks[..]))) {
+            return self.record_violation(violation);
+        }
         for machine in machines {
             if let Err(violation) = self.check_chunks_of(machine).await {
                 return self.record_violation(violation);

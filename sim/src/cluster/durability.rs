@@ -83,6 +83,7 @@ impl Cluster {
 
     /// Looks for committed entries on the disks; reads only as many disks as are needed for a majority.
     pub(super) async fn check_disks(&self) -> Result<(), Violation> {
+        self.check_chunk_rows()?;
         // Committed entries first, then the disks: durable data only grows, so this order reports no false violations.
         let mut committed: BTreeMap<u32, Committed> = BTreeMap::new();
         let machines = &self.0.machines;

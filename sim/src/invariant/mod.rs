@@ -18,6 +18,7 @@
 //! | [`mod@role_safety`] | an edge node has no replica, and a learner no vote |
 //! | [`mod@placement_is_reached`] | replicas are where the roster, the zones and the balance require, at the end of a run |
 //! | [`mod@chunk_readability`] | every replica can read every byte that its index references |
+//! | [`chunk_consistency`] | however chunks are joined, they do not overlap, are counted correctly, and agree between replicas |
 //! | [`at_most_one_cluster`] | at most one cluster is bootstrapped |
 //! | [`mod@quarantine_safety`] | a directory is quarantined only while a quorum has its data |
 //! | [`index_repair`] | a corrupt index is reported, and quarantined after one restart |
@@ -34,6 +35,7 @@
 
 pub mod at_most_one_cluster;
 pub mod catch_up_before_promotion;
+pub mod chunk_consistency;
 pub mod chunk_readability;
 pub mod commit_durability;
 pub mod commit_immutability;

@@ -357,6 +357,8 @@ settings! {
         /// Idle time after which the short appends of a stream are rewritten contiguously, for faster reads and less
         /// disk space.
         join_after: Duration = secs(10), Time(ms(10)..=hours(1)), Local;
+        /// Minimum number of consecutive short appends that are rewritten together.
+        join_min: u64 = 16, Number(2..=1024), Local;
     }
 
     /// The RocksDB index of stream metadata and data locations.

@@ -262,7 +262,7 @@ fn spawn_tasks(shared: &Shared, is_verified: bool) -> Vec<rt::JoinHandle<()>> {
         index: shared.index.clone(),
         journal: journal.clone(),
         interval: settings.index.flush_interval,
-        join_after: settings.journal.join_after,
+        settings: settings.journal.clone(),
         due: shared.maintenance_due.clone(),
         asked: shared.flush_asked.clone(),
         fatal: shared.fatal.clone(),

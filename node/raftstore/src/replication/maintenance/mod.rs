@@ -31,6 +31,7 @@ use storage::index::Index;
 use storage::journal::Journal;
 use tokio::sync::Notify;
 
+use crate::config;
 use crate::replication::{fatal::FatalLatch, group::Group};
 use compaction::Compactor;
 use joining::Joiner;
@@ -47,8 +48,7 @@ pub(super) struct Maintenance {
     pub(super) journal: Journal,
     /// The time between two flushes, unless much is to be flushed.
     pub(super) interval: Duration,
-    /// `journal.join_after`.
-    pub(super) join_after: Duration,
+    pub(super) settings: config::Journal,
     /// Notified when there is garbage, or much to flush.
     pub(super) due: Arc<Notify>,
     /// Set when an operator asked for a flush.
@@ -68,7 +68,7 @@ impl Maintenance {
     /// Joins chunks periodically and compacts the journal after rounds, without delaying the next ones.
     async fn run_compaction(&self, round_ended: &Notify) -> io::Error {
         let mut compactor = Compactor::new(self.journal.clone(), self.groups.clone());
-        let mut joiner = Joiner::new(&self.groups, self.join_after);
+        let mut joiner = Joiner::new(&self.groups, &self.settings);
         loop {
             if rt::Instant::now() >= joiner.next_pass()
                 && let Err(error) = joiner.pass().await

@@ -2,16 +2,12 @@
 
 use std::ops::Range;
 
-use net::rt::Quantum;
 use rustc_hash::FxHashMap;
 
 use crate::stream::{Offset, StoredBody};
 
 /// The longest append that is joined. Longer ones gain too little from being written twice.
 pub(crate) const PART_BYTES_MAX: u32 = 1000;
-
-/// The fewest chunks that are joined. A joined chunk is never extended, so each byte is copied once.
-pub(crate) const PARTS_MIN: Quantum = Quantum::new(2..=16);
 
 /// The most streams of a group that are tracked at once. Others are found by the scan after the next start.
 pub(crate) const STREAMS_MAX: usize = 1 << 17;
@@ -29,10 +25,10 @@ impl Burst {
     ///
     /// A stream whose bursts are all too short is searched whenever it crosses a multiple of a stride, which needs no
     /// memory between them.
-    fn range_to_join(self) -> Option<Range<Offset>> {
+    fn range_to_join(self, parts_min: u64) -> Option<Range<Offset>> {
         let average = self.to.saturating_sub(self.from) / self.appends;
-        let stride = (2 * PARTS_MIN.get_u64() * average.min(PART_BYTES_MAX.into())).next_power_of_two();
-        let is_due = self.appends >= PARTS_MIN.get_u64() || self.from / stride != self.to / stride;
+        let stride = (2 * parts_min * average.min(PART_BYTES_MAX.into())).next_power_of_two();
+        let is_due = self.appends >= parts_min || self.from / stride != self.to / stride;
         is_due.then(|| Offset(self.from.saturating_sub(4 * stride))..Offset(self.to))
     }
 }
@@ -61,7 +57,7 @@ impl ShortAppends {
     }
 
     /// Continues with the next period. Returns what to join of the streams that were idle during it, by incarnation.
-    pub(crate) fn advance(&mut self, next: Self) -> Vec<(u64, Range<Offset>)> {
+    pub(crate) fn advance(&mut self, next: Self, parts_min: u64) -> Vec<(u64, Range<Offset>)> {
         let mut idle = Vec::new();
         for (incarnation, earlier) in std::mem::replace(self, next).0 {
             match self.0.get_mut(&incarnation) {
@@ -69,7 +65,7 @@ impl ShortAppends {
                     burst.from = earlier.from;
                     burst.appends += earlier.appends;
                 }
-                None => idle.extend(earlier.range_to_join().map(|range| (incarnation, range))),
+                None => idle.extend(earlier.range_to_join(parts_min).map(|range| (incarnation, range))),
             }
         }
         idle.sort_unstable_by_key(|(incarnation, _)| *incarnation);

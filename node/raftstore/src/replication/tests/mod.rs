@@ -8,6 +8,7 @@ mod corruption;
 mod data_loss;
 mod expiry;
 mod invalid_messages;
+mod joining;
 pub(super) mod one_node;
 mod openraft_contract;
 mod openraft_suite;

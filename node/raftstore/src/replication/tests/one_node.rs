@@ -35,7 +35,7 @@ pub(super) async fn maintain(groups: &Groups) {
         index: groups.view(GroupId(0)).machine.index.clone(),
         journal: groups.journal().clone(),
         interval: Duration::from_secs(3600),
-        join_after: Duration::from_secs(3600),
+        settings: config::Journal::default(),
         due: Arc::default(),
         fatal: Arc::default(),
     };

@@ -6,7 +6,8 @@
 //! 2. Append the bytes to the journal, and sync it.
 //! 3. Replace the rows of each run under the group's lock, unless its stream was rewritten since the scan.
 //!
-//! The state machine reports the streams with new short appends. After a start or a Raft snapshot, all rows are scanned.
+//! The state machine reports the streams with new short appends. After a start or a Raft snapshot, all rows are
+//! scanned. A joined chunk is never extended, so each byte is joined once.
 
 mod runs;
 
@@ -20,6 +21,7 @@ use storage::index::Batch;
 use storage::journal::Position;
 
 use super::pacing::{Pacing, in_steps};
+use crate::config;
 use crate::decision_row::DecisionRow;
 use crate::keys::{Chunk, KeyRange, Location};
 use crate::replication::{
@@ -51,9 +53,11 @@ pub(in crate::replication) struct Joiner {
 }
 
 impl Joiner {
-    pub(in crate::replication) fn new(groups: &[Arc<Group>], period: Duration) -> Self {
+    pub(in crate::replication) fn new(groups: &[Arc<Group>], settings: &config::Journal) -> Self {
+        let period = settings.join_after;
         let of_group = |group: &Arc<Group>| GroupJoiner {
             machine: group.machine.clone(),
+            parts_min: settings.join_min,
             generation: None,
             active: ShortAppends::default(),
             pending: VecDeque::new(),
@@ -112,6 +116,8 @@ impl Joiner {
 
 struct GroupJoiner {
     machine: Arc<StateMachine>,
+    /// `journal.join_min`.
+    parts_min: u64,
     /// The generation of the ranges below.
     generation: Option<u64>,
     /// The streams that were not idle during the last period.
@@ -139,8 +145,12 @@ impl GroupJoiner {
             return Ok(());
         }
         let (machine, mut active) = (self.machine.clone(), std::mem::take(&mut self.active));
+        let parts_min = self.parts_min;
         let advancing = rt::blocking(move || {
-            let (rows, idle) = (machine.rows_of(generation), active.advance(appends).into_iter());
+            let (rows, idle) = (
+                machine.rows_of(generation),
+                active.advance(appends, parts_min).into_iter(),
+            );
             let idle: VecDeque<_> = idle
                 .map(|(stream, range)| rows.chunks_ending_in(stream, range))
                 .collect();
@@ -168,8 +178,9 @@ impl GroupJoiner {
         let _copying = machine.copying.lock().await;
         let watch = machine.state().rewrites.watch();
         let (scanned, mut pending) = (machine.clone(), std::mem::take(&mut self.pending));
+        let parts_min = self.parts_min as usize;
         let reading = rt::offload(async move {
-            let runs = runs::find(&*scanned.index, &mut pending)?;
+            let runs = runs::find(&*scanned.index, &mut pending, parts_min)?;
             let bytes = runs::read(&scanned, &runs).await;
             io::Result::Ok((pending, runs, bytes))
         });

@@ -15,13 +15,13 @@ use crate::replication::{
     state_machine::{
         StateMachine,
         rows::{LocatedChunk, PAGE, next_key},
-        short_appends::{PART_BYTES_MAX, PARTS_MIN},
+        short_appends::PART_BYTES_MAX,
     },
 };
 use crate::stream::Offset;
 
 /// A run ends at so many parts, or bytes. A read of any part decodes the whole row.
-const RUN_PARTS: Quantum = Quantum::new(16..=1024);
+const RUN_PARTS: Quantum = Quantum::new(4..=1024);
 const RUN_BYTES: u64 = 64 << 10;
 
 /// A batch ends after so many bytes of runs, or of scanned rows. The more interleaved streams it has, the fewer reads
@@ -59,6 +59,7 @@ impl Run {
 /// Collects ascending chunks into runs.
 #[derive(Default)]
 struct Collector {
+    parts_min: usize,
     runs: Vec<Run>,
     bytes: usize,
     /// The chunks of the unfinished run, its stream, and its offsets.
@@ -73,7 +74,7 @@ impl Collector {
         let follows = |last: &Chunk| last.times.count() <= next.chunk.times.count();
         (next.incarnation, next.end.0) == (self.incarnation, self.offsets.end + u64::from(next.chunk.len))
             && self.open.last().is_some_and(follows)
-            && self.open.len() < RUN_PARTS.get()
+            && self.open.len() < RUN_PARTS.get().max(self.parts_min)
             && next.end.0 - self.offsets.start <= RUN_BYTES
     }
 
@@ -87,7 +88,7 @@ impl Collector {
     }
 
     fn end_run(&mut self) {
-        if self.open.len() >= PARTS_MIN.get()
+        if self.open.len() >= self.parts_min
             && let Some(joined) = Chunk::join(&self.open)
         {
             let part = |chunk: &Chunk| chunk.location.in_journal().map(|at| Part { at, len: chunk.len });
@@ -107,8 +108,12 @@ impl Collector {
 ///
 /// # Errors
 /// If the index fails.
-pub(super) fn find(index: &dyn Index, pending: &mut VecDeque<KeyRange>) -> io::Result<Vec<Run>> {
-    let (mut found, mut scanned, budget) = (Collector::default(), 0, BATCH_BYTES.get());
+pub(super) fn find(index: &dyn Index, pending: &mut VecDeque<KeyRange>, parts_min: usize) -> io::Result<Vec<Run>> {
+    let mut found = Collector {
+        parts_min,
+        ..Collector::default()
+    };
+    let (mut scanned, budget) = (0, BATCH_BYTES.get());
     let mut last_key = Bytes::new();
     // The keys of a batch ascend, so that overlapping ranges cannot put a chunk into two runs.
     while let Some(range) = pending.front_mut().filter(|range| range.from > last_key) {
