@@ -33,6 +33,7 @@ mod costs;
 pub mod coverage;
 pub mod directed;
 pub mod engine;
+mod erasure;
 mod execution;
 pub mod exemptions;
 pub mod exploratory;

@@ -69,6 +69,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         loss: scenario.loss,
         has_ledger: scenario.has_ledger,
         has_tenants: scenario.has_tenants,
+        has_eraser: scenario.has_eraser,
         has_extended_readers: scenario.has_extended_readers,
         has_subscribers: scenario.has_subscribers,
         checks_attempts: scenario.checks_attempts,

@@ -45,6 +45,8 @@ pub struct Scenario {
     pub has_ledger: bool,
     /// Whether the tenants run beside the clients, and check access control.
     pub has_tenants: bool,
+    /// Whether the eraser runs beside the clients, and searches all storage after each erasure.
+    pub has_eraser: bool,
     /// Whether the extended readers run beside the clients, and check paging, commit times, resumption and `/v1/follow`.
     pub has_extended_readers: bool,
     /// Whether the subscribers run beside the clients: writers, workers and a webhook receiver.
@@ -110,6 +112,7 @@ impl Scenario {
             loss: None,
             has_ledger: false,
             has_tenants: false,
+            has_eraser: false,
             has_extended_readers: false,
             has_subscribers: false,
             checks_attempts: false,

@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     fmt, io,
+    ops::Range,
     sync::{Arc, PoisonError},
     time::Duration,
 };
@@ -85,6 +86,8 @@ struct State {
     flushed: BTreeMap<Bytes, Bytes>,
     /// The batches between the two, in order.
     unflushed: VecDeque<Batch>,
+    /// All rows that were flushed since their range was compacted, if they are tracked.
+    uncompacted: Option<Page>,
     /// How many batches were ever flushed.
     batches_flushed: u64,
     /// Bytes written while the disk was full, since the last flush.
@@ -146,6 +149,7 @@ impl SimulatedIndex {
             rows: BTreeMap::new(),
             flushed: BTreeMap::new(),
             unflushed: VecDeque::new(),
+            uncompacted: None,
             batches_flushed: 0,
             buffered_bytes: 0,
             faults: IndexFaults::default(),
@@ -204,6 +208,7 @@ impl SimulatedIndex {
         let mut state = self.lock();
         state.corruption = Corruption::default();
         state.flushed.clear();
+        state.uncompacted.iter_mut().for_each(Vec::clear);
         state.unflushed.clear();
         state.rows.clear();
         state.batches_flushed = 0;
@@ -291,6 +296,21 @@ impl SimulatedIndex {
         self.lock().rows.clone()
     }
 
+    /// From now on, deleted and replaced rows are part of [`SimulatedIndex::stored_bytes`] until they are compacted.
+    pub fn keep_deleted_rows(&self) {
+        self.lock().uncompacted.get_or_insert_default();
+    }
+
+    /// The keys and values that are in its files, or will be.
+    pub fn stored_bytes(&self) -> Vec<u8> {
+        let state = self.lock();
+        let uncompacted = state.uncompacted.iter().flatten().map(|(key, value)| (key, value));
+        let rows = state.rows.iter().chain(&state.flushed).chain(uncompacted);
+        rows.flat_map(|(key, value)| [&key[..], &value[..]])
+            .collect::<Vec<_>>()
+            .concat()
+    }
+
     /// All rows that every crash keeps.
     pub fn durable_rows(&self) -> BTreeMap<Bytes, Bytes> {
         self.lock().flushed.clone()
@@ -312,6 +332,12 @@ impl State {
     fn flush(&mut self, batches: usize) {
         for batch in self.unflushed.drain(..batches) {
             memory::apply(&mut self.flushed, &batch);
+            if let Some(uncompacted) = &mut self.uncompacted {
+                uncompacted.extend(batch.changes.into_iter().map(|change| match change {
+                    Change::Put(key, value) | Change::DeleteRange(key, value) => (key, value),
+                    Change::Delete(key) => (key, Bytes::new()),
+                }));
+            }
         }
         self.batches_flushed += batches as u64;
         self.buffered_bytes = 0;
@@ -492,6 +518,14 @@ impl Index for Mounted {
             }
             self.state()?.flush_upto(written)
         })
+    }
+
+    fn compact(&self, ranges: &[Range<Bytes>]) -> io::Result<bool> {
+        self.flush()?;
+        if let Some(uncompacted) = &mut self.state()?.uncompacted {
+            uncompacted.retain(|(key, _)| !ranges.iter().any(|range| range.contains(key)));
+        }
+        Ok(true)
     }
 
     fn approximate_bytes(&self) -> u64 {

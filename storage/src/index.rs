@@ -4,7 +4,7 @@
 //! at least up to the last [`Index::flush`]. Calls are short and synchronous (memory, or a page of the block cache). Only `flush`
 //! waits for the disk, so callers don't use it before an acknowledgement.
 
-use std::io;
+use std::{io, ops::Range};
 
 use bytes::Bytes;
 
@@ -129,6 +129,24 @@ pub trait Index: Send + Sync + 'static {
     /// Those of [`Index::flush`].
     fn flush_async(&self) -> Fut<'_, io::Result<()>> {
         Box::pin(async move { self.flush() })
+    }
+
+    /// Flushes, and removes the deleted and replaced rows of these ascending ranges from the files. Blocks on the disk.
+    /// Returns `false` if a [`View`] prevents it. The default suits an index that keeps no such rows.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    fn compact(&self, _ranges: &[Range<Bytes>]) -> io::Result<bool> {
+        self.flush().map(|()| true)
+    }
+
+    /// Replaces the manifests and logs, which may quote keys that [`Index::compact`] has removed. Blocks all other
+    /// calls briefly. Returns `false` if a [`View`] or a full disk prevents it.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    fn rewrite_metadata(&self) -> io::Result<bool> {
+        Ok(true)
     }
 
     /// The approximate size in memory and on disk, in bytes, for metrics.

@@ -23,6 +23,7 @@ mod cold;
 mod compare;
 mod copy;
 mod cpu_timer;
+mod erasure;
 mod follower;
 #[path = "../../src/cli/bench/generator.rs"]
 mod generator;
@@ -82,6 +83,7 @@ const ALL: &[&str] = &[
     "restart",
     "replace",
     "copy",
+    "erasure",
     "slow-readers",
     "fan-out",
     "follow",
@@ -134,6 +136,7 @@ fn main() {
                 "restart" => restart::restart(100).await,
                 "replace" => replace::replace(1024, &spread).await,
                 "copy" => copy::copy(50).await,
+                "erasure" => erasure::appends_during_erasure(512, &spread).await,
                 "slow-readers" => slow_readers(8, 1024).await,
                 "fan-out" => fan_out(1000).await,
                 "follow" => reads::follow(10, 200).await,

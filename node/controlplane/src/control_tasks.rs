@@ -18,6 +18,11 @@ pub fn run_operations(operations: &Arc<Operations>) -> Task {
     Box::pin(operations.clone().run())
 }
 
+pub fn coordinate_erasures(operations: &Arc<Operations>) -> Task {
+    let operations = operations.clone();
+    Box::pin(async move { operations.erasures.run().await })
+}
+
 pub fn screen_join_requests(operations: &Arc<Operations>) -> Task {
     Box::pin(operations.clone().screen_join_requests())
 }

@@ -7,6 +7,7 @@
 //! | `POST operations`, `POST operations/check` | [`AdminRequest`] | [`Accepted`], [`Checked`] |
 //! | `POST operations/{number}/pause`, `resume`, `cancel` | | [`Accepted`] |
 //! | `GET scrub`, `POST scrub` | | [`ClusterScrub`] |
+//! | `GET erasure`, `POST erasure` | | [`Erasure`] |
 //! | `POST transfer-leader`, `trigger-snapshot`, `purge-log` | | [`Acknowledged`] |
 //! | `POST revoke-token` | [`RevokeToken`] | [`TokenRevoked`] |
 //! | `GET subscriptions` | | [`SubscriptionPage`] |
@@ -15,6 +16,8 @@
 //!
 //! A client may be older or newer than the server. So responses have defaults for the fields that earlier versions lack, and accept unknown
 //! fields and values. Requests are strict.
+
+mod erasure;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,6 +30,7 @@ pub use crate::cluster::roster::{AdminRequest, MoveReason, OperationState, Role,
 #[doc(hidden)]
 pub use crate::cluster::roster::AdminRequest as Order;
 
+pub use self::erasure::{Erasure, ErasurePhase, NameList, Remains};
 pub use crate::config::NodeRole;
 use crate::ids::{GroupId, MemberId, NodeId};
 pub use crate::replication::ScrubReport;

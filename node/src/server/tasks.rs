@@ -38,6 +38,7 @@ pub(super) fn spawn_all(
         spawn_until_shutdown(service, "revocations", tasks::follow_revocations(service));
     }
     spawn_until_shutdown(service, "operations", control_tasks::run_operations(operations));
+    spawn_until_shutdown(service, "erasure", control_tasks::coordinate_erasures(operations));
     spawn_until_shutdown(service, "buckets", tasks::finish_bucket_deletions(service));
     spawn_until_shutdown(service, "uploads", tasks::drop_stalled_uploads(service));
     spawn_until_shutdown(service, "forks", tasks::reconcile_forks(service));

@@ -21,7 +21,7 @@ use crate::one_history::{self, OneHistory};
 use crate::scenario::Loss;
 use crate::tenants::{self, Tenants};
 use crate::transport::SimTransport;
-use crate::{audit, costs, subscribers};
+use crate::{audit, costs, erasure, subscribers};
 
 mod backup_history;
 mod convergence;
@@ -105,6 +105,7 @@ pub(crate) struct Execution {
     pub(crate) loss: Option<Loss>,
     pub(crate) has_ledger: bool,
     pub(crate) has_tenants: bool,
+    pub(crate) has_eraser: bool,
     pub(crate) has_extended_readers: bool,
     pub(crate) has_subscribers: bool,
     pub(crate) checks_attempts: bool,
@@ -150,6 +151,7 @@ impl Execution {
         clients.extend(ledger);
         clients.push(self.spawn_auditor());
         let tenants = self.has_tenants.then(|| self.spawn_tenants());
+        let eraser = self.has_eraser.then(|| self.spawn_eraser());
         if self.has_extended_readers {
             clients.push(self.spawn_extended_readers(has_long_records));
         }
@@ -157,6 +159,7 @@ impl Execution {
         if self.inject_faults(nemeses, fault_phase).await
             && self.recover(clients, recovery_phase).await
             && self.finish(tenants, tenants::FINISHES_WITHIN).await
+            && self.finish(eraser, erasure::FINISHES_WITHIN).await
             && self.finish(subscribers, FINISHES_WITHIN + STOPS_WITHIN).await
             && self.check_the_end(&mut manager).await
         {
@@ -209,6 +212,11 @@ impl Execution {
         let transport = self.register(self.plain_transport().reporting_errors());
         let tenants = Tenants::new(self.cluster.clone(), transport);
         self.spawn_checked("tenants", tenants.run(self.state.clone()))
+    }
+
+    fn spawn_eraser(&self) -> JoinHandle<()> {
+        let run = erasure::run(self.cluster.clone(), self.transport(), self.state.clone());
+        self.spawn_checked("eraser", run)
     }
 
     fn spawn_extended_readers(&self, has_long_records: bool) -> JoinHandle<()> {

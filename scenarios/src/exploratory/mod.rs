@@ -18,6 +18,7 @@ mod degraded_operation;
 mod disk_rollback;
 mod disks;
 mod elections;
+mod erasure;
 mod expiry;
 mod extended_reads;
 mod extremes;
@@ -133,6 +134,7 @@ scenarios! {
         "journal compaction during power losses and Raft snapshot transfers";
     "joining" = retention::joining,
         "short appends are joined during trims, tiering, corruption and power losses";
+    "erasure" = erasure::erasure, "deleted data is erased during power losses, leader changes and moves of replicas";
     "election-power-loss" = |_| elections::election_power_loss(), "power loss during an election";
     "restart-within-a-lease" = |_| elections::restart_within_a_lease(),
         "followers restart while an isolated leader holds a read lease";

@@ -108,6 +108,8 @@ const ROUTES: &[(&str, Subject, Option<Right>, Variant)] = {
         ("POST /cluster/operations/999/pause", Node, Some(Operate), Plain),
         ("POST /cluster/operations/999/resume", Node, Some(Operate), Plain),
         ("POST /cluster/operations/999/cancel", Node, Some(Operate), Plain),
+        ("GET /cluster/erasure", Node, Some(Operate), Plain),
+        ("POST /cluster/erasure", Node, Some(Operate), Disruptive),
         ("POST /cluster/scrub", Node, Some(Operate), Disruptive),
         ("POST /cluster/transfer-leader", Node, Some(Operate), Disruptive),
         ("POST /cluster/trigger-snapshot", Node, Some(Operate), Disruptive),

@@ -30,6 +30,7 @@ mod damage;
 mod deployment;
 mod downtime;
 mod durability;
+mod erasure;
 mod exemptions;
 pub mod fault;
 mod forks;

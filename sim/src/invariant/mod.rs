@@ -25,6 +25,7 @@
 //! | [`readiness_accuracy`] | no request that some node could serve is lost to readiness |
 //! | [`mod@fair_share`] | a tenant within its share of a budget is served |
 //! | [`mod@garbage_collection_liveness`] | garbage is collected without a later deletion |
+//! | [`erasure_completeness`] | no disk or object contains deleted data after an erasure |
 //! | [`mod@no_fork_leaks`] | failed forks leave no state behind, at the end of a run |
 //! | [`mod@no_subscription_leaks`] | no watch, change or link outlives its subscription, at the end of a run |
 //! | [`mod@object_reference_integrity`] | every object is referenced, and every referenced object exists, at the end of a run |
@@ -40,6 +41,7 @@ pub mod chunk_readability;
 pub mod commit_durability;
 pub mod commit_immutability;
 pub(crate) mod compression_deferral;
+pub mod erasure_completeness;
 pub mod fair_share;
 pub mod flush_durability;
 pub mod garbage_collection_liveness;

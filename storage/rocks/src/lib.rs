@@ -7,6 +7,7 @@
 //! - On a full disk RocksDB rejects writes, and they are buffered in memory (`recent`). It resumes by itself when there is space, but
 //!   not after an exhausted quota: then it is reopened, and the writes that it lost are repeated (`replay`).
 
+mod erase;
 mod files;
 mod recent;
 mod replay;
@@ -14,7 +15,7 @@ mod view;
 
 use std::{
     io, mem,
-    ops::Deref,
+    ops::{Deref, Range},
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard,
@@ -297,7 +298,6 @@ impl RocksIndex {
         let reopened = open_db(&self.folder, &self.options)?;
         write_without_log(&reopened, writes.replay.batch())?;
         *db = Some(reopened);
-        tracing::info!("reopened the index after its disk quota was exhausted");
         Ok(true)
     }
 }
@@ -470,9 +470,33 @@ impl Index for RocksIndex {
 
     fn flush(&self) -> io::Result<()> {
         match self.flush_once() {
-            Err(error) if error.kind() == io::ErrorKind::QuotaExceeded && self.reopen()? => self.flush_once(),
+            Err(error) if error.kind() == io::ErrorKind::QuotaExceeded && self.reopen()? => {
+                tracing::info!("reopened the index after its disk quota was exhausted");
+                self.flush_once()
+            }
             flushed => flushed,
         }
+    }
+
+    fn compact(&self, ranges: &[Range<Bytes>]) -> io::Result<bool> {
+        // A view that is created later cannot see the rows that are deleted by now.
+        if Arc::strong_count(&*self.db()?) > 1 {
+            return Ok(false);
+        }
+        self.flush()?;
+        let db = Arc::clone(&*self.db()?);
+        erase::compact(&db, ranges)?;
+        // Fails if the compaction has stopped RocksDB.
+        self.flush().map(|()| true)
+    }
+
+    fn rewrite_metadata(&self) -> io::Result<bool> {
+        // Leaves little to flush while other calls wait.
+        self.flush()?;
+        if !self.reopen()? {
+            return Ok(false);
+        }
+        erase::remove_old_logs(&self.folder).map(|()| true)
     }
 
     fn approximate_bytes(&self) -> u64 {

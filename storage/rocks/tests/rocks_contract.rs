@@ -201,3 +201,33 @@ fn verification_finds_corruption_behind_the_block_cache() {
 fn open(folder: &Path) -> Arc<RocksIndex> {
     Arc::new(RocksIndex::open(folder, &Options::default()).unwrap())
 }
+
+#[test]
+fn compaction_and_new_metadata_remove_a_deleted_key_from_all_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let files_with_key = || {
+        let paths = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
+        let has_key = |path: &PathBuf| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains("secret");
+        paths.filter(has_key).collect::<Vec<_>>()
+    };
+    let (index, all) = (open(folder.path()), ["a".into().."z".into()]);
+    let (mut puts, mut deletion) = (Batch::default(), Batch::default());
+    puts.put("kept", "1");
+    puts.put("secret", "2");
+    deletion.delete("secret");
+    index.write(puts).unwrap();
+    index.flush().unwrap();
+    let view = index.view().unwrap();
+    index.write(deletion).unwrap();
+    assert!(!index.compact(&all).unwrap() && !index.rewrite_metadata().unwrap());
+
+    drop(view);
+    assert!(index.compact(&all).unwrap());
+    assert!(
+        !files_with_key().is_empty(),
+        "the manifest has the last key of the old table"
+    );
+    assert!(index.rewrite_metadata().unwrap());
+    assert_eq!(files_with_key(), Vec::<PathBuf>::new());
+    assert_eq!(index.scan(b"a", b"z", 9).unwrap(), [("kept".into(), "1".into())]);
+}

@@ -98,6 +98,18 @@ impl Journal {
         segment: u64,
         visit: &mut (dyn FnMut(RecoveredRecord) + Send),
     ) -> Result<(), JournalError> {
+        self.read_whole_segment(segment, visit).await.map(drop)
+    }
+
+    /// As [`Journal::read_segment`]. Returns whether all records were intact.
+    ///
+    /// # Errors
+    /// Those of [`Journal::read_segment`].
+    pub async fn read_whole_segment(
+        &self,
+        segment: u64,
+        visit: &mut (dyn FnMut(RecoveredRecord) + Send),
+    ) -> Result<bool, JournalError> {
         let shared = self.shared();
         let name = shared.segment_name(segment);
         let file = shared.file(Position::new(segment, 0)).await?;
@@ -108,7 +120,7 @@ impl Journal {
                 visit(recovered(segment, record));
             }
         }
-        Ok(())
+        Ok(scanner.is_complete)
     }
 
     /// Reads a record, and again if it seems damaged: a bit error may have occurred during the read.

@@ -3,6 +3,8 @@
 //! In this order each missing file is explained by a record. A file that is left behind by a crash in between is removed at the
 //! next start.
 
+use std::io;
+
 use tokio::sync::oneshot;
 
 use super::{
@@ -53,6 +55,19 @@ impl Journal {
         }
         let synced = shared.disk.sync_dir(&shared.folder).await;
         synced.context("sync the directory of", shared.segment_name(0))
+    }
+
+    /// Makes the removals of files durable, and returns how many freed segments still had one. Calls the disk.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub async fn sync_removals(&self) -> io::Result<usize> {
+        let shared = self.shared();
+        let freed = shared.state().checkpoint.freed.clone();
+        let names = shared.disk.list(&shared.folder).await?;
+        shared.disk.sync_dir(&shared.folder).await?;
+        let segments = names.iter().filter_map(|name| format::segment_of(name));
+        Ok(segments.filter(|id| freed.contains(*id)).count())
     }
 }
 

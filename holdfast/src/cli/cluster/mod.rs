@@ -7,8 +7,10 @@
 //! | `placement` | moves in progress, balance, and the settings that `set` changes |
 //! | `order` | warnings, confirmation and submission of operations |
 //! | `repeat` | requests for a state that the cluster already has |
+//! | `erase` | erasure of deleted data |
 //! | `scrub` | verification of all journals |
 
+mod erase;
 mod init;
 mod order;
 mod placement;
@@ -72,6 +74,13 @@ enum ClusterCommand {
     Status,
     /// Verify the journals of all nodes, and repair corrupt records. Exits with 1 if corruption remains or a node was not verified.
     Scrub,
+    /// Remove deleted, trimmed and expired data from all disks and objects, and list what remains. Waits for every
+    /// node; the erasure continues if the command is interrupted.
+    Erase {
+        /// Show the latest erasure instead of starting one.
+        #[arg(long)]
+        status: bool,
+    },
     /// Replace a node's lost data directory with its new, empty one, and rebuild it from its peers.
     Replace {
         /// The node's `server.node_id`.
@@ -200,6 +209,7 @@ async fn execute(
 ) -> Result<(), Failure> {
     let (order, confirmation) = match command {
         ClusterCommand::Status => return status::run(server, io).await,
+        ClusterCommand::Erase { status } => return erase::run(server, status, io).await,
         ClusterCommand::Scrub => return scrub::run(server, io).await,
         ClusterCommand::RotateWebhookKey => return rotate_webhook_key(server, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,

@@ -8,6 +8,7 @@ mod cluster;
 mod corruption;
 mod dataset;
 mod directory;
+mod erasure;
 #[cfg(target_os = "linux")]
 mod full_disk;
 mod gateway;

@@ -103,6 +103,8 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
         );
         let is_due = is_requested || Instant::now() >= next_round;
         if let Some(cluster) = worker.store.cluster() {
+            let store = worker.store.clone();
+            let _turn = store.backup_turn.lock().await;
             worker.step(cluster, is_due).await;
         }
         if is_due {

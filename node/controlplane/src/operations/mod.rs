@@ -11,12 +11,14 @@
 //! | `error` | why an operation is rejected |
 //! | `feasibility` | whether an operation can finish, and what it does to fault tolerance |
 //! | `health/` | the state of all nodes and groups, and the verdict on it |
+//! | `erasure/` | removal of deleted data from all disks and objects |
 //! | `restarts` | nodes that restart one after the other |
 //!
 //! Every node runs [`Operations::run`]. It follows the roster, and gives the groups that it leads the members that the roster names.
 //! The node that leads the roster's group also runs the planner, and notes when an operation has completed. So an operation goes on
 //! whichever node ends: the next leader finds in the logs how far each group has come.
 
+mod erasure;
 mod error;
 mod feasibility;
 mod following;
@@ -40,6 +42,7 @@ use net::rt::{self, Instant, Mutex};
 use net::serve::Shutdown;
 
 pub use crate::cluster::roster::{AdminRequest, AdminRequestError, MoveReason, OperationState};
+pub use erasure::{ErasureError, Erasures};
 pub use error::{AdminRequestRefused, Duty, Infeasible, RosterError};
 pub use health::{ClusterHealth, answer_health};
 pub use restarts::{RestartCheck, RestartCheckError};
@@ -65,6 +68,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Operations on the cluster, as one node sees them.
 pub struct Operations {
+    pub erasures: Erasures,
     service: Arc<Service>,
     clock: Arc<dyn Clock>,
     store: RosterStore,
@@ -108,6 +112,7 @@ struct Progress {
 impl Operations {
     pub fn new(service: Arc<Service>, clock: Arc<dyn Clock>) -> Self {
         Self {
+            erasures: Erasures::new(service.clone()),
             store: RosterStore::new(service.clone()),
             service,
             clock,

@@ -70,6 +70,7 @@ pub(crate) async fn run_worker(service: Arc<Service>, store: Arc<Store>, mut rng
             // Compaction is due as often as garbage collection.
             let rewrites = collector.is_due(&service);
             let moved = async {
+                let _turn = store.tiering_turn.lock().await;
                 more |= round.run().await?;
                 if rewrites {
                     round.compact().await?;
@@ -141,7 +142,7 @@ impl GroupRound<'_> {
 
     /// Waits until all earlier commands about objects have been applied here, from this leader or another. Bytes looked
     /// up sooner may be in an object already, and would be packed a second time in other runs.
-    async fn catch_up(&self) -> Result<(), TieringError> {
+    pub(super) async fn catch_up(&self) -> Result<(), TieringError> {
         self.resolve_doubtful().await?;
         let leaders = &self.service.leaders;
         leaders.barrier(self.group, Instant::now() + DEADLINE).await?;

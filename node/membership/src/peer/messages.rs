@@ -105,6 +105,8 @@ messages! {
     Fitness = 0x4f, Ordinary, "one byte, 1 to probe the object store first" => "JSON, see `service::fitness`";
     /// Asks whether the receiver's object store has a mark.
     FindMark = 0x50, Ordinary, "a `Mark` or null, as JSON" => "JSON, see `service::store_check`";
+    /// Starts a step of an erasure, or asks for its state.
+    Erase = 0x5c, Ordinary, "`Step` as JSON" => "`StepState` as JSON";
     /// A piece of a Raft snapshot.
     SnapshotPiece = 0x81, Bulk, "`Piece` and its bytes" => "`PieceReply`";
     /// Asks which bytes of a Raft snapshot the receiver already has.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::bucket::BucketOp;
+use super::clip::Clip;
 use super::close_reason::CloseReason;
 use super::etag::Condition;
 use super::fork::{CommitFork, ForkOp, Token};
@@ -175,6 +176,8 @@ pub enum Op {
     KeepAlive,
     /// Close it as abandoned, if its idle timeout has passed.
     CloseIdle,
+    /// Clip chunks of different streams. The command's stream is [`Tiered::placeholder_stream`].
+    Clip(Vec<Clip>),
 }
 
 /// `PATCH`. The sender computes the new policy and its marks from the stream's row. The command is refused if the stream
@@ -351,9 +354,10 @@ impl Command {
             | Op::SetRetention(_)
             | Op::WakeEvent => group == group_of(&self.stream, groups),
             Op::Subscription(op) => op.belongs_to(group, groups),
-            Op::Bucket(BucketOp::Seal { .. } | BucketOp::Fence { .. }) | Op::Tiered(_) | Op::StartHistory { .. } => {
-                group.0 < groups
-            }
+            Op::Bucket(BucketOp::Seal { .. } | BucketOp::Fence { .. })
+            | Op::Tiered(_)
+            | Op::Clip(_)
+            | Op::StartHistory { .. } => group.0 < groups,
             Op::Bucket(_) => group == REGISTRY_GROUP,
         }
     }
@@ -375,6 +379,7 @@ impl Command {
             | Op::Bucket(_)
             | Op::Fork(_)
             | Op::Tiered(_)
+            | Op::Clip(_)
             | Op::EvictProducer(_)
             | Op::StartHistory { .. }
             | Op::SetRetention(_)

@@ -87,6 +87,7 @@ impl Command {
         match &self.op {
             _ if self.frame_lens().iter().any(Option::is_some) => VERSION_STORAGE,
             Op::Subscription(op) => op.log_format(),
+            Op::Clip(_) => VERSION_STORAGE,
             Op::WakeEvent => VERSION_SUBSCRIPTIONS,
             op if self.options.lifecycle.records_snapshot && !matches!(op, Op::Snapshot(_)) => VERSION_STORAGE,
             Op::SequencedCreate(create) if matches!(create.kind, CreateKind::StreamAt(..)) => VERSION_STORAGE,

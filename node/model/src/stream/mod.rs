@@ -23,6 +23,7 @@
 //! | `fork`, `fork_apply` | forks: streams that begin with bytes of another stream, in any group |
 //! | `subscription` | subscriptions: cursors, wakes and leases; watches and their outbox |
 //! | `reconcile` | repairing references between groups that were restored from different moments |
+//! | `clip` | removing the trimmed beginning of a chunk |
 //! | `tiered` | moving cold data to the object store |
 //! | `plan` | which bytes answer a read |
 //! | `image` | all rows of a group, for Raft snapshots |
@@ -31,6 +32,7 @@
 
 mod apply;
 mod bucket;
+mod clip;
 mod close_reason;
 mod command;
 mod content_type;
@@ -66,6 +68,7 @@ pub use apply::{LogPosition, RowChange, StateRead, StoredBody, Transition, apply
 pub use bucket::{
     BucketChange, BucketOp, BucketOutcome, BucketRefusal, BucketRow, BucketStateRead, BucketTransition, apply_bucket,
 };
+pub use clip::Clip;
 pub use close_reason::CloseReason;
 pub use command::{
     Append, Command, Create, CreateKind, Delete, EvictProducer, ExternalBody, LifecycleOptions, NEW_INCARNATION, Op,

@@ -72,6 +72,23 @@ impl StreamName {
         Self::reserved("keys")
     }
 
+    /// The stream that holds the progress of the latest erasure.
+    #[must_use]
+    pub fn erasure() -> Self {
+        Self::reserved("erasure")
+    }
+
+    /// The streams that hold state of the cluster itself.
+    #[must_use]
+    pub fn registers() -> [Self; 4] {
+        [
+            Self::roster(),
+            Self::webhook_keys(),
+            Self::revocations(),
+            Self::erasure(),
+        ]
+    }
+
     /// A name that belongs to the cluster itself: `__ds/{name}`.
     #[must_use]
     pub fn reserved(name: &str) -> Self {

@@ -43,7 +43,7 @@ pub use class::{is_conflict, shared_duration};
 pub use problem::{ConfigProblem, Location};
 pub use setting::SECRET_FILE_PREFIX;
 pub use settings::{
-    Access, Cache, Cluster, Cold, Http, Index, Journal, Log, Raft, S3, Server, Subscriptions, Tls, Traces,
+    Access, Cache, Cluster, Cold, Erasure, Http, Index, Journal, Log, Raft, S3, Server, Subscriptions, Tls, Traces,
 };
 pub use unit::{parse_size, parse_time};
 pub use ursula::VARIABLE_PREFIXES as URSULA_PREFIXES;
@@ -85,6 +85,8 @@ pub struct Config {
     pub http: Http,
     /// Webhook and pull-wake subscriptions.
     pub subscriptions: Subscriptions,
+    /// Removal of deleted data from disks and objects.
+    pub erasure: Erasure,
     /// Elections, replication and log compaction.
     pub raft: Raft,
     /// The log on disk.
@@ -113,6 +115,7 @@ impl Default for Config {
             access: Access::default(),
             http: Http::default(),
             subscriptions: Subscriptions::default(),
+            erasure: Erasure::default(),
             raft: Raft::default(),
             journal: Journal::default(),
             index: Index::default(),

@@ -297,6 +297,12 @@ settings! {
         max_deliveries_per_host: u64 = 2048, Number(2..=1_000_000), Local;
     }
 
+    /// Removal of deleted data from disks and objects.
+    erasure: Erasure {
+        /// How often `holdfast cluster erase` runs automatically. 0s disables it.
+        every: Duration = Duration::ZERO, Time(Duration::ZERO..=days(365)), Rolling;
+    }
+
     /// Elections, replication and log compaction.
     raft: Raft {
         /// Heartbeat interval of an idle leader. A shorter interval allows faster failover, but its overhead grows with the

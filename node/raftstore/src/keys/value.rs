@@ -263,6 +263,20 @@ impl Chunk {
         inside.chain(self.ends.then_some(end))
     }
 
+    /// The last `len` bytes of a chunk that is not joined. The caller sets their location and checksum.
+    #[must_use]
+    pub fn suffix(&self, len: u32) -> Self {
+        let skipped = self.len - len;
+        let dropped = self.cuts.partition_point(|cut| *cut <= skipped);
+        Self {
+            len,
+            cuts: self.cuts[dropped..].iter().map(|cut| cut - skipped).collect(),
+            times: self.part_times().skip(dropped).collect(),
+            checksums: Vec::new(),
+            ..*self
+        }
+    }
+
     /// The commit time of each part between its cuts, in Unix milliseconds: one for each of [`Chunk::append_ends`], and one more if
     /// the last append continues in the next chunk.
     pub fn part_times(&self) -> impl Iterator<Item = Option<u64>> + '_ {

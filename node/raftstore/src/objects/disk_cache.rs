@@ -16,7 +16,7 @@ use tokio::sync::{OnceCell, Semaphore};
 use super::run::StoredRun;
 
 /// The directory, and the file in it.
-const FOLDER: &str = "cold-cache";
+pub(crate) const FOLDER: &str = "cold-cache";
 const NAME: &str = "cold-cache/blocks";
 
 /// Bytes that may wait in memory to be written. On a slow disk, further runs are not cached.

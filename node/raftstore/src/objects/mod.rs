@@ -52,6 +52,7 @@ pub use audit::{Audit, ObjectAudit, RestorablePeriod};
 pub use blocking::Blocking;
 pub use calls::Put;
 pub use claim::Owner;
+pub(crate) use disk_cache::FOLDER as DISK_CACHE_FOLDER;
 pub use envelope::{BadObject, Kind};
 pub use error::{ColdReadError, StoreError};
 pub use garbage_report::{GarbageReport, ToDelete, ToRewrite, first_listed};

@@ -140,6 +140,10 @@ traffic! {
 pub struct Store {
     pub(crate) backend: Arc<dyn ColdStore>,
     pub options: Options,
+    /// Held from the lookup of chunks until their new object is committed.
+    pub tiering_turn: tokio::sync::Mutex<()>,
+    /// Held during a round of the backup.
+    pub backup_turn: tokio::sync::Mutex<()>,
     state: Mutex<State>,
     /// Permits for calls that read.
     read_permits: Semaphore,
@@ -188,6 +192,8 @@ impl Store {
             state: Mutex::new(state),
             read_permits: Semaphore::new(READS_MAX),
             decode_permits: Semaphore::new(DECODES_MAX),
+            tiering_turn: tokio::sync::Mutex::default(),
+            backup_turn: tokio::sync::Mutex::default(),
             on_disk: None,
             traffic: Traffic::default(),
             is_verified: AtomicBool::new(true),

@@ -6,6 +6,7 @@
 //!
 //! | layer | modules | what they do |
 //! |---|---|---|
+//! | erasure | `erasure/` | removes deleted data from the replicas and the disk |
 //! | start | `start`, `replay`, `recall`, `survey`, `copies`, `discard` | opens and starts the groups; limits what a start reads; leaves an object store that is no longer configured; reads, repairs from and discards the replicas of stopped nodes |
 //! | all groups | `groups/` | [`Groups`], which the rest of the node calls |
 //! | tasks | `leadership/`, `membership/`, `placement/`, `maintenance/`, `repair/`, `divergence/` | heartbeats and elections; membership changes; arrival and release of replicas; flushes, purges, compaction and expiry; repair of corrupt bytes; detection of diverged replicas |
@@ -38,6 +39,7 @@ mod cluster_info;
 mod copies;
 mod discard;
 mod divergence;
+mod erasure;
 mod error;
 mod fatal;
 mod group;
@@ -69,6 +71,9 @@ pub use cluster_info::{ClusterInfo, NoCluster};
 pub use copies::Copies;
 pub use discard::discard_replicas;
 pub use divergence::comparison::DivergedReplica;
+pub use erasure::rows::TrimmedStream;
+pub use erasure::segments::SegmentSummaries;
+pub use erasure::wait::{ErasureWait, ErasureWaiter, paced};
 pub use error::{GroupError, ReadIndexError, StartError};
 pub use group::Leader;
 pub use group::locality::{LocalEpoch, LocalRead};

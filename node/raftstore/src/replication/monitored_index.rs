@@ -1,6 +1,7 @@
 //! Detection of index corruption: whichever operation meets it, the node records it.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -106,6 +107,14 @@ impl Index for Monitored<Arc<dyn Index>> {
 
     fn flush_async(&self) -> Fut<'_, io::Result<()>> {
         Box::pin(async { self.health.observe(self.inner.flush_async().await) })
+    }
+
+    fn compact(&self, ranges: &[Range<Bytes>]) -> io::Result<bool> {
+        self.health.observe(self.inner.compact(ranges))
+    }
+
+    fn rewrite_metadata(&self) -> io::Result<bool> {
+        self.health.observe(self.inner.rewrite_metadata())
     }
 
     fn approximate_bytes(&self) -> u64 {

@@ -184,12 +184,17 @@ async fn purge_applied(machine: &StateMachine) -> io::Result<()> {
     synced.map(drop).map_err(io::Error::other)
 }
 
+/// The names that the directory of the local cold store may get after a migration.
+pub(super) fn retired_directories() -> impl Iterator<Item = String> {
+    let numbered = (2..=RETIRED_MAX).map(|number| format!("{LOCAL_COLD}.recalled.{number}"));
+    std::iter::once(format!("{LOCAL_COLD}.recalled")).chain(numbered)
+}
+
 /// Renames the directory of the local cold store, if there is one. Its objects are kept for replicas that an earlier version built from
 /// the log.
 async fn retire_directory(disk: Arc<dyn Disk>) -> io::Result<()> {
     let renaming = rt::offload(async move {
-        let numbered = (2..=RETIRED_MAX).map(|number| format!("{LOCAL_COLD}.recalled.{number}"));
-        for name in std::iter::once(format!("{LOCAL_COLD}.recalled")).chain(numbered) {
+        for name in retired_directories() {
             match disk.rename(LOCAL_COLD, &name).await {
                 Ok(()) => {
                     tracing::info!(

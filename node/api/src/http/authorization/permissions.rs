@@ -5,7 +5,7 @@ use http::{Method, request::Parts};
 use super::super::{
     headers::STREAM_IDLE_TIMEOUT,
     request::{ApiRequest, BucketRequest, SnapshotRequest, SubscriptionRequest},
-    routes::AdminEndpoint,
+    routes::{AdminEndpoint, ClusterPath},
 };
 use crate::{
     access::{Grant, MissingPermission, Policy, Right, Target},
@@ -146,6 +146,8 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             | AdminEndpoint::ReadyServing
             | AdminEndpoint::OpenApi => return None,
         },
+        // The report names streams.
+        ApiRequest::Cluster(ClusterPath::Erasure) => (Right::Operate, Target::Any),
         ApiRequest::Cluster(_) if method == Method::POST => (Right::Operate, Target::Any),
         ApiRequest::Cluster(_) | ApiRequest::ListSubscriptions(_) => (Right::Metrics, Target::Any),
         // The response lists only the buckets that the token may read.

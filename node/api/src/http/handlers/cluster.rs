@@ -19,8 +19,9 @@ use crate::{
         response::{self, HttpResult},
         routes::ClusterPath,
     },
-    operations::{AdminRequestError, AdminRequestRefused},
+    operations::{AdminRequestError, AdminRequestRefused, ErasureError},
     replication::Unavailable,
+    service::WriteError,
 };
 
 /// Longest order, in bytes.
@@ -50,6 +51,11 @@ pub(super) async fn cluster(
             let warnings = operations.preview(&order).await.map_err(refused)?;
             json!(Checked { warnings })
         }
+        ClusterPath::Erasure if head.method == Method::POST => {
+            let erasure = Box::pin(operations.erasures.request()).await.map_err(erasure_failed)?;
+            return Ok(response::json(StatusCode::ACCEPTED, &json!(erasure)));
+        }
+        ClusterPath::Erasure => json!(operations.erasures.status().await.map_err(erasure_failed)?),
         ClusterPath::Scrub => {
             let start = head.method == Method::POST;
             let nodes = cx.node.scrubs.of_cluster(start).await;
@@ -121,6 +127,15 @@ fn not_backed_up(error: BackupNowError) -> ApiError {
         BackupNowError::Disabled | BackupNowError::Unsupported(_) => ErrorCode::AdminRequestRefused,
         BackupNowError::NoLeader(_) => ErrorCode::NoLeader,
         BackupNowError::Incomplete(_) => ErrorCode::ColdUnreachable,
+    };
+    code.with_message(error.to_string())
+}
+
+fn erasure_failed(error: ErasureError) -> ApiError {
+    let code = match error {
+        ErasureError::UpgradeUnfinished(_) => ErrorCode::UpgradeUnfinished,
+        ErasureError::Write(WriteError::Unknown { .. }) => ErrorCode::OutcomeUnknown,
+        _ => ErrorCode::NoLeader,
     };
     code.with_message(error.to_string())
 }

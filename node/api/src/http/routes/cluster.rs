@@ -20,6 +20,8 @@ pub(in crate::http) enum ClusterPath {
     Operation(u64),
     /// `/cluster/operations/{number}/pause`, `resume` and `cancel`
     SetState(u64, OperationState),
+    /// `/cluster/erasure`
+    Erasure,
     /// `/cluster/scrub`
     Scrub,
     /// `/cluster/revoke-token`
@@ -52,6 +54,7 @@ impl ClusterPath {
                 };
                 Self::SetState(number.parse().ok()?, state)
             }
+            ["erasure"] => Self::Erasure,
             ["scrub"] => Self::Scrub,
             ["revoke-token"] => Self::RevokeToken,
             ["backup"] => Self::Backup,
@@ -67,8 +70,8 @@ impl ClusterPath {
         let reads = *method == Method::GET || *method == Method::HEAD;
         let posts = *method == Method::POST;
         match self {
-            Self::Operations | Self::Scrub if reads || posts => Ok(()),
-            Self::Operations | Self::Scrub => Err(not_allowed("GET, HEAD, POST, OPTIONS")),
+            Self::Operations | Self::Scrub | Self::Erasure if reads || posts => Ok(()),
+            Self::Operations | Self::Scrub | Self::Erasure => Err(not_allowed("GET, HEAD, POST, OPTIONS")),
             Self::Nodes | Self::Operation(_) if reads => Ok(()),
             Self::Nodes | Self::Operation(_) => Err(not_allowed("GET, HEAD, OPTIONS")),
             _ if posts => Ok(()),

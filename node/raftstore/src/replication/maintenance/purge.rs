@@ -34,7 +34,8 @@ impl Group {
         let flushed_next = next_index(self.machine.state().flushed.applied);
         let by_entries = flushed_next.checked_sub(self.keep_entries + 1);
         let first = self.machine.log.state().first;
-        let by_entries = by_entries.filter(|upto| *upto >= first);
+        let erased = self.machine.retention.erased_below().min(flushed_next).checked_sub(1);
+        let by_entries = by_entries.max(erased).filter(|upto| *upto >= first);
         let not_kept = usage.first_kept(self.keep_bytes).and_then(last_before).max(by_entries);
         let not_kept = not_kept.and_then(|upto| self.machine.last_not_retained(upto));
         // A purge that waits for a follower keeps its target, or a follower that always lags would never pass it.

@@ -43,7 +43,7 @@ pub struct TierSizes {
 }
 
 impl GroupView {
-    /// Up to `count` streams that exceed a limit at the time `now_ms`. Old ones come first. The roster and the webhook keys are never
+    /// Up to `count` streams that exceed a limit at the time `now_ms`. Old ones come first. Registers are never
     /// among them: they must be readable while the object store is not.
     ///
     /// # Errors
@@ -52,10 +52,11 @@ impl GroupView {
         let first = self.machine.state().live_segments().next();
         let kept = first.map_or(0, |segment| self.machine.journal_bytes_from(segment));
         let mut state = self.machine.state();
-        let roster = self.machine.row(&mut state, &StreamName::roster())?;
-        let keys = self.machine.row(&mut state, &StreamName::webhook_keys())?;
-        let reserved = [roster, keys].map(|row| row.map(|row| row.incarnation));
-        let may_move = |incarnation: &u64| !reserved.contains(&Some(*incarnation));
+        let mut reserved = Vec::new();
+        for name in StreamName::registers() {
+            reserved.extend(self.machine.row(&mut state, &name)?.map(|row| row.incarnation));
+        }
+        let may_move = |incarnation: &u64| !reserved.contains(incarnation);
         let older = |before_ms| state.tiers.older(before_ms).filter(may_move).take(count);
         if state.hot_bytes() > limits.group_bytes || kept > limits.journal_bytes {
             return Ok(older(u64::MAX).collect());

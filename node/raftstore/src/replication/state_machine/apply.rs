@@ -9,6 +9,7 @@ use std::sync::Arc;
 use net::rt::Quantum;
 
 use super::changes::{ChangedStream, Changes};
+use super::clip::apply_clip;
 use super::tiering::apply_tiered;
 use super::{GroupState, StateMachine};
 use crate::keys::{Location, ObjectLocation};
@@ -61,7 +62,7 @@ impl StateMachine {
                     state.unflushed_bytes += envelope.body.len();
                     let command = Command::decode_up_to(self.limits.log_format, &envelope.meta, envelope.body.clone())?;
                     has_only_appends &= matches!(command.op, Op::Append(_)) && !command.stream.is_reserved();
-                    if matches!(command.op, Op::Tiered(_) | Op::EvictProducer(_)) {
+                    if matches!(command.op, Op::Tiered(_) | Op::Clip(_) | Op::EvictProducer(_)) {
                         // These read rows that entries of this very batch may have changed.
                         changed.extend(self.write(state, std::mem::replace(&mut changes, Changes::new(rows)))?);
                     }
@@ -138,6 +139,11 @@ impl StateMachine {
                 apply_tiered(state, changes, tiered)?;
             }
             return Ok(Outcome::Tiered { is_valid });
+        }
+        if let Op::Clip(clips) = &command.op {
+            state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
+            clips.iter().try_for_each(|clip| apply_clip(state, changes, clip))?;
+            return Ok(Outcome::Tiered { is_valid: true });
         }
         if let Op::StartHistory { restores } = command.op {
             state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);

@@ -9,6 +9,7 @@
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
 //! | `short_appends`, `rewrites` | the candidates for joining; conflicts between writers of chunk rows |
+//! | `clip` | removing the trimmed beginning of a chunk |
 //! | `release_mark` | whether the replica was released |
 //! | `digests` | recent digests of the state, to compare replicas |
 //! | `retention`, `keep_log` | what keeps log entries from being purged |
@@ -22,6 +23,7 @@ pub(super) mod apply;
 pub(super) mod backlog;
 pub(super) mod buckets;
 pub(super) mod changes;
+mod clip;
 pub(super) mod digests;
 pub(super) mod forks;
 pub(super) mod garbage;

@@ -29,6 +29,8 @@ pub(crate) struct LogRetention {
     first_sent: Arc<AtomicU64>,
     /// The first entry that the backup lacks; `u64::MAX`: no backup needs this log.
     backup_from: AtomicU64,
+    /// An erasure waits for the purge of the entries before this one.
+    erased_below: AtomicU64,
 }
 
 /// Snapshots that are being sent.
@@ -55,6 +57,7 @@ impl LogRetention {
             bytes_max,
             first_sent: Arc::default(),
             backup_from: AtomicU64::new(u64::MAX),
+            erased_below: AtomicU64::new(0),
         }
     }
 
@@ -66,6 +69,16 @@ impl LogRetention {
     /// Sends followers no entry before this one any more.
     pub(crate) fn stop_sending_below(&self, entry: u64) {
         self.first_sent.fetch_max(entry, Ordering::Relaxed);
+    }
+
+    /// Exempts the entries before this one from `raft.keep_entries`.
+    pub(crate) fn erase_below(&self, entry: u64) {
+        self.erased_below.fetch_max(entry, Ordering::Relaxed);
+    }
+
+    /// The highest argument of [`LogRetention::erase_below`].
+    pub(crate) fn erased_below(&self) -> u64 {
+        self.erased_below.load(Ordering::Relaxed)
     }
 
     /// `raft.hold_bytes`.

@@ -25,7 +25,14 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
     let mut objects = vec![tiered.object];
     for run in &tiered.runs {
         state.rewrites.record(run.incarnation);
-        let replaced = replaced_chunks(state, rows, run)?;
+        let mut replaced = replaced_chunks(state, rows, run)?;
+        for (end, chunk) in &mut replaced {
+            state.release(chunk, &mut changes.segments, &mut objects);
+            // An erasure rewrites a run without its trimmed beginning.
+            if end.0 - run.start.0 < u64::from(chunk.len) {
+                *chunk = chunk.suffix((end.0 - run.start.0) as u32);
+            }
+        }
         let Some(((_, first), (last_end, last))) = replaced.first().zip(replaced.last()) else {
             continue;
         };
@@ -38,7 +45,6 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
         }
         let mut cuts = Vec::new();
         for (end, chunk) in &replaced {
-            state.release(chunk, &mut changes.segments, &mut objects);
             let ends = chunk.append_ends(*end).filter(|cut| *cut < run.end());
             cuts.extend(ends.map(|cut| (cut.0 - run.start.0) as u32));
         }
@@ -90,7 +96,10 @@ fn replaced_chunks(state: &mut GroupState, rows: Rows<'_>, run: &TieredRun) -> i
         rows.split_joined(state, run.incarnation, run.end())?;
         chunks = scan()?;
     }
-    if chunks.first().is_some_and(begins_earlier) {
+    if chunks
+        .first()
+        .is_some_and(|first| begins_earlier(first) && first.1.location.in_journal().is_some())
+    {
         return Err(io::Error::other(format!(
             "a tiered run of incarnation {} begins at {:?}, inside a local chunk",
             run.incarnation, run.start

@@ -1,0 +1,106 @@
+//! `holdfast cluster erase`: requests an erasure, waits for it, and prints what remains.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use http::Request;
+use net::rt;
+use node::admin_api::{Erasure, ErasurePhase, NameList};
+
+use super::{POLL_INTERVAL, get, parse, print_json, printable, retry, show, url};
+use crate::cli::{IoStreams, client::Server, failure::Failure};
+
+pub(super) async fn run(server: &Server, only_status: bool, io: &mut IoStreams) -> Result<(), Failure> {
+    let target = url(server, "erasure")?;
+    let request = || {
+        if only_status {
+            Request::get(&target)
+        } else {
+            Request::post(&target)
+        }
+    };
+    let response = retry::call(server, request, io).await;
+    let mut body = response.map_err(|failure| failure.of_new_route("erasure"))?.into_body();
+    let mut erasure: Erasure = parse(&body)?;
+    let (number, mut shown) = (erasure.requested, String::new());
+    while !only_status && !erasure.completes(number) {
+        rt::sleep(POLL_INTERVAL).await;
+        let line = match get(server, "erasure").await {
+            Ok(response) => {
+                (erasure, body) = (parse(&response)?, response);
+                progress(&erasure)
+            }
+            Err(failure) if failure.is_unreachable() || failure.is_transient() => {
+                Some(format!("holdfast: {failure}; retrying"))
+            }
+            Err(failure) => return Err(failure),
+        };
+        if let Some(line) = line {
+            show(server, line, &mut shown, io)?;
+        }
+    }
+    if server.json {
+        return print_json(&body, io);
+    }
+    report(&erasure).iter().try_for_each(|line| io.print(printable(line)))
+}
+
+fn progress(erasure: &Erasure) -> Option<String> {
+    let activity = match erasure.phase? {
+        ErasurePhase::Deletions | ErasurePhase::References => "finishing deletions",
+        ErasurePhase::Replicas => "purging logs",
+        ErasurePhase::Objects | ErasurePhase::CatchUp => "rewriting objects",
+        ErasurePhase::Garbage => "deleting obsolete objects and backup files",
+        ErasurePhase::Disks => "rewriting journals and indexes",
+        ErasurePhase::Unknown => "in progress",
+    };
+    let line = format!("erasure {}: {activity}", erasure.number);
+    Some(
+        erasure
+            .waiting
+            .iter()
+            .fold(line, |line, reason| format!("{line}; {}", printable(reason))),
+    )
+}
+
+fn report(erasure: &Erasure) -> Vec<String> {
+    let time = |ms| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms));
+    let mut lines = vec![
+        erasure
+            .erased_before_ms
+            .map_or("no erasure has completed".into(), |ms| {
+                format!("erased the data that was deleted before {}", time(ms))
+            }),
+    ];
+    lines.extend(progress(erasure));
+    if !erasure.completes(1) {
+        return lines;
+    }
+    let nodes: Vec<_> = erasure.confirmed.iter().map(ToString::to_string).collect();
+    lines.push(format!("confirmed by nodes: {}", nodes.join(", ")));
+    let remains = &erasure.remains;
+    let mut left = listed(&remains.fork_sources, "data that forks use, in stream");
+    left.extend(listed(&remains.subscriptions, "stream names, in subscription"));
+    left.extend(
+        remains
+            .backup_until_ms
+            .map(|ms| format!("backups, until about {}", time(ms))),
+    );
+    if remains.disabled_backup {
+        left.push("the files of a disabled backup, below `record/` in the object store; delete them manually".into());
+    }
+    let directories = remains.directories.iter();
+    left.extend(directories.map(|(node, name)| format!("directory `{name}` on node {node}; delete it manually")));
+    if remains.object_versions {
+        left.push("noncurrent object versions and incomplete uploads, if the S3 bucket keeps them".into());
+    }
+    lines.extend(left.iter().map(|what| format!("remains: {what}")));
+    lines
+}
+
+fn listed(list: &NameList, what: &str) -> Vec<String> {
+    let mut lines: Vec<_> = list.names.iter().map(|name| format!("{what} {name}")).collect();
+    if let Some(last) = lines.last_mut().filter(|_| list.count > list.names.len()) {
+        *last += &format!(", and {} more", list.count - list.names.len());
+    }
+    lines
+}

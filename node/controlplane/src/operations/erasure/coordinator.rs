@@ -1,0 +1,264 @@
+//! The coordinator of erasures: the leader of the record's group. Its successor resumes at the recorded phase.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use net::rt::{self, Instant};
+
+use super::record::{ErasureError, Record};
+use super::steps::{Confirmation, Step, is_per_group, next_phase};
+use super::worker::{StepState, Worker};
+use crate::admin_api::{Erasure, ErasurePhase};
+use crate::ids::{GroupId, MemberId};
+use crate::operations::store::RosterStore;
+use crate::peer::{Message, NotExecuted};
+use crate::replication::Leader;
+use crate::service::{Service, log_format};
+use crate::stream::{LOG_FORMAT_STORAGE, StreamName, group_of};
+
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often changed reasons for waiting are recorded, and how many of them.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+const REASONS_MAX: usize = 8;
+
+/// The pause after an erasure, in which clients read its report.
+const REPORT_LIFETIME_MIN: Duration = Duration::from_secs(2);
+
+/// Who performs a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Assignee {
+    LeaderOf(GroupId),
+    Member(MemberId),
+}
+
+type Confirmations = BTreeMap<Assignee, Confirmation>;
+
+/// The erasures of a cluster, as one node takes part in them.
+pub struct Erasures {
+    service: Arc<Service>,
+    worker: Arc<Worker>,
+}
+
+impl Erasures {
+    pub(crate) fn new(service: Arc<Service>) -> Self {
+        let worker = Arc::new(Worker::new(service.clone()));
+        Self { service, worker }
+    }
+
+    /// The latest erasure.
+    pub async fn status(&self) -> Result<Erasure, ErasureError> {
+        Ok(Record::read(&self.service).await?.erasure)
+    }
+
+    /// Requests an erasure. It follows the running one, which may have missed the caller's deletions.
+    pub async fn request(&self) -> Result<Erasure, ErasureError> {
+        log_format::wait_for(&self.service.membership, LOG_FORMAT_STORAGE).await?;
+        let request = |record: &mut Record| record.erasure.requested = record.erasure.number + 1;
+        Ok(Record::update(&self.service, request).await?.erasure)
+    }
+
+    /// Handles [`Message::Erase`].
+    pub fn answer(&self, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
+        let state = serde_json::from_slice(payload).and_then(|step| serde_json::to_vec(&self.worker.poll(step)));
+        Ok(vec![state.map_err(|error| NotExecuted(error.to_string()))?.into()])
+    }
+
+    /// Coordinates erasures whenever this node leads the record's group.
+    pub(crate) async fn run(&self) {
+        let mut cached = None;
+        loop {
+            self.service.groups.ticks().wait(IDLE_INTERVAL).await;
+            if self.is_coordinator() && self.has_work(&mut cached).await {
+                if let Err(error) = self.coordinate().await {
+                    tracing::debug!(%error, "erasure interrupted; retrying");
+                }
+                rt::sleep(REPORT_LIFETIME_MIN).await;
+            }
+        }
+    }
+
+    fn group(&self) -> GroupId {
+        group_of(&StreamName::erasure(), self.service.groups.count())
+    }
+
+    fn is_coordinator(&self) -> bool {
+        self.service.groups.leader(self.group()) == Leader::ThisNode
+            && self.service.membership.log_format() >= LOG_FORMAT_STORAGE
+    }
+
+    fn is_due(&self, record: &Record) -> bool {
+        let groups = &self.service.groups;
+        record.is_due(
+            groups.wall_clock_ms(),
+            self.service.config.erasure.every,
+            groups.restores(),
+        )
+    }
+
+    /// `cached` is the record with the tail of its stream, so that an idle cluster sends no requests.
+    async fn has_work(&self, cached: &mut Option<(u64, Record)>) -> bool {
+        let Ok(Some(row)) = self.service.groups.view(self.group()).row(&StreamName::erasure()) else {
+            return self.is_due(&Record::default());
+        };
+        if cached.as_ref().is_none_or(|(tail, _)| *tail != row.tail.0) {
+            *cached = Record::read(&self.service)
+                .await
+                .ok()
+                .map(|record| (row.tail.0, record));
+        }
+        cached
+            .as_ref()
+            .is_some_and(|(_, record)| record.erasure.phase.is_some() || self.is_due(record))
+    }
+
+    /// Begins or resumes an erasure, and runs it until it completes or another node takes over.
+    async fn coordinate(&self) -> Result<(), ErasureError> {
+        let groups = &self.service.groups;
+        let begin_if_due = |record: &mut Record| {
+            if self.is_due(record) {
+                record.begin(groups.wall_clock_ms(), groups.restores());
+            }
+        };
+        let mut record = Record::update(&self.service, begin_if_due).await?;
+        while let Some(phase) = record.erasure.phase {
+            let Some(confirmations) = self.run_phase(&record, phase).await? else {
+                break;
+            };
+            record = self
+                .update(&record, |record| complete_phase(record, &confirmations))
+                .await?;
+            if record.erasure.phase.is_none() {
+                tracing::info!(
+                    event = "erasure_done",
+                    number = record.erasure.number,
+                    "erasure completed"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes the record, unless another coordinator has left the phase of `seen`.
+    async fn update(&self, seen: &Record, change: impl Fn(&mut Record)) -> Result<Record, ErasureError> {
+        let change = |record: &mut Record| {
+            if (record.erasure.number, record.erasure.phase) == (seen.erasure.number, seen.erasure.phase) {
+                change(record);
+            }
+        };
+        Record::update(&self.service, change).await
+    }
+
+    /// Polls all assignees until they have confirmed. Returns `None` if this node is no longer the coordinator.
+    async fn run_phase(&self, record: &Record, phase: ErasurePhase) -> Result<Option<Confirmations>, ErasureError> {
+        let (mut confirmations, began) = (Confirmations::new(), Instant::now());
+        let (mut reported, mut reported_at, mut has_warned) = (record.erasure.waiting.clone(), began, false);
+        while self.is_coordinator() {
+            // Each time, because a lost node may have been replaced or removed.
+            let Some(mut pending) = self.assignees(phase).await else {
+                break;
+            };
+            pending.retain(|assignee| !confirmations.contains_key(assignee));
+            if pending.is_empty() {
+                return Ok(Some(confirmations));
+            }
+            let states = join_all(pending.iter().map(|assignee| self.poll(*assignee, record, phase))).await;
+            let mut waiting = Vec::new();
+            for (assignee, state) in pending.into_iter().zip(states) {
+                match (state, assignee) {
+                    (Ok(confirmation), _) => drop(confirmations.insert(assignee, confirmation)),
+                    (Err(reason), Assignee::LeaderOf(group)) => waiting.push(format!("group {group}: {reason}")),
+                    (Err(reason), Assignee::Member(id)) => waiting.push(format!("node {}: {reason}", id.node())),
+                }
+            }
+            if waiting.is_empty() {
+                continue;
+            }
+            waiting.truncate(REASONS_MAX);
+            if !has_warned && record.is_older(self.service.groups.wall_clock_ms(), self.service.config.erasure.every) {
+                has_warned = true;
+                tracing::warn!(
+                    event = "erasure_overdue",
+                    ?phase,
+                    ?waiting,
+                    "erasure takes longer than `erasure.every`"
+                );
+            }
+            if waiting != reported && reported_at.elapsed() >= REPORT_INTERVAL {
+                self.update(record, |record| record.erasure.waiting.clone_from(&waiting))
+                    .await?;
+                (reported, reported_at) = (waiting, Instant::now());
+            }
+            rt::sleep((began.elapsed() / 8).clamp(POLL_INTERVAL_MIN, IDLE_INTERVAL)).await;
+        }
+        Ok(None)
+    }
+
+    async fn assignees(&self, phase: ErasurePhase) -> Option<Vec<Assignee>> {
+        if is_per_group(phase) {
+            return Some(self.service.groups.ids().map(Assignee::LeaderOf).collect());
+        }
+        let store = RosterStore::new(self.service.clone());
+        let roster = store.read(false, Instant::now() + RESPONSE_TIMEOUT).await.ok()?;
+        Some(
+            roster
+                .nodes
+                .values()
+                .map(|node| Assignee::Member(node.member))
+                .collect(),
+        )
+    }
+
+    /// Starts a step unless it has been started, and returns its state.
+    async fn poll(&self, assignee: Assignee, record: &Record, phase: ErasurePhase) -> StepState {
+        let own_id = self.service.membership.member_id();
+        let (member, group) = match assignee {
+            Assignee::Member(member) => (member, None),
+            Assignee::LeaderOf(group) => match self.service.groups.leader(group) {
+                Leader::ThisNode => (own_id, Some(group)),
+                Leader::Other { node } => (node, Some(group)),
+                Leader::Unknown => return Err("no leader".into()),
+            },
+        };
+        let step = Step {
+            number: record.erasure.number,
+            phase,
+            group,
+            cuts: record.cuts.clone(),
+        };
+        if member == own_id {
+            return self.worker.poll(step);
+        }
+        let payload = vec![serde_json::to_vec(&step).map_err(|error| error.to_string())?.into()];
+        let request = self
+            .service
+            .peers
+            .request(member, Message::Erase, GroupId(0), payload, RESPONSE_TIMEOUT);
+        let response = request.await.map_err(|_| "unreachable")?;
+        serde_json::from_slice(&response).map_err(|error| format!("malformed response: {error}"))?
+    }
+}
+
+fn complete_phase(record: &mut Record, confirmations: &Confirmations) {
+    let cuts = confirmations.values().map(|confirmation| confirmation.cut);
+    if let Some(cuts) = cuts.collect() {
+        record.cuts = cuts;
+    }
+    let erasure = &mut record.erasure;
+    erasure.phase = erasure.phase.and_then(next_phase);
+    erasure.waiting.clear();
+    for (assignee, confirmation) in confirmations {
+        erasure.remains.merge(confirmation.remains.clone());
+        if let (Assignee::Member(member), None) = (assignee, erasure.phase) {
+            erasure.confirmed.insert(member.node());
+        }
+    }
+    if erasure.phase.is_none() {
+        erasure.erased_before_ms = Some(erasure.began_ms);
+    }
+}

@@ -1,0 +1,250 @@
+//! What a leader or a member does in each phase of an erasure. A step that fails is repeated from its beginning.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use net::rt::{self, Instant, Quantum};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+
+use crate::admin_api::{ErasurePhase, Remains};
+use crate::backup::file_prefix;
+use crate::config::ColdBackend;
+use crate::ids::GroupId;
+use crate::objects::{Purge, Purged, StoreError};
+use crate::replication::{ErasureWait, ErasureWaiter, ProposeError, SegmentSummaries};
+use crate::service::{ReadError, Service};
+use crate::stream::{Command, Op, StreamName, Tiered};
+use crate::tiering::{GroupRound, TieringError};
+
+/// Replaces a longer `cold.grace`. No replica lags by then, so it only covers reads in flight.
+const GRACE: Duration = Duration::from_secs(5);
+
+const DEADLINE: Duration = Duration::from_secs(10);
+
+/// Chunks that one command clips.
+const CLIPS: Quantum = Quantum::new(1..=128);
+
+/// The payload of [`Message::Erase`](crate::peer::Message::Erase).
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Step {
+    /// The number of the erasure.
+    pub(super) number: u64,
+    pub(super) phase: ErasurePhase,
+    /// The group that the receiver leads, if the phase [is per group](is_per_group).
+    pub(super) group: Option<GroupId>,
+    pub(super) cuts: Vec<u64>,
+}
+
+/// The result of a step.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Confirmation {
+    /// The new cut of the group.
+    pub(super) cut: Option<u64>,
+    pub(super) remains: Remains,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StepError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Barrier(#[from] ReadError),
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    #[error(transparent)]
+    Tiering(#[from] TieringError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("the leader has changed")]
+    NotLeader,
+    #[error("this version does not support the phase; upgrade the node")]
+    Unsupported,
+}
+
+/// Whether the leader of each group performs a phase, instead of each member.
+pub(super) fn is_per_group(phase: ErasurePhase) -> bool {
+    !matches!(
+        phase,
+        ErasurePhase::Replicas | ErasurePhase::CatchUp | ErasurePhase::Disks
+    )
+}
+
+pub(super) fn next_phase(phase: ErasurePhase) -> Option<ErasurePhase> {
+    use ErasurePhase::{CatchUp, Disks, Garbage, Objects, References, Replicas};
+    [References, Replicas, Objects, CatchUp, Garbage, Disks]
+        .into_iter()
+        .find(|next| *next > phase)
+}
+
+pub(super) struct Steps {
+    pub(super) service: Arc<Service>,
+    summaries: Mutex<SegmentSummaries>,
+    /// Held during the bulk work of a group, so that its pauses are not filled by other groups.
+    bulk: Mutex<()>,
+}
+
+impl Steps {
+    pub(super) fn new(service: Arc<Service>) -> Self {
+        Self {
+            service,
+            summaries: Mutex::default(),
+            bulk: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn perform(
+        &self,
+        step: &Step,
+        report: &(dyn Fn(String) + Sync),
+    ) -> Result<Confirmation, StepError> {
+        let groups = &self.service.groups;
+        let report = |wait: ErasureWait| {
+            // A log is not purged ahead of its backup.
+            if let (ErasureWait::LogPurge(_), Some(store)) = (wait, &self.service.cold) {
+                store.request_backup();
+            }
+            report(wait.to_string());
+        };
+        let waiter = &mut ErasureWaiter::new(&report);
+        let Some(group) = step.group else {
+            return self.as_member(step, waiter).await;
+        };
+        let term = groups.leading_term(group).ok_or(StepError::NotLeader)?;
+        let deposed = async {
+            while groups.leading_term(group) == Some(term) {
+                groups.ticks().wait(self.service.config.raft.heartbeat).await;
+            }
+            Err(StepError::NotLeader)
+        };
+        let confirmation = rt::race(deposed, self.as_leader(step, group, term, waiter))
+            .await
+            .into_inner()?;
+        // A former leader may have released its replica, in which it would have found nothing.
+        (groups.leading_term(group) == Some(term))
+            .then_some(confirmation)
+            .ok_or(StepError::NotLeader)
+    }
+
+    async fn as_leader(
+        &self,
+        step: &Step,
+        group: GroupId,
+        term: u64,
+        waiter: &mut ErasureWaiter<'_>,
+    ) -> Result<Confirmation, StepError> {
+        let (service, groups) = (&self.service, &self.service.groups);
+        service.leaders.barrier(group, Instant::now() + DEADLINE).await?;
+        if step.phase == ErasurePhase::Garbage {
+            let remains = self.delete_objects(group, &step.cuts, waiter).await?;
+            return Ok(Confirmation { cut: None, remains });
+        }
+        let _turn = self.bulk.lock().await;
+        let (view, mut remains) = (groups.view(group), Remains::default());
+        match (step.phase, &service.cold) {
+            (ErasurePhase::Deletions, _) => view.finish_deletions(groups.now_ms(group), waiter).await?,
+            (ErasurePhase::References, _) => {
+                // Deletions in other groups may have released streams of this one.
+                view.finish_deletions(0, waiter).await?;
+                remains.fork_sources = view.retained_by_forks().await?.iter().map(StreamName::path).collect();
+                remains.subscriptions = view
+                    .retaining_subscriptions()
+                    .await?
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect();
+                for clips in view.journal_clips().await?.chunks(CLIPS.get()) {
+                    let command = Command::new(Tiered::placeholder_stream(), Op::Clip(clips.to_vec()), Bytes::new());
+                    groups.propose(group, command, Instant::now() + DEADLINE).await?;
+                }
+            }
+            (ErasurePhase::Objects, Some(store)) => {
+                GroupRound {
+                    service,
+                    store,
+                    group,
+                    term,
+                }
+                .erase(waiter)
+                .await?
+            }
+            (ErasurePhase::Objects, None) => {}
+            _ => return Err(StepError::Unsupported),
+        }
+        Ok(Confirmation {
+            cut: Some(view.applied_next().saturating_sub(1)),
+            remains,
+        })
+    }
+
+    /// Renews the backup of a group, and deletes the files and objects that are then obsolete.
+    async fn delete_objects(
+        &self,
+        group: GroupId,
+        cuts: &[u64],
+        waiter: &mut ErasureWaiter<'_>,
+    ) -> Result<Remains, StepError> {
+        let (cold, mut remains) = (&self.service.config.cold, Remains::default());
+        let Some(store) = &self.service.cold else {
+            return Ok(remains);
+        };
+        remains.object_versions = cold.backend == ColdBackend::S3;
+        if !cold.has_backup() {
+            let prefix = file_prefix(store.cluster().ok_or(TieringError::NoCluster)?);
+            remains.disabled_backup = !store.page(&prefix, None, 1).await?.is_empty();
+        }
+        let purge = Purge {
+            indexes: cuts.to_vec(),
+            grace: GRACE,
+        };
+        loop {
+            match store.purge(&purge, group) {
+                Purged::Pending => waiter.pause(ErasureWait::Backup).await,
+                Purged::Retained { until_ms } => {
+                    return Ok(Remains {
+                        backup_until_ms: Some(until_ms),
+                        ..remains
+                    });
+                }
+                Purged::Done => return Ok(remains),
+            }
+        }
+    }
+
+    async fn as_member(&self, step: &Step, waiter: &mut ErasureWaiter<'_>) -> Result<Confirmation, StepError> {
+        let (service, groups) = (&self.service, &self.service.groups);
+        let mut confirmation = Confirmation::default();
+        // In each phase, because the cuts advance, and this node may have received a replica.
+        groups.erase_from_rows(&step.cuts, waiter).await?;
+        match step.phase {
+            ErasurePhase::Replicas => {
+                groups.erase_from_logs(&step.cuts, waiter).await?;
+                if let Some(store) = &service.cold {
+                    // A former leader may still be uploading what it read before the cut.
+                    drop(store.tiering_turn.lock().await);
+                    drop(store.backup_turn.lock().await);
+                }
+            }
+            ErasurePhase::CatchUp => {}
+            ErasurePhase::Disks => {
+                groups
+                    .erase_from_journal(&mut *self.summaries.lock().await, waiter)
+                    .await?;
+                groups.erase_from_index(waiter).await?;
+                if let Some(store) = &service.cold {
+                    store.clear_caches().await?;
+                }
+                let cluster = service.membership.status().cluster.ok_or(TieringError::NoCluster)?;
+                let unused = groups
+                    .unused_directories(cluster.0, service.config.cold.backend)
+                    .await?;
+                let node = service.membership.member_id().node();
+                confirmation.remains.directories = unused.into_iter().map(|name| (node, name)).collect();
+            }
+            _ => return Err(StepError::Unsupported),
+        }
+        Ok(confirmation)
+    }
+}

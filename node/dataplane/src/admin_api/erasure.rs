@@ -1,0 +1,122 @@
+//! The response of `/cluster/erasure`.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::NodeId;
+
+/// The latest erasure of a cluster. Times are Unix milliseconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Erasure {
+    /// Its number; 0 before the first.
+    pub number: u64,
+    /// The number of the erasure that satisfies the latest request.
+    pub requested: u64,
+    /// `None` once it is complete.
+    pub phase: Option<ErasurePhase>,
+    /// When it began.
+    pub began_ms: u64,
+    /// When the last complete erasure began.
+    pub erased_before_ms: Option<u64>,
+    /// What the phase waits for, if it takes long.
+    pub waiting: Vec<String>,
+    /// The members that have confirmed its completion.
+    pub confirmed: BTreeSet<NodeId>,
+    /// Where deleted data remains.
+    pub remains: Remains,
+}
+
+impl Erasure {
+    /// Whether this is the completed erasure of a number, or a later one.
+    #[must_use]
+    pub fn completes(&self, number: u64) -> bool {
+        self.number >= number && self.phase.is_none()
+    }
+}
+
+/// The phases of an erasure, in order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ErasurePhase {
+    /// Leaders finish pending deletions.
+    Deletions,
+    /// Leaders find what forks and subscriptions retain.
+    References,
+    /// Members remove deleted data from their rows and logs.
+    Replicas,
+    /// Leaders rewrite objects with dead bytes.
+    Objects,
+    /// Members apply the rewrites, so that none refers to the old objects.
+    CatchUp,
+    /// Leaders renew the backup, and delete unreferenced objects.
+    Garbage,
+    /// Members rewrite their journal and index, and clear their caches.
+    Disks,
+    /// A phase of a later version.
+    #[serde(other)]
+    Unknown,
+}
+
+/// Where deleted data remains after an erasure.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Remains {
+    /// Deleted or trimmed streams that have forks.
+    pub fork_sources: NameList,
+    /// Subscriptions that store the name of a deleted stream.
+    pub subscriptions: NameList,
+    /// About when the last backup with deleted data leaves `cold.backup_retention`.
+    pub backup_until_ms: Option<u64>,
+    /// Whether backup files are left from before backups were disabled.
+    pub disabled_backup: bool,
+    /// Quarantined and other unused directories in the data directory of a node.
+    pub directories: BTreeSet<(NodeId, String)>,
+    /// Whether the cluster uses S3, which may keep noncurrent object versions.
+    pub object_versions: bool,
+}
+
+impl Remains {
+    /// Adds the findings of another group or member.
+    pub fn merge(&mut self, other: Self) {
+        self.fork_sources.merge(other.fork_sources);
+        self.subscriptions.merge(other.subscriptions);
+        self.backup_until_ms = self.backup_until_ms.max(other.backup_until_ms);
+        self.disabled_backup |= other.disabled_backup;
+        self.directories.extend(other.directories);
+        self.object_versions |= other.object_versions;
+    }
+}
+
+/// A bounded list of names.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NameList {
+    /// How many there are.
+    pub count: usize,
+    /// The first hundred, sorted.
+    pub names: Vec<String>,
+}
+
+impl NameList {
+    const NAMES_MAX: usize = 100;
+
+    fn merge(&mut self, other: Self) {
+        self.count += other.count;
+        self.names.extend(other.names);
+        self.names.sort();
+        self.names.truncate(Self::NAMES_MAX);
+    }
+}
+
+impl FromIterator<String> for NameList {
+    fn from_iter<I: IntoIterator<Item = String>>(names: I) -> Self {
+        let (names, mut list) = (Vec::from_iter(names), Self::default());
+        list.merge(Self {
+            count: names.len(),
+            names,
+        });
+        list
+    }
+}

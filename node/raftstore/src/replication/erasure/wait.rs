@@ -1,0 +1,73 @@
+//! What a step of an erasure waits for.
+
+use std::fmt;
+use std::time::Duration;
+
+use net::rt;
+
+use crate::ids::GroupId;
+
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// What a step of an erasure waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErasureWait {
+    Deletions,
+    CatchUp(GroupId),
+    Followers(GroupId),
+    Readers(GroupId),
+    LogPurge(GroupId),
+    Segments(usize),
+    DiskSpace,
+    IndexViews,
+    Objects(usize),
+    Backup,
+}
+
+impl fmt::Display for ErasureWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Deletions => write!(f, "waiting for expiry, forks, snapshot uploads or subscriptions"),
+            Self::CatchUp(group) => write!(f, "catching up in group {group}"),
+            Self::Followers(group) => write!(f, "waiting for the followers of group {group}"),
+            Self::Readers(group) => write!(f, "waiting for reads of deleted data in group {group}"),
+            Self::LogPurge(group) => write!(f, "purging the log of group {group}"),
+            Self::Segments(count) => write!(f, "journal segments left: {count}"),
+            Self::DiskSpace => write!(f, "not enough disk space to rewrite a journal segment"),
+            Self::IndexViews => write!(f, "waiting for a Raft snapshot or a backup to release the index"),
+            Self::Objects(count) => write!(f, "objects left: {count}"),
+            Self::Backup => write!(f, "waiting for the backup and for garbage collection"),
+        }
+    }
+}
+
+/// Pauses between the attempts of a step, and reports the reason.
+pub struct ErasureWaiter<'a> {
+    report: &'a (dyn Fn(ErasureWait) + Sync),
+    last: Option<(ErasureWait, Duration)>,
+}
+
+impl<'a> ErasureWaiter<'a> {
+    pub fn new(report: &'a (dyn Fn(ErasureWait) + Sync)) -> Self {
+        Self { report, last: None }
+    }
+
+    /// Backs off exponentially while the reason stays the same.
+    pub async fn pause(&mut self, reason: ErasureWait) {
+        (self.report)(reason);
+        let repeated = self.last.filter(|(last, _)| *last == reason);
+        let pause = repeated.map_or(PAUSE_MIN, |(_, pause)| PAUSE_MAX.min(pause * 2));
+        self.last = Some((reason, pause));
+        rt::sleep(pause).await;
+    }
+}
+
+/// Performs bulk work, and then pauses four times as long, which leaves most of the time to requests.
+pub async fn paced<T>(work: impl Future<Output = T>) -> T {
+    let began = rt::Instant::now();
+    let result = work.await;
+    // A stalled disk or process is no work.
+    rt::sleep((began.elapsed() * 4).min(PAUSE_MAX * 5)).await;
+    result
+}
