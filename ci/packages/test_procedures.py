@@ -148,6 +148,8 @@ class Procedures(unittest.TestCase):
         self.create_rules()
         apply_template("access.secretName=rules")
         self.write()
+        apply_template("storage.replicas=4")
+        wait_for_log("holdfast-4", "the cluster requires access control")
         apply_template("image.tag=next")
         run("kubectl delete pod holdfast-3")
         wait_for_log("holdfast-3", "requires access control")

@@ -4,7 +4,7 @@ use net::rng::RngSource;
 use node::config::GROUPS_DEFAULT;
 use rand::RngExt;
 use rand::seq::SliceRandom;
-use sim::cluster::Shape;
+use sim::cluster::{Shape, access};
 use sim::fault::Fault;
 
 use super::degraded_operation::with_light_load;
@@ -40,7 +40,10 @@ pub(super) fn misconfiguration(source: &RngSource) -> Scenario {
 
 pub(super) fn redeployment() -> Scenario {
     let procedures = faults(["start-renamed-node anyone", "drop-access-rules"]);
-    with_light_load("redeployment", Shape::of(3, 2), procedures.into())
+    let mut shape = Shape::of(3, 2);
+    shape.config.access.rules = Some(access::rules());
+    shape.config.access.required = Some(true);
+    with_light_load("redeployment", shape, procedures.into())
 }
 
 pub(super) fn backup_loss(source: &RngSource) -> Scenario {

@@ -30,6 +30,13 @@ impl SharedSettings {
 
     /// Why a node with the settings `theirs` cannot be in one cluster with this one, if so.
     pub(super) fn conflict(&self, theirs: &Self) -> Option<String> {
+        // An empty directory has no record of it, and its node would serve the data of all others.
+        let required = "access.required";
+        if self.0.get(required).is_some_and(|value| value == "true") && !theirs.0.contains_key(required) {
+            return Some(format!(
+                "the cluster requires access control, but it does not set `{required} = true`"
+            ));
+        }
         let mut differing = self.differing(theirs);
         let (name, ours, theirs) = differing.find(|(name, ours, theirs)| is_conflict(name, ours, theirs))?;
         Some(format!("its `{name}` is {theirs}, but that of the cluster is {ours}"))

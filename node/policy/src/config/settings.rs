@@ -164,8 +164,8 @@ settings! {
         /// when it changes.
         rules: Option<String> = None, Optional(Text), Local;
         /// If true, the node does not start without access control. The data directory records this until the setting
-        /// is false.
-        required: Option<bool> = None, Optional(Boolean), Local;
+        /// is false. New nodes must also have the setting.
+        required: Option<bool> = None, Optional(Boolean), Rolling;
         /// Public keys that verify JSON Web Tokens: a file or URL with a JWKS or PEM public keys. A URL is fetched again
         /// periodically, and when a token has an unknown key.
         jwt_keys: Option<String> = None, Optional(Text), Local;

@@ -23,6 +23,7 @@ impl Cluster {
     pub(crate) async fn start_renamed_node(self, target: Target) -> Outcome {
         let (machine, mut config) = (&self.0.outsider, self.config_of_stranger().await?);
         config.cold.backend = ColdBackend::None;
+        config.access = Access::default();
         let ip_of = |host| Net::addr(host, 0).ip().to_string();
         let behind = |service: String, name: &str, groups: u32| {
             let mut config = config.clone();
@@ -47,15 +48,16 @@ impl Cluster {
         if let Some(id) = stopped {
             self.shut_down(id).await;
         }
-        // With another number of groups it is not admitted, so the members stay the same.
-        let renamed = behind(service, name, self.0.shape.groups + 1);
+        // It must not be admitted: it lacks the required access control, or else has another number of groups.
+        let is_protected = self.0.shape.config.access.required == Some(true);
+        let renamed = behind(service, name, self.0.shape.groups + u32::from(!is_protected));
         machine.state().incarnation += 1;
-        let has_bootstrapped = self.gets_a_cluster(machine, renamed, RUN_FOR).await;
+        let is_member = self.gets_a_cluster(machine, renamed, RUN_FOR).await;
         if let Some(id) = stopped {
             self.release(id);
         }
-        if has_bootstrapped {
-            let because = "a renamed node has bootstrapped a cluster behind the Service of the first one";
+        if is_member {
+            let because = "a renamed node has bootstrapped a second cluster, or was admitted despite its settings";
             self.report("at-most-one-cluster", because.into());
             return Ok(());
         }
