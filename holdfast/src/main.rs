@@ -156,7 +156,7 @@ enum BackupCommand {
     /// Copy streams from the backup into a running cluster or an archive. Without --at, from the latest backup.
     Extract {
         #[command(flatten)]
-        args: cli::ExtractArgs,
+        args: Box<cli::ExtractArgs>,
         #[command(flatten)]
         replay: backup::ReplayArgs,
     },

@@ -155,6 +155,17 @@ impl ExtractArgs {
             for lost in backup.lost.iter().filter(|lost| selection.contains(&lost.fork)) {
                 tracing::warn!(fork = %lost.fork, to = %lost.to, "the backup lacks data that a fork inherits; choose a later time");
             }
+            let is_recent =
+                |at_ms| at_ms + 2 * replay.config.cold.record_every.as_millis() as u64 > SystemClock.now_ms();
+            // The backup of an idle group also ends early, but a deletion after that time shows in at least one.
+            if self
+                .at
+                .is_some_and(|at_ms| is_recent(at_ms) && backup.found.groups.iter().all(|end| end.at_ms < at_ms))
+            {
+                tracing::warn!(
+                    "the backup ends before that time; if writes are missing, run `holdfast backup now` and repeat"
+                );
+            }
             let buckets = backup
                 .groups
                 .view(GroupId(0))

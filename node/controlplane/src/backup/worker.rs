@@ -332,7 +332,7 @@ impl BackupWorker {
     async fn add_state(&mut self, cluster: u128, file: &mut FileBuilder, group: GroupId) -> Result<(), BackupError> {
         let object = self.service.config.cold.object;
         let piece_bytes = usize::try_from(object).unwrap_or(usize::MAX).min(READ_BYTES.get());
-        let at_ms = self.complete_ms(group);
+        let at_ms = self.service.groups.now_ms(group);
         let mut taken = match self.service.groups.back_up_state(group, piece_bytes).await {
             Ok(Some(taken)) => taken,
             Ok(None) => return Ok(()),

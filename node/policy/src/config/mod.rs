@@ -348,7 +348,7 @@ impl Cold {
 
     /// How long the backup can restore earlier times, if at all.
     #[must_use]
-    pub fn retention(&self) -> Option<Duration> {
+    pub fn retention(&self) -> Option<std::time::Duration> {
         Some(self.backup_retention).filter(|period| self.has_backup() && !period.is_zero())
     }
 }

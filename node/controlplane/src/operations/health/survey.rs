@@ -356,6 +356,14 @@ async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, 
     if let Some(audit) = audit.as_mut().filter(|_| view.tier_sizes().objects == 0) {
         audit.objects = ObjectAudit::Complete;
     }
+    // The period may have advanced since the audit.
+    if let Some(since_ms) = audit
+        .as_mut()
+        .and_then(|audit| audit.period.as_mut()?.since_ms.as_mut())
+    {
+        let retention_ms = service.config.cold.backup_retention.as_millis() as u64;
+        *since_ms = groups.wall_clock_ms().saturating_sub(retention_ms).max(*since_ms);
+    }
     let lacks_objects = audit
         .as_ref()
         .is_some_and(|audit| matches!(audit.objects, ObjectAudit::Missing { .. }));
