@@ -358,6 +358,28 @@ impl TestCluster {
         }
     }
 
+    /// The status of the response to any request; `None` without a response.
+    pub async fn status(&self, node: usize, request: Request<Bytes>) -> Option<u16> {
+        let response = self.transport.call(node, request, DEADLINE).await;
+        response.ok().map(|response| response.status().as_u16())
+    }
+
+    /// Waits until everything is backed up, loses all nodes, and restores the cluster.
+    ///
+    /// # Panics
+    /// When one of these steps fails.
+    pub async fn lose_all_and_restore(&self) {
+        let cluster = &self.cluster;
+        self.until_none(60, |cluster| cluster.backup_gap(&cluster.highest_applied()))
+            .await;
+        cluster.lose_all();
+        cluster.prepare_restore().await.expect("the backup is complete");
+        cluster.restart_restored().await;
+        self.inject(Fault::Restart(Target::Everyone));
+        self.heal().await;
+        cluster.finish_restore();
+    }
+
     /// Creates a stream.
     ///
     /// # Panics

@@ -49,6 +49,7 @@ pub mod page;
 pub mod parameters;
 mod rare_events;
 pub mod replay;
+mod revocations;
 pub mod run;
 pub mod runner;
 pub mod scenario;

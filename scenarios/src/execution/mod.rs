@@ -18,6 +18,7 @@ use crate::extended_reads::{self, ExtendedReaders};
 use crate::ledger::{self, Ledger};
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
+use crate::revocations::{self, Revocations};
 use crate::scenario::Loss;
 use crate::tenants::{self, Tenants};
 use crate::transport::SimTransport;
@@ -150,6 +151,9 @@ impl Execution {
         let mut clients = self.spawn_clients(&clients);
         clients.extend(ledger);
         clients.push(self.spawn_auditor());
+        if revocations::are_configured(&self.cluster.shape().config) {
+            clients.push(self.spawn_revocations());
+        }
         let tenants = self.has_tenants.then(|| self.spawn_tenants());
         let eraser = self.has_eraser.then(|| self.spawn_eraser());
         if self.has_extended_readers {
@@ -205,6 +209,12 @@ impl Execution {
             self.state.clone(),
         );
         self.control.spawn_on(self.cluster.clients()[0], "auditor", run)
+    }
+
+    fn spawn_revocations(&self) -> JoinHandle<()> {
+        let transport = self.register(self.plain_transport());
+        let revocations = Revocations::new(self.cluster.clone(), transport, self.state.clone());
+        self.spawn_checked("revocations", revocations.run())
     }
 
     fn spawn_tenants(&self) -> JoinHandle<()> {

@@ -2,11 +2,12 @@
 
 use jepsen::workload::{Workload, WorkloadKind};
 use node::config::OnSnapshot;
+use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
 
-use crate::nemesis::inject_and_heal;
+use crate::nemesis::{faults, inject_and_heal};
 use crate::scenario::Scenario;
-use crate::tenants;
+use crate::{revocations, tenants};
 
 pub(super) fn access_control() -> Scenario {
     let kinds = [WorkloadKind::Producers, WorkloadKind::Tailers];
@@ -19,5 +20,26 @@ pub(super) fn access_control() -> Scenario {
     };
     tenants::configure(&mut scenario.shape.config);
     scenario.shape.config.http.on_snapshot = OnSnapshot::Trim;
+    scenario
+}
+
+/// Tokens are revoked while nodes are down or cut off, and nodes restart without a quorum or with an empty disk.
+pub(super) fn token_revocation() -> Scenario {
+    let outages = faults([
+        "crash anyone",
+        "power-loss anyone",
+        "power-loss everyone",
+        "replace-disk anyone",
+    ]);
+    let mut scenario = Scenario {
+        shape: Shape::of(3, 2),
+        clients: vec![Workload::new(WorkloadKind::Producers, 1)],
+        nemeses: vec![
+            inject_and_heal(outages, 1000..3000, 2000..5000),
+            inject_and_heal(faults(["isolate anyone"]), 3000..6000, 2000..5000),
+        ],
+        ..Scenario::new("token-revocation")
+    };
+    revocations::configure(&mut scenario.shape.config);
     scenario
 }

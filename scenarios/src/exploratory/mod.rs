@@ -147,6 +147,8 @@ scenarios! {
         "requests with a missing or insufficient token";
     "access-control" = |_| access_control::access_control(),
         "tenants with restricted, expiring and revoked tokens and full quotas, while leaders change";
+    "token-revocation" = |_| access_control::token_revocation(),
+        "static tokens are revoked while nodes are down, cut off or replaced";
     "bucket-deletion-race" = |_| bucket_deletion_race::bucket_deletion_race(), "buckets are deleted while clients create streams in them";
     "snapshot-trim-race" = snapshot_trim_race::snapshot_trim_race,
         "stream snapshots are published, read and replaced while streams are appended to, trimmed and recreated";

@@ -14,6 +14,7 @@ mod key_rotation;
 mod members;
 mod rare_rows;
 mod restart;
+mod revocations;
 mod silent_replicas;
 #[cfg(feature = "slow-tests")]
 mod sweep;
