@@ -370,6 +370,8 @@ impl TestCluster {
     /// When one of these steps fails.
     pub async fn lose_all_and_restore(&self) {
         let cluster = &self.cluster;
+        // The backup is checked only once the invariants have observed the cluster.
+        self.pass_ms(3000).await;
         self.until_none(60, |cluster| cluster.backup_gap(&cluster.highest_applied()))
             .await;
         cluster.lose_all();

@@ -7,6 +7,7 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Output,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use super::{run, stderr_of};
@@ -128,5 +129,102 @@ fn invalid_arguments_are_rejected_before_anything_is_written() {
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");
         assert!(stderr_of(&output).contains(expected), "{}", stderr_of(&output));
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
+    }
+}
+
+fn renew(directory: &Path, arguments: &[&str]) -> Output {
+    run(&[&["cluster", "renew", "--dir", directory.to_str().unwrap()], arguments].concat())
+}
+
+#[test]
+fn a_renewal_keeps_all_names_and_the_previous_files() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("cluster");
+    assert!(init(&directory, &["a.example", "b.example"]).status.success());
+    for (previous, arguments, replaced) in [
+        ("previous-1", &["--add-name", "lb.example"][..], 4),
+        ("previous-2", &["--authority"], 7),
+    ] {
+        let mut before = files(&directory);
+        let output = renew(&directory, arguments);
+        assert!(output.status.success(), "{}", stderr_of(&output));
+        let after = files(&directory);
+        before.retain(|path, content| after[path] != *content);
+        assert_eq!(before.len(), replaced);
+        for (path, content) in before {
+            assert_eq!(
+                after[&directory.join(previous).join(path.strip_prefix(&directory).unwrap())],
+                content
+            );
+        }
+    }
+    assert!(init(&directory, &["--add", "c.example"]).status.success());
+    for (node, own) in [(1, "a.example"), (3, "c.example")] {
+        let pem = fs::read(directory.join(format!("node{node}/node.pem"))).unwrap();
+        let (_, pem) = x509_parser::pem::parse_x509_pem(&pem).unwrap();
+        let der = String::from_utf8_lossy(&pem.contents);
+        assert!(der.contains(own) && der.contains("lb.example"));
+        assert_eq!(der.matches(".example").count(), 2);
+    }
+
+    fs::write(directory.join("node3/node.pem"), "truncated").unwrap();
+    let before = files(&directory);
+    for (arguments, expected) in [
+        (&["--add-name", "https://lb"][..], "without a scheme"),
+        (&[], "node3/node.pem is not"),
+    ] {
+        let output = renew(&directory, arguments);
+        assert_eq!(output.status.code(), Some(2));
+        assert!(stderr_of(&output).contains(expected), "{}", stderr_of(&output));
+        assert_eq!(files(&directory), before);
+    }
+}
+
+#[test]
+fn white_space_at_the_end_of_a_secret_causes_a_warning() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("cluster");
+    assert!(init(&directory, &["a.example", "b.example"]).status.success());
+    for (end, warns) in [("\r\n", false), (" \n", true), ("\t", true)] {
+        fs::write(directory.join("node1/cluster.secret"), "s".repeat(32) + end).unwrap();
+        let checked = run(&[
+            "config",
+            "check",
+            directory.join("node1/holdfast.toml").to_str().unwrap(),
+        ]);
+        assert_eq!(
+            stderr_of(&checked).contains("cluster.secret ends with white space"),
+            warns,
+            "{end:?}"
+        );
+    }
+}
+
+#[test]
+fn a_ca_certificate_that_expires_soon_causes_a_warning_until_it_has_a_successor() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("cluster");
+    assert!(init(&directory, &["a.example", "b.example"]).status.success());
+    let config = directory.join("node1/holdfast.toml");
+    let text = fs::read_to_string(&config).unwrap();
+    fs::write(
+        &config,
+        text.replace("[tls]", "[tls]\nclient_ca = '{config_dir}/clients.pem'"),
+    )
+    .unwrap();
+    let mut roots = String::new();
+    for (days, warns) in [(10, true), (100, false)] {
+        let mut params = rcgen::CertificateParams::default();
+        params.not_after =
+            rcgen::date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().unwrap() + Duration::from_hours(24 * days);
+        roots += &params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+        fs::write(directory.join("node1/clients.pem"), &roots).unwrap();
+        let checked = run(&["config", "check", config.to_str().unwrap()]);
+        assert!(checked.status.success(), "{}", stderr_of(&checked));
+        assert_eq!(
+            stderr_of(&checked).contains("in tls.client_ca expires at"),
+            warns,
+            "{days} days"
+        );
     }
 }

@@ -109,25 +109,30 @@ impl Authority {
 
     /// The certificate that a server presents now.
     pub(crate) async fn presented_by(&self, server: &Server) -> CertificateDer<'static> {
-        let mut trusted = RootCertStore::empty();
-        let ca = CertificateDer::from_pem_slice(self.pem.as_bytes()).expect("a certificate");
-        trusted.add(ca).expect("it is valid");
-        let config = ClientConfig::builder_with_provider(ring::default_provider().into())
-            .with_safe_default_protocol_versions()
-            .expect("versions of TLS")
-            .with_root_certificates(trusted)
-            .with_no_client_auth();
-        let io = TcpStream::connect(&server.authority).await.expect("a connection");
-        let name = ServerName::try_from("localhost").expect("a name");
-        let stream = TlsConnector::from(Arc::new(config))
-            .connect(name, io)
-            .await
-            .expect("a secure connection");
-        let (_, session) = stream.get_ref();
-        session.peer_certificates().expect("certificates")[0]
-            .clone()
-            .into_owned()
+        presented_by(server, &self.pem, "localhost").await
     }
+}
+
+/// The certificate of a server, which must be valid for `name` under the root in `ca`.
+pub(crate) async fn presented_by(server: &Server, ca: &str, name: &'static str) -> CertificateDer<'static> {
+    let mut trusted = RootCertStore::empty();
+    let ca = CertificateDer::from_pem_slice(ca.as_bytes()).expect("a certificate");
+    trusted.add(ca).expect("it is valid");
+    let config = ClientConfig::builder_with_provider(ring::default_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("versions of TLS")
+        .with_root_certificates(trusted)
+        .with_no_client_auth();
+    let io = TcpStream::connect(&server.authority).await.expect("a connection");
+    let name = ServerName::try_from(name).expect("a name");
+    let stream = TlsConnector::from(Arc::new(config))
+        .connect(name, io)
+        .await
+        .expect("a secure connection");
+    let (_, session) = stream.get_ref();
+    session.peer_certificates().expect("certificates")[0]
+        .clone()
+        .into_owned()
 }
 
 #[test]

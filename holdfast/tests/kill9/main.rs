@@ -8,6 +8,7 @@
 //! | `cold_data` | data that moves to a folder or a bucket |
 //! | `refusals` | data directories that a node must refuse |
 //! | `encryption` | TLS between nodes, and certificates that change |
+//! | `rotation` | all credentials of a secured cluster are replaced under load |
 //! | `reconfiguration` | `config check`, SIGHUP, and the check before a rolling restart |
 //! | `procedures/` | the procedures of the operator's manuals, on aged data |
 //!
@@ -28,6 +29,7 @@ mod procedures;
 mod process;
 mod reconfiguration;
 mod refusals;
+mod rotation;
 mod single;
 mod three;
 mod workload;

@@ -5,7 +5,7 @@ use std::{
     fmt::Display,
     fs,
     path::Path,
-    process::{Command, Stdio},
+    process::Command,
     time::{Duration, Instant},
 };
 
@@ -75,10 +75,17 @@ impl Finished {
 
 /// Runs `holdfast` until it exits. After [`TIMEOUT`] it is killed, and has no exit code.
 pub(crate) async fn holdfast(arguments: &[&str]) -> Finished {
-    let [stdout, stderr] = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
+    holdfast_with(arguments, &[], "").await
+}
+
+/// The same with further environment variables, and standard input.
+pub(crate) async fn holdfast_with(arguments: &[&str], variables: &[(&str, &str)], input: &str) -> Finished {
+    let [stdin, stdout, stderr] = [(); 3].map(|()| tempfile::NamedTempFile::new().unwrap());
+    fs::write(&stdin, input).unwrap();
     let mut child = Command::new(BINARY)
         .envs(SECRETS)
-        .stdin(Stdio::null())
+        .envs(variables.iter().copied())
+        .stdin(stdin.reopen().unwrap())
         .args(arguments)
         .stdout(stdout.reopen().unwrap())
         .stderr(stderr.reopen().unwrap())

@@ -69,6 +69,7 @@ mod placement_live;
 mod quotas;
 mod races;
 mod recovery;
+mod revocations;
 mod roots;
 mod shared_events;
 mod snapshots;

@@ -113,3 +113,45 @@ fn aliases_retention_changes_and_implicit_creation_need_their_rights() {
         }
     });
 }
+
+#[test]
+fn close_requires_applies_to_every_way_of_closing_a_stream() {
+    let (closed, idle) = (("stream-closed", "TRUE"), ("stream-idle-timeout", "60"));
+    let (create, fork) = (("stream-create", "true"), ("stream-forked-from", "/v1/stream/chat/a"));
+    let table: [(_, _, &[_], &[u8]); 8] = [
+        ("PUT", "chat/c", &[closed], b""),
+        ("PUT", "chat/d", &[idle], b""),
+        ("PUT", "chat/e", &[fork, closed], b""),
+        ("PUT", "chat/f", &[fork, idle], b""),
+        ("POST", "chat/g", &[create, closed], b"x"),
+        ("POST", "chat/h", &[create, idle], b"x"),
+        ("POST", "chat/a", &[closed], b""),
+        ("POST", "chat/b", &[closed], b"x"),
+    ];
+    let member = jwt("ann", "read append create");
+    for policy in ["", "[policy]\nclose_requires = 'delete'\n"] {
+        with_rules(policy, async |server: &Server| {
+            for (method, path, status) in [("PUT", "a", 201), ("PUT", "b", 201), ("POST", "a", 204)] {
+                assert_eq!(
+                    ask(server, &member, method, &format!("/v1/stream/chat/{path}"), b"x")
+                        .await
+                        .0,
+                    status
+                );
+            }
+            for (method, path, headers, body) in table {
+                let status = async |token: &str| {
+                    let authorization = format!("Bearer {token}");
+                    let headers = [headers, &[TEXT[0], ("authorization", authorization.as_str())]].concat();
+                    server.call(method, path, &headers, body).await.status()
+                };
+                if policy.is_empty() {
+                    assert!(status(&member).await.is_success(), "{path}");
+                } else {
+                    assert_eq!(status(&member).await, 403, "{path}");
+                    assert!(status(WRITER).await.is_success(), "{path}");
+                }
+            }
+        });
+    }
+}

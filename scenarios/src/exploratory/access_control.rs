@@ -27,6 +27,8 @@ pub(super) fn access_control() -> Scenario {
 pub(super) fn token_revocation() -> Scenario {
     let outages = faults([
         "crash anyone",
+        "stop anyone",
+        "crash leader-of-0",
         "power-loss anyone",
         "power-loss everyone",
         "replace-disk anyone",
@@ -36,7 +38,7 @@ pub(super) fn token_revocation() -> Scenario {
         clients: vec![Workload::new(WorkloadKind::Producers, 1)],
         nemeses: vec![
             inject_and_heal(outages, 1000..3000, 2000..5000),
-            inject_and_heal(faults(["isolate anyone"]), 3000..6000, 2000..5000),
+            inject_and_heal(faults(["isolate anyone"]), 5000..10_000, 2000..4000),
         ],
         ..Scenario::new("token-revocation")
     };

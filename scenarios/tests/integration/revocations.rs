@@ -58,6 +58,19 @@ fn a_node_without_a_quorum_rejects_revoked_tokens_and_accepts_the_others() {
 }
 
 #[test]
+fn a_node_with_an_empty_disk_serves_no_local_read_before_it_knows_the_revocations() {
+    DirectedTest::seed(4).set(with_rules).run(|t| async move {
+        revoke(&t).await;
+        t.inject(Fault::LoseDisk(t.at(2)));
+        t.inject(Fault::Restart(t.at(2)));
+        t.pass_ms(8000).await;
+        assert_eq!(get(&t, 2, access::OPERATOR, "/cluster/status").await, Some(200));
+        let status = get(&t, 2, REVOKED, &format!("{STREAM}?consistency=local")).await;
+        assert!(matches!(status, None | Some(503)), "{status:?}");
+    });
+}
+
+#[test]
 fn a_revocation_survives_a_forced_recovery_and_reaches_new_nodes() {
     DirectedTest::seed(2).set(with_rules).run(|t| async move {
         revoke(&t).await;
