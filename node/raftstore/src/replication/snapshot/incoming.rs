@@ -25,7 +25,9 @@ use crate::replication::{
     },
     transport::runs::{ColdRun, Run},
 };
-use crate::stream::{BadFormat, ImageRow, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, ObjectId, Offset, decode_rows};
+use crate::stream::{
+    BadFormat, ImageRow, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE, ObjectId, Offset, decode_rows,
+};
 
 /// A snapshot that is being received, or has been.
 pub(crate) struct IncomingSnapshot {
@@ -259,6 +261,9 @@ impl IncomingSnapshot {
     pub(crate) fn add_cold(&mut self, runs: Vec<ColdRun>) -> io::Result<()> {
         if let Some(run) = runs.first() {
             self.machine.require_cold_store(run.location.object)?;
+        }
+        if runs.iter().any(|run| run.location.frame_len.is_some()) {
+            self.require_log_format(LOG_FORMAT_STORAGE)?;
         }
         let rows = self.machine.rows_of(self.generation);
         let mut batch = Batch::default();
