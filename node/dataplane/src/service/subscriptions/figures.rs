@@ -88,7 +88,7 @@ impl Counters {
                 figures.subscriptions += catalog.subscriptions();
                 figures.failing += catalog.failing();
                 figures.pending_links += catalog.pending_links();
-                figures.pending_bytes += catalog.pending_bytes();
+                figures.pending_bytes = figures.pending_bytes.saturating_add(catalog.pending_bytes());
                 figures.parked_links += catalog.parked_links();
                 figures.leases += catalog.lease_count();
                 let backlog_age_ms = now_ms.saturating_sub(catalog.backlog_since_ms().unwrap_or(now_ms));

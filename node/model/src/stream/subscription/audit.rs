@@ -67,7 +67,7 @@ impl Rows<'_> {
             .links
             .iter()
             .map(|link| link.tail.0.saturating_sub(link.acked.0))
-            .sum();
+            .fold(0, u64::wrapping_add);
         same(
             "the counts of links, pending links and pending bytes",
             [row.links, row.pending_links, row.pending_bytes],
