@@ -74,7 +74,7 @@ impl Cluster {
 
     /// A single node restarts with and without access rules and `access.required`, and loses power in between.
     pub(crate) async fn drop_access_rules(self) -> Outcome {
-        let (machine, mut config) = (&self.0.outsider, self.config_of_stranger().await?);
+        let mut config = self.config_of_stranger().await?;
         config.cluster = None;
         config.cold.backend = ColdBackend::None;
         let mut is_required = false;
