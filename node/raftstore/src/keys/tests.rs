@@ -236,6 +236,7 @@ fn values_are_written_as_they_were_by_the_first_release() {
         crc32c: 0xdead_beef,
         ends: false,
         cuts: vec![100, 300],
+        checksums: vec![],
         times: CommitTimes::default(),
     };
     assert_eq!(hex(&chunk.encode()), "0201038202ac028008effdb6f50d000264c801");
