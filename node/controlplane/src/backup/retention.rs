@@ -10,14 +10,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use net::rt::Instant;
 use serde::{Deserialize, Serialize};
 
+use crate::admin::clocks::clock_ahead_of;
 use crate::ids::GroupId;
-use crate::objects::{ColdReadError, Kind, Purged, Put, Store, StoreError, object_of, packed, prefix_of};
+use crate::objects::{
+    ColdReadError, Kind, Purged, Put, Store, StoreError, object_of, packed, prefix_of, upload_timeout,
+};
 use crate::service::Service;
 use crate::stream::ObjectId;
-use crate::tiering::upload_timeout;
 
 const RETENTION: Kind = Kind {
     magic: b"HFRT",
@@ -47,6 +50,14 @@ pub(crate) fn retained_from_now(service: &Service) -> Purged {
     Purged::Retained {
         until_ms: service.groups.wall_clock_ms() + delay.as_millis() as u64,
     }
+}
+
+/// The earliest time on the clocks of the reachable nodes, so that one wrong clock does not expire the history.
+async fn slowest_clock_ms(service: &Service) -> u64 {
+    let own_ms = service.groups.wall_clock_ms();
+    let peers = service.peers.known().into_keys();
+    let offsets = join_all(peers.map(|peer| clock_ahead_of(service, peer))).await;
+    own_ms.saturating_add_signed(offsets.into_iter().flatten().fold(0, i64::min))
 }
 
 /// The retention of one group.
@@ -84,14 +95,16 @@ impl GroupRetention<'_> {
         };
         let is_ours = |data| service.membership.is_member_directory(data);
         let generation = self.store.generation(self.cluster, is_ours).await?;
-        let Some(period) = service.config.cold.retention() else {
+        let now_ms = service.groups.now_ms(self.group);
+        // A start in the future is from a wrong clock. The backup worker begins a new period.
+        let period_ms = service.config.cold.retention().map(|period| period.as_millis() as u64);
+        let Some(period_ms) = period_ms.filter(|period_ms| current.start_ms <= now_ms + period_ms) else {
             self.remove(&versions).await?;
             return Ok(BTreeSet::new());
         };
         let old = self.read(current, generation).await?;
-        let due_ms = service.groups.wall_clock_ms().saturating_sub(period.as_millis() as u64);
+        let due_ms = slowest_clock_ms(service).await.saturating_sub(period_ms);
         let start_ms = self.audit(&old, names, current.start_ms.max(due_ms));
-        let now_ms = service.groups.now_ms(self.group);
         let unreferenced = garbage.iter().filter_map(|(object, is_backed_up)| {
             let since_ms = old.unreferenced.get(object).copied();
             Some((*object, since_ms.or(is_backed_up.then_some(now_ms))?))

@@ -24,10 +24,9 @@ use rand::RngExt;
 use super::format::{FileBuilder, Section, SectionContent, StateName};
 use super::restore::{BackupReader, RestoreError};
 use crate::ids::GroupId;
-use crate::objects::{Put, Store, StoreError};
+use crate::objects::{Put, Store, StoreError, upload_timeout};
 use crate::service::Service;
 use crate::stream::LOG_FORMAT_STORAGE;
-use crate::tiering::upload_timeout;
 pub(crate) use shutdown::back_up_before_stop;
 
 /// The longest log after a state, in sizes of the state.
@@ -101,6 +100,10 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
             rt::race(pause, worker.store.backup_requested()).await,
             Either::Right(())
         );
+        if is_requested {
+            // The leaders back up now, and an erasure waits for the purge of this log.
+            worker.applied_before.clear();
+        }
         let is_due = is_requested || Instant::now() >= next_round;
         if let Some(cluster) = worker.store.cluster() {
             let store = worker.store.clone();

@@ -98,8 +98,7 @@ impl GarbageCollector {
         // Entries before this one are in the backup.
         let written = service.config.cold.has_backup().then(|| store.recorded(group));
         let grace = self.timing(service).grace;
-        let purge = store.active_purge();
-        let grace = purge.as_ref().map_or(grace, |purge| purge.grace.min(grace));
+        let (purge, was_due) = (store.active_purge(), self.is_due(service));
         let is_written = |index: u64| written.is_none_or(|next| next > index);
         let Some(cluster) = store.cluster() else { return };
         let retention = GroupRetention { store, cluster, group };
@@ -122,10 +121,21 @@ impl GarbageCollector {
                 );
             }
         };
-        self.listed_at = Some(Instant::now());
+        // The listings of a purge must not postpone compaction.
+        if purge.is_none() || was_due {
+            self.listed_at = Some(Instant::now());
+        }
+        self.purging.take_if(|(last, _)| Some(&*last) != purge.as_ref());
+        if let Some(purge) = purge {
+            self.publish_purge(service, store, group, purge, &retained);
+        }
+        let grace = |object: &ObjectId| match &self.purging {
+            Some((purge, left)) if left.contains(object) => purge.grace.min(grace),
+            _ => grace,
+        };
         let to_delete = self.garbage.iter().map(|(object, (since, index))| {
             let is_in_backup = !is_written(*index) || retained.contains(object);
-            ToDelete::new(key_of(cluster, group, *object), *since + grace, is_in_backup)
+            ToDelete::new(key_of(cluster, group, *object), *since + grace(object), is_in_backup)
         });
         store.update_report(group, |report| {
             report.dead_objects = self.garbage.len() as u64;
@@ -134,14 +144,10 @@ impl GarbageCollector {
         self.due = self
             .garbage
             .iter()
-            .filter(|(_, (since, index))| since.elapsed() >= grace && is_written(*index))
+            .filter(|(object, (since, index))| since.elapsed() >= grace(object) && is_written(*index))
             .map(|(object, _)| *object)
             .filter(|object| !retained.contains(object))
             .collect();
-        self.purging.take_if(|(last, _)| Some(&*last) != purge.as_ref());
-        if let Some(purge) = purge {
-            self.publish_purge(service, store, group, purge, &retained);
-        }
     }
 
     fn publish_purge(

@@ -19,4 +19,4 @@ mod worker;
 pub(crate) use error::TieringError;
 pub use garbage_collector::GarbageCollector;
 pub use worker::GroupRound;
-pub(crate) use worker::{run_worker, upload_timeout};
+pub(crate) use worker::run_worker;

@@ -16,7 +16,7 @@ use super::error::TieringError;
 use super::garbage_collector::GarbageCollector;
 use super::local_space::has_space_to_tier;
 use crate::ids::GroupId;
-use crate::objects::{ObjectBuilder, Put, Store, key_of, next_run};
+use crate::objects::{ObjectBuilder, Put, Store, key_of, next_run, upload_timeout};
 use crate::replication::{GroupView, Leader, ProposeError, TieringLimits};
 use crate::service::{Service, expect_outcome};
 use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, Tiered};
@@ -32,15 +32,6 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 /// How long one group is worked on before the next has its turn.
 pub(super) const TURN: Duration = Duration::from_secs(10);
-
-/// The upload timeout of the smallest object. The next round tries another.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The upload timeout for so many bytes: a second more for each MiB, as for reads. If it were too short for a slow
-/// line, no object would ever be stored.
-pub(crate) fn upload_timeout(bytes: u64) -> Duration {
-    UPLOAD_TIMEOUT + Duration::from_secs(bytes >> 20)
-}
 
 /// Moves old bytes, compacts objects and collects garbage, until it is dropped.
 pub(crate) async fn run_worker(service: Arc<Service>, store: Arc<Store>, mut rng: RngStream) {

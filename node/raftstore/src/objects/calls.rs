@@ -1,6 +1,7 @@
 //! Put, list and delete: each call is repeated until a deadline, and ends as done, not done, or unknown.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Quantum};
@@ -21,6 +22,16 @@ pub(super) const PAGE: Quantum = Quantum::new(4..=1000);
 /// The longest file that is read whole, in bytes: owners and heartbeats. No more than a block, since larger reads get
 /// more time before they count as slow.
 const WHOLE_BYTES_MAX: u64 = 4 << 10;
+
+/// The upload timeout of the smallest object. The next round tries another.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The upload timeout for so many bytes: a second more for each MiB, as for reads. If it were too short for a slow
+/// line, no object would ever be stored.
+#[must_use]
+pub fn upload_timeout(bytes: u64) -> Duration {
+    UPLOAD_TIMEOUT + Duration::from_secs(bytes >> 20)
+}
 
 /// The result of a put.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

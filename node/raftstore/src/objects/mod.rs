@@ -50,7 +50,7 @@ mod tests;
 
 pub use audit::{Audit, ObjectAudit, RestorablePeriod};
 pub use blocking::Blocking;
-pub use calls::Put;
+pub use calls::{Put, upload_timeout};
 pub use claim::Owner;
 pub(crate) use disk_cache::FOLDER as DISK_CACHE_FOLDER;
 pub use envelope::{BadObject, Kind};

@@ -18,14 +18,16 @@ use super::{
 use crate::config::Config;
 use crate::identity::{RestorePlan, RestoredCluster, UniqueId};
 use crate::ids::GroupId;
-use crate::objects::{ColdReadError, Options, Owner, Packed, Store, key_of, named};
+use crate::objects::{ColdReadError, Options, Owner, Packed, Store, key_of, upload_timeout};
 use crate::replication::Groups;
 use crate::stream::subscription::{Action, ControlAction, SubscriptionOp};
 use crate::stream::{Command, Delete, Op, StreamName, group_of};
-use crate::tiering::upload_timeout;
 
 /// Files that are copied concurrently. Each is in memory meanwhile.
 const CONCURRENCY: usize = 4;
+
+/// Passes over a changing source. Each copies only what is new.
+const ATTEMPTS: u32 = 5;
 
 /// Bytes that are read at once.
 const READ_BYTES: Quantum = Quantum::new(4096..=16 << 20);
@@ -48,7 +50,7 @@ pub async fn prepare_clone(
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
     let settings = bootstrap_settings(config)?;
-    let (found, backup) = found::open(config, source, target, now_ms, progress).await?;
+    let (mut found, mut backup) = found::open(config, source.clone(), target, now_ms, progress).await?;
     let groups = found.groups.len() as u32;
     let membership = open_directory(disk, settings, found.cluster, groups).await?;
     membership.may_restore()?;
@@ -56,7 +58,19 @@ pub async fn prepare_clone(
     let status = membership.status();
     let cluster = UniqueId(status.data.0 ^ found.cluster.0);
     let store = Store::new(destination, Options::of(&config.cold));
-    copy_backup(&backup, groups, &store, cluster, progress).await?;
+    let target = Target {
+        cluster: Some(found.cluster),
+        ..target
+    };
+    for attempt in 1.. {
+        match copy_backup(&backup, groups, &store, cluster, progress).await {
+            // A running original has deleted a file meanwhile. Its newer backup does not need that.
+            Err(RestoreError::Read(ColdReadError::Missing { .. })) if attempt < ATTEMPTS => {}
+            Err(error) => return Err(error),
+            Ok(()) => break,
+        }
+        (found, backup) = found::open(config, source.clone(), target, now_ms, progress).await?;
+    }
 
     let claimed = store.owner(cluster.0).await?.map_or(0, |(generation, _)| generation);
     let generation = found.generation.max(claimed) + 1;
@@ -108,19 +122,18 @@ async fn copy_backup(
             pending.push((from, to));
         }
     }
-    let (mut done, count) = (0, pending.len() as u64);
+    let (mut outcome, mut done, count) = (Ok(()), 0, pending.len() as u64);
     let copies = stream::iter(pending).map(|(from, to)| copy_file(&backup.store, from.into(), destination, to));
     let mut copies = copies.buffered(CONCURRENCY).boxed();
     while let Some(result) = copies.next().await {
         match result {
-            // A running original collects garbage. The clone's audit reports the object if it is referenced.
-            Err(RestoreError::Read(ColdReadError::Missing { key })) if named(&key).is_some() => {}
+            Err(error @ RestoreError::Read(ColdReadError::Missing { .. })) => outcome = Err(error),
             result => result?,
         }
         done += 1;
         progress.step("objects copied", done, count);
     }
-    Ok(())
+    outcome
 }
 
 async fn copy_file(source: &Store, from: Arc<str>, destination: &Store, to: String) -> Result<(), RestoreError> {

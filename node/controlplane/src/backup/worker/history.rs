@@ -97,8 +97,8 @@ impl BackupWorker {
     /// Records how far the groups are applied, for [`BackupWorker::recently_applied`].
     pub(super) fn sample_applied(&mut self) {
         let (cold, groups) = (&self.service.config.cold, &self.service.groups);
-        if cold.retention().is_none() || self.store.active_purge().is_some() {
-            return self.applied_before.clear();
+        if cold.retention().is_none() {
+            return;
         }
         let samples = &mut self.applied_before;
         let window = cold.record_every * FOLLOWER_ROUNDS + ELECTION_MARGIN;
