@@ -51,6 +51,6 @@ pub(super) fn erasure(source: &RngSource) -> Scenario {
     config.http.max_body = 16 << 10;
     config.http.request_deadline = millis(3000);
     config.journal.segment = 80 << 10;
-    config.raft.keep_entries = [20, 5000][rng.random_range(0..2)];
+    config.raft.keep_entries = [20, 200][rng.random_range(0..2)];
     scenario
 }

@@ -154,7 +154,7 @@ mod tests {
             "AppendEntries=01 Vote=02 PreVote=03 TransferLeader=04 Compare=05 ReadIndex=40 Clock=41 Notice=42 Usage=43 Announce=44 \
              Revocations=51 \
              Reach=47 Health=48 Scrub=49 BackUp=58 ConfirmQuorum=4a Release=4b Refill=4c Capacity=4d Fitness=4f FindMark=50 \
-             SnapshotPiece=81 SnapshotOffer=82 Repair=83 Forward=c0 Query=c1 Wait=c2"
+             Erase=5c SnapshotPiece=81 SnapshotOffer=82 Repair=83 Forward=c0 Query=c1 Wait=c2"
         );
     }
 
