@@ -76,6 +76,17 @@ pub enum RevocationError {
 #[error("this node has not reached its cluster since it started, and cannot tell whether the token is revoked")]
 pub struct NotSynchronized;
 
+/// What a request demands of a node.
+#[derive(Debug, Clone, Copy)]
+pub enum Demand {
+    /// Its state, which operators also need while it has no cluster.
+    Status,
+    /// Data of its own replicas.
+    LocalRead,
+    /// Anything that needs a quorum.
+    Quorum,
+}
+
 /// The value of the register.
 #[derive(Default, Serialize, Deserialize)]
 struct Stored {
@@ -94,6 +105,7 @@ pub struct Revocations {
     started: Instant,
     is_synchronized: AtomicBool,
     synchronized: Notify,
+    has_loaded_file: AtomicBool,
     /// How many tokens the file has, if it exists. Locked while it is written.
     persisted: Arc<Mutex<Option<usize>>>,
 }
@@ -116,6 +128,7 @@ impl Revocations {
             started: Instant::now(),
             is_synchronized: AtomicBool::new(false),
             synchronized: Notify::new(),
+            has_loaded_file: AtomicBool::new(false),
             persisted: Arc::default(),
         }
     }
@@ -130,6 +143,7 @@ impl Revocations {
         match read.map_err(io::Error::other).flatten() {
             Ok(Some(revoked)) => {
                 self.access.revoke(&revoked);
+                self.has_loaded_file.store(true, Ordering::Relaxed);
                 *self.persisted.lock().await = Some(revoked.len());
             }
             Ok(None) => {}
@@ -142,19 +156,26 @@ impl Revocations {
         self.is_synchronized.load(Ordering::Acquire)
     }
 
-    /// Waits until this node is synchronized. A request that needs no quorum waits only for the first [`GRACE`] after
-    /// the start, so that an isolated node can be diagnosed, and serves local reads.
+    /// Waits until this node is synchronized. An isolated node relies on its own copy for requests that need no quorum.
     ///
     /// # Errors
-    /// If the request needs a quorum, and this node reaches no peer.
-    pub async fn wait(&self, needs_quorum: bool) -> Result<(), NotSynchronized> {
+    /// If the request cannot rely on this node's copy, and the node reaches no peer.
+    pub async fn wait(&self, demand: Demand) -> Result<(), NotSynchronized> {
         let leaders = &self.reader.leaders;
-        let deadline = match needs_quorum && !leaders.is_out_of_reach(self.group()) {
-            true => self.deadline(),
-            false => self.started + GRACE,
+        let copy_suffices = match demand {
+            Demand::Status => true,
+            Demand::LocalRead => self.has_loaded_file.load(Ordering::Relaxed) || !self.may_postdate_revocations(),
+            Demand::Quorum => false,
+        };
+        let deadline = if !copy_suffices && !leaders.is_out_of_reach(self.group()) {
+            self.deadline()
+        } else if leaders.reachable().len() > 1 {
+            Instant::now() + GRACE
+        } else {
+            self.started + GRACE
         };
         let synchronized = self.synchronized.notified();
-        if self.is_synchronized() || rt::timeout_at(deadline, synchronized).await.is_ok() || !needs_quorum {
+        if self.is_synchronized() || rt::timeout_at(deadline, synchronized).await.is_ok() || copy_suffices {
             return Ok(());
         }
         Err(NotSynchronized)
@@ -186,11 +207,8 @@ impl Revocations {
         if !self.access.is_open() {
             self.access.revoke(&theirs);
             let has_file = self.persist().await.map_err(|error| NotExecuted(error.to_string()))?;
-            // All directories of a restored cluster are new, so at first only the register has its revocations.
-            if !has_file && self.membership.last_restore().is_some() {
-                return Err(NotExecuted(
-                    "this node has not read the restored revocations yet".into(),
-                ));
+            if !has_file && self.may_postdate_revocations() {
+                return Err(NotExecuted("this node has not read the revocations yet".into()));
             }
         }
         let lacking = &*self.access.revoked() - &theirs;
@@ -329,11 +347,11 @@ impl Revocations {
         join_all(exchanges).await
     }
 
-    /// Brings the file up to date, and returns whether it exists. Only a restored cluster needs an empty one.
+    /// Brings the file up to date, and returns whether it exists.
     async fn persist(&self) -> io::Result<bool> {
         let mut persisted = self.persisted.clone().lock_owned().await;
         let (revoked, membership) = (self.access.revoked(), self.membership.clone());
-        let is_needed = !revoked.is_empty() || self.is_synchronized() && membership.last_restore().is_some();
+        let is_needed = !revoked.is_empty() || self.is_synchronized() && self.may_postdate_revocations();
         if !is_needed || *persisted == Some(revoked.len()) {
             return Ok(persisted.is_some());
         }
@@ -343,6 +361,12 @@ impl Revocations {
             Ok(true)
         });
         writing.await.map_err(io::Error::other)?
+    }
+
+    /// Whether the data directory is younger than the cluster, so that a missing file says nothing about revocations.
+    fn may_postdate_revocations(&self) -> bool {
+        let membership = &self.membership;
+        !membership.is_member() || membership.member_id().epoch() > 0 || membership.last_restore().is_some()
     }
 
     fn group(&self) -> GroupId {

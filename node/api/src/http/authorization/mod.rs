@@ -35,7 +35,7 @@ use crate::{
     access::{Access, Account, Grant, Quota, Right, Target},
     budget::ClientId,
     config::OnSnapshot,
-    service::{Service, follow::Selection},
+    service::{Service, follow::Selection, revocations::Demand},
     stream::{StreamName, subscription::Config},
 };
 use permissions::Requirements;
@@ -193,17 +193,19 @@ async fn await_revocations(
     let token = credentials.as_ref().and_then(|sent| sent.token_for(Right::Read));
     let grant = node.access.grant(token, clock.now_ms());
     let is_static = grant.is_ok_and(|grant| matches!(grant.account, Account::Token(_)));
-    let needs_quorum = match request {
+    let is_local = request.local_flag().is_some_and(|local| *local);
+    let demand = match &*request {
         // A wake token contains the access token of its claim.
-        ApiRequest::Subscription(_, SubscriptionRequest::Wake(_)) => true,
+        ApiRequest::Subscription(_, SubscriptionRequest::Wake(_)) => Demand::Quorum,
         _ if !is_static => return Ok(()),
-        ApiRequest::Permissions | ApiRequest::Cluster(ClusterPath::Scrub) => false,
+        ApiRequest::Permissions | ApiRequest::Cluster(ClusterPath::Scrub) => Demand::Status,
         _ if permissions::is_public(head, request) => return Ok(()),
-        ApiRequest::Admin(_) | ApiRequest::Cluster(_) => !head.method.is_safe(),
-        ApiRequest::ListBuckets(listing) | ApiRequest::ListSubscriptions(listing) => !listing.local,
-        _ => !request.local_flag().is_some_and(|local| *local),
+        ApiRequest::Admin(_) | ApiRequest::Cluster(_) if head.method.is_safe() => Demand::Status,
+        ApiRequest::ListBuckets(listing) | ApiRequest::ListSubscriptions(listing) if listing.local => Demand::LocalRead,
+        _ if is_local => Demand::LocalRead,
+        _ => Demand::Quorum,
     };
-    let waited = node.revocations.wait(needs_quorum).await;
+    let waited = node.revocations.wait(demand).await;
     waited.map_err(|error| ErrorCode::NoLeader.with_message(error.to_string()))
 }
 
