@@ -156,7 +156,7 @@ pub(super) fn backup_retention(source: &RngSource) -> Scenario {
     config.cold.grace = millis(rng.random_range(200..1000));
     config.cold.hot_age = millis(300);
     // Every new leader has the whole log, so a gap in the backup is a violation.
-    config.raft.keep_entries = 10_000;
+    (config.raft.keep_entries, config.raft.snapshot_entries) = (10_000, 10_000);
     scenario
 }
 

@@ -253,7 +253,7 @@ fn a_clone_beside_its_running_original_has_its_own_identity_and_keys_and_paused_
         let own_keys = text_at(&clone, KEYS).await;
         assert!(own_keys.contains("kid") && own_keys != keys, "{own_keys}");
         let subscription: Value = serde_json::from_str(&text_at(&clone, SUBSCRIPTION).await).unwrap();
-        assert_eq!(subscription["status"], "paused", "{subscription}");
+        assert_eq!(subscription["paused"], true, "{subscription}");
         until_healthy(&original).await;
         assert!(original.node.fatal().now_or_never().is_none());
         end(vec![original, clone]).await;
@@ -264,5 +264,35 @@ fn a_clone_beside_its_running_original_has_its_own_identity_and_keys_and_paused_
 fn a_backup_on_request_is_rejected_without_an_s3_bucket() {
     crate::server::with_server(async |server| {
         assert_eq!(server.call_at("POST", "/cluster/backup", &[], b"").await.status(), 409);
+    });
+}
+
+#[test]
+fn a_follower_keeps_the_log_that_a_lost_leader_has_not_backed_up() {
+    within(async {
+        let store = Arc::default();
+        let configure = |config: &mut Config| {
+            audited(config);
+            config.cold.record_every = 4 * PERIOD;
+            config.cold.backup_retention = 4 * PERIOD;
+            config.raft.keep_entries = 0;
+            config.index.flush_interval = Duration::from_millis(200);
+        };
+        let mut servers = three_in(|| on(&store), configure).await;
+        back_up(&servers[0]).await;
+        rt::sleep(Duration::from_secs(1)).await;
+        servers[0].create("a").await;
+        servers[0].append("a", DATA).await;
+        let intact_ms = now_ms().await;
+        servers[0].call("DELETE", "a", &[], b"").await;
+        rt::sleep(Duration::from_secs(2)).await;
+        let group = group_of(&StreamName::flat("a").unwrap(), servers[0].node.groups().count());
+        let leader = servers
+            .iter()
+            .position(|server| server.node.groups().leading_term(group).is_some());
+        end(vec![servers.remove(leader.unwrap())]).await;
+        back_up(&servers[0]).await;
+        assert_eq!(extract(&store, intact_ms).await.unwrap().unwrap(), DATA);
+        end(servers).await;
     });
 }
