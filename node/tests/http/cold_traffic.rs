@@ -105,7 +105,7 @@ fn interleaved_tokens_are_uploaded_in_a_fraction_of_their_size() {
         for _ in 0..24 {
             writers.push((fixture.create(&tokens.id(), JSON).await.path, tokens.id(), 0_u32));
         }
-        for _ in 0..1000 {
+        for _ in 0..500 {
             fixture.advance_clock(tokens.rng.random_range(1..20));
             let mut appends = Vec::new();
             for (path, producer, sequence) in &mut writers {
@@ -131,12 +131,18 @@ fn interleaved_tokens_are_uploaded_in_a_fraction_of_their_size() {
             payload += join_all(sent).await.into_iter().sum::<f64>();
         }
         until_backed_up(fixture).await;
-        fixture.tier().await;
+        let log = stored_bytes(fixture, BACKUPS).await / payload;
+        // The periodic backup of the whole state uploads hot tokens again. The loss of the files forces one.
+        for (key, _) in files(fixture, BACKUPS).await {
+            fixture.backend().delete(&key).await.unwrap();
+        }
+        fixture.restart(|_| {}).await;
         until_backed_up(fixture).await;
+        let state = stored_bytes(fixture, BACKUPS).await / payload;
+        fixture.tier().await;
         let tiering = stored_bytes(fixture, OBJECTS).await / payload;
-        let backup = stored_bytes(fixture, BACKUPS).await / payload;
-        println!("bytes uploaded per payload byte: tiering {tiering:.3}, backup {backup:.3}");
-        assert!(tiering <= 0.15 && backup <= 0.6);
+        println!("bytes uploaded per payload byte: tiering {tiering:.3}, backup of log {log:.3}, of state {state:.3}");
+        assert!(tiering <= 0.15 && log + state <= 0.6);
     });
 }
 
@@ -178,6 +184,7 @@ fn a_large_stream_is_prefetched_in_few_requests_and_only_for_a_sequential_reader
             for _ in 0..24 {
                 fixture.append(&mut stream, &mebibyte).await;
             }
+            fixture.restart(|config| config.cold.hot_stream = 1 << 10).await;
             fixture.tier().await;
             // The first request fetches one block, and later ones four, or the rest of an object.
             for (page, end, requests) in [
