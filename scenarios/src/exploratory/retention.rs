@@ -6,6 +6,7 @@
 use jepsen::workload::{Workload, appenders, forkers, producers, readers, recreators, retention};
 use net::rng::RngSource;
 use rand::RngExt;
+use sim::fault::Fault;
 
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
@@ -60,6 +61,11 @@ pub(super) fn joining(source: &RngSource) -> Scenario {
     };
     if rng.random_bool(0.5) {
         scenario.shape = scenario.shape.with_cold();
+        // Chunks are joined with later ones during their upload.
+        let slow_store = [Fault::SlowCold { by: millis(600) }];
+        scenario
+            .nemeses
+            .push(inject_and_heal(slow_store, 100..1000, 2000..4000));
     }
     let config = &mut scenario.shape.config;
     config.cache.tail = [0, 8 << 10][rng.random_range(0..2)];

@@ -168,15 +168,14 @@ impl Maintenance {
         if self.journal.is_full() && unused.is_empty() && !has_due_purge {
             return Ok(());
         }
-        let points: Vec<_> = self.groups.iter().map(|group| group.machine.flush_point()).collect();
-        let has_work = self
-            .groups
-            .iter()
-            .zip(&points)
-            .any(|(group, point)| group.machine.state().flushed.applied != point.applied);
+        let has_work = self.groups.iter().any(|group| {
+            let state = group.machine.state();
+            state.flushed.applied != state.position.applied || state.unflushed_bytes > 0
+        });
         if unused.is_empty() && !has_work && !has_due_purge && !self.index.is_full() {
             return Ok(());
         }
+        let points: Vec<_> = self.groups.iter().map(|group| group.machine.flush_point()).collect();
         let index = self.index.clone();
         let flushed = rt::offload(async move { index.flush_async().await }).await;
         flushed.map_err(io::Error::other)??;

@@ -150,7 +150,7 @@ pub(crate) struct GroupState {
     pub(crate) position: AppliedPosition,
     /// The position that survives a crash.
     pub(crate) flushed: AppliedPosition,
-    /// Bytes of the bodies applied since the last flush began.
+    /// Bytes of the bodies applied or joined since the last flush began.
     pub(crate) unflushed_bytes: usize,
     pub(crate) row_cache: SizedLru<StreamName, Arc<StreamRow>>,
     /// Bytes of each journal segment that this group's chunks refer to.

@@ -1,5 +1,7 @@
 //! Joining: when it happens, and that replicas which have joined differently still work together.
 
+use futures_util::future::join_all;
+
 use super::one_node::{damage, maintain, maintain_until, single_node_with};
 use super::three_nodes::Three;
 use super::tiering::{move_all, store, term};
@@ -109,6 +111,37 @@ fn a_busy_stream_is_left_alone_and_each_byte_of_a_slow_one_is_copied_once() {
         }
         assert!(joined.len() <= 10 && joined.iter().map(|chunk| chunk.checksums.len()).sum::<usize>() > 350);
         assert_eq!(content(&groups, GROUP, "a").await, tokens(0..400));
+        groups.shutdown().await;
+    });
+}
+
+#[test]
+fn under_continuous_load_ten_times_the_responses_cost_no_more_space_or_writes_each() {
+    const TOKENS: usize = 200;
+    run(async {
+        let (_node, groups) = single_node_with(|node| {
+            set_up(node);
+            node.settings.raft.keep_bytes = 0;
+            node.settings.journal.join_after = Duration::from_millis(20);
+            node.settings.index.flush_interval = Duration::from_millis(20);
+        })
+        .await;
+        let mut costs = Vec::new();
+        for responses in 1..=100 {
+            let stream = format!("s{responses}");
+            propose(&groups, create(&stream, b"")).await;
+            join_all((0..TOKENS).map(|number| propose(&groups, append(&stream, &token(number))))).await;
+            rt::sleep(Duration::from_millis(200)).await;
+            let stored: u64 = groups.journal().segments().iter().map(|segment| segment.bytes).sum();
+            let payload = (responses * TOKENS * LEN) as f64;
+            costs.push([stored, groups.journal().totals().bytes].map(|bytes| bytes as f64 / payload));
+        }
+        let ([_, written_early], [stored, written]) = (costs[9], costs[99]);
+        println!(
+            "bytes stored and written per payload byte: {:.2?}, then {:.2?}",
+            costs[9], costs[99]
+        );
+        assert!(stored <= 1.4 && written <= 1.3 * written_early);
         groups.shutdown().await;
     });
 }

@@ -244,6 +244,7 @@ impl StateMachine {
             released.push(parts[0].at.segment);
         }
         state.add_live(copy.segment, run.joined.len.into());
+        state.unflushed_bytes += run.joined.len as usize;
         state.put_live(&mut batch, rows, [&released[..], &[copy.segment]].concat());
         let ends: Vec<_> = run.joined.append_ends(run.end).collect();
         let joined = Chunk {
