@@ -262,6 +262,9 @@ impl Router {
                 };
             }
             unknown.retain(|at| tokens[*at].is_none() && entries[*at].is_pending());
+            if unknown.is_empty() {
+                break;
+            }
         }
         tokens
     }

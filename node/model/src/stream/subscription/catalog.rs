@@ -124,6 +124,10 @@ impl SubscriptionCatalog {
             .map(|(_, lease)| lease)
     }
 
+    pub(super) fn has_lease(&self, lease: &Lease) -> bool {
+        self.leases.contains_key(&(lease.id.clone(), lease.generation))
+    }
+
     /// The number of leases.
     #[must_use]
     pub fn lease_count(&self) -> u64 {

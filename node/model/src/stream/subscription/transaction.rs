@@ -193,7 +193,11 @@ impl<'a, S: RowSource> Transaction<'a, S> {
     pub(super) fn commit(self) -> Result<(), S::Error> {
         for (key, row) in self.staged.0 {
             if key.is_cataloged() {
-                let old = View::layered(self.source, [Some(&*self.batch), None]).get(&key)?;
+                let old = match &row {
+                    // The lookup of a missing key would search every level of the index.
+                    Some(SubscriptionRow::Lease(lease)) if !self.catalog.has_lease(lease) => None,
+                    _ => View::layered(self.source, [Some(&*self.batch), None]).get(&key)?,
+                };
                 if old == row {
                     continue;
                 }
