@@ -269,6 +269,7 @@ impl SourceStream for BackupStream {
             earliest_offset: row.earliest.0,
             tail_offset: Some(row.tail.0),
             snapshot_offset: row.snapshot.as_ref().map(|snapshot| snapshot.offset.0),
+            snapshot_lost: row.snapshot.is_none() && row.lifecycle.had_snapshot && row.earliest.0 > 0,
             closed: row.closed.is_some(),
             close_reason: row.close_reason().map(|reason| reason.as_str().to_owned()),
             ttl_seconds,

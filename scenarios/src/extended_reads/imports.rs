@@ -12,15 +12,20 @@ use super::violation::{CheckError, CheckResult, IMPORT};
 const BUCKET: &str = "metrics";
 
 const START: &str = "Stream-Start-Offset";
+const LOST: &str = "Stream-Snapshot-Lost";
 
 /// How many streams are kept, so that they are tiered, moved and repaired.
 const IMPORTS_MAX: usize = 4;
+
+/// The kinds of requests in [`Client::check_import_rejection`].
+const REJECTIONS: u32 = 9;
 
 /// A stream whose creation was acknowledged.
 pub(super) struct Import {
     stream: String,
     epoch: usize,
     is_json: bool,
+    has_lost_snapshot: bool,
     start: u64,
     tail: u64,
     etag: String,
@@ -88,7 +93,10 @@ impl Client {
             _ if import.is_pending => self.append_import(import).await,
             0..5 => self.append_import(import).await,
             5..10 => self.read_import(import, &import.stream).await,
-            10..13 => self.check_import_rejection(import).await,
+            10..13 => {
+                let kind = self.rng.random_range(0..REJECTIONS);
+                self.check_import_rejection(import, kind).await
+            }
             13 => self.list_import(import).await,
             14 => self.fork_import(import).await,
             _ => self
@@ -105,7 +113,9 @@ impl Client {
     pub(super) async fn import_conclusively(&mut self) -> CheckResult {
         let mut import = self.begin_import().await?;
         self.append_import(&mut import).await?;
-        self.check_import_rejection(&import).await?;
+        for kind in 0..REJECTIONS {
+            self.check_import_rejection(&import, kind).await?;
+        }
         self.read_import(&import, &import.stream).await
     }
 
@@ -116,6 +126,7 @@ impl Client {
             stream: format!("{BUCKET}/import-{number}"),
             epoch: self.epoch(),
             is_json: self.rng.random_bool(0.5),
+            has_lost_snapshot: self.rng.random_bool(0.5),
             start,
             tail: start,
             etag: String::new(),
@@ -124,7 +135,8 @@ impl Client {
         let end = start + self.one_of(&[0, 0, 2]) * record_len();
         let put = import
             .write("PUT", import.content(start, end))
-            .header(START, start.to_string());
+            .header(START, start.to_string())
+            .header(LOST, import.has_lost_snapshot.to_string());
         let reply = self.call_any(put).await?;
         expect(&reply, reply.status == StatusCode::CREATED)?;
         import.acknowledge(&reply, end)?;
@@ -176,11 +188,12 @@ impl Client {
         )
     }
 
-    async fn check_import_rejection(&mut self, import: &Import) -> CheckResult {
+    async fn check_import_rejection(&mut self, import: &Import, kind: u32) -> CheckResult {
         let put = |start: String| import.write("PUT", String::new()).header(START, start);
-        let (call, status) = match self.rng.random_range(0..8) {
+        let (call, status) = match kind {
             0 => (put(import.start.to_string()), 200),
-            1 | 2 => (put((import.start - 1).to_string()), 409),
+            1 => (put((import.start - 1).to_string()), 409),
+            2 => (import.write("PUT", String::new()).header(LOST, "true"), 400),
             3 => (put(self.one_of(&["-1", "now", "4503599627370497"]).to_owned()), 400),
             4 => (
                 put("1".to_owned()).header("Stream-Forked-From", "/v1/stream/other"),
@@ -193,6 +206,13 @@ impl Client {
                     .header("Stream-Closed", "true"),
                 412,
             ),
+            7 => {
+                let target = format!("/v1/bootstrap/{}?consistency=linearizable", import.stream);
+                (
+                    Call::new(IMPORT, "HEAD", target),
+                    if import.has_lost_snapshot { 410 } else { 200 },
+                )
+            }
             _ => {
                 let target = format!("{}?offset={}&consistency=linearizable", import.stream, import.start - 1);
                 (Call::to(IMPORT, "GET", &target), 410)

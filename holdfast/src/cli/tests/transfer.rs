@@ -166,6 +166,31 @@ fn a_destination_with_other_content_is_not_changed() {
 }
 
 #[test]
+fn a_copy_reports_a_snapshot_that_retention_has_deleted() {
+    with_server(async |server| {
+        for (stream, code) in [("log", 0), ("state", 1)] {
+            server
+                .http(&format!("PUT {stream} stream-retention-bytes=2"), "ab")
+                .await;
+            if stream == "state" {
+                server.snapshot_and_trim(stream, 1).await;
+            }
+            server.succeed(&format!("append {stream}"), b"cd").await;
+            server
+                .expect(&format!("copy {stream} new/{stream}"), b"", 0, "2 bytes")
+                .await;
+            assert_eq!(
+                server
+                    .run(&format!("read new/{stream} --offset snapshot"), b"")
+                    .await
+                    .code,
+                code
+            );
+        }
+    });
+}
+
+#[test]
 fn lost_responses_duplicate_nothing_and_a_repeat_reads_no_data() {
     with_server(async |server| {
         server.http("PUT a stream-closed=true", "abcdef").await;

@@ -63,6 +63,8 @@ pub(in crate::cli) struct StreamInfo {
     /// `None` if the server's offsets are opaque.
     pub(in crate::cli) tail_offset: Option<u64>,
     pub(in crate::cli) snapshot_offset: Option<u64>,
+    /// Its state needs a snapshot that it no longer has.
+    pub(in crate::cli) snapshot_lost: bool,
     pub(in crate::cli) closed: bool,
     pub(in crate::cli) close_reason: Option<String>,
     pub(in crate::cli) ttl_seconds: Option<u64>,
@@ -122,6 +124,7 @@ impl StreamInfo {
             earliest_offset: offset("stream-earliest-offset").unwrap_or(0),
             tail_offset: offset("stream-next-offset"),
             snapshot_offset: offset("stream-snapshot-offset"),
+            snapshot_lost: false,
             closed: is_true(headers, "stream-closed"),
             close_reason: text("stream-close-reason"),
             ttl_seconds: number(headers, "stream-ttl"),
@@ -140,6 +143,9 @@ impl StreamInfo {
             "stream-start-offset",
             Some(self.earliest_offset).filter(|start| *start > 0),
         );
+        // Until its snapshot is published, a trimmed copy must not pass for a complete state.
+        let lacks_snapshot = self.earliest_offset > 0 && (self.snapshot_lost || self.snapshot_offset.is_some());
+        let request = with(request, "stream-snapshot-lost", lacks_snapshot.then_some(true));
         let request = with(request, "stream-ttl", self.ttl_seconds);
         let expiry = self.expires_at.as_ref().filter(|_| self.ttl_seconds.is_none());
         self.retention.add_to_put(with(request, "stream-expires-at", expiry))

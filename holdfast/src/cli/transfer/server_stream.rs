@@ -103,6 +103,10 @@ impl SourceStream for ServerStream<'_> {
         self.info = StreamInfo::of(response.headers());
         self.etag = header(response.headers(), "etag").unwrap_or_default().to_owned();
         self.foreign = ForeignReader::default();
+        if self.info.earliest_offset > 0 && self.info.snapshot_offset.is_none() {
+            let url = target::with_query(&target::resource(&self.url, "bootstrap")?, &[LINEARIZABLE])?;
+            self.info.snapshot_lost = found(self.remote.call(|| Request::head(&url)).await)?.is_none();
+        }
         Ok(Some(self.info.clone()))
     }
 

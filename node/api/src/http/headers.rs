@@ -26,6 +26,7 @@ pub(super) const PRODUCER_EXPECTED_SEQ: HeaderName = HeaderName::from_static("pr
 pub(super) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("producer-received-seq");
 pub(super) const STREAM_SNAPSHOT_OFFSET: HeaderName = HeaderName::from_static("stream-snapshot-offset");
 pub(super) const STREAM_EARLIEST_OFFSET: HeaderName = HeaderName::from_static("stream-earliest-offset");
+pub(super) const STREAM_SNAPSHOT_LOST: HeaderName = HeaderName::from_static("stream-snapshot-lost");
 pub(super) const STREAM_START_OFFSET: HeaderName = HeaderName::from_static("stream-start-offset");
 pub(super) const STREAM_NEXT_OFFSET: HeaderName = HeaderName::from_static("stream-next-offset");
 pub(super) const STREAM_UP_TO_DATE: HeaderName = HeaderName::from_static("stream-up-to-date");

@@ -30,7 +30,7 @@ use super::name::StreamName;
 use super::offset::Offset;
 use super::outcome::{Outcome, Refusal, StreamPosition};
 use super::producer::{ProducerCheck, check_producer, find_duplicate};
-use super::row::{Closing, ProducerState, StreamRow};
+use super::row::{Closing, Lifecycle, ProducerState, StreamRow};
 use super::snapshot::{BlobChange, BlobRow, SnapshotOp};
 
 /// The rows that a command concerns, as they are before it.
@@ -298,6 +298,10 @@ impl<'a> Evaluation<'a> {
             closed: create.closed.then(|| sequence.closing()),
             lifetime: create.lifetime,
             retention: create.retention.or(create.retention_default),
+            lifecycle: Lifecycle {
+                had_snapshot: earliest > Offset(0) && self.options.lifecycle.records_snapshot,
+                ..Lifecycle::default()
+            },
             ..StreamRow::new(self.index, create.content_type.clone(), self.now_ms)
         };
         Ok(self.created(row, earliest, sequence))

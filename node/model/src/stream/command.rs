@@ -75,6 +75,7 @@ pub struct LifecycleOptions {
     pub request: Option<RequestId>,
     /// Whether a snapshot sets [`Lifecycle::had_snapshot`](super::Lifecycle::had_snapshot): the one that is published,
     /// or, since log format 11, the one that any other command finds.
+    /// With [`CreateKind::StreamAt`], it is `Stream-Snapshot-Lost`.
     pub records_snapshot: bool,
 }
 

@@ -25,7 +25,8 @@ const MEMBERS: [(&str, &str); 7] = [
     (
         "2/stream.json",
         r#"{"name":"chat/a","content_type":"application/json","json_mode":false,"earliest_offset":4,"tail_offset":9,
-        "snapshot_offset":6,"snapshot_content_type":"text/plain","closed":true,"retention":{"bytes":7}}"#,
+        "snapshot_offset":6,"snapshot_content_type":"text/plain","snapshot_lost":false,
+        "closed":true,"retention":{"bytes":7}}"#,
     ),
     ("2/data", "3\n44\n"),
     ("2/snapshot", "state"),

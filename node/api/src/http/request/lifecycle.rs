@@ -10,7 +10,8 @@ use crate::{
         errors::{ApiError, ErrorCode},
         headers::{
             PRODUCER_ID, PRODUCER_RETRY_AGE, PRODUCER_TRANSIENT, STREAM_CLOSE_REASON, STREAM_CLOSED, STREAM_CREATE,
-            STREAM_IDLE_TIMEOUT, STREAM_KEEP_ALIVE, STREAM_SEQ, flag, plain_integer, single,
+            STREAM_IDLE_TIMEOUT, STREAM_KEEP_ALIVE, STREAM_SEQ, STREAM_SNAPSHOT_LOST, STREAM_START_OFFSET, flag,
+            plain_integer, single,
         },
     },
     stream::{CloseReason, LifecycleOptions},
@@ -26,6 +27,7 @@ pub(in crate::http) fn lifecycle(headers: &HeaderMap, may_create: bool) -> Resul
         close_reason: close_reason(headers)?,
         is_transient: flag(headers, &PRODUCER_TRANSIENT, "Producer-Transient")?,
         retry_age_s: single(headers, &PRODUCER_RETRY_AGE)?.map(retry_age).transpose()?,
+        records_snapshot: flag(headers, &STREAM_SNAPSHOT_LOST, "Stream-Snapshot-Lost")?,
         ..LifecycleOptions::default()
     };
     let message = if options.idle_timeout_s.is_some() && !may_create {
@@ -36,6 +38,8 @@ pub(in crate::http) fn lifecycle(headers: &HeaderMap, may_create: bool) -> Resul
         "Producer-Transient requires Producer-Id, Producer-Epoch and Producer-Seq"
     } else if options.retry_age_s.is_some() && !options.is_transient {
         "Producer-Retry-Age requires Producer-Transient: true"
+    } else if options.records_snapshot && !headers.contains_key(STREAM_START_OFFSET) {
+        "Stream-Snapshot-Lost requires Stream-Start-Offset"
     } else {
         return Ok(options);
     };

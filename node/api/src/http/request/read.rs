@@ -193,7 +193,11 @@ pub(super) fn read(uri: &Uri, headers: &HeaderMap, state_offsets: bool) -> Resul
         // Any other value than a cursor of this server is ignored.
         cursor: query.cursor.as_deref().and_then(Cursor::parse),
         envelope: query::envelope(envelope.as_deref())?,
-        state_offsets: state_offsets && rewrite.as_deref() != Some("false"),
+        state_offsets: match rewrite.as_deref() {
+            None => state_offsets,
+            Some("false") => false,
+            Some(_) => return Err(ErrorCode::BadQuery.with_message("state_offsets must be false, or omitted")),
+        },
         qualified: query::is_qualified(uri)?,
         local: query.local,
         max_bytes,
