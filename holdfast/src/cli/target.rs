@@ -89,7 +89,17 @@ pub(super) fn subscription(server: &str, id: &str, suffix: &str) -> Result<Uri, 
             "invalid subscription id {id:?}: it must be one path segment"
         )));
     }
-    named_stream(server, &format!("__ds/subscriptions/{id}{suffix}"))
+    existing_subscription(server, id, suffix)
+}
+
+/// As [`subscription`], for any id that a server lists. A slash in it is encoded.
+pub(super) fn existing_subscription(server: &str, id: &str, suffix: &str) -> Result<Uri, Failure> {
+    const IN_SEGMENT: &AsciiSet = &IN_PATH.add(b'/');
+    let (id, suffix) = (
+        utf8_percent_encode(id, IN_SEGMENT),
+        utf8_percent_encode(suffix, IN_PATH),
+    );
+    stream(server, "/v1/stream/__ds/subscriptions/").and_then(|base| url(format!("{base}{id}{suffix}")))
 }
 
 /// The URL of a bucket, followed by `suffix`.

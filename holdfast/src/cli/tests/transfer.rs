@@ -195,7 +195,7 @@ fn lost_responses_duplicate_nothing_and_a_repeat_reads_no_data() {
     with_server(async |server| {
         server.http("PUT a stream-closed=true", "abcdef").await;
         server.snapshot_and_trim("a", 2).await;
-        let lose_every_other = async |number: usize, _: &mut String| [Delivery::Lost, Delivery::Whole][number % 2];
+        let lose_every_other = async |number: usize, _: &mut String| [Delivery::Whole, Delivery::Lost][number % 2];
         let first = run_intercepted(server, "copy a b", lose_every_other).await;
         assert_eq!(first.code, 0, "{}", first.err);
         assert_eq!(server.http("GET a", "").await, server.http("GET b", "").await);
@@ -240,7 +240,7 @@ fn an_archive_carries_streams_and_subscriptions() {
             "type": "pull-wake", "pattern": "chat/*", "streams": ["large"], "wake_stream": "wakes",
             "start": "earliest", "concurrency": 3,
         });
-        let subscription = "__ds/subscriptions/jobs";
+        let subscription = "__ds/subscriptions/team%2Fjobs";
         let put = format!("PUT {subscription} {JSON}");
         old.http(&put, settings.to_string()).await;
         old.fill().await;

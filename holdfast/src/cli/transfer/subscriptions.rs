@@ -72,7 +72,7 @@ impl SubscriptionItem {
 }
 
 fn pages(remote: &Remote, id: &str) -> Result<Pages, Failure> {
-    target::subscription(&remote.server.url, id, "").map(Pages::new)
+    target::existing_subscription(&remote.server.url, id, "").map(Pages::new)
 }
 
 fn positions(page: &Value) -> Result<Vec<Position>, Failure> {
@@ -279,7 +279,7 @@ impl<'a> SubscriptionWriter<'a> {
     }
 
     async fn send(&self, method: Method, id: &str, suffix: &str, body: Value) -> Result<(), Failure> {
-        let url = target::subscription(&self.remote.server.url, id, suffix)?;
+        let url = target::existing_subscription(&self.remote.server.url, id, suffix)?;
         let request = || {
             Request::builder()
                 .method(&method)

@@ -74,7 +74,7 @@ fn invalid_content_is_rejected_with_its_cause() {
         ("chat/a", "../../etc/passwd", "invalid name in 2/stream.json"),
         ("chat/a", "__ds/subscriptions/s", "invalid name in 2/stream.json"),
         (r#""chat""#, r#""cluster/scrub""#, "invalid name in 4/bucket.json"),
-        (r#""s""#, r#""s/pause""#, "invalid name in 1/subscription.json"),
+        (r#""s""#, r#""s\n""#, "invalid name in 1/subscription.json"),
         ("44\n", "444", "2/data does not match"),
         (":9", ":18446744073709551615", "2/data does not match"),
         (":6,", ":7,", "2/snapshot does not match"),
