@@ -94,23 +94,24 @@ impl<'a> ServerDestination<'a> {
     ) -> Result<Copied, Failure> {
         let put = || info.add_to_put(Request::put(&stream.url)).header("content-length", 0);
         let is_new = self.remote.call(put).await?.status() == StatusCode::CREATED;
-        if !open(stream).await? {
+        if stream.open().await?.is_none() {
             return Err(Failure::refused(
                 CHANGED,
                 "the destination expired or was deleted at once",
             ));
         }
-        if stream.info.tail() != stream.info.earliest_offset {
+        if stream.info.tail_offset > Some(stream.info.earliest_offset) {
             return Err(Failure::refused(
                 CHANGED,
                 "another client is writing to the destination",
             ));
         }
-        if stream.info.earliest_offset != info.earliest_offset {
+        // Earlier versions and other servers ignore the start offset.
+        if stream.info.tail_offset != Some(info.earliest_offset) {
             if is_new {
                 delete(stream).await?;
             }
-            return Err(Failure::unsupported("copies of trimmed streams"));
+            return Err(Failure::unsupported("receiving this copy"));
         }
         let result = self.extend(stream, source, info, true).await;
         // The next attempt may start at a later offset, which only a new stream can.
