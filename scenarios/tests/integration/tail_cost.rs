@@ -85,7 +85,10 @@ fn tail_reads_a_bounded_part_of_the_journal() {
 
 #[test]
 fn tail_reads_a_bounded_part_of_the_object_store() {
-    let test = DirectedTest::seed(0x7a11).set(uncached(Shape::of(1, 2).with_cold()));
+    let mut shape = Shape::of(1, 2).with_cold();
+    // Compression would hide needless reads.
+    shape.config.raft.log_format = u64::from(node::stream::LOG_FORMAT_STORAGE) - 1;
+    let test = DirectedTest::seed(0x7a11).set(uncached(shape));
     test.run(|t| async move {
         create_streams(&t).await;
         t.pass_ms(8000).await;
