@@ -355,6 +355,7 @@ fn lints_for_determinism_are_lifted_only_in_production_implementations() {
         "holdfast/src/demo/nodes.rs",
         "holdfast/src/inspect.rs",
         "holdfast/src/log/",
+        "holdfast/src/ownership.rs",
         "holdfast/src/recover.rs",
         "holdfast/src/reload.rs",
         "holdfast/src/restart.rs",
