@@ -1,6 +1,6 @@
 """The procedures of docs/install.md, with running nodes."""
 
-import json
+import contextlib
 import os
 import re
 import subprocess
@@ -15,6 +15,7 @@ PREVIOUS = WORK / "previous"
 RESTART = "packaging/restart-pods app.kubernetes.io/name=holdfast"
 STREAM = "/v1/stream/kept"
 STORE = "http://127.0.0.1:9000"
+MOVE_ASIDE = "mv * $(mktemp -d .old-XXXX)"
 
 
 def request(node, path, body=None, token=None):
@@ -164,7 +165,29 @@ class Procedures(unittest.TestCase):
         apply_template("zones={a,b,c}")
         self.assert_kept(1, 2, 3, 101, 201, 301)
 
-    def test_recover_and_restore_in_maintenance_mode(self):
+    @contextlib.contextmanager
+    def maintenance(self, values, node):
+        """The commands run as root, and must leave no file that the owner of this node's volume cannot open."""
+        upgrade(f"{values},maintenance=true")
+        run("kubectl delete pods --all")
+        until("no node runs", lambda: sum("command" in it.spec for it in [*self.kubelet.containers.values()]) == 3)
+        self.execute(node, "chown -R 10001 .")
+        yield self.kubelet.containers[f"holdfast-{node}"].environment["HOLDFAST_SERVER_DATA_DIR"]
+        self.execute(node, "test -e identity && ! find . -user root | grep . >&2")
+        upgrade(values)
+        run("kubectl delete pods --all")
+        self.assert_kept(1, 2, 3)
+
+    def test_recover_in_maintenance_mode(self):
+        upgrade("cluster.groups=1")
+        self.write()
+        with self.maintenance("cluster.groups=1", 2) as directory:
+            self.execute(3, f"tar -c . | tar -xC {directory} --one-top-level=from-3")
+            self.execute(2, f"holdfast recover --from {directory}/from-3")
+            for node in (1, 3):
+                self.execute(node, MOVE_ASIDE)
+
+    def test_restore_in_maintenance_mode(self):
         spawn("ci/s3/moto 9000")
         creation = urllib.request.Request(f"{STORE}/streams", method="PUT")
         until("the S3 bucket exists", lambda: urllib.request.urlopen(creation))
@@ -172,21 +195,9 @@ class Procedures(unittest.TestCase):
         values += ",serviceAccount.create=true,cluster.groups=1,env.HOLDFAST_COLD_RECORD_EVERY=1s"
         upgrade(values)
         self.write()
-        for node, command, emptied in [(2, "recover", (1, 3)), (1, "restore", (1, 2, 3))]:
-            until("the cluster is healthy", lambda: json.loads(request(1, "/cluster/nodes"))["healthy"])
-            self.execute(1, f"holdfast backup now --url {address(1)}:4437")
-            upgrade(f"{values},maintenance=true")
-            run("kubectl delete pods --all")
-            until("no node runs", lambda: sum("command" in it.spec for it in [*self.kubelet.containers.values()]) == 3)
-            if command == "recover":
-                target = self.kubelet.containers["holdfast-2"].environment["HOLDFAST_SERVER_DATA_DIR"]
-                self.execute(3, f"tar -c . | tar -xC {target} --one-top-level=from-3")
-            for other in emptied:
-                self.execute(other, "mv * $(mktemp -d .old-XXXX)")
-            # The command runs as root, and must leave no file that the owner of the volume cannot open.
-            self.execute(node, "chown -R 10001 .")
-            self.execute(node, "holdfast recover --from from-3" if command == "recover" else "holdfast restore")
-            self.execute(node, "test -e identity && ! find . -user root | grep . >&2")
-            upgrade(values)
-            run("kubectl delete pods --all")
-            self.assert_kept(1, 2, 3)
+        until("a backup exists", lambda: b"backup_age_ms" in request(1, "/cluster/nodes"))
+        self.execute(1, f"holdfast backup now --url {address(1)}:4437")
+        with self.maintenance(values, 1):
+            for node in (1, 2, 3):
+                self.execute(node, MOVE_ASIDE)
+            self.execute(1, "holdfast restore")
