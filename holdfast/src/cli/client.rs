@@ -191,6 +191,7 @@ impl Server {
         }
         let url = request.uri().clone();
         let mut untried = self.nodes.count();
+        let mut rejection = None;
         loop {
             let node = self.nodes.current();
             let Some(at_node) = (self.nodes.count() > 1).then(|| self.nodes.at(node, &url)).flatten() else {
@@ -205,8 +206,15 @@ impl Server {
             untried -= 1;
             // The caller decides on the retry of a request that may have been executed.
             let had_no_effect = failure.is_unreachable() || failure.is_never_reached() || failure.status() == Some(503);
-            if untried == 0 || !had_no_effect {
+            if !had_no_effect {
                 return Err(failure);
+            }
+            // The reason that a running node gives says more than a failed connection to another.
+            if failure.status().is_some() {
+                rejection = Some(failure.clone());
+            }
+            if untried == 0 {
+                return Err(rejection.unwrap_or(failure));
             }
         }
     }

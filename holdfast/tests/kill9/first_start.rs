@@ -6,8 +6,8 @@ use harness::Server;
 
 use super::process::{builder, cluster, ensure, eventually, holdfast, run};
 
-async fn reports(server: &Server, cause: &str) {
-    let url = server.url();
+async fn reports(servers: &[Server], cause: &str) {
+    let url = servers.iter().map(Server::url).collect::<Vec<_>>().join(",");
     for command in [&["cluster", "status"][..], &["health"]] {
         eventually(cause, async || {
             let finished = holdfast(&[command, &["--url", url.as_str()]].concat()).await;
@@ -30,7 +30,7 @@ fn each_obstacle_is_reported_and_can_be_corrected_in_the_same_directory() {
         servers[1].settings.merge(&routes);
         servers[1].start().unwrap();
         reports(
-            &servers[1],
+            &servers[1..],
             &format!("node 1 reports: {} is unreachable", servers[2].authority),
         )
         .await;
@@ -44,7 +44,7 @@ fn each_obstacle_is_reported_and_can_be_corrected_in_the_same_directory() {
         ] {
             servers[2].settings.merge(settings);
             servers[2].start().unwrap();
-            reports(&servers[0], cause).await;
+            reports(&servers[..1], cause).await;
             servers[2].kill();
         }
         servers[2].settings.merge("server.node_id = 3");
