@@ -184,9 +184,9 @@ fn a_large_stream_is_prefetched_in_few_requests_and_only_for_a_sequential_reader
             for _ in 0..24 {
                 fixture.append(&mut stream, &mebibyte).await;
             }
-            fixture.restart(|config| config.cold.hot_stream = 1 << 10).await;
-            fixture.tier().await;
-            // The first request fetches one block, and later ones four, or the rest of an object.
+            // After each object, the age of the remaining data starts again.
+        while rt::timeout(Duration::from_secs(1), fixture.tier()).await.is_err() {}
+        // The first request fetches one block, and later ones four, or the rest of an object.
             for (page, end, requests) in [
                 (24 << 20, 24 << 20, 7),
                 (200_000, 24 << 20, 7),
