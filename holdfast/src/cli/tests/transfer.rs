@@ -246,7 +246,7 @@ fn an_archive_carries_streams_and_subscriptions() {
         old.fill().await;
         old.http(
             &format!("POST {subscription}/seek {JSON}"),
-            r#"{"stream":"chat/trimmed","offset":"12"}"#,
+            r#"{"stream":"chat/fork","offset":"12"}"#,
         )
         .await;
         let [export, import] = ["export", "import"].map(|command| format!("{command} {file} --subscriptions"));

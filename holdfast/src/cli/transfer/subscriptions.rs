@@ -3,7 +3,7 @@
 
 use std::{
     cell::RefCell,
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -52,8 +52,9 @@ pub(in crate::cli) struct Definition {
     starts_at_earliest: bool,
     #[serde(skip)]
     is_paused: bool,
+    /// The acknowledged offsets other than 0, by path.
     #[serde(skip)]
-    has_positions: bool,
+    acked: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -96,7 +97,9 @@ async fn describe(remote: &Remote, id: &str) -> Result<Definition, Failure> {
         definition.starts_at_earliest = page["start"] == "earliest";
         definition.is_paused = page["paused"] == true;
         for position in positions(&page)? {
-            definition.has_positions |= position.acked_offset.parse() != Ok(0_u64);
+            if let Ok(acked @ 1..) = position.acked_offset.parse::<u64>() {
+                definition.acked.insert(position.path.clone(), acked);
+            }
             definition
                 .streams
                 .extend((position.link_type == "explicit").then_some(position.path));
@@ -153,6 +156,8 @@ pub(super) struct SubscriptionWriter<'a> {
     may_replace: bool,
     /// Those whose positions may be set.
     defined: RefCell<BTreeSet<String>>,
+    /// The one whose positions are being set, as it was before.
+    current: RefCell<Definition>,
 }
 
 impl<'a> SubscriptionWriter<'a> {
@@ -162,6 +167,7 @@ impl<'a> SubscriptionWriter<'a> {
             transfer,
             may_replace,
             defined: RefCell::default(),
+            current: RefCell::default(),
         }
     }
 
@@ -178,6 +184,10 @@ impl<'a> SubscriptionWriter<'a> {
             }
             SubscriptionItem::Positions { id, .. } if !self.defined.borrow().contains(&id) => Ok(()),
             SubscriptionItem::Positions { id, streams } => {
+                let is_next = self.current.borrow().id != id;
+                if is_next {
+                    self.current.replace(describe(self.remote, &id).await?);
+                }
                 let positions = stream::iter(&streams).map(Ok);
                 positions
                     .try_for_each_concurrent(self.transfer.jobs, |position| self.seek(&id, position))
@@ -210,7 +220,7 @@ impl<'a> SubscriptionWriter<'a> {
             return Ok(());
         }
         // With `earliest`, existing data would be delivered before the pause.
-        if describe(self.remote, id).await?.has_positions {
+        if !describe(self.remote, id).await?.acked.is_empty() {
             let warning = format!("subscription {id} gets start=now, because the destination has its streams already");
             self.transfer.report.warn(&warning);
             return Ok(());
@@ -264,6 +274,11 @@ impl<'a> SubscriptionWriter<'a> {
         else {
             return Ok(());
         };
+        // A seek cannot reach trimmed data. A position that is there already stays, so that its worker notices the gap.
+        let current = self.current.borrow().acked.get(&position.path).copied().unwrap_or(0);
+        if acked.max(current) < info.earliest_offset {
+            return Ok(());
+        }
         let offset = if acked <= info.earliest_offset {
             "-1".to_owned()
         } else {
