@@ -141,20 +141,27 @@ pub(super) fn backup_retention(source: &RngSource) -> Scenario {
     let rng = &mut source.stream("backup retention");
     let mut scenario = Scenario {
         name: "backup-retention",
-        clients: vec![
-            busy(appenders(1)),
+        clients: [
+            appenders(1),
             recreators(2),
             retention(1),
-            snapshotters(1),
+            recreating_snapshotters(1),
             forkers(1),
-        ],
+        ]
+        .map(busy)
+        .into(),
         fault_phase: millis(15_000),
         ..tiering(source)
     };
+    if rng.random_bool(0.7) {
+        // Without faults of the object store, far more garbage is collected.
+        scenario.nemeses.truncate(1);
+    }
     let config = &mut scenario.shape.config;
     config.cold.backup_retention = millis(rng.random_range(2000..8000));
     config.cold.grace = millis(rng.random_range(200..1000));
     config.cold.hot_age = millis(300);
+    config.cold.sweep_every = millis(300);
     // Every new leader has the whole log, so a gap in the backup is a violation.
     (config.raft.keep_entries, config.raft.snapshot_entries) = (10_000, 10_000);
     scenario

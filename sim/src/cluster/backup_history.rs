@@ -5,7 +5,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use node::Node;
-use node::backup::restore::{Extraction, RestoreError, Scratch, Target, prepare_clone};
+use node::backup::restore::{Deletions, Extraction, RestoreError, Scratch, Target, prepare_clone};
 use node::backup::{BackupFiles, back_up_now};
 use node::ids::GroupId;
 use node::replication::GroupView;
@@ -169,6 +169,11 @@ impl Cluster {
         let promised_ms = due_ms.max(self.state().backups.began_ms);
         if from_ms > promised_ms {
             return Err(format!("the period begins at {from_ms}, after {promised_ms}").into());
+        }
+        // A random time would rarely fall into a short gap.
+        let gaps = Deletions::open(&config, store.mount(), None, 0, to_ms).await?.gaps;
+        if !gaps.is_empty() {
+            return Err(format!("the period has gaps, although no log was purged: {gaps:?}").into());
         }
         let at_ms = match self.draw(0, 5) {
             0 => {
