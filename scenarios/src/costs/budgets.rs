@@ -18,8 +18,9 @@ const REQUEST_STEPS: u64 = 12;
 const MESSAGE_STEPS: u64 = 4;
 const ENTRY_STEPS: u64 = 18;
 
-/// The reads of the index for an entry other than an append, on one replica.
-const ENTRY_INDEX_READS: u64 = 5;
+/// The reads of the index for an entry other than an append, on one replica. A deletion needs the most: its sweep reads
+/// the garbage row before and after a scan without the lock.
+const ENTRY_INDEX_READS: u64 = 6;
 
 /// The most messages that a node sends to another in a second regardless of groups: pings, announcements and polls.
 const PEER_MESSAGES: u64 = 5;
