@@ -69,6 +69,10 @@ pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: R
         let report = cluster.erase().await;
 
         let files = cluster.stored_files().await;
+        join_all(subjects.iter_mut().map(Subject::verify))
+            .await
+            .into_iter()
+            .collect::<Result<(), _>>()?;
         let found = erasure_completeness::find_markers(&files);
         for subject in &subjects {
             erasure_completeness::check(&found, &subject.deleted, &subject.live).map_err(|violation| {
@@ -92,10 +96,6 @@ pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: R
         {
             return Err((COMPLETENESS, format!("not all nodes have confirmed {report:?}")));
         }
-        join_all(subjects.iter_mut().map(Subject::verify))
-            .await
-            .into_iter()
-            .collect::<Result<(), _>>()?;
     }
     Ok(())
 }
