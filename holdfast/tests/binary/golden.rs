@@ -20,7 +20,7 @@ use net::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::Running;
+use crate::{Running, run, stderr_of};
 
 /// The file with requests and answers, next to the data.
 const ANSWERS: &str = "answers.json";
@@ -105,6 +105,51 @@ async fn send(client: &Client, server: &Running, request: &TestRequest) -> TestR
     }
 }
 
+async fn write(client: &Client, server: &Running, line: &str) {
+    let answer = send(client, server, &request(line)).await;
+    assert!((200..300).contains(&answer.status), "{line}: {answer:?}");
+}
+
+/// Leaves a joined chunk and a clipped one in the index. This comes first, because the erasure purges the log.
+async fn join_and_erase(client: &Client, server: &Running, data: &Path) {
+    write(client, server, "PUT /v1/stream/joined content-type:application/json").await;
+    let mut joined = String::new();
+    for number in 0..40 {
+        write(
+            client,
+            server,
+            &format!("POST /v1/stream/joined content-type:application/json = {number}"),
+        )
+        .await;
+        joined += &format!("{number}\n");
+    }
+    let has_copy = |segment: fs::DirEntry| {
+        String::from_utf8_lossy(&fs::read(segment.path()).unwrap_or_default()).contains(&joined)
+    };
+    let joining = async {
+        while !fs::read_dir(data.join("journal"))
+            .expect("a directory")
+            .flatten()
+            .any(has_copy)
+        {
+            rt::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    rt::timeout(Duration::from_secs(120), joining)
+        .await
+        .expect("the appends are joined");
+    for line in [
+        "PUT /attic",
+        "PUT /attic/clipped content-type:text/plain = erased, kept",
+        "PUT /attic/clipped/snapshot/00000000000000000008 content-type:text/plain = state",
+        "PUT /attic/clipped/retention/00000000000000000008",
+    ] {
+        write(client, server, line).await;
+    }
+    let erased = run(&["cluster", "erase", "--url", &server.server.authority]);
+    assert!(erased.status.success(), "{}", stderr_of(&erased));
+}
+
 /// The requests that fill a new directory.
 const WRITES: &[&str] = &[
     "PUT /v1/stream/text content-type:text/plain = hello ",
@@ -159,6 +204,9 @@ const WRITES: &[&str] = &[
     "POST /v1/stream/answer stream-closed:true stream-close-reason:failed",
     ON_CLOSE,
     "POST /v1/stream/__ds/subscriptions/closes/pause",
+    "PUT /v1/stream/imported content-type:text/plain stream-start-offset:00000000000000001000 = from here",
+    r#"POST /v1/stream/__ds/subscriptions/leased/seek content-type:application/json = {"stream":"jobs/early","offset":"-1"}"#,
+    r#"POST /v1/stream/__ds/subscriptions/leased/claim content-type:application/json = {"worker":"v","claim_id":"c"}"#,
 ];
 
 const TRANSIENT_APPEND: &str = concat!(
@@ -218,6 +266,11 @@ const READS: &[&str] = &[
     ON_CLOSE,
     TRANSIENT_APPEND,
     "GET /v1/stream/answer?offset=-1",
+    "GET /v1/stream/joined?envelope=true",
+    "GET /v1/stream/joined?tail=3",
+    "GET /attic/clipped?offset=00000000000000000008",
+    "GET /v1/stream/imported?offset=00000000000000001000",
+    "GET /v1/stream/imported?offset=00000000000000000999",
     concat!(
         "PUT /v1/stream/__ds/subscriptions/workers content-type:application/json = ",
         r#"{"type":"pull-wake","pattern":"jobs/**","wake_stream":"wakes"}"#,
@@ -290,9 +343,9 @@ fn a_directory_of_this_version_is_kept() {
     let data = folder.path().join("data");
     let exchanges = rt::block_on(async {
         let (client, server) = (Client::new(ClientOptions::default()), start(&data));
+        join_and_erase(&client, &server, &data).await;
         for line in WRITES {
-            let answer = send(&client, &server, &request(line)).await;
-            assert!((200..300).contains(&answer.status), "{line}: {answer:?}");
+            write(&client, &server, line).await;
         }
         // Killed, so that some data is in the index and some only in the journal.
         drop(server);
