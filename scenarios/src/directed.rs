@@ -37,10 +37,10 @@ impl DirectedTest {
     /// With this seed, three nodes and one group.
     #[must_use]
     pub fn seed(seed: u64) -> Self {
-        Self {
-            seed,
-            shape: Shape::of(3, 1),
-        }
+        let mut shape = Shape::of(3, 1);
+        // Tests find records and rows where the appends have put them.
+        shape.config.journal.join_after = Duration::from_secs(3600);
+        Self { seed, shape }
     }
 
     /// With other settings.

@@ -38,8 +38,8 @@ pub(super) struct Corruption {
 struct Contents {
     /// Joined chunks are divided into their parts.
     chunks: Vec<(ChunkId, Chunk)>,
-    /// Live bytes by group and segment.
-    live: BTreeMap<(u32, u64), u64>,
+    /// Live bytes by group.
+    live: BTreeMap<u32, u64>,
 }
 
 impl Contents {
@@ -62,14 +62,8 @@ impl Contents {
                         .chunks
                         .extend(parts.map(|(end, part)| ((group.0, incarnation, end), part)));
                 }
-                Ok(Key::SegmentLive {
-                    group,
-                    generation,
-                    segment,
-                }) if generation == current(group) => {
-                    contents
-                        .live
-                        .extend(SegmentRow::decode(value).map(|row| ((group.0, segment), row.live)));
+                Ok(Key::SegmentLive { group, generation, .. }) if generation == current(group) => {
+                    *contents.live.entry(group.0).or_default() += SegmentRow::decode(value).map_or(0, |row| row.live);
                 }
                 _ => {}
             }

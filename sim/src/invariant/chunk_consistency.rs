@@ -12,15 +12,11 @@ const NAME: &str = "chunk-consistency";
 /// The chunks of a node by group, incarnation and end. Joined ones are divided into their parts.
 pub type Chunks = [((u32, u64, Offset), Chunk)];
 
-/// Checks the chunks of a node, in the order of its index, and the live bytes that it counts by group and segment.
+/// Checks the chunks of a node, in the order of its index, and the live bytes that it counts by group.
 ///
 /// # Errors
 /// If two chunks overlap, or a counter is wrong.
-pub fn chunks_are_counted_once(
-    node: u32,
-    chunks: &Chunks,
-    counted: &BTreeMap<(u32, u64), u64>,
-) -> Result<(), Violation> {
+pub fn chunks_are_counted_once(node: u32, chunks: &Chunks, counted: &BTreeMap<u32, u64>) -> Result<(), Violation> {
     let (mut live, mut previous) = (BTreeMap::new(), None);
     for &((group, incarnation, end), ref chunk) in chunks {
         if previous > Some((group, incarnation, end.0.saturating_sub(chunk.len.into()))) {
@@ -28,8 +24,8 @@ pub fn chunks_are_counted_once(
             return Violation::of(NAME, problem);
         }
         previous = Some((group, incarnation, end.0));
-        if let Some(at) = chunk.location.in_journal() {
-            *live.entry((group, at.segment)).or_default() += u64::from(chunk.len);
+        if chunk.location.in_journal().is_some() {
+            *live.entry(group).or_default() += u64::from(chunk.len);
         }
     }
     if live == *counted {
@@ -37,7 +33,7 @@ pub fn chunks_are_counted_once(
     }
     Violation::of(
         NAME,
-        format!("n{node} has {live:?} live bytes by group and segment, but counts {counted:?}"),
+        format!("n{node} has {live:?} live bytes by group, but counts {counted:?}"),
     )
 }
 
@@ -85,7 +81,7 @@ mod tests {
     #[test]
     fn an_overlap_and_a_wrong_counter_are_caught() {
         for (end, counted, is_valid) in [(10, 10, true), (9, 10, false), (10, 5, false)] {
-            let checked = chunks_are_counted_once(1, &[chunk(5, 0), chunk(end, 0)], &[((0, 1), counted)].into());
+            let checked = chunks_are_counted_once(1, &[chunk(5, 0), chunk(end, 0)], &[(0, counted)].into());
             assert_eq!(checked.is_ok(), is_valid);
         }
     }
