@@ -18,11 +18,11 @@ use tracing::Level;
 
 use crate::{
     Failure,
-    cli::{past_time_ms, progress::counted},
     log::{self, Notice},
     print, print_json, s3,
     serve::{CLOSE_TIMEOUT, StopSignals, open_index},
     settings::{ConfigArgs, start_log},
+    units::{counted, past_time_ms},
 };
 
 /// The help of `--at`.

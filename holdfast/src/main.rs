@@ -29,6 +29,7 @@ mod serve;
 mod settings;
 mod tls;
 mod traces;
+mod units;
 mod webhooks;
 
 use std::{

@@ -348,10 +348,13 @@ fn lints_for_determinism_are_lifted_only_in_production_implementations() {
         "sim/src/index/reference.rs",
         // Arguments, files, variables and standard error of the process.
         "holdfast/src/backup.rs",
+        "holdfast/src/cli/access_token.rs",
         "holdfast/src/cli/cluster/init/directory.rs",
         "holdfast/src/cli/subscription/process.rs",
         "holdfast/src/cli/tests/",
         "holdfast/src/cli/token.rs",
+        "holdfast/src/cli/transfer/archive/",
+        "holdfast/src/cli/transfer/commands.rs",
         "holdfast/src/demo/nodes.rs",
         "holdfast/src/inspect.rs",
         "holdfast/src/log/",

@@ -18,7 +18,7 @@
 //! | `health` | whether a node can serve clients |
 //! | `token` | manages tokens; needs no server |
 //! | `client`, `nodes`, `retry`, `tls`, `access_token` | HTTP; failover; backoff; certificates; the bearer token |
-//! | `target`, `decode`, `units`, `table` | URLs; JSON arrays and server-sent events; durations and sizes; columns |
+//! | `target`, `decode`, `table` | URLs; JSON arrays and server-sent events; columns |
 //! | `address`, `wildcard` | server addresses without a scheme; `*` in names and prefixes |
 //! | `token_scope` | the warning about an access token that leaves its cluster |
 //! | `failure`, `hints` | errors and their exit codes; their messages |
@@ -48,7 +48,7 @@ mod nodes;
 mod notices;
 mod printer;
 mod producer;
-pub(crate) mod progress;
+mod progress;
 mod read;
 mod rejection;
 mod remote;
@@ -67,7 +67,6 @@ mod tls;
 mod token;
 mod token_scope;
 mod transfer;
-mod units;
 mod wildcard;
 
 use std::{
@@ -78,6 +77,7 @@ use std::{
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use crate::units::{self, past_time_ms};
 pub(crate) use backup::{BackupNowArgs, DeletionsArgs, ExtractArgs};
 pub(crate) use bench::BenchArgs;
 pub(crate) use bucket::BucketArgs;
@@ -93,7 +93,6 @@ use source::{Position, WindowArgs};
 pub(crate) use subscription::SubscriptionArgs;
 pub(crate) use token::TokenCommand;
 pub(crate) use transfer::{ExportArgs, ImportArgs};
-pub(crate) use units::past_time_ms;
 
 /// Variables that every command takes.
 #[derive(Debug, Clone, Default)]

@@ -6,6 +6,7 @@ use super::{
     IoStreams,
     input::{Caveat, Chunk},
 };
+use crate::units::counted;
 
 /// How many bytes, or appends, are acknowledged between two progress reports.
 const PROGRESS_BYTES: u64 = 4 << 20;
@@ -46,10 +47,6 @@ impl Totals {
         }
         text
     }
-}
-
-pub(crate) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// What the server has acknowledged so far.

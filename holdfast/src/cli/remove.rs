@@ -13,10 +13,10 @@ use super::{
     client::Server,
     failure::Failure,
     manage,
-    progress::counted,
     remote::{Lister, Remote, found},
     selection::Selection,
     target,
+    units::counted,
 };
 
 const DELETES_IN_FLIGHT: usize = 16;

@@ -222,12 +222,12 @@ fn concurrent_changes_restart_or_stop_a_copy() {
 
         let raced = run_intercepted(server, "copy a c", async |_, head| {
             if head.starts_with("POST") {
-                server.succeed("append c", b"XXXX").await;
+                server.succeed("append c", b"else").await;
             }
             Delivery::Whole
         });
         assert!(raced.await.err.contains("another client changed"));
-        assert_eq!(server.succeed("read c", b"").await, b"XXXX");
+        assert_eq!(server.succeed("read c", b"").await, b"else");
     });
 }
 

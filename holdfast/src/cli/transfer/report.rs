@@ -10,7 +10,7 @@ use net::rt::Instant;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::{IoStreams, failure::Failure, notices::Notices, progress::counted, table::printable};
+use crate::cli::{IoStreams, failure::Failure, notices::Notices, table::printable, units::counted};
 
 /// The pause between progress reports, on a terminal and elsewhere.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(500);

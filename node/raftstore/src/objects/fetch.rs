@@ -3,12 +3,11 @@
 //! A request covers only the wanted runs, and adjacent ones share it. Runs that fail verification are fetched again; if
 //! the object itself is corrupt, that is logged, and they are never served.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, Shared, WeakShared, join_all, try_join_all};
+use futures_util::future::{Shared, join_all, try_join_all};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use net::rt::{self, Instant, Quantum};
@@ -17,8 +16,8 @@ use super::error::ColdReadError;
 use super::object::key_of;
 use super::refetch::Refetch;
 use super::run::{Coalescing, StoredRun, total_len};
+use super::run_cache::{Fetch, InFlight, RunResult, Runs};
 use super::store::{Store, count};
-use crate::eviction::SizedLru;
 use crate::ids::GroupId;
 use crate::keys::ObjectLocation;
 
@@ -30,28 +29,6 @@ const INLINE_BYTES: Quantum = Quantum::new(256..=64 << 10);
 
 /// Concurrent requests of [`Store::scan`].
 const SCAN_REQUESTS: Quantum = Quantum::new(1..=8);
-
-type RunResult = Result<Bytes, ColdReadError>;
-
-/// A request, with a result for each of its runs.
-type Fetch = BoxFuture<'static, Arc<[RunResult]>>;
-
-/// The runs that are in memory or being fetched.
-pub(super) struct Runs {
-    pub(super) cache: SizedLru<StoredRun, Bytes>,
-    pub(super) in_flight: BTreeMap<StoredRun, InFlight>,
-    in_flight_bytes: u64,
-    /// How often the caches were cleared. A fetch from an earlier epoch does not fill them.
-    epoch: u64,
-}
-
-/// A run that is being fetched.
-pub(super) struct InFlight {
-    /// Weak, since the fetch holds the store, and the store holds this.
-    fetch: WeakShared<Fetch>,
-    place: usize,
-    started: Instant,
-}
 
 /// Where a reader gets a run from.
 enum Source {
@@ -70,27 +47,6 @@ impl Source {
             Self::Cache(bytes) => Ok(bytes),
             Self::Fetch { fetch, place, .. } => fetch.await[place].clone(),
         }
-    }
-}
-
-impl Runs {
-    pub(super) fn new(cache_bytes: usize) -> Self {
-        Self {
-            cache: SizedLru::new(cache_bytes),
-            in_flight: BTreeMap::new(),
-            in_flight_bytes: 0,
-            epoch: 0,
-        }
-    }
-
-    fn contains(&self, run: &StoredRun) -> bool {
-        self.cache.peek(run).is_some() || self.in_flight.contains_key(run)
-    }
-
-    /// The first of `runs`, and those after it that are missing too and can share its request.
-    fn request<'a>(&self, runs: &'a [StoredRun], coalescing: Coalescing) -> &'a [StoredRun] {
-        let missing = runs.iter().take_while(|run| !self.contains(run));
-        &runs[..coalescing.count(missing).max(1)]
     }
 }
 

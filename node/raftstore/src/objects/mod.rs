@@ -7,7 +7,7 @@
 //! | `packing` | chunks become runs, and runs an object |
 //! | `frame` | compression |
 //! | `store` | the client, and its range requests |
-//! | `run`, `fetch` | verified reads of runs, which share requests; the memory cache |
+//! | `run`, `fetch`, `run_cache` | verified reads of runs, which share requests; the memory cache |
 //! | `refetch` | when bytes that fail verification are fetched again |
 //! | `calls` | put, list and delete, with retries |
 //! | `error` | the errors of all calls |
@@ -44,6 +44,7 @@ mod packing;
 mod refetch;
 mod requests;
 mod run;
+mod run_cache;
 mod store;
 #[cfg(test)]
 mod tests;

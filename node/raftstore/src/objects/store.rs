@@ -23,11 +23,11 @@ use super::claim::OwnershipClaim;
 use super::disk_cache::DiskCache;
 use super::envelope::{BadObject, HEADER_BYTES, Kind, decode_head};
 use super::error::ColdReadError;
-use super::fetch::Runs;
 use super::garbage_report::GarbageReport;
 use super::object::{Directory, FRAMED_OBJECT, OBJECT};
 use super::refetch::Refetch;
 use super::requests::Requests;
+use super::run_cache::Runs;
 use crate::config;
 use crate::ids::GroupId;
 

@@ -22,11 +22,11 @@ use super::{
 };
 use crate::cli::{
     failure::Failure,
-    progress::counted,
     transfer::{
         BucketInfo, Copied, Destination, Item, PIECE_BYTES, Report, SourceStream, StreamInfo, SubscriptionItem,
         conflict,
     },
+    units::counted,
 };
 
 pub(in crate::cli::transfer) struct ArchiveWriter<'a> {

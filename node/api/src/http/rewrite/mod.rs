@@ -4,17 +4,19 @@
 //! An envelope may be 75 times as long as its stored message, so the output is produced in steps of bounded size. It has no line feeds,
 //! and thus fits into one line of an event.
 
+mod quoted;
 mod state_offsets;
 
-use std::{collections::VecDeque, io::Write as _};
+use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes};
 use memchr::{memchr, memchr_iter, memrchr};
 use net::rt::{self, Quantum};
 
+use quoted::QuotedOffsets;
 pub(super) use state_offsets::StateOffsets;
 
-use super::{json, offsets::PrintedOffset};
+use super::json;
 use crate::{
     service::{
         ReadFailure,
@@ -73,33 +75,6 @@ pub(super) fn encode(reading: &Reading, from: Offset, pieces: &[Bytes], form: Fo
     }
     encoder.finish(out);
     Some(())
-}
-
-/// Formats offsets as JSON strings. It keeps the last one, which the next message usually repeats.
-struct QuotedOffsets {
-    qualifier: Option<IncarnationToken>,
-    last: Offset,
-    text: Vec<u8>,
-}
-
-impl QuotedOffsets {
-    fn new(qualifier: Option<IncarnationToken>) -> Self {
-        Self {
-            qualifier,
-            last: Offset(0),
-            text: Vec::new(),
-        }
-    }
-
-    fn of(&mut self, offset: Offset) -> &[u8] {
-        if self.text.is_empty() || self.last != offset {
-            self.last = offset;
-            self.text.clear();
-            let written = write!(self.text, "\"{}\"", PrintedOffset(offset, self.qualifier));
-            debug_assert!(written.is_ok(), "a write to memory failed");
-        }
-        &self.text
-    }
 }
 
 /// Encodes one array.

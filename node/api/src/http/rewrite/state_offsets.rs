@@ -7,7 +7,7 @@ use std::{borrow::Cow, collections::VecDeque, ops::Range};
 
 use memchr::{memchr, memchr2, memmem, memrchr};
 
-use super::QuotedOffsets;
+use super::quoted::QuotedOffsets;
 use crate::{
     http::json::END,
     service::{ReadFailure, read::Reading},

@@ -33,12 +33,12 @@ pub(crate) enum UnitError {
 }
 
 /// Parses a count or an id.
-pub(super) fn number<T: FromStr>(text: &str) -> Result<T, UnitError> {
+pub(crate) fn number<T: FromStr>(text: &str) -> Result<T, UnitError> {
     text.trim().parse().map_err(|_| UnitError::Number)
 }
 
 /// A parser of the numbers from `min` to `max`.
-pub(super) fn between<T>(min: T, max: T) -> impl Fn(&str) -> Result<T, UnitError> + Clone
+pub(crate) fn between<T>(min: T, max: T) -> impl Fn(&str) -> Result<T, UnitError> + Clone
 where
     T: FromStr + PartialOrd + Copy + Into<u64>,
 {
@@ -49,7 +49,7 @@ where
 }
 
 /// Parses whole seconds: `90`, `90s`, `1h30m`, `7d`.
-pub(super) fn seconds(text: &str) -> Result<u64, UnitError> {
+pub(crate) fn seconds(text: &str) -> Result<u64, UnitError> {
     let with_unit = || {
         let duration = parse_time(text)?;
         (duration.subsec_nanos() == 0).then_some(duration.as_secs())
@@ -62,13 +62,13 @@ pub(super) fn seconds(text: &str) -> Result<u64, UnitError> {
 }
 
 /// Parses whole seconds, or any duration with units.
-pub(super) fn duration(text: &str) -> Result<Duration, UnitError> {
+pub(crate) fn duration(text: &str) -> Result<Duration, UnitError> {
     let plain = number(text).ok().map(Duration::from_secs);
     plain.or_else(|| parse_time(text)).ok_or(UnitError::Duration)
 }
 
 /// Turns a duration before now into an RFC 3339 timestamp. A timestamp is passed on for the server to validate.
-pub(super) fn past_time(text: &str) -> Result<String, UnitError> {
+pub(crate) fn past_time(text: &str) -> Result<String, UnitError> {
     if text.contains(':') {
         return Ok(text.to_owned());
     }
@@ -82,19 +82,24 @@ pub(crate) fn past_time_ms(text: &str) -> Result<u64, UnitError> {
     node::timestamp::parse(&past_time(text)?).ok_or(UnitError::Time)
 }
 
+/// Formats a count: `1 stream`, `2 streams`.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// Parses a retention age.
-pub(super) fn positive_seconds(text: &str) -> Result<u64, UnitError> {
+pub(crate) fn positive_seconds(text: &str) -> Result<u64, UnitError> {
     positive(seconds(text)?)
 }
 
 /// Parses a size: `4096`, `64KiB`, `1.5GB`.
-pub(super) fn bytes(text: &str) -> Result<u64, UnitError> {
+pub(crate) fn bytes(text: &str) -> Result<u64, UnitError> {
     let bytes = number(text).ok().or_else(|| parse_size(text));
     bytes.filter(|bytes| *bytes <= NUMBER_MAX).ok_or(UnitError::Size)
 }
 
 /// Parses a retention size.
-pub(super) fn positive_bytes(text: &str) -> Result<u64, UnitError> {
+pub(crate) fn positive_bytes(text: &str) -> Result<u64, UnitError> {
     positive(bytes(text)?)
 }
 
