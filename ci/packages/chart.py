@@ -73,7 +73,8 @@ for pod in pods:
     needed = FIXED_BYTES + int(variables["HOLDFAST_HTTP_MAX_WAITERS"]) * READER_BYTES
     assert 0.8 < needed / (float(number) * UNITS[unit]) <= 1, pod.name
     connections = min(int(variables["HOLDFAST_HTTP_MAX_WAITERS"]) + 10_000, 1_000_000)
-    assert int(variables["HOLDFAST_HTTP_MAX_CONNECTIONS"]) == connections, pod.name
+    expected = None if "envFrom" in pod.spec["containers"][0] else str(connections)
+    assert variables.get("HOLDFAST_HTTP_MAX_CONNECTIONS") == expected, pod.name
     assert variables["HOLDFAST_CLUSTER_HEADLESS_SERVICE_HOST"] == f"{headless['metadata']['name']}.default.svc"
     with tempfile.TemporaryDirectory() as directory:
         image = {"HOLDFAST_SERVER_LISTEN": "0.0.0.0:4437", "HOLDFAST_SERVER_DATA_DIR": f"{directory}/data"}

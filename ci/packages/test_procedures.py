@@ -13,6 +13,7 @@ from kubelet import NAMESPACE, Kubelet, address
 
 PREVIOUS = WORK / "previous"
 RESTART = "packaging/restart-pods app.kubernetes.io/name=holdfast"
+STATEFULSET = "/apis/apps/v1/namespaces/default/statefulsets/holdfast"
 STREAM = "/v1/stream/kept"
 STORE = "http://127.0.0.1:9000"
 MOVE_ASIDE = "mv * $(mktemp -d .old-XXXX)"
@@ -41,7 +42,7 @@ def uids(*nodes):
 
 def wait_for_controller():
     def has_observed():
-        it = api("/apis/apps/v1/namespaces/default/statefulsets/holdfast")
+        it = api(STATEFULSET)
         return it["status"].get("observedGeneration") == it["metadata"]["generation"]
 
     until("the controller has seen the change", has_observed)
@@ -89,7 +90,7 @@ class Procedures(unittest.TestCase):
 
     def stop_machine(self):
         self.kubelet.down = {"holdfast-1"}
-        until("a pod is down", lambda: len(ready()) == 2)
+        until("a pod is down", lambda: api(STATEFULSET)["status"].get("readyReplicas") == 2)
 
     def execute(self, node, command):
         """Like `kubectl exec`."""
@@ -152,10 +153,9 @@ class Procedures(unittest.TestCase):
         apply_template("storage.replicas=4")
         wait_for_log("holdfast-4", "the cluster requires access control")
         apply_template("image.tag=next")
-        run("kubectl delete pod holdfast-3")
         wait_for_log("holdfast-3", "requires access control")
-        apply_template("allowRemoval={access}")
-        run(RESTART)
+        apply_template("allowRemoval={access},image.tag=open")
+        until("the pods are updated", lambda: ready() == ["open"] * 3)
         self.token = None
         self.assert_kept(1, 2, 3)
 

@@ -37,7 +37,7 @@ storage:
       memory: 1Gi
     limits:
       # Determines `http.max_waiters` and `http.max_connections`: 1280Mi for caches and buffers, and 24Ki for each
-      # live reader.
+      # live reader. With `envFrom`, set HOLDFAST_HTTP_MAX_CONNECTIONS yourself.
       memory: 4Gi
   nodeSelector: {}
   tolerations: []
@@ -46,7 +46,7 @@ storage:
   # OnDelete: pods are updated when packaging/restart-pods restarts them.
   # RollingUpdate, only without zones: Kubernetes restarts them, even while a pod is down. `helm upgrade` checks that
   # none is, but `helm template`, `helm rollback` and `kubectl rollout restart` do not.
-  # Default: the strategy of the installed StatefulSet, or else OnDelete.
+  # Default: the strategy of the installed StatefulSet, or else RollingUpdate without zones. With Argo CD, set OnDelete.
   updateStrategy: ""
 
 # Nodes that store no streams, numbered from 1001, behind the service NAME-edge.

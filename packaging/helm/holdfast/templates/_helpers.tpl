@@ -69,7 +69,10 @@ Each may have its own connection, and the margin in the 1280 MiB covers 10,000 f
     {{- fail (printf "HOLDFAST_HTTP_MAX_WAITERS is %d, but only %d live readers fit into %s.resources.limits.memory (%v): raise the limit, or remove the variable" $wanted $fitting $.role .) -}}
   {{- end -}}
   {{- $_ := set $variables "HOLDFAST_HTTP_MAX_WAITERS" $fitting -}}
-  {{- $_ := set $variables "HOLDFAST_HTTP_MAX_CONNECTIONS" (add (default $fitting $wanted) (min $fitting 10000) | min 1000000) -}}
+  {{- /* The variable would override one from `envFrom`. */ -}}
+  {{- if not $.envFrom -}}
+    {{- $_ := set $variables "HOLDFAST_HTTP_MAX_CONNECTIONS" (add (default $fitting $wanted) (min $fitting 10000) | min 1000000) -}}
+  {{- end -}}
 {{- end -}}
 {{- toJson (mergeOverwrite $variables .settings (default dict .env)) -}}
 {{- end -}}

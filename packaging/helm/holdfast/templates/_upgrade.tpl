@@ -28,15 +28,15 @@
 
 {{/*
 The update strategy of the storage pods. With `podManagementPolicy: Parallel`, a rolling update ignores the disruption
-budget and all pods with a lower ordinal. A release that already uses it keeps it, guarded by `holdfast.checkRollout`.
+budget and all pods with a lower ordinal, so `holdfast.checkRollout` guards it.
 */}}
 {{- define "holdfast.updateStrategy" -}}
-{{- $strategy := "OnDelete" -}}
+{{- $strategy := ternary "RollingUpdate" "OnDelete" (empty .Values.zones) -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "holdfast.name" .) -}}
   {{- $strategy = dig "updateStrategy" "type" "RollingUpdate" .spec -}}
-{{- end -}}
-{{- if and (eq $strategy "RollingUpdate") (eq (toString .Values.storage.updateStrategy) "OnDelete") -}}
-  {{- fail (print "the StatefulSet uses rolling updates. First " (include "holdfast.switchAdvice" .)) -}}
+  {{- if and (eq $strategy "RollingUpdate") (eq (toString $.Values.storage.updateStrategy) "OnDelete") -}}
+    {{- fail (print "the StatefulSet uses rolling updates. First " (include "holdfast.switchAdvice" $)) -}}
+  {{- end -}}
 {{- end -}}
 {{- $strategy = default $strategy .Values.storage.updateStrategy -}}
 {{- if and .Values.zones (eq $strategy "RollingUpdate") -}}
@@ -57,7 +57,8 @@ correction of a failed update is accepted.
 {{- define "holdfast.checkRollout" -}}
 {{- $name := include "holdfast.name" . -}}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-{{- if and $set (not .Values.maintenance) (eq (include "holdfast.updateStrategy" .) "RollingUpdate") -}}
+{{- $isDegraded := lt (int (dig "status" "readyReplicas" 0 $set)) (int (dig "spec" "replicas" 0 $set)) -}}
+{{- if and $isDegraded (not .Values.maintenance) (eq (include "holdfast.updateStrategy" .) "RollingUpdate") -}}
   {{- $down := "" -}}
   {{- range until (int $set.spec.replicas) -}}
     {{- $podName := printf "%s-%d" $name (add1 .) -}}

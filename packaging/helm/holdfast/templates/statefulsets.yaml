@@ -37,12 +37,17 @@ spec:
   {{- if and (eq $set.role "storage") (eq $strategy "OnDelete") }}
   updateStrategy:
     type: OnDelete
+    {{- if not $set.zone }}
     # Removes the default from a StatefulSet that has used rolling updates.
     rollingUpdate: null
+    {{- end }}
   {{- else }}
-  {{- if eq $set.role "storage" }}
+  {{- if and (eq $set.role "storage") $.Values.storage.updateStrategy }}
   updateStrategy:
     type: RollingUpdate
+    # Without it, a deleted pod may return with the previous template.
+    rollingUpdate:
+      partition: 0
   {{- end }}
   # During an update, a node has this long to catch up before the next one stops.
   minReadySeconds: 20
@@ -183,7 +188,7 @@ spec:
                   key: {{ . }}
             {{- end }}
             {{- end }}
-            {{- range $variable, $value := include "holdfast.variables" (dict "role" $set.role "resources" $pod.resources "settings" $settings "env" $.Values.env) | fromJson }}
+            {{- range $variable, $value := include "holdfast.variables" (dict "role" $set.role "resources" $pod.resources "settings" $settings "env" $.Values.env "envFrom" $.Values.envFrom) | fromJson }}
             - name: {{ quote $variable }}
               {{- /* Numbers are floats, which would be printed with an exponent. */}}
               value: {{ ternary (int64 $value) $value (kindIs "float64" $value) | quote }}
