@@ -185,8 +185,8 @@ fn a_large_stream_is_prefetched_in_few_requests_and_only_for_a_sequential_reader
                 fixture.append(&mut stream, &mebibyte).await;
             }
             // After each object, the age of the remaining data starts again.
-        while rt::timeout(Duration::from_secs(1), fixture.tier()).await.is_err() {}
-        // The first request fetches one block, and later ones four, or the rest of an object.
+            while rt::timeout(Duration::from_secs(1), fixture.tier()).await.is_err() {}
+            // The first request fetches one block, and later ones four, or the rest of an object.
             for (page, end, requests) in [
                 (24 << 20, 24 << 20, 7),
                 (200_000, 24 << 20, 7),

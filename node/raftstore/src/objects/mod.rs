@@ -16,7 +16,7 @@
 //! | `names` | names of objects, and those of them that a command of unknown outcome may refer to |
 //! | `garbage_report` | what will be deleted or rewritten, for operators |
 //! | `audit` | what a restore of a group would lack, for operators |
-//! | `requests` | requests to back up, or to delete garbage, ahead of schedule |
+//! | `requests`, `request_state` | requests to back up, or to delete garbage, ahead of schedule |
 //! | `discovery` | the clusters in a store that other programs may share |
 //! | `owner`, `claim` | which cluster the objects belong to |
 //! | `marks` | objects by which nodes recognise that they use the same store |
@@ -42,6 +42,7 @@ mod object;
 mod owner;
 mod packing;
 mod refetch;
+mod request_state;
 mod requests;
 mod run;
 mod run_cache;
@@ -65,6 +66,6 @@ pub use owner::{
     wait_for_new_owner,
 };
 pub use packing::{ObjectBuilder, StreamChunk, next_run};
-pub use requests::{Purge, PurgeProgress, Purged};
+pub use request_state::{Purge, PurgeProgress, Purged};
 pub use run::StoredRun;
 pub use store::{Options, READS_MAX, Store, Traffic, TrafficNow, count};

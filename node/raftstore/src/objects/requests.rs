@@ -3,59 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use net::rt::{Instant, Mutex};
-use tokio::sync::Notify;
+use net::rt::Instant;
 
+use super::request_state::{ActivePurge, Purge, PurgeProgress, Purged};
 use super::store::Store;
 use crate::ids::GroupId;
 
 /// A purge is abandoned if it is not polled for this long.
 const PURGE_LEASE: Duration = Duration::from_secs(30);
-
-/// A request to delete unreferenced objects and older backup files ahead of their schedule.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Purge {
-    /// A committed index of each group. The log up to it, and the states before it, leave the backup.
-    pub indexes: Vec<u64>,
-    /// Replaces `cold.grace`, if it is shorter.
-    pub grace: Duration,
-}
-
-/// The progress of a [`Purge`]. That of several parts is their maximum.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Purged {
-    /// A listing has shown that nothing is left.
-    Done,
-    /// `cold.backup_retention` keeps the rest.
-    Retained {
-        /// An estimate, in Unix milliseconds.
-        until_ms: u64,
-    },
-    /// It is not finished.
-    #[default]
-    Pending,
-}
-
-/// The progress of a [`Purge`] in one group.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct PurgeProgress {
-    /// From the backup worker.
-    pub files: Purged,
-    /// From the garbage collector.
-    pub objects: Purged,
-}
-
-#[derive(Default)]
-pub(super) struct Requests {
-    backup: Notify,
-    purge: Mutex<Option<ActivePurge>>,
-}
-
-struct ActivePurge {
-    request: Purge,
-    polled_at: Instant,
-    progress: BTreeMap<GroupId, PurgeProgress>,
-}
 
 impl Store {
     /// Starts a round of the backup at once, or after the current one.

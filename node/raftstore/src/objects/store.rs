@@ -26,7 +26,7 @@ use super::error::ColdReadError;
 use super::garbage_report::GarbageReport;
 use super::object::{Directory, FRAMED_OBJECT, OBJECT};
 use super::refetch::Refetch;
-use super::requests::Requests;
+use super::request_state::Requests;
 use super::run_cache::Runs;
 use crate::config;
 use crate::ids::GroupId;
