@@ -1,7 +1,7 @@
 //! The procedures of docs/clusters.md, docs/operations.md and docs/backup.md, as an operator performs them.
 //!
 //! Each test ages a cluster, chains several procedures on it, and checks after each that every node serves every byte.
-//! docs/internals/testing.md maps procedures to tests. `cluster` configures and operates nodes, `dataset` ages and verifies data,
+//! `cluster` configures and operates nodes, `dataset` ages and verifies data,
 //! `directory` copies and inspects data directories, `golden` loads those of earlier versions, and `gateway` injects S3 errors.
 
 mod cluster;
