@@ -13,21 +13,18 @@ use net::rt;
 use node::backup::restore::{self, Progress, Scratch, Target, Verified, timestamp};
 use node::config::{Checked, ColdBackend, Config};
 use node::identity::UniqueId;
-use storage::{cold::ColdStore, local::LocalDisk};
+use storage::local::LocalDisk;
 use tracing::Level;
 
 use crate::{
     Failure,
+    cli::{AT_HELP, Replay},
     log::{self, Notice},
     print, print_json, s3,
     serve::{CLOSE_TIMEOUT, StopSignals, open_index},
     settings::{ConfigArgs, start_log},
     units::{counted, past_time_ms},
 };
-
-/// The help of `--at`.
-pub(crate) const AT_HELP: &str =
-    "A time in the restorable period: an RFC 3339 timestamp, or a duration ago such as 15m";
 
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
@@ -84,14 +81,6 @@ pub(crate) struct ReplayArgs {
     settings: ConfigArgs,
 }
 
-/// What such a command works with.
-pub(crate) struct Replay {
-    pub(crate) config: Config,
-    pub(crate) cold: Arc<dyn ColdStore>,
-    pub(crate) cluster: Option<UniqueId>,
-    scratch: PathBuf,
-}
-
 impl ReplayArgs {
     /// Runs a command, and removes the scratch directory, also after a signal: it holds stream data.
     pub(crate) fn run<T>(self, command: impl AsyncFnOnce(Replay) -> Result<T, Failure>) -> Result<T, Failure> {
@@ -116,17 +105,14 @@ impl ReplayArgs {
                 stop.recv().await;
                 Err(Failure::failed("interrupted"))
             };
-            rt::race(
-                Box::pin(command(Replay {
-                    config,
-                    cold,
-                    cluster,
-                    scratch,
-                })),
-                interrupted,
-            )
-            .await
-            .into_inner()
+            let replay = Replay {
+                config: config.clone(),
+                cold,
+                cluster,
+                scratch: Box::new(move |number: u64| open_scratch(&config, &scratch.join(number.to_string()))),
+                progress: Box::new(ProgressReport::default()),
+            };
+            rt::race(Box::pin(command(replay)), interrupted).await.into_inner()
         };
         let result = rt::block_on_and_shut_down(running, CLOSE_TIMEOUT).map_err(Failure::failed);
         if exists(&scratch) {
@@ -136,16 +122,12 @@ impl ReplayArgs {
     }
 }
 
-impl Replay {
-    /// Opens a new subdirectory of the scratch directory.
-    pub(crate) fn scratch(&self, number: u64) -> Result<Scratch, Failure> {
-        let path = self.scratch.join(number.to_string());
-        Ok(Scratch {
-            disk: Arc::new(LocalDisk::open(&path).map_err(Failure::refused)?),
-            index: Arc::new(open_index(&self.config, &path.join("index"))?),
-            clock: Arc::new(SystemClock),
-        })
-    }
+fn open_scratch(config: &Config, path: &Path) -> Result<Scratch, Failure> {
+    Ok(Scratch {
+        disk: Arc::new(LocalDisk::open(path).map_err(Failure::refused)?),
+        index: Arc::new(open_index(config, &path.join("index"))?),
+        clock: Arc::new(SystemClock),
+    })
 }
 
 impl BackupSource {
@@ -257,12 +239,12 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
 
 /// `holdfast backup verify`
 pub(crate) fn verify(args: VerifyArgs) -> Result<(), Failure> {
-    let verified = args.replay.run(async |replay| {
+    let verified = args.replay.run(async |mut replay| {
         let target = Target {
             cluster: replay.cluster,
             at_ms: args.at,
         };
-        let (scratch, progress) = (replay.scratch(0)?, &mut ProgressReport::default());
+        let (scratch, progress) = ((replay.scratch)(0)?, &mut *replay.progress);
         let verifying = restore::verify(&replay.config, scratch, replay.cold, target, args.streams, progress);
         verifying.await.map_err(Failure::failed)
     })?;

@@ -1,17 +1,20 @@
 //! `holdfast backup now`, `deletions` and `extract`.
 
-use std::{collections::VecDeque, rc::Rc};
+use std::{collections::VecDeque, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use clap::Args;
 use http::Request;
 use net::clock::{Clock as _, SystemClock};
 use node::admin_api::Acknowledged;
-use node::backup::restore::{Deletion, Deletions, Extraction, Target};
+use node::backup::restore::{Deletion, Deletions, Extraction, Progress, Scratch, Target};
+use node::config::Config;
+use node::identity::UniqueId;
 use node::ids::GroupId;
 use node::stream::{Lifetime, Offset, Retention, StreamName, StreamRow};
 use node::timestamp;
 use serde_json::json;
+use storage::cold::ColdStore;
 
 use super::{
     IoStreams, ServerArgs, Variables,
@@ -22,12 +25,25 @@ use super::{
     target,
     transfer::{BucketInfo, Item, Limits, Selection, SnapshotInfo, Source, SourceStream, StreamInfo, TargetArgs},
 };
-use crate::backup::{AT_HELP, ProgressReport, Replay};
 
 /// Streams that are listed at once.
 const PAGE: usize = 1000;
 
 const SELECTION_HELP: &str = "A stream, a prefix that ends in / or *, or * for all streams";
+
+/// The help of `--at`.
+pub(crate) const AT_HELP: &str =
+    "A time in the restorable period: an RFC 3339 timestamp, or a duration ago such as 15m";
+
+/// The resources of a command that replays a backup.
+pub(crate) struct Replay {
+    pub(crate) config: Config,
+    pub(crate) cold: Arc<dyn ColdStore>,
+    pub(crate) cluster: Option<UniqueId>,
+    /// Opens a new scratch directory with this number.
+    pub(crate) scratch: Box<dyn Fn(u64) -> Result<Scratch, crate::Failure>>,
+    pub(crate) progress: Box<dyn Progress>,
+}
 
 /// Arguments of `holdfast backup now`.
 #[derive(Args)]
@@ -68,12 +84,12 @@ pub(crate) struct DeletionsArgs {
 }
 
 impl DeletionsArgs {
-    pub(crate) async fn run(self, replay: Replay, mut io: IoStreams) -> u8 {
-        let result = self.list(&replay, &mut io).await;
+    pub(crate) async fn run(self, mut replay: Replay, mut io: IoStreams) -> u8 {
+        let result = self.list(&mut replay, &mut io).await;
         finish(result, self.json, &mut io)
     }
 
-    async fn list(&self, replay: &Replay, io: &mut IoStreams) -> Result<(), Failure> {
+    async fn list(&self, replay: &mut Replay, io: &mut IoStreams) -> Result<(), Failure> {
         let (selection, config) = (Selection::parse(&self.selection)?, &replay.config);
         let (since_ms, now_ms) = (self.since.unwrap_or(0), SystemClock.now_ms());
         let search = Deletions::open(config, replay.cold.clone(), replay.cluster, since_ms, now_ms).await;
@@ -91,17 +107,9 @@ impl DeletionsArgs {
         let mut rows = vec![["LAST INTACT", "CHANGE", "BYTES", "STREAM"].map(String::from).to_vec()];
         let is_selected = |stream: &StreamName| selection.contains(stream);
         for &generation in &search.generations {
-            let scratch = replay
-                .scratch(generation)
-                .map_err(|failure| unreadable(failure.message))?;
+            let scratch = (replay.scratch)(generation).map_err(|failure| unreadable(failure.message))?;
             let listed = search
-                .list(
-                    config,
-                    scratch,
-                    generation,
-                    &is_selected,
-                    &mut ProgressReport::default(),
-                )
+                .list(config, scratch, generation, &is_selected, &mut *replay.progress)
                 .await;
             for Deletion {
                 stream,
@@ -140,15 +148,15 @@ pub(crate) struct ExtractArgs {
 }
 
 impl ExtractArgs {
-    pub(crate) async fn run(self, replay: Replay, variables: Variables, io: IoStreams) -> u8 {
+    pub(crate) async fn run(self, mut replay: Replay, variables: Variables, io: IoStreams) -> u8 {
         let mut groups = None;
         let open = async |selection: &Selection| {
             let target = Target {
                 cluster: replay.cluster,
                 at_ms: self.at,
             };
-            let scratch = replay.scratch(0).map_err(|failure| unreadable(failure.message))?;
-            let progress = &mut ProgressReport::default();
+            let scratch = (replay.scratch)(0).map_err(|failure| unreadable(failure.message))?;
+            let progress = &mut *replay.progress;
             let backup = Extraction::open(&replay.config, scratch, replay.cold.clone(), target, progress).await;
             let backup = Rc::new(backup.map_err(unreadable)?);
             groups = Some(backup.groups.clone());

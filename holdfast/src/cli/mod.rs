@@ -78,7 +78,7 @@ use std::{
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::units::{self, past_time_ms};
-pub(crate) use backup::{BackupNowArgs, DeletionsArgs, ExtractArgs};
+pub(crate) use backup::{AT_HELP, BackupNowArgs, DeletionsArgs, ExtractArgs, Replay};
 pub(crate) use bench::BenchArgs;
 pub(crate) use bucket::BucketArgs;
 use client::Server;
