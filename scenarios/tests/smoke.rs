@@ -24,10 +24,10 @@ const SEEDS_AFTER: u64 = 40;
 
 /// Rare events that a few seeds of every scenario don't show, and where they were seen: a scenario and a seed.
 const SEEN: [(&str, &str, u64); 8] = [
-    ("bucket deletion finished by another node", "bucket-deletion-race", 141),
+    ("bucket deletion finished by another node", "bucket-deletion-race", 149),
     ("failed fork released its source", "forks-under-partitions", 125),
     ("drain timed out", "tiering", 104),
-    ("incomplete snapshot discarded", "snapshot-catch-up", 104),
+    ("incomplete snapshot discarded", "snapshot-catch-up", 124),
     ("snapshot restarted", "snapshot-catch-up", 150),
     ("upload of a stream snapshot abandoned", "snapshot-trim-race", 102),
     ("disk damage found", "disk-corruption", 103),
