@@ -32,8 +32,8 @@ pub(crate) struct RestoreArgs {
     source: BackupSource,
     #[arg(long, value_name = "TIME", value_parser = past_time_ms, help = AT_HELP)]
     at: Option<u64>,
-    /// Copy the backup to the configured S3 bucket as a new cluster, with new webhook keys and paused subscriptions. The
-    /// original is only read, and may be running.
+    /// Copy the backup to the configured S3 bucket as a new cluster, with new webhook keys and paused subscriptions.
+    /// The original is only read, and may be running.
     #[arg(long)]
     clone: bool,
     /// Print the result as JSON.

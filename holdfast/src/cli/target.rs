@@ -115,8 +115,8 @@ pub(super) fn bucket(server: &str, bucket: &str, suffix: &str) -> Result<Uri, Fa
     url(format!("{server}/{}{suffix}", utf8_percent_encode(name, IN_PATH)))
 }
 
-/// As [`bucket`], also for a name that is a route of the server, such as `metrics` or `openapi.json`. Routes are matched
-/// before percent-decoding, so its first letter is encoded.
+/// As [`bucket`], also for a name that is a route of the server, such as `metrics` or `openapi.json`. Routes are
+/// matched before percent-decoding, so its first letter is encoded.
 pub(super) fn existing_bucket(server: &str, name: &str, suffix: &str) -> Result<Uri, Failure> {
     let plain = bucket(server, name, suffix)?;
     let may_be_route = SERVER_SEGMENTS.contains(&name) || name == "streams" || name.contains('.');

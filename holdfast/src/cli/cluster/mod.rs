@@ -62,7 +62,8 @@ pub(crate) struct ClusterArgs {
 enum Command {
     /// Write the configuration, certificates and secrets of a secured cluster, and print how to start it. Sends no requests.
     Init(Box<init::InitArgs>),
-    /// Renew the certificates and keys that init wrote, or add a name to them. Keeps the previous files. Sends no requests.
+    /// Renew the certificates and keys that init wrote, or add a name to them. Keeps the previous files. Sends no
+    /// requests.
     Renew(init::renew::RenewArgs),
     #[command(flatten)]
     Request(ClusterCommand),

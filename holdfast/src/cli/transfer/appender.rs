@@ -1,8 +1,8 @@
 //! Appends the rest of a source to a stream, and reads it back.
 //!
-//! Every write is conditional on the `ETag` of the previous one, so it never follows another client's data. Its producer
-//! id names the source's incarnation, and its epoch is the offset at which it ends. That makes a retry a duplicate, and
-//! lets a later run recognize an unmodified copy without reading it: see [`Appender::is_copy`].
+//! Every write is conditional on the `ETag` of the previous one, so it never follows another client's data. Its
+//! producer id names the source's incarnation, and its epoch is the offset at which it ends. That makes a retry a
+//! duplicate, and lets a later run recognize an unmodified copy without reading it: see [`Appender::is_copy`].
 
 use std::cell::{Cell, RefCell};
 

@@ -74,7 +74,8 @@ pub(in crate::cli) struct CopyArgs {
     new_name: Option<String>,
     #[arg(long, value_name = "FILE", help = NAMES_HELP, conflicts_with = "streams")]
     names: Option<PathBuf>,
-    /// Source server, in the form of --url, which is the destination. Its access token is read from HOLDFAST_FROM_TOKEN.
+    /// Source server, in the form of --url, which is the destination. Its access token is read from
+    /// HOLDFAST_FROM_TOKEN.
     #[arg(long, value_name = "URL")]
     from: Vec<String>,
     /// As --token-file, for the source.

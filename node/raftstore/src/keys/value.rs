@@ -32,7 +32,8 @@ pub struct Chunk {
     pub cuts: Vec<u32>,
     /// When its appends were committed. All chunks of a long append have the same time.
     pub times: CommitTimes,
-    /// The checksum of each part between its cuts, if it was [joined](Chunk::is_joined) in the journal; otherwise empty.
+    /// The checksum of each part between its cuts, if it was [joined](Chunk::is_joined) in the journal; otherwise
+    /// empty.
     pub checksums: Vec<u32>,
 }
 

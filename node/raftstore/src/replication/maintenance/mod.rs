@@ -6,8 +6,8 @@
 //! 4. Free the segments of the journal that no log, row or transfer needs.
 //!
 //! Nothing is purged or freed before what replaces it is durable. Beside these rounds, `joining` merges the short
-//! chunks of idle streams, `compaction` empties segments that are mostly dead, and `expiry` proposes what time makes due
-//! in streams, with `availability` for idle timeouts. `usage` decides what is purged and compacted.
+//! chunks of idle streams, `compaction` empties segments that are mostly dead, and `expiry` proposes what time makes
+//! due in streams, with `availability` for idle timeouts. `usage` decides what is purged and compacted.
 
 mod availability;
 pub(super) mod compaction;

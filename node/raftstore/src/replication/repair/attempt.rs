@@ -260,8 +260,8 @@ async fn examine(journal: &Journal, location: RecordLocation) -> io::Result<Stor
 /// Chunks, and the range of keys that is still to be scanned.
 type ChunkPage = (Vec<(Wanted, Chunk)>, Option<KeyRange>);
 
-/// The chunks of a range of keys that overlap an extent, about as many as fit into a request. Scans rows, so it must not run on a thread of
-/// the runtime.
+/// The chunks of a range of keys that overlap an extent, about as many as fit into a request. Scans rows, so it must
+/// not run on a thread of the runtime.
 fn chunks_in(machine: &StateMachine, mut range: KeyRange, extent: Extent) -> io::Result<ChunkPage> {
     let mut found = Vec::new();
     let mut bytes = 0;
