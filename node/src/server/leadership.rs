@@ -111,14 +111,12 @@ pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>)
     }
 }
 
-/// Repeats this node's notice while there is one, also during shutdown.
+/// Keeps the notices of this node and of its peers up to date, also during shutdown.
 pub(super) async fn repeat_notice(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
     while rt::timeout(notices::REPEAT_EVERY, lifecycle.done.begun())
         .await
         .is_err()
     {
-        if lifecycle.notices.has_own() {
-            lifecycle.notices.send(&service.peers).await;
-        }
+        lifecycle.notices.refresh(&service.peers).await;
     }
 }

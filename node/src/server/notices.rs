@@ -3,9 +3,8 @@
 //! ```text
 //! request, answer   u8 version | u8 flags
 //! ```
-//! The answer is the receiver's own notice. A node repeats its notice while there is something to tell, and what isn't repeated
-//! expires: a node that comes back has nothing to take back. Nodes of earlier versions refuse the request, and are taken for nodes
-//! that have nothing to tell.
+//! The answer is the receiver's own notice. Two nodes repeat the exchange while either has a notice, and a notice that
+//! is not repeated expires. Nodes of earlier versions reject the request, and count as having no notice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -31,6 +30,8 @@ const STALLED: u8 = 4;
 const RECOVERING: u8 = 8;
 /// Its disk is nearly full. Sent together with `RECOVERING`, which earlier versions know.
 const FULL: u8 = 16;
+/// All flags.
+const ANY: u8 = u8::MAX;
 
 /// How often a notice is repeated.
 pub(crate) const REPEAT_EVERY: Duration = Duration::from_secs(1);
@@ -77,11 +78,6 @@ impl Notices {
         self.own.fetch_and(flags | LEAVING | DRAINED, Ordering::Relaxed);
     }
 
-    /// Whether this node has a notice.
-    pub(crate) fn has_own(&self) -> bool {
-        self.own.load(Ordering::Relaxed) != 0
-    }
-
     fn note(&self, from: MemberId, flags: u8) {
         let mut theirs = self.theirs();
         if flags == 0 {
@@ -106,7 +102,21 @@ impl Notices {
 
     /// Sends this node's notice to all others, and notes their answers.
     pub(crate) async fn send(&self, peers: &Peers) {
-        let telling = peers.known().into_keys().map(|node| async move {
+        self.exchange(peers, peers.known().into_keys().collect()).await;
+    }
+
+    /// Repeats this node's notice. Without one, polls the peers that have a notice: a retraction is sent only once and
+    /// may be lost, and a peer that has restarted sends none.
+    pub(crate) async fn refresh(&self, peers: &Peers) {
+        if self.own.load(Ordering::Relaxed) == 0 {
+            self.exchange(peers, self.with(ANY)).await;
+        } else {
+            self.send(peers).await;
+        }
+    }
+
+    async fn exchange(&self, peers: &Peers, nodes: BTreeSet<MemberId>) {
+        let telling = nodes.into_iter().map(|node| async move {
             let answer = peers
                 .request(node, Message::Notice, GroupId(0), self.encode(), ANSWER)
                 .await;
