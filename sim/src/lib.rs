@@ -1,12 +1,13 @@
 //! Deterministic simulator: runs servers with simulated hosts, network, disks and clocks, and injects faults.
 //!
-//! A simulation is an executor with a seed. Code that does its I/O through [`net::rt`](::net::rt) and the traits of [`storage`] runs in it as
-//! it does in production. The seed alone decides what happens: the same seed gives the same run, to the byte.
+//! A simulation is an executor with a seed. Code that does its I/O through [`net::rt`](::net::rt) and the traits of
+//! [`storage`] runs in it as it does in production. The seed alone decides what happens: the same seed gives the same
+//! run, to the byte.
 //!
 //! # For your own server
 //!
-//! Only [`cluster`], [`invariant`] and [`log_capture`] are specific to Holdfast. The crate is not on crates.io. With a clone of Holdfast beside
-//! your own project:
+//! Only [`cluster`], [`invariant`] and [`log_capture`] are specific to Holdfast. The crate is not on crates.io. With a
+//! clone of Holdfast beside your own project:
 //!
 //! ```toml
 //! [dependencies]
@@ -58,11 +59,11 @@
 //!             }
 //!         };
 //!         stream.write_all(b"hello").await.unwrap();
-//!         let mut answer = [0; 4];
-//!         stream.read_exact(&mut answer).await.unwrap();
+//!         let mut response = [0; 4];
+//!         stream.read_exact(&mut response).await.unwrap();
 //!     });
-//!     let ended = engine.run_until(async move { request.await });
-//!     ended.expect("no panic and no deadlock").expect("a response");
+//!     let result = engine.run_until(async move { request.await });
+//!     result.expect("no panic and no deadlock").expect("a response");
 //!
 //!     control.kill(server, Down::PowerLoss);
 //!     disk.power_loss(PowerLoss::Any);

@@ -97,7 +97,7 @@ impl Cluster {
         if deployed.len() < COPIES_MIN || self.state().corruption.is_suspended || self.has_unplanned_loss() {
             return self.exempt(Exemption::DamageWithoutRedundancy);
         }
-        let is_source = |id: &u32| *id != machine.id && !self.state().renewed.contains_key(id);
+        let is_source = |id: &u32| *id != machine.id && !self.state().replaced_disks.contains_key(id);
         let sources: Vec<u32> = deployed.into_iter().filter(is_source).collect();
         let mut candidates = chunks_in(&machine.index.durable_rows());
         let voters: Vec<Vec<u32>> = (0..self.0.shape.groups).map(|group| self.voters_of(group)).collect();

@@ -228,6 +228,8 @@ impl Cluster {
         let (at_ns, grace) = (self.0.control.now_ns(), self.0.shape.config.cold.grace);
         let mut state = self.state();
         let stored = state.names.read(cluster, stored);
-        state.swept.observe(at_ns, &replicas, &stored, ns(grace), ns(every))
+        state
+            .grace_period
+            .observe(at_ns, &replicas, &stored, ns(grace), ns(every))
     }
 }

@@ -107,7 +107,7 @@ impl Cluster {
     pub(super) fn is_damaged(&self, id: u32) -> bool {
         let is_new = self.is_new_member(self.machine(id));
         let state = self.state();
-        let has_lost_data = state.damaged.contains(&id) || state.renewed.contains_key(&id);
+        let has_lost_data = state.damaged.contains(&id) || state.replaced_disks.contains_key(&id);
         state.has_forgotten || has_lost_data && !is_new
     }
 
@@ -154,7 +154,7 @@ impl Cluster {
     /// The first node that ended by itself, or refused to start, without such a reason.
     #[must_use]
     pub fn gave_up(&self) -> Option<u32> {
-        self.state().gave_up
+        self.state().unexpected_exit
     }
 
     /// A machine loses power, and comes back with the last copy of its disk, if there is one.

@@ -142,7 +142,7 @@ impl Cluster {
         let (id, own, mut state) = (machine.id, machine.state(), self.state());
         let is_absent = own.is_spare && own.incarnation > 0
             || own.removed
-            || state.renewed.contains_key(&id)
+            || state.replaced_disks.contains_key(&id)
             || state.lost_disks.contains(&id)
             || state.lifecycle.may_exit.contains(&id)
             || state.rejoining.contains(&id) && !state.draining.contains(&id)

@@ -24,7 +24,7 @@ impl Cluster {
     pub fn inject(&self, mut fault: Fault) -> Fault {
         let engine = self.engine();
         if let Some(why) = self.links().lacks(&fault) {
-            *self.state().left_out.entry(why).or_default() += 1;
+            *self.state().skipped_faults.entry(why).or_default() += 1;
             engine.tell(HostId::WORLD, 0x1ef7, format_args!("skips unsupported fault: {fault}"));
             return fault;
         }

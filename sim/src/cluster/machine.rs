@@ -223,7 +223,7 @@ impl Cluster {
                 incarnation,
                 format_args!("starts, incarnation {incarnation}"),
             );
-            if self.state().refilling.contains(&id) {
+            if self.state().rebuilding.contains(&id) {
                 let cluster = self.clone();
                 let setting_aside = async move { drop(cluster.set_damage_aside(id).await) };
                 if control
@@ -274,7 +274,7 @@ impl Cluster {
             // A node that was removed ends.
             let is_rejoining = self.is_rejoining(id);
             if matches!(ending, Ending::Failed(_)) && !self.may_end(id) {
-                self.state().gave_up.get_or_insert(id);
+                self.state().unexpected_exit.get_or_insert(id);
             }
             {
                 let mut state = machine.state();

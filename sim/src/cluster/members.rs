@@ -20,7 +20,7 @@ impl Cluster {
     pub(super) fn note_renewed(&self, id: u32) {
         let applied = self.highest_applied();
         self.machine(id).state().member = None;
-        self.state().renewed.insert(id, applied);
+        self.state().replaced_disks.insert(id, applied);
         self.state().corruption.machines.remove(&id);
     }
 
@@ -31,7 +31,7 @@ impl Cluster {
         }
         let first = u64::from(machine.id);
         let member = machine.state().member;
-        if self.state().renewed.contains_key(&machine.id) {
+        if self.state().replaced_disks.contains_key(&machine.id) {
             // Until it is added, a new node has the number that the lost one may have had as a member.
             return member.filter(|member| *member != first);
         }
@@ -40,7 +40,7 @@ impl Cluster {
 
     /// Whether the node is another member than the one that had its place before.
     pub(super) fn is_new_member(&self, machine: &Machine) -> bool {
-        let is_renewed = self.state().renewed.contains_key(&machine.id);
+        let is_renewed = self.state().replaced_disks.contains_key(&machine.id);
         is_renewed && self.member_on(machine).is_some()
     }
 
@@ -63,7 +63,7 @@ impl Cluster {
         if !self.state().lifecycle.has_begun {
             return self.exempt(Exemption::QuarantineOutsideProcedure);
         }
-        let has_data = |machine: &&Machine| machine.id != id && !self.state().refilling.contains(&machine.id);
+        let has_data = |machine: &&Machine| machine.id != id && !self.state().rebuilding.contains(&machine.id);
         let others = self.0.machines.iter().filter(has_data);
         let holders = others.filter_map(|machine| self.member_on(machine)).collect();
         let voters = self.state().voters.clone();
@@ -136,7 +136,7 @@ impl Cluster {
         if seen.voters.contains(&member) {
             let renewed_at = self
                 .state()
-                .renewed
+                .replaced_disks
                 .get(&id)
                 .and_then(|marks| marks.get(&group.0).copied());
             let log_end = log.last_log.map_or(0, |last| last.index);

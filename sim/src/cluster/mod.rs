@@ -8,9 +8,9 @@
 //! | `lifecycle/` | procedures and mistakes of an operator |
 //! | `chunks.rs` | corruption of single records; whether every chunk can be read |
 //! | `machine.rs` | start, stop and restart of nodes |
-//! | `inject.rs`, `overload.rs`, `greedy.rs` | fault injection; more clients than a node has room for; a greedy tenant |
+//! | `inject.rs`, `overload.rs`, `greedy.rs` | fault injection; more clients than a node admits; a greedy tenant |
 //! | `cold.rs`, `forks.rs` | checks of the cold store and of forks |
-//! | `subscriptions.rs`, `webhooks.rs` | leaks of subscriptions; entropy, and the way to webhook receivers |
+//! | `subscriptions.rs`, `webhooks.rs` | leaks of subscriptions; entropy, and the route to webhook receivers |
 //! | `upgrade.rs` | nodes of an earlier version |
 //! | `levels.rs`, `spans.rs`, `health.rs`, `downtime.rs` | progress, incarnations, leaderships, node states and downtimes |
 //! | `aim.rs`, `work.rs` | where and when races are likely; messages, syncs and bytes so far |
@@ -107,10 +107,11 @@ pub struct Shape {
     pub cold: ColdLevel,
     /// What the nodes' indexes are compared with.
     pub index: IndexLevel,
-    /// Whether all nodes start as an earlier version, each until [`Fault::OldIndex`]; see [`Shape::earlier_log_format`].
+    /// Whether all nodes start as an earlier version, each until [`Fault::OldIndex`]; see
+    /// [`Shape::earlier_log_format`].
     pub begins_old: bool,
-    /// Whether only the first node starts, without a `[cluster]` section, and so with the default number of groups. The other machines
-    /// are spare until [`Fault::Grow`].
+    /// Whether only the first node starts, without a `[cluster]` section, and so with the default number of groups. The
+    /// other machines are spare until [`Fault::Grow`].
     pub begins_alone: bool,
     /// Where the replicas of the groups are.
     pub placement: Placement,
@@ -122,7 +123,7 @@ pub enum IndexLevel {
     /// Nothing.
     #[default]
     Alone,
-    /// RocksDB: it gets the same batches, must answer the same, and decides what a crash leaves.
+    /// RocksDB: it gets the same batches, must return the same results, and decides what a crash leaves.
     #[cfg(feature = "rocks")]
     ComparedWithRocksDb,
 }
@@ -228,15 +229,15 @@ struct Inner {
 #[derive(Default)]
 struct State {
     invariants: Invariants,
-    swept: ObjectGracePeriod,
+    grace_period: ObjectGracePeriod,
     names: cold::Names,
     backups: backup_history::BackupHistory,
     /// The first violated invariant, and when, in simulated nanoseconds.
-    broken: Option<(u64, Violation)>,
+    violation: Option<(u64, Violation)>,
     /// Faults as injected, with the time in simulated nanoseconds.
     injected_faults: Vec<(u64, Fault)>,
     /// Faults that the engine doesn't support: why, and how many were skipped.
-    left_out: BTreeMap<&'static str, u64>,
+    skipped_faults: BTreeMap<&'static str, u64>,
     /// The last known leader of each group.
     last_leaders: Vec<Option<u32>>,
     /// How many committed entries were found durable on a majority.
@@ -247,7 +248,7 @@ struct State {
     /// Snapshots that each replica has installed, by node, incarnation and group.
     snapshots: BTreeMap<(u32, u64, u32), u64>,
     /// The leader of each group and its term, and how often another one followed.
-    leads: BTreeMap<u32, (u64, u32)>,
+    leader_terms: BTreeMap<u32, (u64, u32)>,
     leader_changes: u64,
     spans: Spans,
     health: Health,
@@ -265,12 +266,12 @@ struct State {
     upgraded_in_place: u64,
     /// How many operators restart the nodes, or are about to.
     restarts: u32,
-    /// Nodes with a damaged journal that the others are to fill again.
-    refilling: BTreeSet<u32>,
+    /// Nodes with a damaged journal that are to be rebuilt from their peers.
+    rebuilding: BTreeSet<u32>,
     /// Machines with a new, empty disk, and what was applied of each group when they got it.
-    renewed: BTreeMap<u32, BTreeMap<u32, u64>>,
-    /// The first node that ended by itself though its disk had not failed.
-    gave_up: Option<u32>,
+    replaced_disks: BTreeMap<u32, BTreeMap<u32, u64>>,
+    /// The first node that exited although its disk had not failed.
+    unexpected_exit: Option<u32>,
     /// How often each exemption has applied.
     exemptions: BTreeMap<Exemption, u64>,
     /// The tasks that overload nodes.
@@ -361,7 +362,7 @@ impl Cluster {
     #[must_use]
     pub fn left_out(&self) -> Vec<(&'static str, u64)> {
         self.state()
-            .left_out
+            .skipped_faults
             .iter()
             .map(|(why, times)| (*why, *times))
             .collect()

@@ -87,7 +87,7 @@ impl Cluster {
             if !state.rejoining.insert(id) {
                 return;
             }
-            state.refilling.insert(id);
+            state.rebuilding.insert(id);
         }
         self.kill(id, Down::PowerLoss);
         damage();
@@ -132,7 +132,7 @@ impl Cluster {
         }
         let waits = node.status().membership.cluster.is_none();
         let mut state = self.state();
-        if state.refilling.remove(&id) && !waits {
+        if state.rebuilding.remove(&id) && !waits {
             state.rejoining.remove(&id);
         }
     }
@@ -142,7 +142,7 @@ impl Cluster {
         let is_damage = error.is_damage();
         let failed = Ending::from(error);
         // A single node must be denied.
-        let asks = self.state().refilling.contains(&id) || self.0.shape.nodes == 1;
+        let asks = self.state().rebuilding.contains(&id) || self.0.shape.nodes == 1;
         if !is_damage || !asks {
             return failed;
         }
@@ -153,7 +153,7 @@ impl Cluster {
             Err(QuarantineError::Identity(_) | QuarantineError::Denied(Denied::Unconfirmed(_))) => failed,
             Err(QuarantineError::Denied(Denied::NoPeers | Denied::Occupied)) => {
                 let mut state = self.state();
-                state.refilling.remove(&id);
+                state.rebuilding.remove(&id);
                 state.rejoining.remove(&id);
                 failed
             }
@@ -395,7 +395,7 @@ impl Cluster {
         state.rejoining.remove(&id);
         state.draining.remove(&id);
         state.damaged.remove(&id);
-        state.renewed.remove(&id);
+        state.replaced_disks.remove(&id);
         state.lost_disks.remove(&id);
     }
 

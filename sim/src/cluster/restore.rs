@@ -34,13 +34,13 @@ impl Cluster {
         let mut state = self.state();
         state.restoring = true;
         state.invariants.all_lost();
-        state.swept.all_lost();
+        state.grace_period.all_lost();
         state.directories.all_lost();
         state.leases.all_lost();
-        state.renewed.clear();
+        state.replaced_disks.clear();
         state.absences.clear();
         state.last_leaders.fill(None);
-        state.refilling.clear();
+        state.rebuilding.clear();
         state.applied_terms.clear();
     }
 

@@ -34,7 +34,7 @@ impl Cluster {
     pub async fn watch(&self) {
         for check in 1_u64.. {
             self.0.control.sleep(CHECK_INTERVAL).await;
-            if self.state().broken.is_some() {
+            if self.state().violation.is_some() {
                 return;
             }
             let mut checked = Ok(());
@@ -59,13 +59,13 @@ impl Cluster {
     /// The first violated invariant.
     #[must_use]
     pub fn broken(&self) -> Option<Violation> {
-        self.state().broken.as_ref().map(|(_, broken)| broken.clone())
+        self.state().violation.as_ref().map(|(_, broken)| broken.clone())
     }
 
     /// When it was violated, in simulated nanoseconds.
     #[must_use]
     pub fn broken_at_ns(&self) -> Option<u64> {
-        self.state().broken.as_ref().map(|(at_ns, _)| *at_ns)
+        self.state().violation.as_ref().map(|(at_ns, _)| *at_ns)
     }
 
     /// How many observations of replicas were checked, and how many committed entries were found on the disks of a
@@ -174,7 +174,7 @@ impl Cluster {
     /// Observes one incarnation of a node: a group whenever its state has changed.
     pub(super) async fn follow(self, id: u32, incarnation: u64, node: Node) {
         let mut changes = node.groups().changes();
-        while self.state().broken.is_none() {
+        while self.state().violation.is_none() {
             let group = changes.changed().await;
             if let Err(broken) = self.observe_groups(id, incarnation, &node, vec![node.groups().status_of(group)]) {
                 self.record_violation(broken);
@@ -214,9 +214,9 @@ impl Cluster {
                 .insert((id, incarnation, status.group.0), status.snapshots);
             let (has_installed, leader_changes) = (snapshots.unwrap_or(0) < status.snapshots, state.leader_changes);
             if seen.leads {
-                let before = *state.leads.entry(status.group.0).or_insert((seen.term, id));
+                let before = *state.leader_terms.entry(status.group.0).or_insert((seen.term, id));
                 if before.0 < seen.term {
-                    state.leads.insert(status.group.0, (seen.term, id));
+                    state.leader_terms.insert(status.group.0, (seen.term, id));
                     state.leader_changes += u64::from(before.1 != id);
                 }
             }
@@ -318,7 +318,7 @@ impl Cluster {
     pub(super) fn record_violation(&self, broken: Violation) {
         self.0.control.tell(HostId::WORLD, 0xbad, format_args!("{broken}"));
         let at_ns = self.0.control.now_ns();
-        self.state().broken.get_or_insert((at_ns, broken));
+        self.state().violation.get_or_insert((at_ns, broken));
     }
 
     /// The leader of each group, as the running nodes report it: of several, the one with the highest term.

@@ -39,16 +39,16 @@ pub struct ObjectGracePeriod {
 struct Seen {
     /// When it was last seen to be referred to, or first seen at all.
     last: u64,
-    incarnation: Life,
+    state: ObjectState,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Life {
+enum ObjectState {
     /// Nothing has referred to it yet.
-    Unborn,
-    Lives,
+    Uploaded,
+    Referenced,
     /// Nothing refers to it any more, nor ever will.
-    Dead,
+    Garbage,
 }
 
 impl ObjectGracePeriod {
@@ -68,7 +68,7 @@ impl ObjectGracePeriod {
         for object in stored {
             self.seen.entry(*object).or_insert(Seen {
                 last: at_ns,
-                incarnation: Life::Unborn,
+                state: ObjectState::Uploaded,
             });
         }
         for replica in replicas {
@@ -86,17 +86,17 @@ impl ObjectGracePeriod {
                 (*group, ObjectId { term, sequence })
             };
             for ((_, object), seen) in self.seen.range_mut(name(0)..=name(u64::MAX)) {
-                if seen.incarnation == Life::Dead {
+                if seen.state == ObjectState::Garbage {
                     continue;
                 }
                 if near.iter().all(|replica| replica.objects.contains(object)) {
-                    (seen.last, seen.incarnation) = (at_ns, Life::Lives);
+                    (seen.last, seen.state) = (at_ns, ObjectState::Referenced);
                     continue;
                 }
                 let is_without =
                     |replica: &&Referring| replica.applied == *applied && !replica.objects.contains(object);
-                if seen.incarnation == Life::Lives && near.iter().any(is_without) {
-                    seen.incarnation = Life::Dead;
+                if seen.state == ObjectState::Referenced && near.iter().any(is_without) {
+                    seen.state = ObjectState::Garbage;
                 }
             }
         }

@@ -275,7 +275,7 @@ impl Writer {
         }
         match answer? {
             // The stream is not where the uploaded body was to go.
-            Outcome::Tiered { is_valid: false } => Err(AttemptError::NotStored(
+            Outcome::NOT_STORED => Err(AttemptError::NotStored(
                 "the leader changed or the stream was recreated during the upload".into(),
             )),
             outcome => Ok(outcome),

@@ -139,7 +139,7 @@ pub enum Outcome {
     Snapshot(SnapshotOutcome),
     /// Of a [`ForkOp`](super::ForkOp).
     Fork(ForkOutcome),
-    /// Of [`Tiered`](super::Tiered); or of a command whose [`ExternalBody`](super::ExternalBody) is not valid.
+    /// Of [`Tiered`](super::Tiered). See also [`Outcome::NOT_STORED`].
     Tiered {
         /// Whether the object is valid. If not, nothing refers to it, now or ever.
         is_valid: bool,
@@ -283,6 +283,10 @@ macro_rules! position_in {
 }
 
 impl Outcome {
+    /// The command stored nothing, because the object that it refers to was uploaded in another term or for another
+    /// incarnation of the stream. It has the encoding of [`Outcome::Tiered`], which older nodes expect.
+    pub const NOT_STORED: Self = Self::Tiered { is_valid: false };
+
     /// What goes into the digest by which replicas compare their states: the same bytes in all versions of the program.
     /// Earlier ones refused the first append of an unknown producer by another variant.
     #[must_use]

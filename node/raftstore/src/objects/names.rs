@@ -107,11 +107,11 @@ impl Names {
         &self,
         group: GroupId,
         term: u64,
-        first_listed: impl FnOnce(&TermNames) -> BTreeSet<ObjectId>,
+        select: impl FnOnce(&TermNames) -> BTreeSet<ObjectId>,
     ) -> BTreeSet<ObjectId> {
         let state = self.state();
         let term_names = state.groups.get(&group).filter(|term_names| term_names.term == term);
-        term_names.map_or_else(BTreeSet::new, first_listed)
+        term_names.map_or_else(BTreeSet::new, select)
     }
 
     #[track_caller]

@@ -3,7 +3,7 @@
 macro_rules! faults {
     (|$cluster:ident| $(
         $(#[doc = $doc:literal])+
-        $variant:ident $(($whom:ident: $target:ty))? $({
+        $variant:ident $(($binding:ident: $target:ty))? $({
             $($(#[$field_doc:meta])* $field:ident: $type:ty = $form:literal,)+
         })? = $word:literal, healed by $repairs:ident $(, $property:ident)* => $inject:expr;
     )*) => {
@@ -39,8 +39,8 @@ macro_rules! faults {
             /// The targets in it, for the cluster to resolve, in the order of the textual form.
             pub fn targets_mut(&mut self) -> Vec<&mut Target> {
                 match self {
-                    $(Self::$variant $(($whom))? $({ $($field),+ })? => {
-                        let targets = Vec::<Option<&mut Target>>::from([$($whom.target())? $($($field.target()),+)?]);
+                    $(Self::$variant $(($binding))? $({ $($field),+ })? => {
+                        let targets = Vec::<Option<&mut Target>>::from([$($binding.target())? $($($field.target()),+)?]);
                         targets.into_iter().flatten().collect()
                     })*
                 }
@@ -48,7 +48,7 @@ macro_rules! faults {
 
             /// Injects it. Its targets are resolved already.
             pub(crate) fn inject(&self, $cluster: &Cluster) {
-                match self { $(Self::$variant $(($whom))? $({ $($field),+ })? => $inject,)* }
+                match self { $(Self::$variant $(($binding))? $({ $($field),+ })? => $inject,)* }
             }
 
             pub(super) fn parse(words: &[&str]) -> Result<Self, String> {
@@ -72,8 +72,8 @@ macro_rules! faults {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(self.word())?;
                 match self {
-                    $(Self::$variant $(($whom))? $({ $($field),+ })? => {
-                        $($whom.write("{}", f)?;)?
+                    $(Self::$variant $(($binding))? $({ $($field),+ })? => {
+                        $($binding.write("{}", f)?;)?
                         $($($field.write($form, f)?;)+)?
                     })*
                 }

@@ -1,6 +1,8 @@
-//! Every fault: its word, target and parameters with their textual form, what heals it, and how it is injected.
+//! Every fault: its name, target and parameters with their textual form, what heals it, and how it is injected.
 //!
 //! To add one, add a row here, and its textual form to the test in `fault.rs`.
+//!
+//! In a fault with named fields, the target is the field `whom`: it is public, and a field cannot have an alias.
 
 use std::fmt;
 use std::time::Duration;
@@ -23,7 +25,7 @@ const CLOCK: &[Fault] = &[Fault::MendClock(Target::Everyone)];
 const COLD_STORE: &[Fault] = &[Fault::MendCold];
 const NOTHING: &[Fault] = &[];
 
-/// The folder of the journal on a node's disk.
+/// The directory of the journal on a node's disk.
 const JOURNAL: &str = "journal";
 
 const KIND_COUNT: usize = {
@@ -35,7 +37,7 @@ const KIND_COUNT: usize = {
     count
 };
 
-/// The words of all faults that break something.
+/// The names of all faults, without the repairs.
 pub const KINDS: [&str; KIND_COUNT] = {
     let (mut kinds, mut next, mut row) = ([""; KIND_COUNT], 0, 0);
     while row < ROWS.len() {
@@ -57,38 +59,39 @@ faults! { |cluster|
     // Processes and machines.
 
     /// The process is killed. Unsynced data stays in the page cache.
-    Crash(whom: Target) = "crash", healed by RESTART => cluster.each(whom, |it| cluster.kill(it.id, Down::Crash));
+    Crash(target: Target) = "crash", healed by RESTART => cluster.each(target, |it| cluster.kill(it.id, Down::Crash));
 
     /// The machine loses power: unsynced writes may be lost, reordered or torn.
-    PowerLoss(whom: Target) = "power-loss", healed by RESTART
-        => cluster.each(whom, |it| cluster.kill(it.id, Down::PowerLoss));
+    PowerLoss(target: Target) = "power-loss", healed by RESTART
+        => cluster.each(target, |it| cluster.kill(it.id, Down::PowerLoss));
 
     /// All machines in the zone of the node lose power.
-    LoseZone(whom: Target) = "lose-zone", healed by RESTART
-        => cluster.each(whom, |it| cluster.kill(it.id, Down::PowerLoss));
+    LoseZone(target: Target) = "lose-zone", healed by RESTART
+        => cluster.each(target, |it| cluster.kill(it.id, Down::PowerLoss));
 
     /// The node receives SIGTERM, transfers leadership, drains and exits.
-    Stop(whom: Target) = "stop", healed by RESTART => cluster.each(whom, |it| cluster.stop(it.id));
+    Stop(target: Target) = "stop", healed by RESTART => cluster.each(target, |it| cluster.stop(it.id));
 
     /// The process is suspended; its connections stay open.
-    Freeze(whom: Target) = "freeze", healed by THAW => cluster.each(whom, |it| cluster.engine().freeze(it.host));
+    Freeze(target: Target) = "freeze", healed by THAW => cluster.each(target, |it| cluster.engine().freeze(it.host));
 
     /// The node is upgraded: it restarts as the current version, with the index layout of an earlier one.
-    OldIndex(whom: Target) = "old-index", healed by RESTART => cluster.each(whom, |it| cluster.downgrade_index(it.id));
+    OldIndex(target: Target) = "old-index", healed by RESTART
+        => cluster.each(target, |it| cluster.downgrade_index(it.id));
 
     // The network.
 
     /// The node is partitioned from all other nodes; clients still reach it.
-    Isolate(whom: Target) = "isolate", healed by NETWORK => cluster.cut(whom, &cluster.node_hosts());
+    Isolate(target: Target) = "isolate", healed by NETWORK => cluster.cut(target, &cluster.node_hosts());
 
     /// The node is partitioned from all other nodes and from clients.
-    CutOff(whom: Target) = "cut-off", healed by NETWORK => cluster.cut(whom, &cluster.all_hosts());
+    CutOff(target: Target) = "cut-off", healed by NETWORK => cluster.cut(target, &cluster.all_hosts());
 
     /// The nodes are partitioned from the rest; clients reach both sides.
-    Split(whom: Target) = "split", healed by NETWORK => cluster.split(whom);
+    Split(target: Target) = "split", healed by NETWORK => cluster.split(target);
 
     /// The node is partitioned from the voters of the roster's group, and acts on the last roster that it has read.
-    StaleRoster(whom: Target) = "stale-roster", healed by NETWORK => cluster.cut_from_roster(whom);
+    StaleRoster(target: Target) = "stale-roster", healed by NETWORK => cluster.cut_from_roster(target);
 
     /// Packets are dropped in one direction.
     OneWay {
@@ -148,7 +151,8 @@ faults! { |cluster|
         whom: Target = "{}",
         /// Bytes a second, in each direction.
         per_second: u64 = "to {}Bps",
-    } = "bottleneck", healed by NETWORK => cluster.each(whom, |it| cluster.links().limit_bandwidth(it.host, *per_second));
+    } = "bottleneck", healed by NETWORK
+        => cluster.each(whom, |it| cluster.links().limit_bandwidth(it.host, *per_second));
 
     /// Name lookups succeed after a delay.
     SlowDns {
@@ -159,7 +163,7 @@ faults! { |cluster|
     } = "slow-dns", healed by NETWORK => cluster.each(whom, |it| cluster.links().delay_lookups(it.host, *by));
 
     /// Responses to clients are lost; requests still arrive.
-    Mute(whom: Target) = "mute", healed by NETWORK => cluster.each(whom, |it| {
+    Mute(target: Target) = "mute", healed by NETWORK => cluster.each(target, |it| {
         cluster.clients().iter().for_each(|client| cluster.links().cut_one_way(it.host, *client));
     });
 
@@ -172,15 +176,15 @@ faults! { |cluster|
     } = "slow-accept", healed by NETWORK => cluster.each(whom, |it| cluster.links().accept_late(it.host, *by));
 
     /// Readers, request bodies and connections exceed the node's limits.
-    Overload(whom: Target) = "overload", healed by NETWORK => cluster.each(whom, |it| cluster.overload(it));
+    Overload(target: Target) = "overload", healed by NETWORK => cluster.each(target, |it| cluster.overload(it));
 
     /// One tenant exhausts a budget of the node: bodies, read memory, readers or connections.
-    GreedyTenant(whom: Target) = "greedy-tenant", healed by NETWORK
-        => cluster.each(whom, |it| cluster.start_greedy_tenant(it));
+    GreedyTenant(target: Target) = "greedy-tenant", healed by NETWORK
+        => cluster.each(target, |it| cluster.start_greedy_tenant(it));
 
     /// Every open connection is reset.
-    ResetConnections(whom: Target) = "reset-connections", healed by NOTHING
-        => cluster.each(whom, |it| cluster.links().reset_all_of(it.host));
+    ResetConnections(target: Target) = "reset-connections", healed by NOTHING
+        => cluster.each(target, |it| cluster.links().reset_all_of(it.host));
 
     // Disks.
 
@@ -238,7 +242,7 @@ faults! { |cluster|
     } = "die-in-operation", healed by DISK => cluster.each(whom, |it| cluster.lose_power_in_operation(it.id, *after));
 
     /// Writes and index flushes fail with a full disk.
-    FullDisk(whom: Target) = "full-disk", healed by DISK, MayStopNode => cluster.each(whom, |it| {
+    FullDisk(target: Target) = "full-disk", healed by DISK, MayStopNode => cluster.each(target, |it| {
         it.disk.fill(0);
         it.index.change(|faults| faults.is_disk_full = true);
     });
@@ -262,15 +266,17 @@ faults! { |cluster|
     }));
 
     /// The next read returns a flipped bit; the stored data stays intact.
-    FlipBitOnRead(whom: Target) = "flip-bit-on-read", healed by DISK, MayStopNode
-        => cluster.each(whom, |it| it.disk.change(|faults| faults.flip_next = true));
+    FlipBitOnRead(target: Target) = "flip-bit-on-read", healed by DISK, MayStopNode
+        => cluster.each(target, |it| it.disk.change(|faults| faults.flip_next = true));
 
     /// One bit of the stored journal flips permanently.
-    RotBit(whom: Target) = "rot-bit", healed by DISK, DamagesData
-        => cluster.each(whom, |it| drop(it.disk.rot_somewhere(JOURNAL)));
+    RotBit(target: Target) = "rot-bit", healed by DISK, DamagesData
+        => cluster.each(target, |it| drop(it.disk.rot_somewhere(JOURNAL)));
 
-    /// One bit flips permanently in a record that all other members hold intact; on any number of nodes, in different records.
-    CorruptRecord(whom: Target) = "corrupt-record", healed by NOTHING => cluster.each(whom, |it| cluster.corrupt_record(it));
+    /// One bit flips permanently in a record that all other members hold intact; on any number of nodes, in different
+    /// records.
+    CorruptRecord(target: Target) = "corrupt-record", healed by NOTHING
+        => cluster.each(target, |it| cluster.corrupt_record(it));
 
     /// A journal write is misdirected to another offset of the file.
     AstrayWrite {
@@ -284,20 +290,20 @@ faults! { |cluster|
     });
 
     /// The machine is replaced by one with an empty disk, without operator action.
-    LoseDisk(whom: Target) = "lose-disk", healed by DISK, DamagesData => cluster.each(whom, |it| {
+    LoseDisk(target: Target) = "lose-disk", healed by DISK, DamagesData => cluster.each(target, |it| {
         cluster.lose_disk(it);
     });
 
     /// The disk is copied, for a later `older-disk`.
-    CopyDisk(whom: Target) = "copy-disk", healed by NOTHING => cluster.each(whom, |it| it.copy_disk());
+    CopyDisk(target: Target) = "copy-disk", healed by NOTHING => cluster.each(target, |it| it.copy_disk());
 
     /// The machine loses power, and restarts with the last copy of its disk, if any: later votes and entries are lost.
-    OlderDisk(whom: Target) = "older-disk", healed by RESTART, MayStopNode
-        => cluster.each(whom, |it| cluster.restore_disk_copy(it));
+    OlderDisk(target: Target) = "older-disk", healed by RESTART, MayStopNode
+        => cluster.each(target, |it| cluster.restore_disk_copy(it));
 
     /// Syncs succeed without persisting anything. No node can detect this; the checkers must.
-    LyingSync(whom: Target) = "lying-sync", healed by DISK, MayStopNode
-        => cluster.each(whom, |it| it.disk.change(|faults| faults.lying_sync = true));
+    LyingSync(target: Target) = "lying-sync", healed by DISK, MayStopNode
+        => cluster.each(target, |it| it.disk.change(|faults| faults.lying_sync = true));
 
     /// The disk has an IOPS limit.
     LimitDisk {
@@ -314,28 +320,31 @@ faults! { |cluster|
         whom: Target = "{}",
         /// Added to every flush.
         by: Duration = "by {}",
-    } = "slow-index-flush", healed by DISK => cluster.each(whom, |it| it.index.change(|faults| faults.slow_flush = *by));
+    } = "slow-index-flush", healed by DISK
+        => cluster.each(whom, |it| it.index.change(|faults| faults.slow_flush = *by));
 
     // Members.
 
     /// The disk is lost, and an operator replaces the member.
-    ReplaceDisk(whom: Target) = "replace-disk", healed by DISK, DamagesData => cluster.each(whom, |it| cluster.replace_disk(it));
+    ReplaceDisk(target: Target) = "replace-disk", healed by DISK, DamagesData
+        => cluster.each(target, |it| cluster.replace_disk(it));
 
     /// The machine loses power, and a journal bit flips. The node repairs it, or is rebuilt from its peers.
-    DamageJournal(whom: Target) = "damage-journal", healed by DISK, DamagesData => cluster.each(whom, |it| {
+    DamageJournal(target: Target) = "damage-journal", healed by DISK, DamagesData => cluster.each(target, |it| {
         cluster.refill_after(it, || drop(it.disk.rot_somewhere(JOURNAL)));
     });
 
     /// The machine loses power and its index. If the log was purged, the node is rebuilt from its peers.
-    LoseIndex(whom: Target) = "lose-index", healed by DISK, DamagesData
-        => cluster.each(whom, |it| cluster.refill_after(it, || it.index.wipe()));
+    LoseIndex(target: Target) = "lose-index", healed by DISK, DamagesData
+        => cluster.each(target, |it| cluster.refill_after(it, || it.index.wipe()));
 
     /// An operator removes the node, which then rejoins with an empty disk.
-    LeaveAndRejoin(whom: Target) = "leave-and-rejoin", healed by NOTHING => cluster.each(whom, |it| cluster.leave_and_rejoin(it));
+    LeaveAndRejoin(target: Target) = "leave-and-rejoin", healed by NOTHING
+        => cluster.each(target, |it| cluster.leave_and_rejoin(it));
 
     /// An operator drains the node, and activates it again.
-    DrainAndActivate(whom: Target) = "drain-and-activate", healed by NOTHING
-        => cluster.each(whom, |it| cluster.drain_and_activate(it));
+    DrainAndActivate(target: Target) = "drain-and-activate", healed by NOTHING
+        => cluster.each(target, |it| cluster.drain_and_activate(it));
 
     /// An operator requests a rolling restart.
     RestartInTurn = "restart-in-turn", healed by NOTHING => cluster.restart_in_turn();
@@ -347,14 +356,15 @@ faults! { |cluster|
     PauseOperation = "pause-operation", healed by NOTHING => cluster.pause_operation();
 
     /// An operator makes the node the leader of a group.
-    TransferLeadership(whom: Target) = "transfer-leadership", healed by NOTHING
-        => cluster.each(whom, |it| cluster.transfer_leadership(it));
+    TransferLeadership(target: Target) = "transfer-leadership", healed by NOTHING
+        => cluster.each(target, |it| cluster.transfer_leadership(it));
 
     /// A spare machine, if there is one, starts as a new node.
     AddNode = "add-node", healed by NOTHING => cluster.add_node();
 
     /// An operator moves a replica away from the node, or else to it.
-    MoveReplica(whom: Target) = "move-replica", healed by NOTHING => cluster.each(whom, |it| cluster.move_replica(it));
+    MoveReplica(target: Target) = "move-replica", healed by NOTHING
+        => cluster.each(target, |it| cluster.move_replica(it));
 
     /// An operator changes the number of voters of every group.
     SetVoters {
@@ -363,7 +373,8 @@ faults! { |cluster|
     } = "set-voters", healed by NOTHING => cluster.set_voters(*voters);
 
     /// The node restarts at another address.
-    ChangeAddress(whom: Target) = "change-address", healed by NOTHING => cluster.each(whom, |it| cluster.change_address(it));
+    ChangeAddress(target: Target) = "change-address", healed by NOTHING
+        => cluster.each(target, |it| cluster.change_address(it));
 
     // Procedures and mistakes of an operator, one after the other.
 
@@ -373,7 +384,8 @@ faults! { |cluster|
         nodes: u32 = "to {}",
         /// Whether the single node has no `cluster.routes` at first.
         without_routes: bool = "without-routes",
-    } = "grow", healed by NOTHING, Procedure => cluster.queue("grow the cluster", cluster.clone().grow(*nodes, *without_routes));
+    } = "grow", healed by NOTHING, Procedure
+        => cluster.queue("grow the cluster", cluster.clone().grow(*nodes, *without_routes));
 
     /// An operator removes a node, and its machine becomes spare.
     Shrink {
@@ -381,7 +393,8 @@ faults! { |cluster|
         whom: Target = "{}",
         /// Whether its machine is gone before.
         lost: bool = "lost",
-    } = "shrink", healed by NOTHING, Procedure => cluster.queue("remove a node", cluster.clone().shrink(whom.clone(), *lost));
+    } = "shrink", healed by NOTHING, Procedure
+        => cluster.queue("remove a node", cluster.clone().shrink(whom.clone(), *lost));
 
     /// A node loses its disk, and is replaced.
     ReplaceNode {
@@ -393,25 +406,27 @@ faults! { |cluster|
         => cluster.queue("replace a node", cluster.clone().replace_node(whom.clone(), *without_routes));
 
     /// A node loses its index, or any journal bit flips. It is repaired, or rebuilt from its peers.
-    RebuildNode(whom: Target) = "rebuild-node", healed by NOTHING, Procedure
-        => cluster.queue("rebuild a node", cluster.clone().rebuild_node(whom.clone()));
+    RebuildNode(target: Target) = "rebuild-node", healed by NOTHING, Procedure
+        => cluster.queue("rebuild a node", cluster.clone().rebuild_node(target.clone()));
 
     /// A row in the index of a running node becomes unreadable. The node is rebuilt from its peers.
-    CorruptIndex(whom: Target) = "corrupt-index", healed by NOTHING, Procedure
-        => cluster.queue("corrupt an index", cluster.clone().corrupt_index(whom.clone()));
+    CorruptIndex(target: Target) = "corrupt-index", healed by NOTHING, Procedure
+        => cluster.queue("corrupt an index", cluster.clone().corrupt_index(target.clone()));
 
     /// All nodes restart with different settings, some at a new address.
     Reconfigure = "reconfigure", healed by NOTHING, Procedure
         => cluster.queue("change the configuration", cluster.clone().reconfigure());
 
     /// An S3 bucket is added to a cluster that had none.
-    AddBucket = "add-bucket", healed by NOTHING, Procedure => cluster.queue("add an S3 bucket", cluster.clone().add_bucket());
+    AddBucket = "add-bucket", healed by NOTHING, Procedure
+        => cluster.queue("add an S3 bucket", cluster.clone().add_bucket());
 
     /// All nodes are lost, and the cluster is restored from its backup. The latest writes may be lost.
     Restore {
         /// How many nodes there are afterwards.
         nodes: u32 = "to {}",
-    } = "restore", healed by NOTHING, Procedure => cluster.queue("restore the cluster", cluster.clone().restore(*nodes));
+    } = "restore", healed by NOTHING, Procedure
+        => cluster.queue("restore the cluster", cluster.clone().restore(*nodes));
 
     /// All disks are lost, and a supervisor restarts the nodes. They must wait until their backup is restored.
     RestartEmpty = "restart-empty", healed by NOTHING, Procedure
@@ -426,26 +441,29 @@ faults! { |cluster|
         => cluster.queue("start a restored copy", cluster.clone().restore_beside_cluster(true));
 
     /// All other nodes are lost, and the cluster is recovered from this one. The latest writes may be lost.
-    ForceRecovery(whom: Target) = "force-recovery", healed by NOTHING, Procedure
-        => cluster.queue("force a recovery", cluster.clone().force_recovery(whom.clone()));
+    ForceRecovery(target: Target) = "force-recovery", healed by NOTHING, Procedure
+        => cluster.queue("force a recovery", cluster.clone().force_recovery(target.clone()));
 
     /// A node is started with a wrong configuration; it must exit without changing its files.
-    Misconfigure(whom: Target) = "misconfigure", healed by NOTHING, Procedure
-        => cluster.queue("start a misconfigured node", cluster.clone().misconfigure(whom.clone()));
+    Misconfigure(target: Target) = "misconfigure", healed by NOTHING, Procedure
+        => cluster.queue("start a misconfigured node", cluster.clone().misconfigure(target.clone()));
 
-    /// A voter gets longer Raft timeouts, and is cut off as a leader; the others may follow, and go back first. No read may be stale.
-    ChangeTimeouts(whom: Target) = "change-timeouts", healed by NOTHING, Procedure
-        => cluster.queue("change the timeouts", cluster.clone().change_timeouts(whom.clone()));
+    /// A voter gets longer Raft timeouts, and is cut off as a leader; the others may follow, and go back first. No read
+    /// may be stale.
+    ChangeTimeouts(target: Target) = "change-timeouts", healed by NOTHING, Procedure
+        => cluster.queue("change the timeouts", cluster.clone().change_timeouts(target.clone()));
 
-    /// A member restarts with an empty object store, or an earlier copy. It must not change that store, and the status must name it.
-    OtherStore(whom: Target) = "other-store", healed by NOTHING, Procedure
-        => cluster.queue("restart with another store", cluster.clone().restart_with_other_store(whom.clone()));
+    /// A member restarts with an empty object store, or an earlier copy. It must not change that store, and the status
+    /// must name it.
+    OtherStore(target: Target) = "other-store", healed by NOTHING, Procedure
+        => cluster.queue("restart with another store", cluster.clone().restart_with_other_store(target.clone()));
 
     /// A new node asks to join with another object store, without one, or without backups. It must not be admitted.
     JoinWithOtherStore = "join-with-other-store", healed by NOTHING, Procedure
         => cluster.queue("join with another store", cluster.clone().join_with_other_store());
 
-    /// A single node with data of its own, or one that has restored a copy of the backup, gets the name and the routes of the cluster.
+    /// A single node with data of its own, or one that has restored a copy of the backup, gets the name and the routes
+    /// of the cluster.
     StartStranger = "start-stranger", healed by NOTHING, Procedure
         => cluster.queue("start a node with another history", cluster.clone().start_stranger());
 
@@ -463,44 +481,51 @@ faults! { |cluster|
         => cluster.queue("drop the access rules", cluster.clone().drop_access_rules());
 
     /// A recovery is forced on a node that knows the address of no running member. It must be rejected.
-    RecoverStaleNode(whom: Target) = "recover-stale-node", healed by NOTHING, Procedure
-        => cluster.queue("recover a stale node", cluster.clone().recover_stale_node(whom.clone()));
+    RecoverStaleNode(target: Target) = "recover-stale-node", healed by NOTHING, Procedure
+        => cluster.queue("recover a stale node", cluster.clone().recover_stale_node(target.clone()));
 
-    /// Spare machines join while all disks are below their reserve, or the first of two fails while it joins. The last must be added.
-    ImpedeJoin = "impede-join", healed by NOTHING, Procedure => cluster.queue("impede a join", cluster.clone().impede_join());
+    /// Spare machines join while all disks are below their reserve, or the first of two fails while it joins. The last
+    /// must be added.
+    ImpedeJoin = "impede-join", healed by NOTHING, Procedure
+        => cluster.queue("impede a join", cluster.clone().impede_join());
 
     /// A clone of a running node is started, and must exit.
-    CloneNode(whom: Target) = "clone-node", healed by NOTHING, Procedure
-        => cluster.queue("start a clone", cluster.clone().clone_node(whom.clone()));
+    CloneNode(target: Target) = "clone-node", healed by NOTHING, Procedure
+        => cluster.queue("start a clone", cluster.clone().clone_node(target.clone()));
 
     /// The data directory of the last removed member is started again, and must exit.
     StartFormerMember = "start-former-member", healed by NOTHING, Procedure
         => cluster.queue("start a former member", cluster.clone().start_former_member());
 
-    /// A copy of a data directory that predates a restart of its node is started, and must exit. The latest directory must not.
-    StartOlderCopy(whom: Target) = "start-older-copy", healed by NOTHING, Procedure
-        => cluster.queue("start an older copy", cluster.clone().start_older_copy(whom.clone()));
+    /// A copy of a data directory that predates a restart of its node is started, and must exit. The latest directory
+    /// must not.
+    StartOlderCopy(target: Target) = "start-older-copy", healed by NOTHING, Procedure
+        => cluster.queue("start an older copy", cluster.clone().start_older_copy(target.clone()));
 
     /// An operator sends valid and invalid admin requests while the node is drained, stopped or made a leader.
-    AdminDrill(whom: Target) = "admin-drill", healed by NOTHING, Procedure
-        => cluster.queue("exercise the admin API", cluster.clone().admin_drill(whom.clone()));
+    AdminDrill(target: Target) = "admin-drill", healed by NOTHING, Procedure
+        => cluster.queue("exercise the admin API", cluster.clone().admin_drill(target.clone()));
 
     /// A node is killed as soon as the cluster status is healthy. The others must accept writes.
-    KillWhenHealthy(whom: Target) = "kill-when-healthy", healed by NOTHING, Procedure => cluster.kill_when_healthy(whom);
+    KillWhenHealthy(target: Target) = "kill-when-healthy", healed by NOTHING, Procedure
+        => cluster.kill_when_healthy(target);
 
     /// A leader reaches only one follower, which belongs to a connected quorum. That quorum must accept writes.
-    StrandLeader = "strand-leader", healed by NOTHING, Procedure => cluster.queue("strand a leader", cluster.clone().strand_leader());
+    StrandLeader = "strand-leader", healed by NOTHING, Procedure
+        => cluster.queue("strand a leader", cluster.clone().strand_leader());
 
     /// A voter is removed, and a leader fails at the end of the joint configuration. The others must accept writes.
-    InterruptRemoval(whom: Target) = "interrupt-removal", healed by NOTHING, Procedure
-        => cluster.queue("interrupt a removal", cluster.clone().interrupt_removal(whom.clone()));
+    InterruptRemoval(target: Target) = "interrupt-removal", healed by NOTHING, Procedure
+        => cluster.queue("interrupt a removal", cluster.clone().interrupt_removal(target.clone()));
 
-    /// A node stays down until its replicas are rebuilt elsewhere. Then another node fails, and every group must accept writes.
-    AwaitRepair(whom: Target) = "await-repair", healed by NOTHING, Procedure
-        => cluster.queue("await a self-repair", cluster.clone().await_repair(whom.clone()));
+    /// A node stays down until its replicas are rebuilt elsewhere. Then another node fails, and every group must accept
+    /// writes.
+    AwaitRepair(target: Target) = "await-repair", healed by NOTHING, Procedure
+        => cluster.queue("await a self-repair", cluster.clone().await_repair(target.clone()));
 
     /// The disk of a leader stalls. The other nodes must accept writes.
-    StallLeader = "stall-leader", healed by NOTHING, Procedure => cluster.queue("stall a leader", cluster.clone().stall_leader());
+    StallLeader = "stall-leader", healed by NOTHING, Procedure
+        => cluster.queue("stall a leader", cluster.clone().stall_leader());
 
     /// All nodes have a slow disk or lose the object store, and then only a leader. Only then must leadership move.
     ImpairLeader = "impair-leader", healed by NOTHING, Procedure
@@ -523,23 +548,24 @@ faults! { |cluster|
         => cluster.queue("restart with slow name lookups", cluster.clone().restart_with_slow_dns(*by));
 
     /// A majority of the voters is down for a while. The other nodes must reject writes in time.
-    StopMajority = "stop-majority", healed by NOTHING, Procedure => cluster.queue("stop a majority", cluster.clone().stop_majority());
+    StopMajority = "stop-majority", healed by NOTHING, Procedure
+        => cluster.queue("stop a majority", cluster.clone().stop_majority());
 
     /// Nodes or links fail behind a load balancer. The nodes that serve most groups must be ready, and no others.
     RouteByReadiness = "route-by-readiness", healed by NOTHING, Procedure
         => cluster.queue("route by readiness", cluster.clone().route_by_readiness());
 
     /// A node is replaced, and others are evicted as soon as all are ready. Every group must accept writes.
-    EvictWithinBudget(whom: Target) = "evict-within-budget", healed by NOTHING, Procedure
-        => cluster.queue("evict within the budget", cluster.clone().evict_within_budget(whom.clone()));
+    EvictWithinBudget(target: Target) = "evict-within-budget", healed by NOTHING, Procedure
+        => cluster.queue("evict within the budget", cluster.clone().evict_within_budget(target.clone()));
 
     /// A node that reaches no peer asks to quarantine its data, and must keep it.
-    DenyQuarantine(whom: Target) = "deny-quarantine", healed by NOTHING, Procedure
-        => cluster.queue("deny a quarantine", cluster.clone().deny_quarantine(whom.clone()));
+    DenyQuarantine(target: Target) = "deny-quarantine", healed by NOTHING, Procedure
+        => cluster.queue("deny a quarantine", cluster.clone().deny_quarantine(target.clone()));
 
     /// A node is stopped, and its journal is inspected.
-    InspectJournal(whom: Target) = "inspect-journal", healed by NOTHING, Procedure
-        => cluster.queue("inspect a journal", cluster.clone().inspect_journal(whom.clone()));
+    InspectJournal(target: Target) = "inspect-journal", healed by NOTHING, Procedure
+        => cluster.queue("inspect a journal", cluster.clone().inspect_journal(target.clone()));
 
     /// An operator writes data that exceeds `cold.hot_age`, `cold.hot_stream` and `cold.hot_group` in turn.
     ExceedTieringLimits = "exceed-tiering-limits", healed by NOTHING, Procedure
@@ -613,19 +639,22 @@ faults! { |cluster|
     // Repairs.
 
     /// Stopped nodes are started.
-    Restart(whom: Target) = "restart", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.boot(it.id));
+    Restart(target: Target) = "restart", healed by NOTHING, Repair => cluster.each(target, |it| cluster.boot(it.id));
 
     /// Suspended processes resume.
-    Thaw(whom: Target) = "thaw", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.engine().thaw(it.host));
+    Thaw(target: Target) = "thaw", healed by NOTHING, Repair
+        => cluster.each(target, |it| cluster.engine().thaw(it.host));
 
     /// All network faults end.
     Heal = "heal", healed by NOTHING, Repair => cluster.repair_network();
 
     /// All disk faults end. Lost and corrupt data is not restored.
-    MendDisk(whom: Target) = "mend-disk", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.repair_disk(it));
+    MendDisk(target: Target) = "mend-disk", healed by NOTHING, Repair
+        => cluster.each(target, |it| cluster.repair_disk(it));
 
     /// Clocks are reset to the true time.
-    MendClock(whom: Target) = "mend-clock", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.repair_clock(it));
+    MendClock(target: Target) = "mend-clock", healed by NOTHING, Repair
+        => cluster.each(target, |it| cluster.repair_clock(it));
 
     /// All object store faults end.
     MendCold = "mend-cold", healed by NOTHING, Repair => cluster.repair_cold();

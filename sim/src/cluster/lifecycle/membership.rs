@@ -160,7 +160,7 @@ impl Cluster {
 
     pub(super) fn expect_corrupt_data(&self, id: u32) {
         let mut state = self.state();
-        state.refilling.insert(id);
+        state.rebuilding.insert(id);
         state.lifecycle.may_exit.insert(id);
     }
 }

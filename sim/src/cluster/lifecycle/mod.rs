@@ -161,7 +161,7 @@ impl Cluster {
             machine.disk.thaw();
         }
         let mut state = self.state();
-        state.renewed.clear();
+        state.replaced_disks.clear();
         state.corruption.is_suspended = false;
         state.lifecycle.may_exit.clear();
         state.lifecycle.pending -= 1;

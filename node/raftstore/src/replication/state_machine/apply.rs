@@ -165,7 +165,7 @@ impl StateMachine {
         if let (Some(external_body), Some(stored)) = (&command.external_body, &transition.stored)
             && !external_body.is_valid_in(id.leader_id.term, stored.incarnation)
         {
-            return Ok(Outcome::Tiered { is_valid: false });
+            return Ok(Outcome::NOT_STORED);
         }
         self.record(state, changes, id.index, row.as_deref(), command, transition)
     }

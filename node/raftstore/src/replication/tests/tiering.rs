@@ -314,7 +314,7 @@ fn an_object_of_another_term_is_ignored() {
                 sequence: 0,
             };
             for outcome in move_all(&groups, &store, object).await {
-                assert_eq!(outcome, Ok(Outcome::Tiered { is_valid: false }));
+                assert_eq!(outcome, Ok(Outcome::NOT_STORED));
             }
         }
         let tiers = groups.view(GroupId(0)).tier_sizes();
@@ -535,7 +535,7 @@ fn a_body_uploaded_ahead_is_valid_only_in_its_term_and_for_its_stream() {
                 ..append("a", b"")
             };
             let outcome = groups.propose(GroupId(0), command, soon()).await;
-            assert_eq!(outcome, Ok(Outcome::Tiered { is_valid: false }), "{object:?}");
+            assert_eq!(outcome, Ok(Outcome::NOT_STORED), "{object:?}");
         }
         // A command that creates an incarnation knows only the lowest index that it may have.
         for (sequence, name, from, is_valid) in [(4, "b", u64::MAX >> 1, false), (5, "b", 0, true)] {
