@@ -72,7 +72,7 @@ pub async fn ready_cluster(service: &Service) -> Report {
         let (group, node, index) = (differs.group, differs.node.node(), differs.index);
         format!(
             "group {group}: node {node} has diverged from this node: their states differ after entry {index}; see \
-             docs/operations.md#two-histories"
+             docs/recovery.md#two-histories"
         )
     }));
     report(reasons)

@@ -246,17 +246,12 @@ pub(crate) fn section() -> String {
 const HEAD: &str = "
 ## Subscriptions
 
-Random sequences create, link, claim, acknowledge, release and delete a pull-wake subscription while its streams change. Fixed sequences cover
-invalid requests, wake events and webhooks. The test compares each response, and the subscription after each step. This table is generated
-from `node/tests/differential/subscriptions/known.rs`.
-
 | request | Holdfast | reference server | reason |
 |---|---|---|---|
 ";
 
 const TAIL: &str = "
-The values of tokens, wake ids, generations, keys and times are not compared. These differences depend on time or configuration, and are not
-tested:
+These differences depend on time or configuration:
 
 - Holdfast retries a wake event if the wake stream is missing or closed. The reference server drops it.
 - Holdfast repeats a wake event until its wake is claimed.

@@ -193,7 +193,7 @@ fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
         .filter(|other| survey.reports.contains_key(other));
     let diverged = diverged.map(|other| {
         let other = other.node();
-        format!("has diverged from node {other}: see docs/operations.md#two-histories")
+        format!("has diverged from node {other}: see docs/recovery.md#two-histories")
     });
     let defects = [
         report.is_shutting_down.then(|| "is shutting down".to_owned()),

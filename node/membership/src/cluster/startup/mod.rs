@@ -1,7 +1,8 @@
 //! The startup decision: a pure function of the data directory, the configuration and the responses of other nodes.
 //!
 //! [`decide`] is called until it returns a final step, and its callers (`join`, `quarantine`) only perform the I/O. Each step that writes is
-//! durable and idempotent, so a node resumes from its identity file after a crash. `docs/internals/membership.md` has the rules as a table.
+//! durable and idempotent, so a node resumes from its identity file after a crash.
+//! `docs/internals/membership.md` explains why the rules are safe.
 
 #[cfg(test)]
 mod tests;
@@ -172,7 +173,7 @@ pub(super) fn decide(directory: &Directory, settings: &MembershipSettings, respo
     }
 }
 
-/// The row of the table that has led to a step. Steps that only gather responses have none.
+/// The rule that has led to a step. Steps that only gather responses have none.
 pub(super) fn row_of(step: &Step, directory: &Directory, responses: &Responses) -> Option<DecisionRow> {
     let has_witness =
         !responses.witnesses.is_empty() || responses.peers().any(|(_, it)| !it.extension.witnesses.is_empty());

@@ -62,7 +62,7 @@ fn next_step(findings: &Findings, waited: Duration, without_copy: WithoutCopy) -
     }
 }
 
-/// The row of the table in `docs/internals/repair.md` that has led to a step.
+/// The rule that has led to a step.
 fn row_of(step: Step, findings: &Findings) -> DecisionRow {
     match (step, findings.peers) {
         (Step::Retry, _) => DecisionRow::RepairStartRetry,
