@@ -13,6 +13,8 @@ pub(crate) struct Origin<'a> {
     pub(crate) address: ClientId,
     /// The remote address, for the audit log.
     pub(crate) ip: Option<IpAddr>,
+    /// Whether the connection may send admin requests without an access token.
+    pub(crate) from_operator: bool,
     /// Called with the client of a request with a token.
     pub(crate) on_authenticated: &'a (dyn Fn(ClientId) + Sync),
 }
@@ -20,8 +22,6 @@ pub(crate) struct Origin<'a> {
 /// An extension of requests. Absent from those without anything special.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ConnectionInfo {
-    /// It came the way that operators use.
-    pub(crate) from_operator: bool,
     /// It is encrypted.
     pub(crate) is_encrypted: bool,
 }

@@ -59,6 +59,10 @@ pub(super) fn vary(headers: &mut HeaderMap, names: HeaderValue) {
 
 /// The value of a header that may be given once.
 pub(super) fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, ApiError> {
+    // An append looks up over a dozen headers, most of them absent. Comparing names costs less than hashing one.
+    if !headers.keys().any(|sent| sent == name) {
+        return Ok(None);
+    }
     let mut values = headers.get_all(name).iter();
     let first = values.next();
     if values.next().is_some() {

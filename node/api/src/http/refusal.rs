@@ -418,10 +418,7 @@ mod tests {
     fn a_redirect_is_encrypted_if_its_request_is() {
         let (mut head, ()) = http::Request::post("/a/b?c").body(()).unwrap().into_parts();
         assert_eq!(url_at("n2:4437", &head), "http://n2:4437/a/b?c");
-        head.extensions.insert(ConnectionInfo {
-            is_encrypted: true,
-            ..ConnectionInfo::default()
-        });
+        head.extensions.insert(ConnectionInfo { is_encrypted: true });
         assert_eq!(url_at("n2:4437", &head), "https://n2:4437/a/b?c");
     }
 }

@@ -87,6 +87,7 @@ impl Http {
         let origin = Origin {
             address: ClientId::default(),
             ip: None,
+            from_operator: false,
             on_authenticated: &|_| {},
         };
         self.answer_from(origin, head, body).await
@@ -242,6 +243,7 @@ impl Http {
         let mut cx = Context {
             shared: self.cx.clone(),
             client: context.client.unwrap_or(origin.address),
+            from_operator: origin.from_operator,
             audit: Action::of(head, &request, self.cx.node.config.http.on_snapshot).map(|action| {
                 let account = context.grant.as_ref().map(|grant| &grant.account);
                 Box::new(AuditRecord::new(action, head, account, origin.ip))

@@ -74,6 +74,7 @@ pub(super) struct Connections {
 struct Client {
     address: SocketAddr,
     id: ClientId,
+    from_operator: bool,
     info: ConnectionInfo,
 }
 
@@ -180,11 +181,16 @@ impl Connections {
             Sniffed::Http2(io) => (io, Protocol::Http2),
         };
         let info = ConnectionInfo {
-            from_operator,
             is_encrypted: remote.is_some(),
         };
         let id = ClientId::of_address(address.ip());
-        let (client, slot) = (Client { address, id, info }, Arc::<Slot>::default());
+        let client = Client {
+            address,
+            id,
+            from_operator,
+            info,
+        };
+        let slot = Arc::<Slot>::default();
         let restriction = match remote {
             Some(Remote::Uncertified) => Some(Restriction::NoCertificate(self.exempt)),
             _ => (!self.admit(&slot, id)).then_some(Restriction::ConnectionLimit),
@@ -395,6 +401,7 @@ impl Connections {
                     let origin = Origin {
                         address: client.id,
                         ip: Some(client.address.ip()),
+                        from_operator: client.from_operator,
                         on_authenticated: &|client| slot.attribute_to(client),
                     };
                     let responding = pin!(http.answer_from(origin, &mut head, &mut body));

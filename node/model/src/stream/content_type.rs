@@ -4,12 +4,13 @@
 /// are ignored, as in the reference server: `fetch` adds `charset=UTF-8` to every text that it sends.
 #[must_use]
 pub fn same_content_type(one: &str, other: &str) -> bool {
-    essence(one).eq_ignore_ascii_case(essence(other))
+    one == other || essence(one).eq_ignore_ascii_case(essence(other))
 }
 
 /// Type and subtype.
 fn essence(content_type: &str) -> &str {
-    content_type.split(';').next().unwrap_or_default().trim()
+    let end = content_type.bytes().position(|byte| byte == b';');
+    content_type[..end.unwrap_or(content_type.len())].trim()
 }
 
 /// Whether every stream of this type holds JSON messages rather than bytes. For a given stream, use
@@ -23,6 +24,6 @@ pub fn is_json(content_type: &str) -> bool {
 /// [JSON mode](super::StreamRow::json_mode).
 #[must_use]
 pub fn has_json_suffix(content_type: &str) -> bool {
-    let suffix = essence(content_type).rsplit_once('+');
-    suffix.is_some_and(|(_, suffix)| suffix.eq_ignore_ascii_case("json"))
+    let suffix = essence(content_type).as_bytes().last_chunk::<5>();
+    suffix.is_some_and(|suffix| suffix.eq_ignore_ascii_case(b"+json"))
 }

@@ -50,11 +50,11 @@ impl fmt::Display for ETag {
         };
         let offsets = if self.state_offsets { ":s" } else { "" };
         let envelope = if self.envelope { ":e" } else { "" };
-        write!(
-            f,
-            "\"{}:{}:{}{state}{offsets}{envelope}\"",
-            self.incarnation, self.start, self.end
-        )
+        write!(f, "\"{}:{}:{}", self.incarnation, self.start, self.end)?;
+        let mut suffixes = [state, offsets, envelope, "\""]
+            .into_iter()
+            .filter(|suffix| !suffix.is_empty());
+        suffixes.try_for_each(|suffix| f.write_str(suffix))
     }
 }
 

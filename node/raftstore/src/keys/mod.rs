@@ -354,6 +354,8 @@ impl KeyField<'_> for ObjectId {
     }
 }
 
+const ROW_PREFIX_LEN: usize = 1 + size_of::<GroupId>() + size_of::<u64>();
+
 fn put_row_prefix(key: &mut KeyBuffer, group: GroupId, generation: u64) {
     key.push(ROWS);
     group.put(key);
@@ -374,6 +376,11 @@ impl KeyRange {
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         (&self.from[..]..&self.to[..]).contains(&key)
+    }
+
+    /// The same for a range within one kind of row. It rejects rows of other kinds by their tag alone.
+    pub(crate) fn contains_row(&self, key: &[u8]) -> bool {
+        key.get(ROW_PREFIX_LEN) == self.from.get(ROW_PREFIX_LEN) && self.contains(key)
     }
 
     /// All rows of all generations of a group.

@@ -14,7 +14,6 @@ use crate::{
     backup::{BackupNowError, back_up_now},
     http::{
         body,
-        connection::ConnectionInfo,
         errors::{ApiError, ErrorCode},
         response::{self, HttpResult},
         routes::ClusterPath,
@@ -36,7 +35,7 @@ pub(super) async fn cluster(
 ) -> HttpResult {
     // With rules, the token has shown that it may operate.
     if head.method == Method::POST && cx.node.access.is_open() {
-        check_operator(head)?;
+        check_operator(cx, head)?;
     }
     let operations = &cx.operations;
     let answer = match path {
@@ -113,8 +112,8 @@ async fn read_order(cx: &Context, head: &Parts, body: impl Body<Data = Bytes>) -
     })
 }
 
-fn check_operator(head: &Parts) -> Result<(), ApiError> {
-    if ConnectionInfo::of(head).from_operator && !head.headers.contains_key(header::ORIGIN) {
+fn check_operator(cx: &Context, head: &Parts) -> Result<(), ApiError> {
+    if cx.from_operator && !head.headers.contains_key(header::ORIGIN) {
         return Ok(());
     }
     Err(ErrorCode::OperatorOnly.with_message(

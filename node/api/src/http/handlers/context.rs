@@ -36,6 +36,7 @@ const LARGE_FOLLOWERS: u64 = 4;
 pub(in crate::http) struct Context {
     pub(in crate::http) shared: Arc<Shared>,
     pub(in crate::http) client: ClientId,
+    pub(in crate::http) from_operator: bool,
     pub(in crate::http) audit: Option<Box<AuditRecord>>,
 }
 

@@ -75,8 +75,8 @@ impl Queue {
 
     fn observe(&mut self, change: &Change) {
         match change {
-            Change::Put(key, _) if self.range.contains(key) => drop(self.keys.insert(key.clone())),
-            Change::Delete(key) if self.range.contains(key) => drop(self.keys.remove(key)),
+            Change::Put(key, _) if self.range.contains_row(key) => drop(self.keys.insert(key.clone())),
+            Change::Delete(key) if self.range.contains_row(key) => drop(self.keys.remove(key)),
             _ => {}
         }
     }
@@ -120,8 +120,8 @@ impl Schedule {
 
     fn observe(&mut self, change: &Change) {
         if let Change::Put(key, _) = change
+            && self.range.contains_row(key)
             && *key < self.low_watermark
-            && self.range.contains(key)
         {
             self.low_watermark = key.clone();
         }
