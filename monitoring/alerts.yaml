@@ -42,7 +42,7 @@ groups:
           summary: Node {{ $labels.instance }} cannot reach a quorum
           description: >-
             {{ $labels.instance }} is connected to too few voters of a group, whose writes and linearizable reads may fail.
-          runbook: docs/recovery.md#a-node-is-lost
+          runbook: docs/recovery.md#loss-of-a-quorum
 
       - alert: HoldfastGroupWithoutLeader
         expr: max by (job, group) (holdfast_raft_leads) == 0
@@ -168,7 +168,7 @@ groups:
           summary: Node {{ $labels.instance }} is running out of file descriptors
           description: >-
             {{ $value | humanizePercentage }} of its file descriptors are in use. At the limit, the node cannot accept connections.
-          runbook: docs/operations.md#starting-and-stopping
+          runbook: docs/operations.md#connections
 
       # Relative to the lifetime: tools renew a certificate when a third is left. The fixed times are for nodes of earlier versions.
       - alert: HoldfastCertificateExpiring
@@ -302,7 +302,7 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.instance }} is slow
           description: The 99th percentile of sync latency exceeds one second, which delays appends.
-          runbook: docs/performance.md
+          runbook: docs/monitoring.md#a-node-is-overloaded
 
   - name: holdfast-requests
     rules:
@@ -366,7 +366,7 @@ groups:
           description: >-
             {{ $value | humanize }} reads by {{ $labels.instance }} in the last hour found objects that another program deleted or modified
             in the S3 bucket. Stop that program first.
-          runbook: docs/cold.md#what-can-go-wrong
+          runbook: docs/object-store.md#errors
 
       - alert: HoldfastColdStoreFails
         expr: rate(holdfast_cold_failures_total[5m]) > 0
@@ -403,7 +403,7 @@ groups:
           summary: The backup of group {{ $labels.group }} of {{ $labels.job }} is lagging
           description: >-
             {{ $value }} entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
-          runbook: docs/backup.md#what-comes-back
+          runbook: docs/cold.md#what-can-go-wrong
 
   - name: holdfast-subscriptions
     rules:

@@ -62,7 +62,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 cannot reach a quorum
               description: a:4437 is connected to too few voters of a group, whose writes and linearizable reads may fail.
-              runbook: docs/recovery.md#a-node-is-lost
+              runbook: docs/recovery.md#loss-of-a-quorum
   # One node reaches most peers but no quorum of a group; another reaches all quorums but few peers.
   - interval: 1m
     input_series:
@@ -79,7 +79,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 cannot reach a quorum
               description: a:4437 is connected to too few voters of a group, whose writes and linearizable reads may fail.
-              runbook: docs/recovery.md#a-node-is-lost
+              runbook: docs/recovery.md#loss-of-a-quorum
   # One cluster lacks a zone, another one nothing.
   - interval: 1m
     input_series:
@@ -265,7 +265,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is running out of file descriptors
               description: 90% of its file descriptors are in use. At the limit, the node cannot accept connections.
-              runbook: docs/operations.md#starting-and-stopping
+              runbook: docs/operations.md#connections
   # One certificate has six days left, another sixty.
   - interval: 1m
     input_series:
@@ -479,7 +479,7 @@ tests:
             exp_annotations:
               summary: The disk of node a:4437 is slow
               description: The 99th percentile of sync latency exceeds one second, which delays appends.
-              runbook: docs/performance.md
+              runbook: docs/monitoring.md#a-node-is-overloaded
   # One node refuses every tenth request, the clients of another send bodies that are too large.
   - interval: 1m
     input_series:
@@ -577,7 +577,7 @@ tests:
               description: >-
                 3 reads by a:4437 in the last hour found objects that another program deleted or modified in the S3 bucket. Stop that
                 program first.
-              runbook: docs/cold.md#what-can-go-wrong
+              runbook: docs/object-store.md#errors
   # Calls of one node keep failing, another had one failure.
   - interval: 1m
     input_series:
@@ -629,7 +629,7 @@ tests:
               summary: The backup of group 0 of holdfast is lagging
               description: >-
                 100 entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
-              runbook: docs/backup.md#what-comes-back
+              runbook: docs/cold.md#what-can-go-wrong
   # Two subscriptions keep failing while their leader changes; in another cluster, one fails briefly.
   - interval: 1m
     input_series:

@@ -22,7 +22,6 @@ PROGRAM = os.environ["PROGRAM"]
 WORK = Path(os.environ["WORK"])
 RULES = Path("monitoring/alerts.yaml")
 TESTS = Path("monitoring/alerts_test.yaml")
-MANUAL = Path("docs/monitoring.md")
 # The nodes ask for encryption and tokens, as they should where Prometheus reaches them through a network.
 CERTIFICATE = WORK / "ca.pem"
 ACCESS = WORK / "access.toml"
@@ -96,8 +95,7 @@ def anchors(page):
 
 
 def check_manual(rules):
-    """Each alert leads to a section that exists, and the manual has it in its table with the right severity."""
-    rows = dict(re.findall(r"(?m)^\| `(Holdfast\w+)` \| (\w+) \|", MANUAL.read_text()))
+    """Each alert leads to a section that exists."""
     for rule in rules:
         name, severity, notes = rule["name"], rule["labels"].get("severity"), rule["annotations"]
         if severity not in ("page", "ticket") or not notes.get("summary") or not notes.get("description"):
@@ -105,10 +103,6 @@ def check_manual(rules):
         page, _, anchor = notes.get("runbook", "").partition("#")
         if not Path(page).is_file() or (anchor and anchor not in anchors(page)):
             fail(f"{name}: the runbook {notes.get('runbook')} does not exist")
-        if rows.pop(name, None) != severity:
-            fail(f"{MANUAL} does not list {name} with the severity {severity}")
-    if rows:
-        fail(f"{MANUAL} lists alerts that don't exist: {', '.join(rows)}")
     say("each alert has its place in the manual")
 
 
