@@ -18,12 +18,12 @@ use jepsen::workload::{Cues, RunState};
 use sim::cluster::{Cluster, Exemption, SpanKind};
 use sim::engine::{Halt, Trace};
 use sim::fault::Fault;
-use sim::log_capture::{LogCapture, capture_logs};
+use sim::log_capture::{LogCapture, LogEvent, capture_logs};
 
 use crate::coverage;
 use crate::engine::{EngineKind, Simulation};
 use crate::execution::{Execution, Record, SharedRecord, lock};
-use crate::liveness::{Liveness, Timing};
+use crate::liveness::{Liveness, Timing, false_corruption_report};
 use crate::parameters::Parameters;
 use crate::rare_events::{self, Evidence};
 use crate::run::{Coverage, Run, deduplicate, describe_nemeses};
@@ -164,6 +164,8 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         holds: simulation.hold_coverage(),
         steps: control.steps(),
     };
+    run.results
+        .extend(check_causes(&cluster, &liveness, &record, &run.logged));
     let of_checkers = context.exemptions().into_iter();
     run.exemptions
         .extend(of_checkers.map(|(exemption, times)| (exemption.name(), times)));
@@ -340,6 +342,16 @@ fn check(
     };
     results.insert(at, check_cluster(cluster, record, ended));
     results
+}
+
+/// The violations by background work that had no cause.
+fn check_causes(cluster: &Cluster, liveness: &Liveness, record: &Record, logged: &[LogEvent]) -> Vec<CheckResult> {
+    // The initial placement is complete when the fault phase begins.
+    let placed_ns = Some(record.faults_from_ns).filter(|at_ns| *at_ns > 0);
+    let change = placed_ns.and_then(|at_ns| liveness.needless_membership_change(&cluster.injected_faults(), at_ns));
+    let change = change.map(|because| violated("membership-stability", because));
+    let report = false_corruption_report(cluster, logged).map(|because| violated("scrub-accuracy", because));
+    change.into_iter().chain(report).collect()
 }
 
 /// The earliest finding that no fault explains.

@@ -28,6 +28,8 @@ struct LastByte {
 
 /// The oldest work that was not done at the last check, with the time since which it is known.
 pub(super) struct Backlog {
+    /// No stream is older than this.
+    began_ns: u64,
     /// Streams that are never deleted or trimmed.
     logs: Vec<StreamName>,
     entries: (u64, BTreeMap<u32, u64>),
@@ -40,8 +42,9 @@ fn replicas(cluster: &Cluster, group: GroupId) -> impl Iterator<Item = Node> {
 }
 
 impl Backlog {
-    pub(super) fn new(state: &RunState) -> Self {
+    pub(super) fn new(state: &RunState, began_ns: u64) -> Self {
         Self {
+            began_ns,
             logs: state.logs().filter_map(|log| StreamName::flat(&log).ok()).collect(),
             entries: Default::default(),
             bytes: Default::default(),
@@ -74,6 +77,7 @@ impl Backlog {
         if !cluster.has_right_clocks() {
             return;
         }
+        self.check_young_data(auditor);
         let limit = cold.hot_age + (cold.hot_age / 2).max(cold.every * 12) + UPLOADS_WITHIN;
         match self.bytes.1.iter().find(|byte| !byte.is_tiered(cluster)) {
             Some(LastByte { group, offset, .. }) => {
@@ -85,6 +89,25 @@ impl Backlog {
                     now_ns,
                     self.logs.iter().filter_map(|log| LastByte::of(cluster, log)).collect(),
                 )
+            }
+        }
+    }
+
+    /// Until the first appends reach `cold.hot_age`, only a size limit allows tiering.
+    fn check_young_data(&self, auditor: &Auditor) {
+        let (cluster, cold) = (&auditor.cluster, &auditor.cluster.shape().config.cold);
+        // Commit times are whole milliseconds.
+        let age = Duration::from_nanos(auditor.transport.now_ns() - self.began_ns) + Duration::from_millis(1);
+        let mut disks = (0..cluster.shape().nodes as usize).map(|at| cluster.disk(at));
+        if age >= cold.hot_age || disks.any(|disk| disk.bytes_written() >= cold.hot_group) {
+            return;
+        }
+        for last in self.logs.iter().filter_map(|log| LastByte::of(cluster, log)) {
+            let len = last.offset.0 + 1;
+            let is_small = len <= cold.hot_stream && !(1..=len).contains(&cold.reference);
+            if is_small && last.is_start_tiered(cluster) {
+                let because = format!("a stream of {len} bytes was tiered within {age:?}, below every limit");
+                auditor.report("tiering-thresholds", because, age, Excuse::AnyFault);
             }
         }
     }
@@ -104,6 +127,14 @@ impl LastByte {
             incarnation: row.incarnation,
             offset: Offset(row.tail.0.checked_sub(1)?),
         })
+    }
+
+    /// Asks the replica that [`LastByte::of`] has asked: another one may have a longer stream.
+    fn is_start_tiered(&self, cluster: &Cluster) -> bool {
+        let view = replicas(cluster, self.group)
+            .next()
+            .map(|node| node.groups().view(self.group));
+        view.is_some_and(|view| view.is_cold(self.incarnation, Offset(0)).unwrap_or(false))
     }
 
     fn is_tiered(&self, cluster: &Cluster) -> bool {

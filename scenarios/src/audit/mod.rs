@@ -47,10 +47,11 @@ struct Reply {
     period: Range<u64>,
 }
 
-/// Audits the cluster until the run is stopped. The transport collects the findings.
-pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: RunState) {
+/// Audits the cluster until the run is stopped. The transport collects the findings. No stream is older than
+/// `began_ns`.
+pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: RunState, began_ns: u64) {
     let mut rng = cluster.random_stream("auditor");
-    let (mut scrapes, mut backlog) = (Scrapes::default(), Backlog::new(&state));
+    let (mut scrapes, mut backlog) = (Scrapes::default(), Backlog::new(&state, began_ns));
     let auditor = Auditor { cluster, transport };
     // Nodes may not have noticed yet that the cluster has started.
     let settled_ns = auditor.transport.now_ns() + nanos(NOTICES_WITHIN);

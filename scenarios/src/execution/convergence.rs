@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use sim::cluster::{Cluster, Exemption, Transfers};
 use sim::fault::{Fault, Target};
+use sim::invariant::compaction_thresholds;
 
 use super::{Execution, lock};
 
@@ -20,6 +21,15 @@ const CLEAN_WITHIN: Duration = Duration::from_secs(30);
 /// How long it may take until everything that requests held is free: more than `http.idle_timeout`, as a client may be lost silently, and more
 /// than an unfinished snapshot is kept.
 const FREED_WITHIN: Duration = Duration::from_secs(90);
+
+/// After how long at rest background work counts as never done: three times its longest retry interval.
+const DUTY_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Between two checks of background work, which read whole disks.
+const DUTY_POLL: Duration = Duration::from_secs(1);
+
+/// Describes work that is not done yet.
+type Pending = fn(&Cluster) -> Option<String>;
 
 /// How many transfers of snapshots a replica may receive from the time when the cluster is healthy to the end: one may have been in progress,
 /// and a change of leaders interrupts another.
@@ -108,9 +118,8 @@ impl Execution {
 
     /// Waits until nothing is left of abandoned forks and deleted subscriptions, nor unreferenced in the object store; whether that was so in time.
     pub(super) async fn leaves_nothing_behind(&self) -> bool {
-        type Leftovers = fn(&Cluster) -> Option<String>;
         let retention = self.cluster.shape().config.cold.backup_retention;
-        let checks: [(_, Leftovers, _); 4] = [
+        let checks: [(_, Pending, _); 4] = [
             ("no-storage-leaks", Cluster::leftover, FREED_WITHIN),
             ("no-fork-leaks", Cluster::leaked_fork_state, CLEAN_WITHIN),
             (
@@ -124,18 +133,55 @@ impl Execution {
                 CLEAN_WITHIN + retention,
             ),
         ];
-        for (property, leftovers, within) in checks {
-            let mut left = None;
-            for _ in 0..within.as_millis() / LOOK.as_millis() {
-                left = leftovers(&self.cluster);
-                if left.is_none() {
-                    break;
-                }
-                self.cluster.sleep(LOOK).await;
+        for (property, pending, within) in checks {
+            if !self.completes(property, pending, within, LOOK).await {
+                return false;
             }
-            if let Some(left) = left {
-                return self.fail(property, format!("after {within:?}: {left}"));
+        }
+        true
+    }
+
+    /// Waits until the background scrubber has repaired what no client has read.
+    pub(super) async fn await_scrubbing(&self) {
+        let has_converged = lock(&self.record).converged_after.is_some();
+        if has_converged && self.cluster.unrepaired_chunk().is_some() {
+            self.completes("scrub-accuracy", Cluster::unrepaired_chunk, DUTY_TIMEOUT, DUTY_POLL)
+                .await;
+            // The nodes may have closed idle connections meanwhile.
+            self.reconnect();
+        }
+    }
+
+    /// Waits for self-repair, tiering and compaction, each of which leaves work for the next.
+    pub(super) async fn await_maintenance(&self) {
+        let cluster = &self.cluster;
+        // Age is measured by the time of a group, which does not go back with its leader's clock.
+        let ages = cluster.has_right_clocks() && cluster.shape().config.cold.hot_age < DUTY_TIMEOUT / 4;
+        let duties: [(_, Pending, _); 3] = [
+            ("self-repair", Cluster::unreplaced_voter, true),
+            (
+                "tiering-thresholds",
+                Cluster::untiered_chunk,
+                cluster.has_backup() && ages,
+            ),
+            (compaction_thresholds::NAME, Cluster::uncompacted_segment, true),
+        ];
+        for (property, pending, is_due) in duties {
+            if is_due && !self.completes(property, pending, DUTY_TIMEOUT, DUTY_POLL).await {
+                return;
             }
+        }
+    }
+
+    /// Polls until nothing is pending; whether that was so in time.
+    async fn completes(&self, property: &'static str, pending: Pending, within: Duration, poll: Duration) -> bool {
+        let mut waited = Duration::ZERO;
+        while let Some(work) = pending(&self.cluster) {
+            if waited >= within {
+                return self.fail(property, format!("after {within:?}: {work}"));
+            }
+            self.cluster.sleep(poll).await;
+            waited += poll;
         }
         true
     }

@@ -42,6 +42,8 @@ const STOPPING_LOOKS: u32 = 50;
 /// What the run records besides the clients' history, filled in as it goes, so that it survives a run that ends early.
 #[derive(Default)]
 pub(crate) struct Record {
+    /// No stream has data from before this time.
+    streams_from_ns: u64,
     pub(crate) faults_from_ns: u64,
     pub(crate) faults_to_ns: u64,
     /// When the first fault was injected.
@@ -176,6 +178,7 @@ impl Execution {
         if !self.converges("cluster-startup").await || !self.reaches_placement().await {
             return false;
         }
+        lock(&self.record).streams_from_ns = self.control.now_ns();
         if !workload::create_streams(manager, &self.state).await {
             return self.fail("cluster-startup", "the streams could not be created");
         }
@@ -203,10 +206,12 @@ impl Execution {
     }
 
     fn spawn_auditor(&self) -> JoinHandle<()> {
+        let streams_from_ns = lock(&self.record).streams_from_ns;
         let run = audit::run(
             self.cluster.clone(),
             self.register(self.plain_transport()),
             self.state.clone(),
+            streams_from_ns,
         );
         self.control.spawn_on(self.cluster.clients()[0], "auditor", run)
     }
@@ -356,6 +361,8 @@ impl Execution {
 
     /// Reads everything once more, and looks at what is left behind. Whether the cluster is healthy, also after the loss of the scenario.
     async fn check_the_end(&self, manager: &mut Client) -> bool {
+        // First, because reads cause repairs, too.
+        self.await_scrubbing().await;
         workload::final_reads(manager, &self.state).await;
         let (converged, transfers) = {
             let mut record = lock(&self.record);
@@ -370,6 +377,11 @@ impl Execution {
             && self.frees_reservations().await;
         if is_healthy {
             self.cluster.check_chunks().await;
+            // A loss that is still to come must find data in the journals, and stopped nodes may leave no quorum.
+            let has_ended = matches!(self.loss, None | Some(Loss::AllNodesUnderLoad | Loss::WrongTime));
+            if has_ended && !self.cluster.has_reported_divergence() {
+                self.await_maintenance().await;
+            }
         }
         // A short run may not have looked before.
         self.cluster.check_durability().await;

@@ -9,8 +9,10 @@
 //! | `impairments` | which nodes are impaired, and for how long |
 //! | `outages` | when a group has no healthy leader |
 //! | `guarantees` | what a request is entitled to |
+//! | `causes` | which repairs and membership changes the faults explain |
 //! | `timing` | the time limits |
 
+mod causes;
 mod guarantees;
 mod impairments;
 mod outages;
@@ -30,6 +32,7 @@ use net::serve::CallErrorKind;
 use sim::cluster::{Exit, Health, Shape};
 use sim::fault::Fault;
 
+pub(crate) use self::causes::false_corruption_report;
 use self::impairments::{Impairments, Straggler, any_overlaps, overlap};
 use self::outages::Outages;
 use self::timing::MS;

@@ -155,6 +155,25 @@ fn a_node_that_does_not_catch_up_is_excused_for_a_limited_time() {
 }
 
 #[test]
+fn voters_change_only_on_request_or_after_a_long_outage() {
+    let is_needless = |faults: &[(u64, &str)], requests: &[(u64, Fault)]| {
+        let mut run = with_health(faults, None, |health| health.voter_changes.push((30_000 * MS, 0)));
+        run.shape.placement.repair_after_ms = 8000;
+        run.needless_membership_change(requests, 0).is_some()
+    };
+    let twice = [
+        (1000, "isolate n3"),
+        (4000, "heal"),
+        (20_000, "isolate n3"),
+        (23_000, "heal"),
+    ];
+    assert!(is_needless(&twice, &[]));
+    assert!(is_needless(&[(25_000, "isolate n3")], &[(31_000 * MS, Fault::AddNode)]));
+    assert!(!is_needless(&[(21_000, "isolate n3")], &[]));
+    assert!(!is_needless(&[], &[(MS, Fault::AddNode)]));
+}
+
+#[test]
 fn a_shutdown_ends_soon_after_the_drain() {
     for (exited_ms, is_late) in [(12_100, false), (14_000, true)] {
         let exit = |health: &mut Health| health.downtimes[0].exited_ns = Some(exited_ms * MS);

@@ -7,7 +7,7 @@ use node::ids::GroupId;
 use node::keys::{Chunk, Key, Location, SegmentRow, number};
 use node::objects::key_of;
 use node::replication::applied_index;
-use node::stream::Offset;
+use node::stream::{Offset, StreamName, group_of};
 use rand::RngExt;
 
 use super::machine::Machine;
@@ -17,7 +17,7 @@ use crate::invariant::chunk_consistency::{chunks_agree, chunks_are_counted_once}
 use crate::invariant::{Violation, chunk_readability};
 
 /// Identifies the same bytes on all replicas: group, incarnation of the stream, and end offset.
-type ChunkId = (u32, u64, Offset);
+pub(super) type ChunkId = (u32, u64, Offset);
 
 /// The fewest nodes with which a record may be corrupted: an intact copy must survive the loss of another disk.
 const COPIES_MIN: usize = 3;
@@ -25,8 +25,8 @@ const COPIES_MIN: usize = 3;
 /// The records that were corrupted.
 #[derive(Default)]
 pub(super) struct Corruption {
-    /// No chunk is corrupted twice, so each keeps its other copies.
-    chunks: BTreeSet<ChunkId>,
+    /// The machine and the row of each. No chunk is corrupted twice, so each keeps its other copies.
+    chunks: BTreeMap<ChunkId, (u32, Chunk)>,
     /// The machines whose present journal was corrupted.
     pub(super) machines: BTreeSet<u32>,
     /// Whether the procedure in progress leaves no copies to spare.
@@ -35,15 +35,17 @@ pub(super) struct Corruption {
 
 /// What an index has in the current generation of each group.
 #[derive(Default)]
-struct Contents {
+pub(super) struct Contents {
     /// Joined chunks are divided into their parts.
-    chunks: Vec<(ChunkId, Chunk)>,
+    pub(super) chunks: Vec<(ChunkId, Chunk)>,
+    /// By generation and id, the segment and the length of the chunks in the journal that are not joined.
+    pub(super) unjoined: Vec<((u64, ChunkId), (u64, u64))>,
     /// Live bytes by group.
     live: BTreeMap<u32, u64>,
 }
 
 impl Contents {
-    fn of(rows: &BTreeMap<Bytes, Bytes>) -> Self {
+    pub(super) fn of(rows: &BTreeMap<Bytes, Bytes>) -> Self {
         let current = |group| {
             let row = rows.get(&Key::Generation { group }.encode());
             row.and_then(|row| number::decode(row).ok()).unwrap_or(0)
@@ -57,7 +59,12 @@ impl Contents {
                     incarnation,
                     end,
                 }) if generation == current(group) => {
-                    let parts = Chunk::decode(value).into_iter().flat_map(|chunk| chunk.parts(end));
+                    let Ok(chunk) = Chunk::decode(value) else { continue };
+                    if let Some(at) = chunk.location.in_journal().filter(|_| !chunk.is_joined()) {
+                        let id = (generation, (group.0, incarnation, end));
+                        contents.unjoined.push((id, (at.segment, chunk.len.into())));
+                    }
+                    let parts = chunk.parts(end).into_iter();
                     contents
                         .chunks
                         .extend(parts.map(|(end, part)| ((group.0, incarnation, end), part)));
@@ -135,23 +142,23 @@ impl Cluster {
         let candidates: Vec<_> = candidates
             .into_iter()
             // One chunk of each append, so that no log entry is corrupted twice either.
-            .filter(|(id, chunk)| chunk.ends && !self.state().corruption.chunks.contains(id))
+            .filter(|(id, chunk)| chunk.ends && !self.state().corruption.chunks.contains_key(id))
             .filter_map(|(id, chunk)| match chunk.location {
-                Location::Journal(at) if is_intact(machine, &chunk) => Some((id, at, u64::from(chunk.len))),
+                Location::Journal(at) if is_intact(machine, &chunk) => Some((id, at, u64::from(chunk.len), chunk)),
                 _ => None,
             })
-            .filter(|(_, at, len)| !machine.disk.is_near_end(&segment_path(at.segment), at.offset + len))
+            .filter(|(_, at, len, _)| !machine.disk.is_near_end(&segment_path(at.segment), at.offset + len))
             .collect();
         if candidates.is_empty() {
             return false;
         }
-        let (id, at, len) = candidates[self.rng().random_range(0..candidates.len())];
+        let (id, at, len, chunk) = candidates[self.rng().random_range(0..candidates.len())].clone();
         let offset = at.offset + self.rng().random_range(0..len);
         let bit = self.rng().random_range(0..8);
         machine.disk.rot(&segment_path(at.segment), offset, bit);
         let line = format_args!("n{}: corrupted chunk {id:?}", machine.id);
         self.engine().tell(HostId::WORLD, 0xc022, line);
-        self.state().corruption.chunks.insert(id);
+        self.state().corruption.chunks.insert(id, (machine.id, chunk));
         true
     }
 
@@ -159,6 +166,48 @@ impl Cluster {
     #[must_use]
     pub fn corrupted_records(&self) -> usize {
         self.state().corruption.chunks.len()
+    }
+
+    /// A chunk that the simulator has corrupted on this machine, and that is still corrupt and referenced.
+    pub(super) fn unrepaired_on(&self, machine: &Machine) -> Option<String> {
+        let mut corrupt = self.state().corruption.chunks.clone();
+        corrupt.retain(|_, (id, chunk)| *id == machine.id && !is_intact(machine, chunk));
+        if corrupt.is_empty() {
+            return None;
+        }
+        let rows = chunks_in(&machine.index.rows());
+        let mut referenced = corrupt.iter().filter(|(id, (_, chunk))| rows.get(id) == Some(chunk));
+        let (id, (_, Chunk { location, .. })) = referenced.next()?;
+        Some(format!(
+            "chunk {id:?} is still corrupt on n{}, at {location:?}",
+            machine.id
+        ))
+    }
+
+    /// A corrupt chunk on any running node. The scrubber must repair it, even if no client reads it.
+    #[must_use]
+    pub fn unrepaired_chunk(&self) -> Option<String> {
+        let mut running = self.members().filter(|machine| machine.node().is_some());
+        running.find_map(|machine| self.unrepaired_on(machine))
+    }
+
+    /// Stream data in the journal of any running node. Registers, such as the roster, are never tiered.
+    #[must_use]
+    pub fn untiered_chunk(&self) -> Option<String> {
+        self.members().find_map(|machine| {
+            let node = machine.node()?;
+            let registers = StreamName::registers().map(|name| {
+                let group = group_of(&name, self.0.shape.groups);
+                Some((group.0, node.groups().view(group).row(&name).ok()??.incarnation))
+            });
+            let mut chunks = Contents::of(&machine.index.rows()).chunks.into_iter();
+            let (id, _) = chunks.find(|((group, incarnation, _), chunk)| {
+                chunk.location.in_journal().is_some()
+                    && !registers.contains(&Some((*group, *incarnation)))
+                    && node.groups().is_local(GroupId(*group))
+            })?;
+            Some(format!("chunk {id:?} is still in the journal of n{}", machine.id))
+        })
     }
 
     /// Checks the chunk rows of each node by themselves, which holds at any time.

@@ -23,6 +23,7 @@ impl Cluster {
 
     /// Requests an erasure through random nodes, and waits until it is complete.
     pub async fn erase(&self) -> Erasure {
+        self.state().has_erasures = true;
         let mut erasure = self.erasure("POST erasure").await;
         let number = erasure.requested;
         while !erasure.completes(number) {

@@ -54,6 +54,8 @@ pub struct Health {
     pub nodes: BTreeMap<u32, Vec<(u64, NodeState)>>,
     /// The sets of voters that groups had, by node id, each with the periods in which some replica had applied it.
     pub voters: BTreeMap<Vec<u32>, Vec<Range<u64>>>,
+    /// When the voters of a group changed on its foremost replica, and the group; in the order of time.
+    pub voter_changes: Vec<(u64, u32)>,
     /// In the order in which they began.
     pub downtimes: Vec<Downtime>,
     /// By node id and condition: the periods in which it was observed, each from the observation before.

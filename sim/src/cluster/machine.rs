@@ -11,6 +11,7 @@ use node::config::ColdBackend;
 use node::{Ending, Node};
 
 use super::Cluster;
+use super::compaction::Layout;
 use super::damage::DiskFault;
 use super::store_access::StoreAccess;
 use crate::clock::SimulatedClock;
@@ -86,6 +87,8 @@ pub(super) struct State {
     pub(super) applied_at_start: BTreeMap<u32, u64>,
     /// The last fault of its disk that may stop its node without damaging data.
     pub(super) disk_fault: Option<DiskFault>,
+    /// The journal of the running node, as last observed.
+    pub(super) layout: Layout,
     /// The last copy of the disk.
     pub(super) copy: Option<(DiskCopy, IndexCopy)>,
 }
@@ -211,6 +214,7 @@ impl Cluster {
                 if !state.should_run || state.boots != boot {
                     return;
                 }
+                state.layout = Layout::default();
                 state.incarnation += 1;
                 state.incarnation
             };

@@ -7,6 +7,7 @@
 //! | `placement.rs`, `replicas.rs` | zones, roles and number of voters; which nodes have replicas, and whether they should |
 //! | `lifecycle/` | procedures and mistakes of an operator |
 //! | `chunks.rs` | corruption of single records; whether every chunk can be read |
+//! | `compaction.rs` | which chunks were relocated, and which segments remain |
 //! | `machine.rs` | start, stop and restart of nodes |
 //! | `inject.rs`, `overload.rs`, `greedy.rs` | fault injection; more clients than a node admits; a greedy tenant |
 //! | `cold.rs`, `forks.rs` | checks of the cold store and of forks |
@@ -26,6 +27,7 @@ mod at_rest;
 mod backup_history;
 mod chunks;
 mod cold;
+mod compaction;
 mod damage;
 mod deployment;
 mod downtime;
@@ -292,6 +294,8 @@ struct State {
     absences: BTreeMap<(u32, u64), u64>,
     /// The term of each entry that was seen as the last applied one, by group and index.
     applied_terms: BTreeMap<(u32, u64), u64>,
+    /// Whether an erasure was requested.
+    has_erasures: bool,
     corruption: chunks::Corruption,
     lifecycle: lifecycle::Lifecycle,
     aim: Option<aim::Listener>,

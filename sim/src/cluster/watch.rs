@@ -146,6 +146,7 @@ impl Cluster {
                 self.state().seen.journal((machine.id, incarnation), first.id);
             }
             self.check_node(machine, &node)?;
+            self.check_relocations(machine, &node)?;
             let statuses = node.groups().status();
             self.record_node_state(machine, Some(&node));
             if !self.is_damaged(machine.id) {
@@ -248,6 +249,10 @@ impl Cluster {
                 let voters = state.voters.entry(status.group.0).or_default();
                 if !voters.iter().eq(status.voters.iter().map(|voter| &voter.0)) {
                     *voters = status.voters.iter().map(|voter| voter.0).collect();
+                    state
+                        .health
+                        .voter_changes
+                        .push((self.engine().now_ns(), status.group.0));
                     drop(state);
                     self.announce_change(status.group.0, None);
                 }

@@ -25,6 +25,7 @@
 //! | [`readiness_accuracy`] | no request that some node could serve is lost to readiness |
 //! | [`mod@fair_share`] | a tenant within its share of a budget is served |
 //! | [`mod@garbage_collection_liveness`] | garbage is collected without a later deletion |
+//! | [`compaction_thresholds`] | sparse journal segments are freed, and dense ones are not copied |
 //! | [`erasure_completeness`] | no disk or object contains deleted data after an erasure |
 //! | [`mod@no_fork_leaks`] | failed forks leave no state behind, at the end of a run |
 //! | [`mod@no_subscription_leaks`] | no watch, change or link outlives its subscription, at the end of a run |
@@ -40,6 +41,7 @@ pub mod chunk_consistency;
 pub mod chunk_readability;
 pub mod commit_durability;
 pub mod commit_immutability;
+pub mod compaction_thresholds;
 pub(crate) mod compression_deferral;
 pub mod erasure_completeness;
 pub mod fair_share;

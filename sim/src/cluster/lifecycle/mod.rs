@@ -296,9 +296,21 @@ impl Cluster {
         let Some(node) = machine.node() else {
             return machine.state().is_spare;
         };
+        let began_ns = self.engine().now_ns();
         let scrub = async move { node.groups().scrub().await };
         let scrubbed = self.engine().spawn_on(machine.host, "scrub", scrub).await;
-        matches!(scrubbed, Ok(Ok(report)) if report.corrupt == 0)
+        if !matches!(scrubbed, Ok(Ok(report)) if report.corrupt == 0) {
+            return false;
+        }
+        let Some(chunk) = self.unrepaired_on(machine) else {
+            return true;
+        };
+        // A repair that fails for a local reason is retried after the pass, and not counted until then.
+        let is_running = machine.node().is_some() && !self.has_downtime_since(id, began_ns);
+        if is_running && !self.has_met_disk_fault(machine) && !machine.disk.is_filled() {
+            self.report("scrub-accuracy", format!("a scrub reported no corruption, but {chunk}"));
+        }
+        false
     }
 
     /// The machines that vote in group 0.

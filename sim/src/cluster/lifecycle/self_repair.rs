@@ -42,6 +42,18 @@ impl Cluster {
         Ok(())
     }
 
+    /// A vote of a node that is down for good, if self-repair is due within a run and another node can replace it.
+    #[must_use]
+    pub fn unreplaced_voter(&self) -> Option<String> {
+        let nodes = self.storage_nodes().into_iter();
+        let (dead, others): (Vec<u32>, Vec<u32>) = nodes.partition(|id| self.machine(*id).state().removed);
+        let is_due = |id: &u32| self.0.shape.placement.repair_after_ms > 0 && self.can_replace(*id, &others);
+        dead.into_iter().filter(is_due).find_map(|id| {
+            let group = (0..self.0.shape.groups).find(|group| self.voters_of(*group).contains(&id))?;
+            Some(format!("n{id} is down, but still votes in group {group}"))
+        })
+    }
+
     /// Whether every group can do without a node, and keep its zones.
     fn can_replace(&self, id: u32, others: &[u32]) -> bool {
         let zone = |id: u32| self.0.shape.zone_of(id);

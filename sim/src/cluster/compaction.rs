@@ -1,0 +1,95 @@
+//! Observation of journal compaction: which chunks a node has relocated, and which segments remain on its disk.
+
+use std::collections::BTreeMap;
+
+use futures_util::FutureExt;
+use node::Node;
+use node::ids::GroupId;
+use storage::journal::RecordKind;
+use storage::journal::inspect::{Detail, Ends, Segment, inspect};
+
+use super::Cluster;
+use super::chunks::{ChunkId, Contents};
+use super::machine::Machine;
+use crate::invariant::Violation;
+use crate::invariant::compaction_thresholds::{check_copied, is_sparse};
+
+/// A journal when a segment was last sealed or freed.
+#[derive(Default)]
+pub(super) struct Layout {
+    /// The size of each sealed segment.
+    sealed: BTreeMap<u64, u64>,
+    /// See [`Contents::unjoined`].
+    chunks: BTreeMap<(u64, ChunkId), (u64, u64)>,
+}
+
+impl Cluster {
+    /// Checks the chunks that have moved to another segment. An erasure rewrites segments regardless of thresholds.
+    pub(super) fn check_relocations(&self, machine: &Machine, node: &Node) -> Result<(), Violation> {
+        let segments = node.groups().journal().segments().into_iter();
+        let sealed = segments.filter(|it| it.sealed).map(|it| (it.id, it.bytes)).collect();
+        if self.state().has_erasures || machine.state().layout.sealed == sealed {
+            return Ok(());
+        }
+        let chunks = Contents::of(&machine.index.rows()).unjoined.into_iter().collect();
+        let layout = &mut machine.state().layout;
+        let before = std::mem::replace(layout, Layout { sealed, chunks });
+        let mut copied = BTreeMap::<u64, u64>::new();
+        for (id, (segment, len)) in &layout.chunks {
+            if let Some((from, _)) = before.chunks.get(id).filter(|(from, _)| from != segment) {
+                *copied.entry(*from).or_default() += len;
+            }
+        }
+        before.sealed.into_iter().try_for_each(|(segment, bytes)| {
+            check_copied(machine.id, segment, bytes, copied.get(&segment).copied().unwrap_or(0))
+        })
+    }
+
+    /// A segment file that is mostly dead, and that no log or Raft snapshot needs. A cluster at rest has none.
+    #[must_use]
+    pub fn uncompacted_segment(&self) -> Option<String> {
+        self.members().find_map(|machine| {
+            let node = machine.node()?;
+            let disk = machine.disk.durable_snapshot(&self.engine().rng()).mount();
+            let report = inspect(disk, "journal", Detail::Segments).now_or_never();
+            let report = report.expect("a snapshot of a disk has no latency");
+            let segments = report.expect("a snapshot of a disk has no faults").segments;
+            let is_pinned = |segment| has_log_entries(&node, segment) || may_be_resumed(segment, &segments);
+            let mut live = BTreeMap::<u64, Vec<u64>>::new();
+            for (_, chunk) in Contents::of(&machine.index.rows()).chunks {
+                if let Some(at) = chunk.location.in_journal() {
+                    live.entry(at.segment).or_default().push(chunk.len.into());
+                }
+            }
+            let mut unpinned = segments.iter().filter(|it| it.ends == Ends::Sealed && !is_pinned(*it));
+            unpinned.find_map(|&Segment { id, end, .. }| {
+                let chunks = live.remove(&id).unwrap_or_default();
+                let live: u64 = chunks.iter().sum();
+                is_sparse(end, self.0.shape.groups, &chunks)
+                    .then(|| format!("n{} keeps segment {id}, with {live} of {end} bytes live", machine.id))
+            })
+        })
+    }
+}
+
+/// Whether a segment has entries that are not purged.
+fn has_log_entries(node: &Node, segment: &Segment) -> bool {
+    segment.groups.iter().any(|(group, records)| {
+        let purged = || node.groups().status_of(GroupId(*group)).purged.map(|entry| entry.index);
+        records.entries.is_some_and(|(_, last)| Some(last) > purged())
+    })
+}
+
+/// Whether a segment may have data of an interrupted Raft snapshot, which is kept until the next entry of its group.
+fn may_be_resumed(segment: &Segment, journal: &[Segment]) -> bool {
+    let has_copies = |segment: &Segment| segment.kinds.contains_key(&RecordKind::Hot);
+    let ends_with_copies = |group: &u32| {
+        let has_data = |it: &&Segment| {
+            it.groups
+                .get(group)
+                .is_some_and(|of| has_copies(it) || of.entries.is_some())
+        };
+        journal.iter().rfind(has_data).is_some_and(has_copies)
+    };
+    has_copies(segment) && segment.groups.keys().any(ends_with_copies)
+}
