@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use net::rt::JoinHandle;
 use sim::cluster::{Cluster, Exemption, Transfers};
 use sim::fault::{Fault, Target};
 use sim::invariant::compaction_thresholds;
@@ -188,10 +189,8 @@ impl Execution {
 
     /// Waits until everything that requests held is free again; whether that was so in time.
     pub(super) async fn frees_reservations(&self) -> bool {
-        if lock(&self.record).watches_history {
-            self.cluster.exempt(Exemption::LeaksWithHistoryReader);
-            return true;
-        }
+        let history_reader = lock(&self.record).history_reader.take();
+        history_reader.iter().for_each(JoinHandle::abort);
         let mut reserved = self.cluster.reserved();
         for _ in 0..FREED_WITHIN.as_millis() / LOOK.as_millis() {
             if reserved.is_empty() {

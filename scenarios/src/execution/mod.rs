@@ -54,7 +54,7 @@ pub(crate) struct Record {
     pub(crate) stayed_down: u64,
     /// What nodes served since the first disk was copied, once it is watched.
     pub(crate) one_history: OneHistory,
-    watches_history: bool,
+    history_reader: Option<JoinHandle<()>>,
     /// How long the cluster took to converge after the fault phase.
     pub(crate) converged_after: Option<Duration>,
     /// The transfers of snapshots up to then.
@@ -448,13 +448,12 @@ impl Execution {
                     cluster.check_durability().await;
                 }
                 // From here on a node may lose what it has acknowledged.
-                if matches!(injection.fault, Fault::CopyDisk(_))
-                    && !std::mem::replace(&mut lock(&record).watches_history, true)
-                {
-                    let record = record.clone();
-                    let add = move |stream: &_, node, read| lock(&record).one_history.add(stream, node, read);
+                if matches!(injection.fault, Fault::CopyDisk(_)) && lock(&record).history_reader.is_none() {
+                    let shared = record.clone();
+                    let add = move |stream: &_, node, read| lock(&shared).one_history.add(stream, node, read);
                     let watch = one_history::watch(control.clone(), cluster.clone(), state.clone(), add);
-                    drop(control.spawn_on(cluster.clients()[0], "histories", watch));
+                    let reader = control.spawn_on(cluster.clients()[0], "histories", watch);
+                    lock(&record).history_reader = Some(reader);
                 }
                 lock(&record).first_fault_ns.get_or_insert(control.now_ns());
                 cluster.inject(injection.fault);

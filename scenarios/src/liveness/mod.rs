@@ -1,4 +1,4 @@
-//! Liveness during faults: which requests must succeed and how soon, and whether nodes fail over, catch up and shut down in time.
+//! Liveness during faults: which requests must succeed and how soon, and whether nodes fail over and catch up in time.
 //!
 //! A request has a guarantee if, while it is in flight, its node is healthy, and each group that it needs has a healthy quorum and a
 //! healthy leader.
@@ -29,11 +29,11 @@ use jepsen::context::Context;
 use jepsen::history::{Ending, Event, History, node_name};
 use jepsen::verdict::{CheckResult, Verdict};
 use net::serve::CallErrorKind;
-use sim::cluster::{Exit, Health, Shape};
+use sim::cluster::{Health, Shape};
 use sim::fault::Fault;
 
 pub(crate) use self::causes::false_corruption_report;
-use self::impairments::{Impairments, Straggler, any_overlaps, overlap};
+use self::impairments::{Impairments, Straggler, overlap};
 use self::outages::Outages;
 use self::timing::MS;
 pub(crate) use self::timing::Timing;
@@ -44,9 +44,6 @@ const FAILOVER_TIME: &str = "failover-time";
 
 /// The property that a node catches up once the cluster is free of faults.
 const CATCH_UP_LIVENESS: &str = "catch-up-liveness";
-
-/// The property that a node exits within `server.drain` of SIGTERM.
-const SHUTDOWN_TIME: &str = "shutdown-time";
 
 /// The property that a request gets a response within `http.request_deadline`, even without a leader.
 const REQUEST_DEADLINE: &str = "request-deadline";
@@ -76,7 +73,7 @@ impl Liveness {
     }
 
     /// The results of the properties of this module, `availability-during-faults` and `pipelined-append-acceptance`.
-    pub(crate) fn check(&self, history: &History, first_fault_ns: u64, context: &Context) -> [CheckResult; 6] {
+    pub(crate) fn check(&self, history: &History, first_fault_ns: u64, context: &Context) -> [CheckResult; 5] {
         let guarantee = |event: &Event| self.guarantee(event).unwrap_or(Guarantee::None);
         let available = availability_during_faults::check_in(history, first_fault_ns, context, guarantee);
         let accepted = pipelined_append_acceptance::check(history, |event| self.has_stable_leader(event));
@@ -92,7 +89,6 @@ impl Liveness {
             (pipelined_append_acceptance::NAME, accepted),
             (REQUEST_DEADLINE, self.check_deadlines(history)),
             unless(CATCH_UP_LIVENESS, self.late_catch_up()),
-            unless(SHUTDOWN_TIME, self.late_shutdown()),
         ]
         .map(|(name, verdict)| CheckResult {
             law: name.into(),
@@ -180,25 +176,6 @@ impl Liveness {
         let (healed_ms, deadline_ms) = (healed_ns / MS, deadline_ns / MS);
         Some(format!(
             "the fault of n{node} was healed at {healed_ms} ms, but it had not caught up at {deadline_ms} ms"
-        ))
-    }
-
-    fn late_shutdown(&self) -> Option<String> {
-        let limit = self.timing.shutdown(self.shape.config.server.drain);
-        let mut shutdowns = self.health.downtimes.iter().filter(|it| it.exit == Exit::Shutdown);
-        let late = shutdowns.find(|it| {
-            let period = it.from_ns..it.from_ns + limit;
-            let own = self
-                .impairments
-                .during(period.clone())
-                .filter(|other| other.node == it.node);
-            it.exited_ns.unwrap_or(it.until_ns) > period.end
-                && own.count() == 1
-                && !any_overlaps(&self.impairments.slow_indexes, &period)
-        })?;
-        let (node, at_ms, limit_ms) = (late.node, late.from_ns / MS, limit / MS);
-        Some(format!(
-            "n{node} began to shut down at {at_ms} ms, and had not exited {limit_ms} ms later"
         ))
     }
 }

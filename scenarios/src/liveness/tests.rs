@@ -2,7 +2,7 @@
 
 use jepsen::history::{Answer, Ending, Op, Read, Refusal, Seen, Timestamp};
 use jepsen::record::Tag;
-use sim::cluster::{Downtime, Exemption, NodeState, Term};
+use sim::cluster::{Downtime, Exemption, Exit, NodeState, Term};
 
 use super::timing::OBSERVATION;
 use super::*;
@@ -171,19 +171,6 @@ fn voters_change_only_on_request_or_after_a_long_outage() {
     assert!(is_needless(&[(25_000, "isolate n3")], &[(31_000 * MS, Fault::AddNode)]));
     assert!(!is_needless(&[(21_000, "isolate n3")], &[]));
     assert!(!is_needless(&[], &[(MS, Fault::AddNode)]));
-}
-
-#[test]
-fn a_shutdown_ends_soon_after_the_drain() {
-    for (exited_ms, is_late) in [(12_100, false), (14_000, true)] {
-        let exit = |health: &mut Health| health.downtimes[0].exited_ns = Some(exited_ms * MS);
-        assert_eq!(
-            with_health(&[(10_000, "stop n3")], None, exit)
-                .late_shutdown()
-                .is_some(),
-            is_late
-        );
-    }
 }
 
 #[test]

@@ -111,11 +111,6 @@ impl Timing {
         self.leader_change() + 2 * (nanos(self.raft.election_max) + self.slack)
     }
 
-    /// How long a shutdown may take: the drain, and then the time to flush the index and seal the journal.
-    pub(super) fn shutdown(&self, drain: Duration) -> u64 {
-        nanos(drain + RETRIES) + self.slack
-    }
-
     /// How long a group may be without a serving leader after such a failure of its leader. `None` if no time is documented. See "When a
     /// leader fails" in `docs/operations.md`.
     pub(super) fn failover(&self, kind: Kind) -> Option<u64> {

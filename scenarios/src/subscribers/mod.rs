@@ -20,7 +20,7 @@ use jepsen::verdict::CheckResult;
 use jepsen::workload::RunState;
 use net::rt;
 use node::stream::subscription::SubscriptionId;
-use sim::cluster::{Cluster, Exemption};
+use sim::cluster::Cluster;
 
 use self::signatures::Signatures;
 use crate::transport::SimTransport;
@@ -76,7 +76,7 @@ pub(crate) async fn run(
     let rng = Box::new(cluster.random_stream("subscribers"));
     let subscribers = Subscribers::new(transport.clone(), state.clone(), rng, options);
     let signatures = Signatures::default();
-    let receiver = receiver::listen(endpoint.addr, subscribers.clone(), signatures.clone());
+    let receiver = receiver::listen(cluster.clone(), endpoint.addr, subscribers.clone(), signatures.clone());
     drop(rt::spawn("webhook receiver", receiver));
 
     let observers = future::join(
@@ -94,9 +94,8 @@ pub(crate) async fn run(
         history = history.with_right_clocks();
     }
     let mut results = subscriptions::check(&history);
-    if !cluster.exempt_if(!cluster.rollbacks().is_empty(), Exemption::SignaturesAfterRollback) {
-        results.push(signatures.check(&*transport, &state, deadline).await);
-    }
+    let signatures = signatures.since_last_rollback(&cluster);
+    results.push(signatures.check(&*transport, &state, deadline).await);
     Report {
         results,
         completed_wakes: history.completed_wakes() as u64,

@@ -10,15 +10,16 @@ use hyper::service::service_fn;
 use jepsen::subscriptions::Subscribers;
 use net::rt::{self, TcpListener, TcpStream};
 use net::serve::{Limits, Protocol, Shutdown, serve_connection};
+use sim::cluster::Cluster;
 
 use super::signatures::Signatures;
 
 /// Serves until the simulation ends.
-pub(super) async fn listen(addr: SocketAddr, subscribers: Subscribers, signatures: Signatures) {
+pub(super) async fn listen(cluster: Cluster, addr: SocketAddr, subscribers: Subscribers, signatures: Signatures) {
     let listener = TcpListener::bind(&addr.to_string()).await;
     let listener = listener.expect("the port is free on its host");
     while let Ok((stream, _)) = listener.accept().await {
-        let connection = serve(stream, subscribers.clone(), signatures.clone());
+        let connection = serve(stream, subscribers.clone(), signatures.since_last_rollback(&cluster));
         drop(rt::spawn("webhook connection", connection));
     }
 }

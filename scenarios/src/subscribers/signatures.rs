@@ -10,18 +10,22 @@ use jepsen::transport::Transport;
 use jepsen::verdict::{CheckResult, Verdict};
 use jepsen::workload::RunState;
 use node::webhook::Jwks;
+use sim::cluster::Cluster;
 
 const PROPERTY: &str = "webhook-signature-validity";
 
 /// How often a request is sent to a cluster without faults: a connection may have died during the faults.
 const ATTEMPTS: usize = 3;
 
-/// The signatures that the receiver has seen. Clones are the same.
+/// The signatures that the receiver has seen. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct Signatures(Arc<Mutex<Latest>>);
+pub(super) struct Signatures {
+    latest: Arc<Mutex<Latest>>,
+    rollbacks: usize,
+}
 
-/// The header and the body of the latest webhook, by key id.
-type Latest = BTreeMap<String, (String, Bytes)>;
+/// The header and the body of the latest webhook, by the number of earlier rollbacks and the key id.
+type Latest = BTreeMap<(usize, String), (String, Bytes)>;
 
 /// A field of `Webhook-Signature`, or an empty text.
 fn field<'a>(header: &'a str, prefix: &str) -> &'a str {
@@ -30,11 +34,19 @@ fn field<'a>(header: &'a str, prefix: &str) -> &'a str {
 }
 
 impl Signatures {
+    /// Those since the last restore or forced recovery, which may have lost the key of earlier ones.
+    pub(super) fn since_last_rollback(&self, cluster: &Cluster) -> Self {
+        Self {
+            latest: self.latest.clone(),
+            rollbacks: cluster.rollbacks().len(),
+        }
+    }
+
     pub(super) fn record(&self, headers: &HeaderMap, body: &Bytes) {
         let header = headers.get("Webhook-Signature").and_then(|value| value.to_str().ok());
         let header = header.unwrap_or_default();
-        self.lock()
-            .insert(field(header, "kid=").to_owned(), (header.to_owned(), body.clone()));
+        let key = (self.rollbacks, field(header, "kid=").to_owned());
+        self.lock().insert(key, (header.to_owned(), body.clone()));
     }
 
     /// Verifies a webhook of each key with the JWKS of each node.
@@ -55,7 +67,8 @@ impl Signatures {
         state: &RunState,
         deadline: Duration,
     ) -> Result<(), Verdict> {
-        let latest = self.lock().clone();
+        let mut latest = self.lock().clone();
+        latest.retain(|(rollbacks, _), _| *rollbacks == self.rollbacks);
         if latest.is_empty() {
             return Ok(());
         }
@@ -76,7 +89,7 @@ impl Signatures {
     }
 
     fn lock(&self) -> MutexGuard<'_, Latest> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

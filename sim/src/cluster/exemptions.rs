@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use super::Cluster;
 
-/// Defines [`Exemption`] with the name and the reason of each.
+/// Defines [`Exemption`] with the name and the reason of each. Retired variants remain for programs that name them.
 macro_rules! exemptions {
-    ($($variant:ident $name:literal $reason:literal,)*) => {
+    ($($variant:ident $name:literal $reason:literal,)* ; retired: $($old:ident $old_name:literal,)*) => {
         /// A check or a fault that was skipped.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Exemption {
             $(#[doc = $reason] $variant,)*
+            $(#[doc(hidden)] $old,)*
         }
 
         impl Exemption {
@@ -20,13 +21,13 @@ macro_rules! exemptions {
             /// The name in reports.
             #[must_use]
             pub fn name(self) -> &'static str {
-                match self { $(Self::$variant => $name,)* }
+                match self { $(Self::$variant => $name,)* $(Self::$old => $old_name,)* }
             }
 
             /// Why it is not a violation.
             #[must_use]
             pub fn reason(self) -> &'static str {
-                match self { $(Self::$variant => $reason,)* }
+                match self { $(Self::$variant => $reason,)* $(Self::$old)|* => "It no longer applies." }
             }
         }
     };
@@ -51,8 +52,6 @@ exemptions! {
         "While the voters change, an expired promise does not show that the leader lacks a quorum.",
     ReplicaInAnotherTerm "replica-in-another-term"
         "A leader's view of a replica is not compared with its log while their terms differ: another leader may have replaced entries.",
-    VotersAfterProcedure "voters-after-procedure"
-        "Once a procedure has run, not every node has to be a voter. The procedure checks the voters itself.",
     PlacementWithDeadMember "placement-with-dead-member"
         "While a node that no operator replaces is down, replicas may stay on it, and a move to it may not end.",
     ExitAfterDiskFault "exit-after-disk-fault"
@@ -141,12 +140,13 @@ exemptions! {
         "If an upgrade is unfinished at the end of a run, the checks that need a newer log format are skipped.",
     CommitTimeWithWrongClocks "commit-time-with-wrong-clocks"
         "If a clock was changed, commit times are compared with each other, but not with the times of the requests, and idle timeouts are not timed.",
-    SignaturesAfterRollback "signatures-after-rollback"
-        "A restore or forced recovery may lose the key that signed earlier webhooks.",
-    LeaksWithHistoryReader "leaks-with-history-reader"
-        "The reader of one-history never stops, so resources are not checked for leaks.",
     MemoryWithSuspension "memory-with-suspension"
         "A task that is suspended within a destructor when its node crashes frees only part of its memory.",
+    ;
+    retired:
+    VotersAfterProcedure "voters-after-procedure",
+    SignaturesAfterRollback "signatures-after-rollback",
+    LeaksWithHistoryReader "leaks-with-history-reader",
 }
 
 impl Cluster {

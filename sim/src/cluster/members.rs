@@ -73,24 +73,27 @@ impl Cluster {
         }
     }
 
-    /// The first group that has other voters than one on each machine, or, if groups are spread, on whose members nodes differ.
+    /// The first group without exactly one replica per machine or, if groups are spread, on whose members nodes differ.
     pub(super) fn first_misplaced(&self) -> Option<String> {
         if self.is_spread() {
             return self.first_disputed();
         }
-        // A procedure waits for the voters that it leads to.
-        if self.state().lifecycle.has_begun {
-            self.exempt(Exemption::VotersAfterProcedure);
-            return None;
-        }
+        // Procedures may leave learners, such as the second of two nodes.
+        let may_have_learners = self.state().lifecycle.has_begun;
         self.members().find_map(|machine| {
             let node = machine.node()?;
             let (member, count) = (node.member_id(), self.deployed().len());
             let mut groups = node.groups().status().into_iter();
-            let misplaced = groups.find(|status| !status.voters.contains(&member) || status.voters.len() != count)?;
+            let misplaced = groups.find(|status| {
+                let replicas = match may_have_learners {
+                    true => node.groups().applied_members(status.group).1,
+                    false => status.voters.iter().copied().collect(),
+                };
+                !replicas.contains(&member) || replicas.len() != count
+            })?;
             let (group, voters) = (misplaced.group, misplaced.voters);
             Some(format!(
-                "group {group} has unexpected voters {voters:?} on n{}, which is member {member}",
+                "group {group} has unexpected members on n{}, which is member {member}; {voters:?} vote",
                 machine.id
             ))
         })
