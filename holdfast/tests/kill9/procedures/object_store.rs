@@ -6,7 +6,7 @@ use super::{
     gateway::Gateway,
     run,
 };
-use crate::process::{ensure, eventually};
+use crate::process::{ensure, eventually, holdfast};
 
 #[test]
 fn a_cluster_gets_a_bucket_survives_its_outage_and_is_restored_and_recovered_with_it() {
@@ -31,6 +31,39 @@ fn a_cluster_gets_a_bucket_survives_its_outage_and_is_restored_and_recovered_wit
 
         forced_recovery(&mut cluster, &mut dataset).await;
         dataset.verify(&cluster).await;
+    });
+}
+
+#[test]
+fn a_deleted_stream_is_listed_and_extracted_from_the_backup() {
+    run(async {
+        let s3 = Gateway::start("procedures-undo").await;
+        let mut cluster = Cluster::of(&[1]);
+        s3.configure(&mut cluster[1]);
+        cluster[1].set("cold.backup_retention", "1h").start_ready();
+        let (node, url) = (&cluster[1], cluster[1].server.url());
+        let back_up = async || holdfast(&["backup", "now", "--url", &url]).await;
+        write(node, "PUT", "", &[], "").await;
+        write(node, "PUT", "chat", &[], "hello").await;
+        back_up().await.assert(0, &[]);
+        node.offline("backup deletions").await.assert(0, &["no deletions"]);
+        write(node, "DELETE", "chat", &[], "").await;
+        back_up().await.assert(0, &[]);
+
+        let deletion = node
+            .offline("backup deletions shelf/ --json")
+            .await
+            .assert(0, &[])
+            .json();
+        assert_eq!([&deletion["stream"], &deletion["change"]], ["shelf/chat", "deleted"]);
+        let extract = async |at: &str| {
+            node.offline(&format!("backup extract shelf/chat --at {at} --url {url}"))
+                .await
+        };
+        extract("2h").await.assert(1, &["restorable period"]);
+        node.responds("/shelf/chat", 404, "").await;
+        extract(deletion["last_intact"].as_str().unwrap()).await.assert(0, &[]);
+        assert_eq!(node.get("/shelf/chat").await, Ok((200, "hello".to_owned())));
     });
 }
 
