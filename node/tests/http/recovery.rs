@@ -77,6 +77,18 @@ async fn read(disk: &dyn Disk, path: &str) -> Bytes {
     file.read_at(0, file.len().await.unwrap() as usize).await.unwrap()
 }
 
+/// Corrupts the first record with [`DATA`] in each segment.
+async fn corrupt_data(disk: &dyn Disk) {
+    for segment in disk.list("journal").await.unwrap() {
+        let path = format!("journal/{segment}");
+        let bytes = read(disk, &path).await;
+        if let Some(at) = bytes.windows(DATA.len()).position(|part| part == DATA) {
+            let file = disk.open(&path).await.unwrap();
+            file.write_at(at as u64, vec![Bytes::from("corrupt")]).await.unwrap();
+        }
+    }
+}
+
 /// A directory with the identity of a node, and without its replicas.
 async fn without_replicas(node: &Environment, disk: MemoryDisk) -> Environment {
     let (file, identity) = (
@@ -181,21 +193,42 @@ fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() 
         index.unreadable.set(KeyRange::blobs(GroupId(0), 0).from, 0);
         rejects(config, empty, &[two], &[], "failed to copy group 0: ").await;
         index.unreadable.clear();
-        for segment in two.disk.list("journal").await.unwrap() {
-            let path = format!("journal/{segment}");
-            if let Some(at) = read(&*two.disk, &path)
-                .await
-                .windows(DATA.len())
-                .position(|part| part == DATA)
-            {
-                let file = two.disk.open(&path).await.unwrap();
-                file.write_at(at as u64, vec![Bytes::from("corrupt")]).await.unwrap();
-            }
-        }
+        corrupt_data(&*two.disk).await;
         rejects(config, empty, &[two], &[], "failed to copy group").await;
 
         recover(&configs[2], three, &[], &[]).await.unwrap();
         rejects(config, one, &[three], &[], "only one of it and this node's directory").await;
+    });
+}
+
+#[test]
+fn a_recovery_keeps_a_record_that_only_the_survivor_has_intact() {
+    within(async {
+        let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
+        let mut servers = Vec::new();
+        for (config, node) in configs.iter().zip(&nodes) {
+            servers.push(Server::start(config.clone(), node.clone()).await);
+        }
+        write(&servers[0]).await;
+        for server in &servers {
+            until_status(server, "/readyz/cluster", 200).await;
+            until_status(server, "/v1/stream/a", 200).await;
+        }
+        end(vec![servers.remove(0)]).await;
+        until_status(&servers[0], "/v1/stream/a", 200).await;
+        servers[0].append("a", b"later").await;
+        let expected = servers[0].read("a").await;
+        end(servers).await;
+
+        let ([survivor, newer, _], config) = (&nodes, &configs[0]);
+        corrupt_data(&*newer.disk).await;
+        // A repeated recovery discards the survivor's replica before it imports the newer one.
+        recover(config, survivor, &[], &[]).await.unwrap();
+        recover(config, survivor, &[newer], &[]).await.unwrap();
+        let server = Server::start(config.clone(), survivor.clone()).await;
+        until_status(&server, "/v1/stream/a", 200).await;
+        assert_eq!(server.read("a").await, expected);
+        end(vec![server]).await;
     });
 }
 

@@ -483,7 +483,12 @@ fn a_leader_that_was_frozen_answers_no_stale_read() {
                 .collect();
             t.pass_ms(100 + 7 * (seed % 24)).await;
             t.inject(Fault::Freeze(t.at(old)));
-            t.pass_ms(5000).await;
+            t.pass_ms(200).await;
+            if seed < 24 {
+                // It then finds the old responses, but no message of its successor.
+                t.inject(Fault::Isolate(t.at(old)));
+            }
+            t.pass_ms(4800).await;
             let newest = t.stores(other, &log).await;
             let readers: Vec<_> = (0..4)
                 .map(|_| {

@@ -9,6 +9,7 @@ mod damage;
 mod determinism;
 mod directed;
 mod elections;
+mod follow_races;
 mod holds;
 mod key_rotation;
 mod members;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
-use jepsen::history::{Append, Ending};
+use jepsen::history::{Append, Ending, Refusal};
 use jepsen::record::Tag;
 use net::serve::Client;
 use scenarios::directed::{DirectedTest, TestCluster};
@@ -182,5 +182,31 @@ fn a_request_waits_for_a_short_recovery() {
         }
         assert!(!t.runs(0), "the recovery has ended");
         assert_eq!(get(&t, 0, "/v1/stream/log").await.expect("a response").status(), 200);
+    });
+}
+
+#[test]
+fn appends_resume_when_a_full_node_restarts_with_free_space() {
+    DirectedTest::seed(0xf011).run(|t| async move {
+        let log = t.create("log").await;
+        let leader = t.leader();
+        let (full, down) = ((leader + 1) % 3, (leader + 2) % 3);
+        t.inject(Fault::FillDisk {
+            whom: t.at(full),
+            free_mib: 100,
+        });
+        t.inject(Fault::Crash(t.at(down)));
+        t.pass_ms(12_000).await;
+        let rejected = Ending::Refused(Refusal::Unavailable {
+            code: "disk_full".into(),
+        });
+        assert_eq!(t.append(leader, &log, &t.record()).await, rejected);
+
+        for fault in [Fault::Crash, Fault::MendDisk, Fault::Restart] {
+            t.inject(fault(t.at(full)));
+        }
+        // The last notice of the full disk expires in 3 to 4 s.
+        t.pass_ms(2500).await;
+        t.stores(leader, &log).await;
     });
 }

@@ -85,6 +85,20 @@ fn damage_is_reported_with_its_position() {
 }
 
 #[test]
+fn a_corrupt_header_of_the_only_segment_is_damage() {
+    let disk = CrashDisk::new(5);
+    let (mut driven, _) = open(disk.disk());
+    for index in 1..=3 {
+        driven.append(vec![entry(2, index, vec![b'x'; 10])]);
+        driven.drive();
+    }
+    driven.close();
+    disk.with_bytes("journal/0000000000000001.seg", |bytes| bytes[20] ^= 4);
+    let report = report(&disk, Detail::Segments);
+    assert!(report.damage.is_some() && report.unfinished.is_none(), "{report}");
+}
+
+#[test]
 fn an_unfinished_tail_is_not_damage() {
     let disk = journal();
     let end = report(&disk, Detail::Segments).segments[1].end;

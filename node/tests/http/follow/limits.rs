@@ -1,13 +1,16 @@
 //! Invalid requests, limits and permissions of `/v1/follow`.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::join;
 use http::Request;
 use net::rt;
 use node::{
     access::{NewToken, Right},
     config::Config,
+    server::Environment,
+    stream::StreamName,
 };
 use tokio::io::AsyncWriteExt;
 
@@ -17,8 +20,9 @@ use super::{
     delete, put,
 };
 use crate::{
-    access::{WRITER, ask, jwt, rules, with_rules},
-    server::{Server, TEXT, code, read_until_silence, with_config},
+    access::{WRITER, ask, jwt, ruled, rules, with_rules},
+    doubles::{FaultyIndex, Moment},
+    server::{Server, TEXT, code, in_real_time, read_until_silence, serve, with_config},
 };
 
 #[test]
@@ -238,6 +242,45 @@ fn a_response_ends_when_any_of_its_permissions_is_revoked() {
             follower.ends().await;
         });
     }
+}
+
+/// In real time, because a paused scan blocks its thread.
+#[test]
+fn an_event_is_not_sent_if_its_token_is_removed_while_it_is_read() {
+    let token = NewToken {
+        name: "follower",
+        token: "follower",
+        rights: &[Right::Read],
+        on: &["chat".to_owned()],
+        expires_ms: None,
+    };
+    let index = Arc::new(FaultyIndex::default());
+    let environment = Environment {
+        index: index.clone(),
+        ..ruled(&token.to_toml())
+    };
+    let change = |config: &mut Config| {
+        config.access.rules = Some("access.toml".to_owned());
+        config.cache.tail = 0;
+    };
+    in_real_time(serve(environment, change, async |server| {
+        assert_eq!(ask(server, WRITER, "PUT", "/v1/stream/chat/a", b"one").await.0, 201);
+        let mut follower = Follower::open(server, "stream=chat/a&offset=-1&access_token=follower").await;
+        assert_eq!(follower.item().await["data"], "one");
+        let (name, deadline) = (
+            StreamName::flat("chat/a").unwrap(),
+            rt::Instant::now() + Duration::from_secs(20),
+        );
+        let row = server.node.look(&name, false, deadline).await.unwrap();
+        let paused = index.pause(row.incarnation, 3, Moment::Before);
+        let (appended, ()) = join(ask(server, WRITER, "POST", "/v1/stream/chat/a", b"two"), async {
+            let _paused = paused.await;
+            server.node.access().set_rules(rules(""));
+        })
+        .await;
+        assert_eq!(appended.0, 204);
+        follower.ends().await;
+    }));
 }
 
 #[test]

@@ -61,6 +61,18 @@ fn state(commands: &[Command], sizes: &[usize]) -> (u64, Vec<(Bytes, Bytes)>) {
     (digest, index.scan(&[], &[0xff; 64], usize::MAX).unwrap())
 }
 
+#[test]
+fn a_delete_does_not_hide_the_producers_of_its_batch() {
+    let commands = [
+        create("kept", b""),
+        create("deleted", b""),
+        append_by("kept", b"first", Some(("p", 0, 0))),
+        delete("deleted"),
+        append_by("kept", b"second", Some(("p", 0, 1))),
+    ];
+    assert_eq!(state(&commands, &[1]), state(&commands, &[commands.len()]));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
