@@ -24,6 +24,8 @@ pub struct Bug {
     pub scenario: String,
     /// The properties that it may violate (`# property:` or `# law:`, with commas).
     pub properties: Vec<String>,
+    /// The regression test that must fail (`# test:`), if it reverts a fix. It then has no scenario or properties.
+    pub test: String,
     /// The files that it changes.
     pub files: Vec<String>,
 }
@@ -45,6 +47,14 @@ impl Bug {
         Self::in_directory(&root().join(DIRECTORY).join("missed"))
     }
 
+    /// The bugs that revert a fix, and that a regression test must find.
+    ///
+    /// # Errors
+    /// As [`Bug::all`].
+    pub fn reverts() -> Result<Vec<Self>> {
+        Self::in_directory(&root().join(DIRECTORY).join("reverts"))
+    }
+
     fn in_directory(directory: &Path) -> Result<Vec<Self>> {
         let mut bugs = Vec::new();
         for entry in fs::read_dir(directory)? {
@@ -64,18 +74,23 @@ impl Bug {
                 .filter_map(move |line| line.strip_prefix(prefix))
                 .map(str::trim)
         };
-        let scenario = values("# scenario:").next().context("it names no scenario")?;
+        let [scenario, test] = ["# scenario:", "# test:"].map(|key| values(key).next().unwrap_or_default());
+        ensure!(
+            scenario.is_empty() != test.is_empty(),
+            "it must name either a scenario or a test"
+        );
         let lists = values("# property:").chain(values("# law:"));
         let properties = lists
             .flat_map(|list| list.split([',', ' ']))
             .filter(|name| !name.is_empty());
         let properties: Vec<String> = properties.map(String::from).collect();
-        ensure!(!properties.is_empty(), "it names no property");
+        ensure!(scenario.is_empty() || !properties.is_empty(), "it names no property");
         Ok(Self {
             name: patch.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
             patch: patch.to_owned(),
             scenario: scenario.to_owned(),
             properties,
+            test: test.to_owned(),
             files: values("+++ b/").map(String::from).collect(),
         })
     }
@@ -196,12 +211,14 @@ mod tests {
     }
 
     #[test]
-    fn a_header_needs_a_scenario_and_a_property() {
+    fn a_header_needs_a_scenario_and_a_property_or_a_test() {
         let parsed = bug("b", "# scenario: swarm\n# law: one, two\n# property: three").unwrap();
         assert_eq!(parsed.properties, ["three", "one", "two"]);
         assert_eq!(parsed.files, ["node/src/a.rs"]);
         assert!(bug("b", "# scenario: swarm\n# property:").is_err());
         assert!(bug("b", "# property: one").is_err());
+        assert_eq!(bug("b", "# test: it_works").unwrap().test, "it_works");
+        assert!(bug("b", "# scenario: swarm\n# property: one\n# test: it_works").is_err());
     }
 
     #[test]

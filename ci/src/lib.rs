@@ -9,6 +9,7 @@
 //! | [`servers`] | real servers for scripts |
 //! | [`scratch`], [`switches`] | a copy of the sources that may be changed; all seeded bugs in one build |
 //! | [`planted`], [`bugs`] | the search for seeded bugs; their patches and their table |
+//! | `reverts`, `test_programs` | seeded bugs that revert a fix; the executables with tests |
 //! | [`mutants`], [`coverage`], [`budget`] | the simulator's detection rate for mechanical mutations; its line coverage; the runs of both |
 //! | [`engines`], [`explore`] | the simulator's other engines; a comparison of its searches |
 //!
@@ -24,6 +25,7 @@ pub mod explore;
 pub mod layers;
 pub mod mutants;
 pub mod planted;
+mod reverts;
 pub mod runner;
 pub mod scratch;
 pub mod selection;
@@ -32,3 +34,4 @@ pub mod shell;
 pub mod step;
 pub mod steps;
 pub mod switches;
+mod test_programs;

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
 use crate::bugs::{Bug, Row, Table};
+use crate::reverts;
 use crate::scratch::Scratch;
 use crate::shell::{Shell, UsageError, root, word};
 
@@ -40,12 +41,15 @@ pub struct Arguments {
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 struct Which {
-    /// The names of bugs, which may be known misses. More than four share one build.
+    /// The names of bugs, which may be known misses or reverts. More than four share one build.
     #[arg(value_name = "BUG")]
     names: Vec<String>,
     /// All bugs, most of them in one build. Updates the table in scenarios/planted/README.md.
     #[arg(long)]
     all: bool,
+    /// The bugs that revert a fix, each of which must fail its regression test. Part of --all.
+    #[arg(long)]
+    reverts: bool,
     /// Two bugs, different ones for each commit.
     #[arg(long)]
     few: bool,
@@ -84,13 +88,18 @@ pub fn check(shell: &Shell) -> Result<()> {
     let mut problems = table.problems(&bugs);
     let unlisted = missed.iter().filter(|bug| !table.lists_as_missed(&bug.name));
     problems.extend(unlisted.map(|bug| format!("{} is not in the table as a known miss", bug.name)));
-    for bug in bugs.iter().chain(&missed) {
+    let reverts = Bug::reverts()?;
+    problems.extend(reverts::problems(shell, &reverts)?);
+    for bug in bugs.iter().chain(&missed).chain(&reverts) {
         if shell.run(&["git", "apply", "--check", word(&bug.patch)?]).is_err() {
             problems.push(format!("{} no longer applies", bug.name));
         }
     }
     ensure!(problems.is_empty(), "{}", problems.join("\n"));
-    shell.print(format_args!("all {} seeded bugs apply, and are listed", bugs.len()));
+    shell.print(format_args!(
+        "all {} seeded bugs apply, and are listed",
+        bugs.len() + reverts.len()
+    ));
     Ok(())
 }
 
@@ -104,15 +113,18 @@ pub fn few(shell: &Shell) -> Result<()> {
 
 fn selected(shell: &Shell, which: &Which, all: &[Bug]) -> Result<Vec<Bug>> {
     if which.all {
-        return Ok(all.to_vec());
+        return Ok([all.to_vec(), Bug::reverts()?].concat());
+    }
+    if which.reverts {
+        return Bug::reverts();
     }
     if which.few {
         let commits: usize = shell.read(&["git", "rev-list", "--count", "HEAD"])?.trim().parse()?;
         return Ok(all.iter().cycle().skip(2 * commits).take(2).cloned().collect());
     }
-    let missed = Bug::missed()?;
+    let others = [Bug::missed()?, Bug::reverts()?].concat();
     let by_name = |name: &String| {
-        let bug = all.iter().chain(&missed).find(|bug| bug.name == *name).cloned();
+        let bug = all.iter().chain(&others).find(|bug| bug.name == *name).cloned();
         Ok(bug.ok_or_else(|| UsageError(format!("there is no seeded bug `{name}`")))?)
     };
     which.names.iter().map(by_name).collect()
@@ -127,6 +139,7 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
         return check(shell);
     }
     let bugs = selected(shell, &arguments.which, &Bug::all()?)?;
+    let (bugs, reverts): (Vec<Bug>, Vec<Bug>) = bugs.into_iter().partition(|bug| bug.test.is_empty());
     let scratch = Scratch::open(shell)?;
     let mut table = Table::load()?;
     let switched = match bugs.len() > SEPARATE_BUILDS_MAX && arguments.engine == ["default"] {
@@ -174,9 +187,10 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
     if arguments.which.all {
         table.store(&bugs)?;
     }
-    let passed = bugs.len() * arguments.engine.len() - missed;
+    missed += reverts::run(shell, &scratch, &reverts)?;
+    let passed = bugs.len() * arguments.engine.len() + reverts.len() - missed;
     shell.print(format_args!("seeded bugs: {passed} passed, {missed} failed"));
-    ensure!(missed == 0, "the output of the sweeps is in target/planted/");
+    ensure!(missed == 0, "the output of the sweeps and tests is in target/planted/");
     Ok(())
 }
 

@@ -10,10 +10,9 @@ use serde::Deserialize;
 use super::instrument;
 use super::sample::{self, Compiled, Compiler, Location};
 use super::sites::Mutant;
-use super::trial::TestProgram;
-use crate::layers;
 use crate::scratch::Scratch;
 use crate::shell::{Shell, root};
+use crate::test_programs::TestProgram;
 
 /// A line of `cargo --message-format=json`.
 #[derive(Deserialize)]
@@ -33,19 +32,6 @@ struct Diagnostic {
 struct Span {
     file_name: String,
     line_start: usize,
-}
-
-/// The line of `cargo --message-format=json` for an executable.
-#[derive(Deserialize)]
-struct Artifact {
-    target: Target,
-    executable: PathBuf,
-    manifest_path: PathBuf,
-}
-
-#[derive(Deserialize)]
-struct Target {
-    name: String,
 }
 
 /// Returns the simulator in `directory` and its sample, in the order of the switches. Builds it unless it exists.
@@ -101,36 +87,7 @@ pub(super) fn simulator<'a>(
 pub(super) fn tests(shell: &Shell, sample: &[&Mutant]) -> Result<Vec<TestProgram>> {
     let scratch = Scratch::open(shell)?;
     instrument(&scratch, sample)?;
-    let packages = layers::packages().chain(["storage", "features"].map(String::from));
-    let packages: Vec<String> = packages.map(|package| format!("--package={package}")).collect();
-    let mut words = vec![
-        "cargo",
-        "test",
-        "--quiet",
-        "--no-run",
-        "--profile=dev",
-        "--lib",
-        "--test=http",
-        "--test=integration",
-        "--message-format=json",
-    ];
-    words.extend(packages.iter().map(String::as_str));
-    let output = shell_of(&scratch)
-        .with("CARGO_PROFILE_DEV_DEBUG", "false")
-        .read(&words)?;
-    let artifacts = output
-        .lines()
-        .filter_map(|line| serde_json::from_str::<Artifact>(line).ok());
-    let program = |Artifact {
-                       target,
-                       executable,
-                       manifest_path,
-                   }| TestProgram {
-        name: target.name,
-        path: executable,
-        directory: manifest_path.with_file_name(""),
-    };
-    Ok(artifacts.map(program).collect())
+    TestProgram::build(&scratch, &[])
 }
 
 struct Cargo<'a> {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::budget::Run;
 use crate::shell::{Shell, word};
+use crate::test_programs::TestProgram;
 
 /// The limit of wall time for a test, in seconds. Tests wait for real timers, so a mutant can block one without using the CPU.
 const TEST_TIMEOUT_S: u64 = 90;
@@ -38,14 +39,6 @@ pub(super) struct Outcome {
     pub(super) failure: Option<String>,
     /// How often it tested the switch of each mutant, rounded down to a power of two.
     pub(super) hits: BTreeMap<usize, u64>,
-}
-
-/// An executable with tests.
-pub(super) struct TestProgram {
-    pub(super) name: String,
-    pub(super) path: PathBuf,
-    /// That of its package.
-    pub(super) directory: PathBuf,
 }
 
 /// The programs that have the sample.
@@ -78,15 +71,10 @@ impl Programs {
     pub(super) fn list_tests(&self) -> Result<Vec<Trial>> {
         let mut tests = Vec::new();
         for program in &self.tests {
-            let list = self.shell.read(&[word(&program.path)?, "--list", "--format=terse"])?;
-            tests.extend(
-                list.lines()
-                    .filter_map(|line| line.strip_suffix(": test"))
-                    .map(|name| Trial::Test {
-                        program: program.name.clone(),
-                        name: name.to_owned(),
-                    }),
-            );
+            tests.extend(program.tests(&self.shell)?.into_iter().map(|name| Trial::Test {
+                program: program.name.clone(),
+                name,
+            }));
         }
         Ok(tests)
     }
