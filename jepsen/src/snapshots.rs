@@ -116,9 +116,7 @@ impl Client {
         let consistency = if local { "?consistency=local" } else { "" };
         let uri = format!("{}/bootstrap{consistency}", path(stream));
         let bootstrapped = match self.get(node, uri, self.deadline).await {
-            Ok(answer) if answer.status().as_u16() == 200 => {
-                bootstrapped(stream, &answer).map_err(|error| Ending::Unknown(error.to_string()))
-            }
+            Ok(answer) if answer.status().as_u16() == 200 => bootstrapped(stream, &answer).map_err(Ending::malformed),
             Ok(other) => Err(not_done(&Op::Head, &other)),
             Err(ending) => Err(ending),
         };
@@ -143,7 +141,7 @@ fn path(stream: &str) -> String {
 
 fn newest(response: &Response<Bytes>) -> Ending {
     let Some(offset) = text(response.headers(), "Stream-Snapshot-Offset") else {
-        return Ending::Unknown("response has no Stream-Snapshot-Offset header".into());
+        return Ending::malformed("no Stream-Snapshot-Offset header");
     };
     let (tags, garbage) = records(Format::Bytes, response.body());
     Ending::Done(Answer::Newest {

@@ -106,6 +106,9 @@ pub struct SimulationSettings {
     /// The share of page, batch and piece sizes that are small.
     #[serde(default, skip_serializing_if = "is_default")]
     pub small_quanta: f64,
+    /// The share of socket writes that fill the window, so that the next one blocks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub small_windows: f64,
 }
 
 /// Settings that no node can start with.
@@ -140,6 +143,7 @@ impl SimulationSettings {
             stall_max_us: us(engine.stall_max),
             hold_max_us: us(engine.hold_max),
             small_quanta: engine.small_quanta,
+            small_windows: net.small_windows,
         }
     }
 }
@@ -227,6 +231,7 @@ impl Parameters {
                     ..scenario.net.link
                 },
                 partial: simulation.partial,
+                small_windows: simulation.small_windows,
                 ..scenario.net
             },
             engine: engine::Options {
@@ -365,6 +370,13 @@ impl fmt::Display for SimulationSettings {
         }
         if self.small_quanta > 0.0 {
             write!(f, ", {:.0} % of quanta are small", self.small_quanta * 100.0)?;
+        }
+        if self.small_windows > 0.0 {
+            write!(
+                f,
+                ", {:.0} % of socket writes fill the window",
+                self.small_windows * 100.0
+            )?;
         }
         match self.tick_us {
             0 => Ok(()),

@@ -117,6 +117,7 @@ impl Replay {
             stall_max_us: 0,
             hold_max_us: 0,
             small_quanta: 0.0,
+            small_windows: 0.0,
         });
         self
     }
@@ -153,6 +154,13 @@ impl Replay {
     #[must_use]
     pub fn with_small_quanta(mut self, share: f64) -> Self {
         self.parameters.simulation.get_or_insert_default().small_quanta = share;
+        self
+    }
+
+    /// The share of socket writes that fill the window.
+    #[must_use]
+    pub fn with_small_windows(mut self, share: f64) -> Self {
+        self.parameters.simulation.get_or_insert_default().small_windows = share;
         self
     }
 
@@ -313,6 +321,7 @@ pub fn source(failure: &Failure) -> Option<String> {
             stall_max_us,
             hold_max_us,
             small_quanta,
+            small_windows,
         } = simulation;
         call(format_args!(
             "simulation([{latency_us}, {jitter_us}], {partial:?}, {defer:?}, {defer_max_us})"
@@ -328,6 +337,9 @@ pub fn source(failure: &Failure) -> Option<String> {
         }
         if *hold_max_us > 0 {
             call(format_args!("holding({hold_max_us})"));
+        }
+        if *small_windows > 0.0 {
+            call(format_args!("with_small_windows({small_windows:?})"));
         }
         if *small_quanta > 0.0 {
             call(format_args!("with_small_quanta({small_quanta:?})"));

@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `variants`, `own_connection` | equivalent forms of a request |
 //! | `aim` | cues for clients that aim at races |
-//! | `format`, `without_right` | checks of every response, and of authorization |
+//! | `format`, `framing`, `without_right` | checks of every response, and of authorization |
 //! | `digest` | responses in the trace hash |
 
 mod aim;
 mod digest;
 mod format;
+mod framing;
 mod own_connection;
 mod variants;
 mod without_right;
@@ -17,7 +18,7 @@ mod without_right;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ use jepsen::checker::availability_during_faults;
 use jepsen::transport::{Fut, Piece, Pieces, Transport, TransportError};
 use jepsen::workload::{Cues, RunState};
 use net::rng::RngStream;
-use net::serve::{self, CallErrorKind, Client};
+use net::serve::{self, CallError, CallErrorKind, Client};
 use sim::cluster::{Cluster, access::USER};
 use sim::environment::EngineHandle;
 
@@ -62,7 +63,32 @@ pub struct SimTransport {
     cues: Option<Cues>,
     /// Whether server errors are reported, because no history has them.
     reports_errors: bool,
-    findings: Mutex<Vec<Finding>>,
+    findings: Findings,
+}
+
+/// Shared with the bodies of live responses.
+#[derive(Clone, Default)]
+struct Findings(Arc<Mutex<Vec<Finding>>>);
+
+impl Findings {
+    fn lock(&self) -> MutexGuard<'_, Vec<Finding>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn report_format(&self, now_ns: u64, request: &Request<Bytes>, what: &str) {
+        self.lock().push(Finding {
+            property: RESPONSE_FORMAT,
+            because: format!("{} returned {what}", describe(request)),
+            period: now_ns..now_ns,
+            excuse: Excuse::Never,
+        });
+    }
+
+    fn check_framing(&self, now_ns: u64, request: &Request<Bytes>, error: &hyper::Error) {
+        if let Some(error) = framing::syntax_error(error) {
+            self.report_format(now_ns, request, &format!("invalid HTTP: {error}"));
+        }
+    }
 }
 
 impl SimTransport {
@@ -80,7 +106,7 @@ impl SimTransport {
             varies: false,
             cues: None,
             reports_errors: false,
-            findings: Mutex::default(),
+            findings: Findings::default(),
         }
     }
 
@@ -105,15 +131,12 @@ impl SimTransport {
 
     /// Records what may be a violation.
     pub(crate) fn report(&self, finding: Finding) {
-        self.findings
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(finding);
+        self.findings.lock().push(finding);
     }
 
     /// Removes the findings so far.
     pub(crate) fn take_findings(&self) -> Vec<Finding> {
-        std::mem::take(&mut self.findings.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.findings.lock())
     }
 
     /// The same for a client that stops after so many calls.
@@ -178,7 +201,7 @@ impl SimTransport {
         if self.calls.fetch_add(1, Ordering::Relaxed) % HALF_CLOSED_EVERY == HALF_CLOSED_EVERY - 1 {
             variant.framing = Framing::HalfClosed;
         }
-        let mut response = self.send(request.clone(), variant.framing, pause, deadline).await?;
+        let mut response = self.send(&request, variant.framing, pause, deadline).await?;
         digest::record_head(&self.world, response.status(), response.headers());
         digest::record_body(&self.world, response.body());
         self.check_format(&request, &response);
@@ -195,35 +218,41 @@ impl SimTransport {
     }
 
     fn report_format(&self, request: &Request<Bytes>, status: StatusCode, rule: &str) {
-        let now_ns = self.now_ns();
-        self.report(Finding {
-            property: RESPONSE_FORMAT,
-            because: format!(
-                "{} returned {status}, and broke the rule that {rule}",
-                describe(request)
-            ),
-            period: now_ns..now_ns,
-            excuse: Excuse::Never,
-        });
+        let what = format!("{status}, and broke the rule that {rule}");
+        self.findings.report_format(self.now_ns(), request, &what);
+    }
+
+    /// Checks why a request has no response, and converts the error.
+    fn failure(&self, request: &Request<Bytes>, error: &CallError) -> TransportError {
+        if let CallErrorKind::Connection(error) = &error.trouble {
+            self.findings.check_framing(self.now_ns(), request, error);
+        }
+        TransportError {
+            sent: error.sent,
+            why: error.to_string(),
+        }
     }
 
     async fn send(
         &self,
-        request: Request<Bytes>,
+        request: &Request<Bytes>,
         framing: Framing,
         pause: Duration,
         deadline: Duration,
     ) -> Result<Response<Bytes>, TransportError> {
         if pause.is_zero() && matches!(framing, Framing::Http2 | Framing::HalfClosed) {
-            return own_connection::call(request, framing == Framing::Http2, deadline).await;
+            let inspect = |error: &hyper::Error| self.findings.check_framing(self.now_ns(), request, error);
+            return own_connection::call(request.clone(), framing == Framing::Http2, deadline, &inspect).await;
         }
         let http = self.http().clone();
-        let request = request.map(|rest| RequestBody {
+        let framed = request.clone().map(|rest| RequestBody {
             first: (!pause.is_zero()).then(|| (rest.len() / 2, self.world.sleep(pause))),
             has_length: framing != Framing::Chunked,
             rest,
         });
-        http.call(request, deadline).await.map_err(transport_error)
+        http.call(framed, deadline)
+            .await
+            .map_err(|error| self.failure(request, &error))
     }
 
     /// Reports a server error of a node, if this transport does that.
@@ -330,14 +359,19 @@ impl Transport for SimTransport {
             let request = self.addressed(node, request)?;
             let http = self.http().clone();
             let answer = http.open(request.clone().map(RequestBody::whole), deadline).await;
-            let answer = answer.map_err(transport_error)?;
+            let answer = answer.map_err(|error| self.failure(&request, &error))?;
             digest::record_head(&self.world, answer.status(), answer.headers());
             let (head, pieces) = answer.into_parts();
             if head.status.is_success() {
                 self.check_format(&request, &Response::from_parts(head.clone(), Bytes::new()));
             }
-            let (answer, world) = (Response::from_parts(head, pieces), self.world.clone());
-            Ok(answer.map(|pieces| -> Box<dyn Pieces> { Box::new(SimPieces { pieces, world }) }))
+            let pieces: Box<dyn Pieces> = Box::new(SimPieces {
+                pieces,
+                request,
+                world: self.world.clone(),
+                findings: self.findings.clone(),
+            });
+            Ok(Response::from_parts(head, pieces))
         })
     }
 
@@ -378,17 +412,12 @@ fn with_token(mut request: Request<Bytes>, token: &str) -> Request<Bytes> {
     request
 }
 
-fn transport_error(error: serve::CallError) -> TransportError {
-    TransportError {
-        sent: error.sent,
-        why: error.to_string(),
-    }
-}
-
 /// The body of a live answer, over a simulated socket.
 struct SimPieces {
     pieces: serve::Pieces<RequestBody>,
+    request: Request<Bytes>,
     world: EngineHandle,
+    findings: Findings,
 }
 
 impl Pieces for SimPieces {
@@ -401,7 +430,12 @@ impl Pieces for SimPieces {
                 }
                 Ok(None) => Piece::End,
                 Err(CallErrorKind::Deadline) => Piece::Late,
-                Err(error) => Piece::Broken(error.to_string()),
+                Err(error) => {
+                    if let CallErrorKind::Connection(error) = &error {
+                        self.findings.check_framing(self.world.now_ns(), &self.request, error);
+                    }
+                    Piece::Broken(error.to_string())
+                }
             }
         })
     }

@@ -49,6 +49,9 @@ pub struct NetOptions {
     pub window_bytes: usize,
     /// How likely a read or a write is partial (0 to 1).
     pub partial: f64,
+    /// How likely the window shrinks during a write (0 to 1). The write is then partial, and the next one blocks until
+    /// the data in flight has arrived. It does not apply to links that a fault has made slow or unreliable.
+    pub small_windows: f64,
     /// How long connecting to a silent host takes before it fails.
     pub connect_patience: Duration,
     /// The shortest time without acknowledgement after which a connection breaks.
@@ -65,6 +68,7 @@ impl Default for NetOptions {
             link: Link::default(),
             window_bytes: 256 * 1024,
             partial: 0.1,
+            small_windows: 0.0,
             connect_patience: Duration::from_secs(20),
             silence_min: Duration::from_secs(5),
             silence_max: Duration::from_secs(20),

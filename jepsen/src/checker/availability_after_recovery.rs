@@ -1,7 +1,7 @@
 //! In the recovery phase no request fails, and every request of the run completes.
 //!
 //! Once all faults are healed, no outcome may be indeterminate, and no request may be rejected for lack of a leader, except under an
-//! [`Exemption`].
+//! [`Exemption`]. No response may be malformed, in any phase.
 
 use super::concurrent_deletion::may_have_lost_its_data;
 use crate::client::BEGINNING;
@@ -35,6 +35,9 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     };
     if let Some(open) = all().find(|(event, _)| event.ending == Ending::Open) {
         return broken(open, "never completed");
+    }
+    if let Some((call, why)) = all().find_map(|call| Some((call, call.0.ending.malformation()?))) {
+        return broken(call, &format!("got a malformed response: {why}"));
     }
     // Clients send only valid requests, with offsets that the server gave them.
     for call in all() {
@@ -153,6 +156,18 @@ mod tests {
     use crate::checker::history_builder::{HistoryBuilder, append, producing, seen};
     use crate::history::{Action, NewStream, Policy};
     use crate::single_client::tests as model;
+
+    #[test]
+    fn faults_excuse_no_malformed_response() {
+        for (ending, is_valid) in [
+            (Ending::Unknown("reset".into()), true),
+            (Ending::malformed("no offset"), false),
+        ] {
+            let mut run = HistoryBuilder::new();
+            run.create().call(Op::Head, ending).begin_recovery().stored(1);
+            assert_eq!(check(&run.history()) == Verdict::Holds, is_valid);
+        }
+    }
 
     #[test]
     fn failures_in_the_fault_phase_are_valid() {

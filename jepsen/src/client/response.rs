@@ -90,7 +90,7 @@ fn bucket_answer(op: &BucketOp, status: u16, body: &[u8]) -> Option<BucketAnswer
 pub(super) fn records(stream: &str, response: &Response<Bytes>, cursor: &mut Cursor) -> Ending {
     let (headers, format) = (response.headers(), Format::of(stream));
     let Some(next) = text(headers, "Stream-Next-Offset") else {
-        return Ending::Unknown("response has no Stream-Next-Offset header".into());
+        return Ending::malformed("no Stream-Next-Offset header");
     };
     let closed = is_true(headers, "Stream-Closed");
     let (tags, mut garbage) = cursor.advance(format, response.body());
@@ -145,8 +145,9 @@ pub(crate) fn not_done(op: &Op, response: &Response<Bytes>) -> Ending {
         _ if code == "outcome_unknown" => return Ending::Unknown(format!("{status} {code}")),
         408 | 503 | 507 if NOT_DONE.contains(&&*code) => Refusal::Unavailable { code },
         501 => other,
-        // 408: the server gave up on a request that it may have begun to read. 2xx: a malformed response.
-        200..=299 | 408 | 500..=599 => return Ending::Unknown(format!("{status} {code}")),
+        200..=299 => return Ending::malformed(format!("{status} is unexpected, or lacks a header or a field")),
+        // 408: the server gave up on a request that it may have begun to read.
+        408 | 500..=599 => return Ending::Unknown(format!("{status} {code}")),
         403 => number(headers, "Producer-Epoch").map_or(other, |epoch| Refusal::Fenced { epoch }),
         404 => Refusal::NotFound,
         410 if code == "stream_gone" => Refusal::Buried,

@@ -54,7 +54,21 @@ pub enum Ending {
 /// The value of [`Ending::Unknown`] that marks an ambiguous duplicate in the history format.
 const AMBIGUOUS_DUPLICATE: &str = "stored, by this call or by another";
 
+/// The prefix of the reason of [`Ending::malformed`].
+const MALFORMED: &str = "malformed response: ";
+
 impl Ending {
+    /// The outcome of a request whose response is complete and successful, but cannot be interpreted.
+    pub(crate) fn malformed(why: impl std::fmt::Display) -> Self {
+        Self::Unknown(format!("{MALFORMED}{why}"))
+    }
+
+    /// What is wrong with such a response.
+    pub(crate) fn malformation(&self) -> Option<&str> {
+        let Self::Unknown(why) = self else { return None };
+        why.strip_prefix(MALFORMED)
+    }
+
     /// The outcome of an append whose sequence number is stored, with either its own record or that of another producer.
     pub(crate) fn ambiguous_duplicate() -> Self {
         Self::Unknown(AMBIGUOUS_DUPLICATE.into())

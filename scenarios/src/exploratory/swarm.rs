@@ -130,7 +130,8 @@ fn sample(name: &'static str, source: &RngSource, is_spread: bool) -> Scenario {
     let mut scenario = varied(scenario, source);
     scenario.measures_costs = budgets_apply_to(&scenario);
     if scenario.measures_costs {
-        // The budgets of requests include no background work.
+        // The budgets of requests include no background work, and no blocked writes.
+        scenario.net.small_windows = 0.0;
         scenario.shape.config.journal.join_after = Duration::from_secs(3600);
     }
     scenario

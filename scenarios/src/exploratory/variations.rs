@@ -1,4 +1,5 @@
-//! Variations that suit any scenario: small quanta, early joining, aiming clients, and equivalent forms of requests.
+//! Variations that suit any scenario: small quanta and socket windows, early joining, aiming clients, and equivalent
+//! forms of requests.
 
 use std::time::Duration;
 
@@ -25,6 +26,10 @@ pub(super) fn varied(mut scenario: Scenario, source: &RngSource) -> Scenario {
     let has_tiny_objects = (1..OBJECT_MIN).contains(&scenario.shape.config.cold.reference);
     if link.latency + link.jitter + tick <= FAST_LINK && !has_tiny_objects {
         scenario.engine.small_quanta = small_quanta;
+    }
+    // Each blocked write waits for a packet to arrive.
+    if link.latency + link.jitter + tick <= FAST_LINK {
+        scenario.net.small_windows = [0.0, 0.0, 0.03, 0.2][source.stream("variations: windows").random_range(0..4)];
     }
     let engine = &mut scenario.engine;
     if engine.small_quanta > 0.0 {

@@ -63,6 +63,8 @@ impl Timing {
     pub(crate) fn of(scenario: &Scenario, engine: EngineKind) -> Self {
         let (link, options) = (scenario.net.link, &scenario.engine);
         let mut message = link.latency + link.jitter + options.tick + options.defer_max / 4;
+        // A message may wait for the window, and may fill it itself.
+        message += (link.latency + link.jitter + options.tick).mul_f64(2.0 * scenario.net.small_windows);
         if options.suspend > 0.0 {
             message += options.defer_max + options.stall_max;
         }

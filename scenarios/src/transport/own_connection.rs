@@ -16,6 +16,9 @@ use net::conn::{HyperExec, HyperIo};
 use net::rt::{self, TcpStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+/// Gets the error with which a response has failed.
+type Inspect<'a> = &'a (dyn Fn(&hyper::Error) + Sync);
+
 fn unsent(error: impl ToString) -> TransportError {
     TransportError {
         sent: false,
@@ -38,13 +41,14 @@ pub(super) async fn call(
     request: Request<Bytes>,
     is_http2: bool,
     deadline: Duration,
+    inspect: Inspect<'_>,
 ) -> Result<Response<Bytes>, TransportError> {
     let exchange = async {
         let to = request.uri().authority().ok_or_else(|| unsent("no host"))?.to_string();
         let stream = TcpStream::connect(&to).await.map_err(unsent)?;
         match is_http2 {
-            true => over_http2(stream, request).await,
-            false => half_closed(stream, &to, request).await,
+            true => over_http2(stream, request, inspect).await,
+            false => half_closed(stream, &to, request, inspect).await,
         }
     };
     rt::timeout(deadline, exchange)
@@ -52,19 +56,24 @@ pub(super) async fn call(
         .unwrap_or_else(|_| Err(sent("timed out")))
 }
 
-async fn over_http2(stream: TcpStream, request: Request<Bytes>) -> Result<Response<Bytes>, TransportError> {
+async fn over_http2(
+    stream: TcpStream,
+    request: Request<Bytes>,
+    inspect: Inspect<'_>,
+) -> Result<Response<Bytes>, TransportError> {
     let (mut sender, connection) = http2::handshake(HyperExec, HyperIo::new(stream))
         .await
         .map_err(unsent)?;
     // It ends with the sender and the response.
     drop(rt::spawn("HTTP/2 connection", connection));
-    whole(sender.send_request(request.map(Full::new)).await).await
+    whole(sender.send_request(request.map(Full::new)).await, inspect).await
 }
 
 async fn half_closed(
     stream: TcpStream,
     to: &str,
     mut request: Request<Bytes>,
+    inspect: Inspect<'_>,
 ) -> Result<Response<Bytes>, TransportError> {
     let path = request.uri().path_and_query().cloned();
     *request.uri_mut() = path.map(Into::into).unwrap_or_default();
@@ -77,15 +86,18 @@ async fn half_closed(
     };
     let (mut sender, connection) = http1::handshake(HyperIo::new(io)).await.map_err(unsent)?;
     let driver = rt::spawn("half-closed connection", connection);
-    let response = whole(sender.send_request(request.map(Full::new)).await).await;
+    let response = whole(sender.send_request(request.map(Full::new)).await, inspect).await;
     driver.abort();
     response
 }
 
-async fn whole(response: hyper::Result<Response<Incoming>>) -> Result<Response<Bytes>, TransportError> {
-    let (head, body) = response.map_err(sent)?.into_parts();
+async fn whole(
+    response: hyper::Result<Response<Incoming>>,
+    inspect: Inspect<'_>,
+) -> Result<Response<Bytes>, TransportError> {
+    let (head, body) = response.inspect_err(inspect).map_err(sent)?.into_parts();
     let size = body.size_hint();
-    let body = body.collect().await.map_err(sent)?.to_bytes();
+    let body = body.collect().await.inspect_err(inspect).map_err(sent)?.to_bytes();
     if size.exact().is_some_and(|exact| exact != body.len() as u64) {
         return Err(sent("truncated response"));
     }

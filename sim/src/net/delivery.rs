@@ -49,6 +49,9 @@ impl Inner {
         }
         if delivered > 0 {
             wakes.wake(&mut tcp.sides[1 - side].reader);
+            if tcp.flows[side].has_small_window {
+                wakes.wake(&mut tcp.sides[side].writer);
+            }
             self.control.tell(
                 to,
                 key.pack() ^ (delivered as u64) << 20,

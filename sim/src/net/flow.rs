@@ -80,6 +80,8 @@ pub(super) struct Flow {
     pub(super) arrived_bytes: usize,
     /// Bytes read whose acknowledgement can't reach the writer.
     pub(super) unacknowledged: usize,
+    /// The last write has shrunk the window to the data in flight.
+    pub(super) has_small_window: bool,
     /// The writer has shut down.
     pub(super) shut: bool,
     /// The reader has got the end.
@@ -128,6 +130,9 @@ impl Flow {
 
     /// How many bytes may be written.
     pub(super) fn room(&self, window: usize) -> usize {
+        if self.has_small_window && !self.flying.is_empty() {
+            return 0;
+        }
         window.saturating_sub(self.flying_bytes + self.arrived_bytes + self.unacknowledged)
     }
 

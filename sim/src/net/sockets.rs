@@ -63,6 +63,7 @@ impl Inner {
                 connections,
                 rng,
                 bottlenecks,
+                links,
                 ..
             } = &mut *state;
             let Some(tcp) = connections.get_mut(key) else {
@@ -83,7 +84,13 @@ impl Inner {
                 wakes.set(&mut tcp.sides[side].writer, cx.waker());
                 Poll::Pending
             } else {
-                let taken = partial_length(rng, self.options.partial, total.min(room));
+                let shrinks = self.options.small_windows > 0.0
+                    && links.direction(from, to).link == self.options.link
+                    && !bottlenecks.are_between(from, to)
+                    && chance(rng, self.options.small_windows);
+                tcp.flows[side].has_small_window = shrinks;
+                let partial = if shrinks { 1.0 } else { self.options.partial };
+                let taken = partial_length(rng, partial, total.min(room));
                 let data = Payload::Data(concat_prefix(pieces, taken));
                 state.messages += u64::from(taken == total);
                 state.bytes += taken as u64;
