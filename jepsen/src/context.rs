@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use crate::exemption::Exemption;
+use crate::history::Event;
 
 /// The context of [`check_in`](crate::checker::check_in). The default knows nothing about the run, which widens some exemptions.
 ///
@@ -12,7 +13,20 @@ use crate::exemption::Exemption;
 pub struct Context {
     first_fault_ns: Option<u64>,
     leader_changes_ns: Option<Vec<u64>>,
+    /// By the id of a read.
+    reads: BTreeMap<u32, ReadConditions>,
     exemptions: RefCell<BTreeMap<Exemption, u64>>,
+}
+
+/// What the faults have left intact for a read. By default nothing is known.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReadConditions {
+    /// The node that served it from its own replica, and a number that changes when that node restarts.
+    pub process: Option<(u32, usize)>,
+    /// Whether no fault can have delayed data between that replica and the client.
+    pub reaches_replica: bool,
+    /// The same between the leader and the client.
+    pub reaches_leader: bool,
 }
 
 /// How long before or after a request a leader change can affect it: nodes learn of a new leader late, and an election takes time.
@@ -35,6 +49,20 @@ impl Context {
             leader_changes_ns: Some(times_ns.into_iter().collect()),
             ..self
         }
+    }
+
+    /// Adds the conditions of reads, by their ids in [`History::events`](crate::history::History::events). Without
+    /// them, some guarantees of reads are checked only in the recovery phase.
+    #[must_use]
+    pub fn with_reads(self, reads: impl IntoIterator<Item = (u32, ReadConditions)>) -> Self {
+        Self {
+            reads: reads.into_iter().collect(),
+            ..self
+        }
+    }
+
+    pub(crate) fn conditions_of(&self, read: &Event) -> ReadConditions {
+        self.reads.get(&read.id).copied().unwrap_or_default()
     }
 
     /// The number of leader changes that can affect a request in this period; `None` if they are unknown.

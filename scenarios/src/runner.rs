@@ -123,7 +123,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         .broken_at_ns()
         .or(record.failure.as_ref().map(|failure| failure.at_ns))
         .or(ended.is_err().then(|| control.now_ns()));
-    let context = context_of(&cluster, &record);
+    let context = context_of(&cluster, &record, &history, &liveness);
     let mut run = Run {
         name: scenario.name,
         seed,
@@ -236,10 +236,12 @@ fn healthy_until_ns(record: &Record) -> u64 {
 }
 
 /// What the checkers need to know to apply their exemptions only where they have a cause.
-fn context_of(cluster: &Cluster, record: &Record) -> Context {
+fn context_of(cluster: &Cluster, record: &Record, history: &History, liveness: &Liveness) -> Context {
+    let reads = history.events.iter().filter(|event| event.seen().is_some());
     let spans = cluster.spans().into_iter();
     let leaderships = spans.filter(|span| matches!(span.what, SpanKind::Leads { .. }));
     Context::default()
+        .with_reads(reads.map(|read| (read.id, liveness.read_conditions(read))))
         .with_first_fault(healthy_until_ns(record))
         .with_leader_changes(leaderships.map(|span| span.from_ns))
 }

@@ -1,11 +1,12 @@
 //! A local read (`consistency=local`) returns a prefix of the stream, which may be stale.
 //!
-//! A later local read may return less than an earlier one if it asks another node, or the same one after a crash. In the recovery phase no
-//! node crashes, so what one node returns only grows.
+//! A later local read may return less than an earlier one if it asks another node, or the same one after a crash. What
+//! one process returns from its replica only grows, whatever fails elsewhere. In the recovery phase no node crashes.
 
 use std::collections::BTreeMap;
 
 use super::sessions::{Session, sessions};
+use crate::context::Context;
 use crate::history::{Event, History, node_name};
 use crate::verdict::{Property, Verdict};
 
@@ -15,12 +16,18 @@ pub const PROPERTY: Property = Property::new("consistent-prefix-reads", check);
 deprecated_names!(property);
 
 fn check(history: &History) -> Verdict {
+    check_in(history, &Context::default())
+}
+
+pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
+    let node_in_recovery = |event: &Event| (event.invoked.order > history.calm_from?).then_some(event.node);
     let streams = history.by_stream();
     let verdicts = streams.iter().filter(|part| part.lives_once).flat_map(|part| {
         let sessions = sessions(part);
         [
             are_prefixes(part.stream, &sessions),
-            never_shrink(part.stream, &sessions, history.calm_from.unwrap_or(u64::MAX)),
+            never_shrink(part.stream, &sessions, node_in_recovery),
+            never_shrink(part.stream, &sessions, |event| context.conditions_of(event).process),
         ]
     });
     Verdict::first_failure(verdicts)
@@ -58,17 +65,17 @@ fn are_prefixes(stream: &str, sessions: &[Session<'_>]) -> Verdict {
     Verdict::Holds
 }
 
-/// In the recovery phase what one node returns of a stream never shrinks.
-fn never_shrink(stream: &str, sessions: &[Session<'_>], recovery_from: u64) -> Verdict {
-    // For each node the reads to the tail, with the number of records that the session had then.
-    let mut reads: BTreeMap<usize, Vec<(&Event, usize)>> = BTreeMap::new();
+/// What one process returns of a stream never shrinks.
+fn never_shrink<P: Ord>(stream: &str, sessions: &[Session<'_>], process_of: impl Fn(&Event) -> Option<P>) -> Verdict {
+    // For each process the reads to the tail, with the number of records that the session had then.
+    let mut reads: BTreeMap<P, Vec<(&Event, usize)>> = BTreeMap::new();
     let local = sessions.iter().filter(|session| session.local);
     for (event, records) in local.filter_map(|session| session.reached_tail) {
-        if event.invoked.order > recovery_from {
-            reads.entry(event.node).or_default().push((event, records));
+        if let Some(process) = process_of(event) {
+            reads.entry(process).or_default().push((event, records));
         }
     }
-    for (node, begun) in &mut reads {
+    for begun in reads.values_mut() {
         let mut ended = begun.clone();
         begun.sort_by_key(|(event, _)| event.invoked.order);
         ended.sort_by_key(|(event, _)| event.returned_order());
@@ -79,7 +86,7 @@ fn never_shrink(stream: &str, sessions: &[Session<'_>], recovery_from: u64) -> V
                 most = most.filter(|(_, most)| *most >= before.1).or(Some(before));
             }
             if let Some((before, more)) = most.filter(|(_, more)| *more > records) {
-                let node = node_name(*node);
+                let node = node_name(event.node);
                 let because = format!(
                     "{stream}: local reads on {node} regressed from {more} records (read {before}) to {records} (read {event})"
                 );
@@ -94,6 +101,7 @@ fn never_shrink(stream: &str, sessions: &[Session<'_>], recovery_from: u64) -> V
 mod tests {
     use super::*;
     use crate::checker::history_builder::{HistoryBuilder, returned};
+    use crate::context::ReadConditions;
 
     #[test]
     fn an_old_prefix_is_valid() {
@@ -139,6 +147,23 @@ mod tests {
                 is_valid,
                 "recovery phase: {recovery}"
             );
+        }
+    }
+
+    #[test]
+    fn during_faults_a_node_may_return_less_only_after_a_restart() {
+        let mut run = HistoryBuilder::new();
+        run.create().stored(1).stored(2);
+        let first = run.begin_local_read();
+        let second = run.end(first, returned(&[1, 2])).begin_local_read();
+        run.end(second, returned(&[1])).reads(&[1, 2]);
+        let after = |restarts| ReadConditions {
+            process: Some((1, restarts)),
+            ..ReadConditions::default()
+        };
+        for restarts in [0, 1] {
+            let context = Context::default().with_reads([(first, after(0)), (second, after(restarts))]);
+            assert_eq!(check_in(&run.history(), &context) == Verdict::Holds, restarts > 0);
         }
     }
 

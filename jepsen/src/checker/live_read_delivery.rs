@@ -3,6 +3,9 @@
 //! Live reads are recorded as reads, so other properties ensure that they return a prefix. But these accept one that returns nothing,
 //! because it could have ended right after it began. This property requires that in the recovery phase a live read which ended some time
 //! after an append was acknowledged has returned it, and so with the end of the stream.
+//!
+//! The same applies during faults that cannot affect the read. If they affect only the links between nodes, it must
+//! still return what other reads got from its replica.
 
 use crate::context::Context;
 use crate::exemption::Exemption;
@@ -28,24 +31,28 @@ fn check(history: &History) -> Verdict {
 }
 
 pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
-    let Some(first) = history.first_of_recovery() else {
-        return Verdict::Holds;
-    };
+    let recovery = history.first_of_recovery().map(|first| first.invoked);
     for part in history.by_stream().iter().filter(|part| part.lives_once) {
         let stream = part.stream;
         let appends: Vec<Acknowledged<'_>> = part.calls().filter_map(acknowledged).collect();
+        let reads: Vec<Acknowledged<'_>> = part
+            .reads()
+            .map(|(event, _, seen)| (event, &*seen.next, seen.closed))
+            .collect();
         for (event, read, seen) in part.reads() {
-            let Some(returned) = event
-                .returned
-                .filter(|_| has_waited(read, seen) && event.invoked.order >= first.invoked.order)
-            else {
+            let Some(returned) = event.returned.filter(|_| has_waited(read, seen)) else {
                 continue;
             };
-            let missed = appends.iter().find(|(append, end, closes)| {
-                let known_ns = append.returned.map_or(u64::MAX, |returned| returned.ns);
-                let is_old = known_ns.max(first.invoked.ns + GRACE_NS).saturating_add(NEWS_NS) < returned.ns;
+            let is_old = |known_ns: u64| known_ns.saturating_add(NEWS_NS) < returned.ns;
+            let conditions = context.conditions_of(event);
+            let has_recovered = recovery.is_some_and(|at| event.invoked.order >= at.order && is_old(at.ns + GRACE_NS));
+            let of_leader = appends.iter().filter(|_| has_recovered || conditions.reaches_leader);
+            let of_replica = reads.iter().filter(|(other, ..)| {
+                conditions.reaches_replica && context.conditions_of(other).process == conditions.process
+            });
+            let missed = of_leader.chain(of_replica).find(|(other, end, closes)| {
                 // Offsets are compared as text.
-                is_old && (*end > &*seen.next || (*closes && !seen.closed))
+                other.returned.is_some_and(|at| is_old(at.ns)) && (*end > &*seen.next || (*closes && !seen.closed))
             });
             if let Some((append, end, closes)) = missed {
                 let was_receiving = seen.heard_ns.is_some_and(|heard_ns| heard_ns + NEWS_NS >= returned.ns);
@@ -71,7 +78,7 @@ pub(super) fn has_waited(read: &Read, seen: &Seen) -> bool {
     read.live.is_some() && (seen.up_to_date || seen.tags.is_empty() && seen.bytes == 0)
 }
 
-/// An acknowledged append, the tail behind it, and whether it closes the stream.
+/// An acknowledged append or a read, the offset behind it, and whether the stream is closed there.
 type Acknowledged<'a> = (&'a Event, &'a str, bool);
 
 fn acknowledged(event: &Event) -> Option<Acknowledged<'_>> {
@@ -83,6 +90,7 @@ fn acknowledged(event: &Event) -> Option<Acknowledged<'_>> {
 mod tests {
     use super::*;
     use crate::checker::history_builder::{HistoryBuilder, append, closing, offset, stored_at, tag};
+    use crate::context::ReadConditions;
     use crate::history::{Answer, Ending, Live, Op};
 
     fn waiting(from: u64) -> Op {
@@ -110,6 +118,28 @@ mod tests {
         run.call(Op::Append(append(2)), stored_at(2));
         run.pass(before_ms).end(waiting, shows(ends_at));
         run
+    }
+
+    #[test]
+    fn during_faults_a_read_gets_what_can_reach_it() {
+        for (reaches_leader, reaches_replica, other_node, is_valid) in [
+            (false, false, 1, true),
+            (false, true, 2, true),
+            (false, true, 1, false),
+            (true, true, 2, false),
+        ] {
+            let mut run = HistoryBuilder::new();
+            let live = run.create().stored(1).begin(waiting(1));
+            let other = run.stored(2).begin_read();
+            run.end(other, shows(2)).pass(2000).end(live, shows(1));
+            let on = |node| ReadConditions {
+                process: Some((node, 0)),
+                reaches_replica,
+                reaches_leader,
+            };
+            let context = Context::default().with_reads([(live, on(1)), (other, on(other_node))]);
+            assert_eq!(check_in(&run.history(), &context) == Verdict::Holds, is_valid);
+        }
     }
 
     #[test]

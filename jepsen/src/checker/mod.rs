@@ -120,15 +120,16 @@ pub fn check_in(properties: &[Property], history: &History, context: &Context) -
 
 type ContextualChecker = fn(&History, &Context) -> Verdict;
 
-/// The checker of a property that has [exemptions](crate::exemption).
+/// The checker of a property that uses a [`Context`].
 fn contextual(property: &Property) -> Option<ContextualChecker> {
-    const CHECKERS: [(Property, ContextualChecker); 7] = [
+    const CHECKERS: [(Property, ContextualChecker); 8] = [
         (absolute_expiry::PROPERTY, absolute_expiry::check_in),
         (api_conformance::PROPERTY, api_conformance::check_in),
         (
             availability_after_recovery::PROPERTY,
             availability_after_recovery::check_in,
         ),
+        (consistent_prefix_reads::PROPERTY, consistent_prefix_reads::check_in),
         (live_read_delivery::PROPERTY, live_read_delivery::check_in),
         (read_integrity::PROPERTY, read_integrity::check_in),
         (retention_enforced::PROPERTY, retention_enforced::check_in),

@@ -43,6 +43,7 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     let recovery_ns = history
         .first_of_recovery()
         .map_or(u64::MAX, |event| event.invoked.ns.saturating_add(GRACE_NS));
+    let can_renew = |event: &Event| event.invoked.ns > recovery_ns || context.conditions_of(event).reaches_leader;
     for part in history.by_stream() {
         let StreamHistory { stream, events, .. } = part;
         let Some(ttl_s) = part.ttl_s else { continue };
@@ -59,7 +60,7 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
                 None => None,
                 Some(error_ms) if event.shows_absence() => {
                     let least_ns = ttl_ms.saturating_sub(2 * error_ms) * MS;
-                    too_early(&events, event, least_ns, recovery_ns)
+                    too_early(&events, event, least_ns, can_renew)
                 }
                 Some(error_ms) if event.shows_presence() => {
                     let most_ns = (ttl_ms + (ttl_ms / 16).min(60_000) + 2 * error_ms) * MS;
@@ -104,9 +105,14 @@ fn too_early_by_clocks<'a>(
 }
 
 /// The last use before a call that found no stream, if that was less than the TTL ago.
-fn too_early<'a>(events: &[&'a Event], absent: &Event, least_ns: u64, recovery_ns: u64) -> Option<Violation<'a>> {
+fn too_early<'a>(
+    events: &[&'a Event],
+    absent: &Event,
+    least_ns: u64,
+    can_renew: impl Fn(&Event) -> bool,
+) -> Option<Violation<'a>> {
     let absent_ns = absent.returned?.ns;
-    let used_ns = |event: &Event| used_until_ns(event, recovery_ns);
+    let used_ns = |event: &Event| used_until_ns(event, can_renew(event));
     let before = events.iter().filter(|event| is_use(event) && event.precedes(absent));
     let last = before.max_by_key(|event| used_ns(event))?;
     (absent_ns < used_ns(last) + least_ns).then_some((*last, "found the stream expired less than one TTL after"))
@@ -122,11 +128,11 @@ fn too_late<'a>(events: &[&'a Event], found: &Event, most_ns: u64) -> Option<Vio
         .then_some((*last, "found the stream, although the TTL had elapsed since"))
 }
 
-/// When a call certainly used the stream last. A live read does so as long as the server sends something; but in the fault phase its node
-/// may be unable to renew the TTL.
-fn used_until_ns(event: &Event, recovery_ns: u64) -> u64 {
+/// When a call certainly used the stream last. A live read does so as long as the server sends something, unless a
+/// fault keeps its node from renewing the TTL.
+fn used_until_ns(event: &Event, can_renew: bool) -> u64 {
     let heard_ns = match (event.seen(), event.returned) {
-        (Some((read, seen)), Some(returned)) if read.live.is_some() && event.invoked.ns > recovery_ns => {
+        (Some((read, seen)), Some(returned)) if read.live.is_some() && can_renew => {
             seen.heard_ns.unwrap_or(returned.ns).saturating_sub(RENEWED_NS)
         }
         _ => 0,

@@ -224,6 +224,26 @@ impl Observations {
         Ok(())
     }
 
+    /// A response, which has no token, shows that the stream does not exist.
+    pub(super) fn see_absence(&self, source: &Source) -> Result<(), Failure> {
+        let Some(token) = self.token(&source.stream, source.epoch) else {
+            return Ok(());
+        };
+        let (tail, _) = self.incarnations[token].tail.before(source);
+        if tail > 0 && !self.streams[&source.stream].may_be_deleted {
+            return Err(source.violation("reported as missing without a deletion or a rollback"));
+        }
+        Ok(())
+    }
+
+    /// A response says that a reader at this offset is up to date.
+    pub(super) fn see_up_to_date(&self, source: &Source, offset: u64) -> Result<(), Failure> {
+        match self.tail_before(source) {
+            tail if offset < tail => Err(source.violation(format!("up to date at {offset}, but the tail was {tail}"))),
+            _ => Ok(()),
+        }
+    }
+
     /// A response shows that the data before this offset is trimmed.
     pub(super) fn see_trim(&mut self, source: &Source, offset: u64) -> Result<(), Failure> {
         if offset > 0 && !records::may_be_trimmed(&source.stream) {
@@ -430,6 +450,16 @@ mod tests {
         assert_eq!(violated(observations.see_end(&source("a", 0, 5))), None);
         assert_eq!(violated(observations.see_incarnation(&source("a", 0, 5))), None);
         assert_eq!(violated(observations.see_incarnation(&source("a", 0, 6))), Some(PAGES));
+    }
+
+    #[test]
+    fn a_read_reflects_what_was_seen_before_it_was_sent() {
+        for (token, epoch, at_s, expected) in [("a", 0, 4, None), ("a", 0, 5, Some(PAGES)), ("b", 1, 5, None)] {
+            let source = source(token, epoch, at_s);
+            assert_eq!(violated(observed().see_absence(&source)), expected);
+            assert_eq!(violated(observed().see_up_to_date(&source, 16)), expected);
+            assert_eq!(violated(observed().see_up_to_date(&source, 32)), None);
+        }
     }
 
     #[test]

@@ -132,7 +132,7 @@ impl Client {
             }
             let page = self.parse_page(&reply, stream, position, envelope)?;
             if reply.header("Stream-Up-To-Date").is_some() {
-                return Ok(());
+                return Ok(self.observations().see_up_to_date(&page.source, page.end.next)?);
             }
             (position, token) = (Some(page.end), Some(page.source.token));
         }
@@ -154,7 +154,7 @@ impl Client {
                 }
                 return Ok(false);
             }
-            _ if reply.is_missing() => {}
+            _ if reply.is_missing() => observations.see_absence(&reply.about_incarnation(stream, ""))?,
             (StatusCode::PRECONDITION_FAILED, Some(token), _) => {
                 let current = reply.about(stream)?;
                 if current.token == token {

@@ -153,6 +153,9 @@ impl Client {
             if reply.status == StatusCode::OK {
                 let from = reader.progress.take().map(|(_, position)| position);
                 let page = self.parse_page(&reply, reader.stream, from, false)?;
+                if reply.header("Stream-Up-To-Date").is_some() {
+                    self.observations().see_up_to_date(&page.source, page.end.next)?;
+                }
                 reader.progress = Some((page.source.token, page.end));
             }
             reader.keep_proof(reply.header("Stream-Cursor"), reply.header("Stream-Next-Offset"), None);
@@ -193,6 +196,7 @@ impl Client {
                     }
                     self.observations().see_incarnation(&source)?;
                     if control["upToDate"] == true {
+                        self.observations().see_up_to_date(&source, position.next)?;
                         until_ns = (began_ns + span_ms * 1_000_000).max(self.now_ns());
                     }
                 }

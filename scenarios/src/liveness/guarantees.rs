@@ -3,6 +3,8 @@
 use std::ops::Range;
 
 use jepsen::checker::availability_during_faults::Guarantee;
+use jepsen::checker::live_read_delivery::NEWS_NS;
+use jepsen::context::ReadConditions;
 use jepsen::history::{Append, Ending, Event, Op, Refusal};
 use jepsen::workload::LONG;
 use net::serve::ClientOptions;
@@ -44,8 +46,7 @@ impl Liveness {
         let (node, period) = (self.node_of(event), period_of(event));
         // A local read from an offset that the replica lacks waits for the leader. In a spread cluster the replica may be on another node.
         let is_local = matches!(&event.op, Op::Read(read) if read.local && read.live.is_none() && read.from == "-1");
-        let is_local =
-            is_local && !self.shape.is_spread() && self.impairments.ordered_from_ns.is_none_or(|at| at > period.end);
+        let is_local = is_local && self.has_all_replicas(&period);
         self.check_node(node, &period, |kind| {
             !is_local || !matches!(kind, Kind::Partitioned | Kind::PeerLinks)
         })?;
@@ -92,14 +93,38 @@ impl Liveness {
             && !self.may_be_stale_connection(event, node)
     }
 
+    /// What the faults have left intact for a read.
+    pub(crate) fn read_conditions(&self, event: &Event) -> ReadConditions {
+        let (node, period) = (self.node_of(event), period_of(event));
+        let downtimes = || self.health.downtimes.iter().filter(|it| it.node == node);
+        if !self.has_all_replicas(&period) || downtimes().any(|it| overlap(&(it.from_ns..it.until_ns), &period)) {
+            return ReadConditions::default();
+        }
+        let restarts = downtimes().filter(|it| it.from_ns < period.start).count();
+        // Data that is due during the read may have been on its way before it began.
+        let period = period.start.saturating_sub(NEWS_NS)..period.end;
+        let is_local_fault = |kind| !matches!(kind, Kind::Partitioned | Kind::PeerLinks);
+        ReadConditions {
+            process: Some((node, restarts)),
+            reaches_replica: !self.is_tiered()
+                && self.check_node(node, &period, is_local_fault).is_ok()
+                && self.check_repairs(&period).is_ok(),
+            reaches_leader: self.check_undisturbed(node, &period).is_ok()
+                && !any_overlaps(&self.impairments.slow_indexes, &period),
+        }
+    }
+
+    /// Whether every node has certainly had a replica of every group up to the end of a period.
+    fn has_all_replicas(&self, period: &Range<u64>) -> bool {
+        !self.shape.is_spread() && self.impairments.ordered_from_ns.is_none_or(|at_ns| at_ns > period.end)
+    }
+
     fn request_deadline(&self) -> u64 {
         nanos(self.shape.config.http.request_deadline)
     }
 
     fn may_stall_body(&self, period: &Range<u64>) -> bool {
-        let is_elsewhere =
-            self.shape.is_spread() || self.impairments.ordered_from_ns.is_some_and(|at_ns| at_ns < period.end);
-        is_elsewhere || self.is_tiered() || self.check_repairs(period).is_err()
+        !self.has_all_replicas(period) || self.is_tiered() || self.check_repairs(period).is_err()
     }
 
     /// The exemption from the limit on its latency, if a request has needed one.
