@@ -1,5 +1,5 @@
-//! The eraser: a client that writes marked streams, deletes some of them, requests an erasure, and searches all disks
-//! and objects as soon as it is complete.
+//! The eraser: a client that writes, trims, forks and deletes marked streams in random order, requests an erasure, and
+//! searches all disks and objects as soon as it is complete.
 //!
 //! | property | meaning |
 //! |---|---|
@@ -32,29 +32,47 @@ const DEADLINE: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(200);
 const STREAMS_PER_ROUND: usize = 10;
 
-/// What happens to a stream.
+/// What may happen to a stream that exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    Kept,
-    Deleted,
-    Expired,
+enum Step {
+    Append,
+    Snapshot,
     /// At a random marker, which may be within an append.
-    Trimmed,
-    /// Deleted after it was forked. The fork is deleted in the next round.
-    Forked,
+    Trim,
+    Fork,
+    Delete,
+    /// Some streams are tiered meanwhile.
+    Wait,
 }
+
+/// The steps with their weights.
+const STEPS: [(Step, u32); 6] = [
+    (Step::Append, 5),
+    (Step::Snapshot, 1),
+    (Step::Trim, 3),
+    (Step::Fork, 1),
+    (Step::Delete, 1),
+    (Step::Wait, 2),
+];
 
 /// A stream, with the client that writes it.
 struct Subject {
     cluster: Cluster,
     transport: Arc<SimTransport>,
     rng: RngStream,
-    fate: Fate,
+    steps: Vec<Step>,
+    exists: bool,
     /// A marker, which is also part of the producer id and of the fork's name.
     name: String,
     /// The markers that are its data.
     live: Vec<String>,
     deleted: Vec<String>,
+    /// How many markers were trimmed.
+    trimmed: usize,
+    /// How many markers precede its snapshot, and the markers in that.
+    snapshot: (usize, Vec<String>),
+    /// The data of its fork.
+    fork: Option<Vec<String>>,
 }
 
 /// Runs rounds until the run is stopped.
@@ -65,7 +83,7 @@ pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: R
         let earlier = subjects.len();
         join_all(subjects.iter_mut().map(Subject::age)).await;
         subjects.extend((earlier..earlier + STREAMS_PER_ROUND).map(|id| Subject::new(&cluster, &transport, id)));
-        join_all(subjects[earlier..].iter_mut().map(Subject::write_and_delete)).await;
+        join_all(subjects[earlier..].iter_mut().map(Subject::create)).await;
         let report = cluster.erase().await;
 
         let files = cluster.stored_files().await;
@@ -75,18 +93,18 @@ pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: R
             .collect::<Result<(), _>>()?;
         let found = erasure_completeness::find_markers(&files);
         for subject in &subjects {
-            erasure_completeness::check(&found, &subject.deleted, &subject.live).map_err(|violation| {
+            let violation = |because| {
                 (
                     COMPLETENESS,
-                    format!("{:?} stream: {}", subject.fate, violation.because),
+                    format!("{} after {:?}: {because}", subject.name, subject.steps),
                 )
-            })?;
-            let is_reported = report.remains.fork_sources.names.contains(&subject.name);
-            if is_reported != (subject.fate == Fate::Forked) {
-                return Err((
-                    COMPLETENESS,
-                    format!("{} is {:?}, but {report:?}", subject.name, subject.fate),
-                ));
+            };
+            // A fork keeps all data of its source.
+            let is_retained = subject.fork.is_some() && (!subject.exists || subject.trimmed > 0);
+            let deleted = if is_retained { &[][..] } else { &subject.deleted };
+            erasure_completeness::check(&found, deleted, &subject.live).map_err(|found| violation(found.because))?;
+            if report.remains.fork_sources.names.contains(&subject.name) != is_retained {
+                return Err(violation(format!("retained by a fork: {is_retained}, but {report:?}")));
             }
         }
         if !cluster
@@ -103,22 +121,18 @@ pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: R
 impl Subject {
     fn new(cluster: &Cluster, transport: &Arc<SimTransport>, id: usize) -> Self {
         let mut rng = cluster.random_stream(&format!("eraser-{id}"));
-        let fates = [
-            Fate::Kept,
-            Fate::Deleted,
-            Fate::Expired,
-            Fate::Trimmed,
-            Fate::Trimmed,
-            Fate::Forked,
-        ];
         Self {
             cluster: cluster.clone(),
             transport: transport.clone(),
-            fate: *fates.choose(&mut rng).expect("not empty"),
+            steps: Vec::new(),
+            exists: true,
             name: erasure_completeness::marker(rng.random()),
             rng,
             live: Vec::new(),
             deleted: Vec::new(),
+            trimmed: 0,
+            snapshot: (0, Vec::new()),
+            fork: None,
         }
     }
 
@@ -129,13 +143,25 @@ impl Subject {
             .collect()
     }
 
-    async fn write_and_delete(&mut self) {
-        let name = self.name.clone();
-        let stream = format!("stream/{name}");
-        if self.fate == Fate::Trimmed || self.rng.random_bool(0.5) {
+    fn stream(&self) -> String {
+        format!("stream/{}", self.name)
+    }
+
+    fn fork_stream(&self) -> String {
+        self.stream() + "-fork"
+    }
+
+    /// The target of a route at the offset behind so many markers.
+    fn at(&self, route: &str, markers: usize) -> String {
+        format!("{route}/{}?offset={:020}", self.name, markers * self.name.len())
+    }
+
+    async fn create(&mut self) {
+        let stream = self.stream();
+        if self.rng.random_bool(0.7) {
             self.live = self.markers();
         }
-        if self.fate == Fate::Expired {
+        if self.rng.random_bool(0.15) {
             self.send("PUT", &stream, &[("Stream-TTL", "3")], self.live.concat())
                 .await;
             while self.send("HEAD", &stream, &[], String::new()).await.status() != StatusCode::NOT_FOUND {
@@ -144,93 +170,109 @@ impl Subject {
             return self.forget();
         }
         self.send("PUT", &stream, &[], self.live.concat()).await;
-        for seq in 0..self.rng.random_range(0..5) {
-            let (markers, seq) = (self.markers(), seq.to_string());
-            let producer = [
-                ("Producer-Id", &*name),
-                ("Producer-Epoch", "0"),
-                ("Producer-Seq", &*seq),
-            ];
-            self.send("POST", &stream, &producer, markers.concat()).await;
-            self.live.extend(markers);
-        }
-        // Some streams are tiered meanwhile.
-        let age = Duration::from_millis(self.rng.random_range(0..4000));
-        self.cluster.sleep(age).await;
-        match self.fate {
-            Fate::Kept | Fate::Expired => {}
-            Fate::Deleted => self.delete(&stream).await,
-            Fate::Trimmed => self.trim().await,
-            Fate::Forked => {
-                let source = format!("/v1/{stream}");
-                self.send(
-                    "PUT",
-                    &self.readable(),
-                    &[("Stream-Forked-From", &source)],
-                    String::new(),
-                )
-                .await;
-                self.send("DELETE", &stream, &[], String::new()).await;
-            }
-        }
+        self.take_steps(8).await;
     }
 
-    /// Trims up to a snapshot, and replaces the snapshot.
-    async fn trim(&mut self) {
-        let (count, replaced) = (self.rng.random_range(1..self.live.len()), self.markers());
-        let target = |offset: usize| format!("{}?offset={offset:020}", self.name);
-        let [cut, tail] = [count, self.live.len()].map(|count| target(self.live[..count].concat().len()));
-        self.send("PUT", &format!("snapshot/{cut}"), &[], replaced.concat())
-            .await;
-        self.send("PUT", &format!("retention/{cut}"), &[], String::new()).await;
-        self.send("PUT", &format!("snapshot/{tail}"), &[], "state".into()).await;
-        self.deleted.extend(self.live.drain(..count).chain(replaced));
-    }
-
-    /// Deletes data that has survived an erasure.
+    /// Changes a stream that has survived an erasure.
     async fn age(&mut self) {
-        if self.fate == Fate::Forked || self.exists() && self.rng.random_bool(0.3) {
-            self.delete(&self.readable()).await;
-            self.fate = Fate::Deleted;
+        if self.fork.is_some() && self.rng.random_bool(0.7) {
+            self.send("DELETE", &self.fork_stream(), &[], String::new()).await;
+            self.fork = None;
+        }
+        self.take_steps(3).await;
+    }
+
+    async fn take_steps(&mut self, most: usize) {
+        for _ in 0..self.rng.random_range(0..=most) {
+            let (step, _) = *STEPS
+                .choose_weighted(&mut self.rng, |(_, weight)| *weight)
+                .expect("valid weights");
+            let earlier = self.steps.iter().filter(|taken| **taken == step).count();
+            match step {
+                _ if !self.exists => return,
+                Step::Append => self.append(earlier).await,
+                Step::Snapshot => self.replace_snapshot().await,
+                Step::Trim if self.live.is_empty() => continue,
+                Step::Trim => self.trim().await,
+                Step::Fork if earlier > 0 => continue,
+                Step::Fork => {
+                    let source = format!("/v1/{}", self.stream());
+                    self.send(
+                        "PUT",
+                        &self.fork_stream(),
+                        &[("Stream-Forked-From", &source)],
+                        String::new(),
+                    )
+                    .await;
+                    self.fork = Some(self.live.clone());
+                }
+                Step::Delete => {
+                    self.send("DELETE", &self.stream(), &[], String::new()).await;
+                    self.forget();
+                }
+                Step::Wait => {
+                    let time = Duration::from_millis(self.rng.random_range(0..3000));
+                    self.cluster.sleep(time).await;
+                }
+            }
+            self.steps.push(step);
         }
     }
 
-    async fn delete(&mut self, stream: &str) {
-        self.send("DELETE", stream, &[], String::new()).await;
-        self.forget();
+    async fn append(&mut self, seq: usize) {
+        let (markers, name, seq) = (self.markers(), self.name.clone(), seq.to_string());
+        let producer = [
+            ("Producer-Id", &*name),
+            ("Producer-Epoch", "0"),
+            ("Producer-Seq", &*seq),
+        ];
+        self.send("POST", &self.stream(), &producer, markers.concat()).await;
+        self.live.extend(markers);
+    }
+
+    /// Publishes a snapshot at a later offset, if there is one.
+    async fn replace_snapshot(&mut self) {
+        let later = self.snapshot.0 + 1..=self.trimmed + self.live.len();
+        if !later.is_empty() {
+            let (end, markers) = (self.rng.random_range(later), self.markers());
+            self.send("PUT", &self.at("snapshot", end), &[], markers.concat()).await;
+            let (_, replaced) = std::mem::replace(&mut self.snapshot, (end, markers));
+            self.deleted.extend(replaced);
+        }
+    }
+
+    /// Trims at most up to the snapshot.
+    async fn trim(&mut self) {
+        self.replace_snapshot().await;
+        let count = self.rng.random_range(1..=self.snapshot.0 - self.trimmed);
+        self.trimmed += count;
+        self.send("PUT", &self.at("retention", self.trimmed), &[], String::new())
+            .await;
+        self.deleted.extend(self.live.drain(..count));
     }
 
     fn forget(&mut self) {
+        self.exists = false;
         self.deleted.append(&mut self.live);
+        self.deleted.append(&mut self.snapshot.1);
         self.deleted.push(self.name.clone());
     }
 
-    fn exists(&self) -> bool {
-        !matches!(self.fate, Fate::Deleted | Fate::Expired)
-    }
-
-    /// The stream that serves the live data.
-    fn readable(&self) -> String {
-        format!(
-            "stream/{}{}",
-            self.name,
-            if self.fate == Fate::Forked { "-fork" } else { "" }
-        )
-    }
-
     async fn verify(&mut self) -> Result<(), Failure> {
-        if !self.exists() {
-            return Ok(());
+        if self.exists {
+            self.expect_data(self.stream(), self.live.concat()).await?;
         }
-        let (expected, mut read, mut offset) = (self.live.concat(), Vec::new(), "-1".to_owned());
+        if let Some(markers) = &self.fork {
+            self.expect_data(self.fork_stream(), markers.concat()).await?;
+        }
+        Ok(())
+    }
+
+    async fn expect_data(&mut self, stream: String, expected: String) -> Result<(), Failure> {
+        let (mut read, mut offset) = (Vec::new(), "-1".to_owned());
         loop {
             let response = self
-                .send(
-                    "GET",
-                    &format!("{}?offset={offset}", self.readable()),
-                    &[],
-                    String::new(),
-                )
+                .send("GET", &format!("{stream}?offset={offset}"), &[], String::new())
                 .await;
             read.extend_from_slice(response.body());
             let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
@@ -240,7 +282,11 @@ impl Subject {
                 _ => {
                     return Err((
                         SAFETY,
-                        format!("{} is {:?}, not {expected:?}", self.name, Bytes::from(read)),
+                        format!(
+                            "{stream} after {:?} is {:?}, not {expected:?}",
+                            self.steps,
+                            Bytes::from(read)
+                        ),
                     ));
                 }
             }

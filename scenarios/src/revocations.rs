@@ -1,18 +1,19 @@
-//! `revocation-enforced`: an operator revokes static tokens at random nodes, while their holders keep using them at all
-//! nodes. The rule files never change.
+//! `revocation-enforced`: two operators revoke random static tokens at random nodes, while their holders keep using
+//! them at all nodes. The rule files never change.
 //!
 //! After the response to a revocation, no request with that token succeeds on a node that has confirmed it. If only one
 //! node has not, a linearizable read also fails there from its next start on. In the end all nodes reject the token.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::{try_join_all, try_join3};
 use http::{Request, Response, StatusCode};
 use jepsen::transport::Transport;
 use jepsen::workload::RunState;
-use node::access::{NewToken, Right};
+use node::access::{Digest, NewToken, Right};
 use node::admin_api::TokenRevoked;
 use node::config::Config;
 use rand::RngExt;
@@ -23,7 +24,7 @@ use crate::ledger::Failure;
 use crate::transport::SimTransport;
 
 /// How many tokens can be revoked.
-const TOKENS: usize = 24;
+const TOKENS: usize = 48;
 
 const DEADLINE: Duration = Duration::from_secs(4);
 
@@ -70,13 +71,22 @@ struct Pending {
     incarnation: Option<u64>,
 }
 
+/// What the operators have done, by the number of each token.
+#[derive(Default)]
+struct Progress {
+    /// Whatever the outcome was.
+    requested: BTreeSet<usize>,
+    acknowledged: BTreeMap<usize, Vec<Pending>>,
+    /// The last one that was acknowledged.
+    latest: usize,
+}
+
 /// See the [module](self).
 pub(crate) struct Revocations {
     cluster: Cluster,
     transport: Arc<SimTransport>,
     state: RunState,
-    /// By token. Tokens are revoked in order, and the next one may be revoked without an acknowledgement.
-    acknowledged: Mutex<Vec<Vec<Pending>>>,
+    progress: Mutex<Progress>,
 }
 
 impl Revocations {
@@ -85,53 +95,58 @@ impl Revocations {
             cluster,
             transport,
             state,
-            acknowledged: Mutex::default(),
+            progress: Mutex::default(),
         }
     }
 
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let holders = (0..self.nodes()).map(|node| self.use_tokens(node));
-        try_join(self.revoke_tokens(), try_join_all(holders)).await?;
-        let revoked = self.acknowledged().len();
-        if revoked == 0 {
+        try_join3(self.revoke_tokens(0), self.revoke_tokens(1), try_join_all(holders)).await?;
+        let revoked: Vec<usize> = self.progress().acknowledged.keys().copied().collect();
+        if revoked.is_empty() {
             return Err(violation(0, "no revocation was acknowledged"));
         }
         for node in (0..self.nodes()).filter(|node| self.cluster.node(*node).is_some()) {
-            for number in 0..revoked {
+            for &number in &revoked {
                 self.expect_rejection(node, number).await?;
             }
         }
         Ok(())
     }
 
-    async fn revoke_tokens(&self) -> Result<(), Failure> {
-        let mut rng = self.cluster.random_stream("revocations");
-        while !self.state.is_stopped() && self.acknowledged().len() < TOKENS {
+    async fn revoke_tokens(&self, operator: usize) -> Result<(), Failure> {
+        let mut rng = self.cluster.random_stream(&format!("revocations of {operator}"));
+        while !self.state.is_stopped() {
             let (node, is_admin) = (rng.random_range(0..self.nodes()), rng.random_bool(0.1));
-            let name = if is_admin {
-                "operator".to_owned()
-            } else {
-                token(self.acknowledged().len())
+            let number = rng.random_range(0..TOKENS);
+            let name = match (is_admin, rng.random()) {
+                (true, true) => "operator".to_owned(),
+                (true, false) => Digest::of(access::OPERATOR).to_string(),
+                (false, true) => token(number),
+                (false, false) => Digest::of(&token(number)).to_string(),
             };
+            if !is_admin {
+                self.progress().requested.insert(number);
+            }
             let body = json!({ "name": name }).to_string();
             if let Some(response) = self
                 .call(node, access::OPERATOR, Request::post("/cluster/revoke-token"), body)
                 .await
             {
                 match (response.status().as_u16(), is_admin) {
-                    (200, false) => self.record(response.body()),
+                    (200, false) => self.record(number, response.body()),
                     (409, true) => {}
                     (status, _) => return Err(violation(node, &format!("the revocation of {name} got {status}"))),
                 }
             }
             self.cluster
-                .sleep(Duration::from_millis(rng.random_range(500..2000)))
+                .sleep(Duration::from_millis(rng.random_range(0..4000)))
                 .await;
         }
         Ok(())
     }
 
-    fn record(&self, body: &[u8]) {
+    fn record(&self, number: usize, body: &[u8]) {
         let revoked: TokenRevoked = serde_json::from_slice(body).expect("a revocation");
         let nodes = revoked.pending.iter().map(|id| id.0 as usize - 1);
         let pending = nodes
@@ -140,14 +155,16 @@ impl Revocations {
                 incarnation: self.incarnation(node),
             })
             .collect();
-        self.acknowledged().push(pending);
+        let mut progress = self.progress();
+        progress.acknowledged.insert(number, pending);
+        progress.latest = number;
     }
 
     async fn use_tokens(&self, node: usize) -> Result<(), Failure> {
         let mut rng = self.cluster.random_stream(&format!("revoked tokens at {node}"));
         while !self.state.is_stopped() {
             let number = match rng.random_bool(0.7) {
-                true => self.acknowledged().len().saturating_sub(1),
+                true => self.progress().latest,
                 false => rng.random_range(0..TOKENS),
             };
             let local = rng.random_bool(0.5);
@@ -159,7 +176,7 @@ impl Revocations {
                         &format!("{} is revoked, but was accepted (local: {local})", token(number)),
                     ));
                 }
-                Some(true) if number > self.acknowledged().len() => {
+                Some(true) if !self.progress().requested.contains(&number) => {
                     return Err(violation(
                         node,
                         &format!("{} is valid, but was rejected", token(number)),
@@ -177,7 +194,7 @@ impl Revocations {
 
     fn must_reject(&self, node: usize, number: usize, local: bool) -> bool {
         let now = self.incarnation(node);
-        match self.acknowledged().get(number).map(Vec::as_slice) {
+        match self.progress().acknowledged.get(&number).map(Vec::as_slice) {
             None => false,
             Some([only]) if only.node == node => !local && (only.incarnation.is_none() || only.incarnation != now),
             Some(pending) => pending.iter().all(|pending| pending.node != node),
@@ -236,7 +253,7 @@ impl Revocations {
         self.cluster.shape().nodes as usize
     }
 
-    fn acknowledged(&self) -> MutexGuard<'_, Vec<Vec<Pending>>> {
-        self.acknowledged.lock().expect("a panic ends the run")
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().expect("a panic ends the run")
     }
 }

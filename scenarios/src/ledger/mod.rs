@@ -19,6 +19,7 @@ use http::{Method, Request, Response, StatusCode};
 use jepsen::transport::Transport;
 use jepsen::workload::RunState;
 use node::stream::{StreamName, group_of};
+use rand::RngExt;
 use sim::cluster::Cluster;
 
 use crate::transport::SimTransport;
@@ -108,14 +109,12 @@ impl Ledger {
 
     /// Appends and reads until the run is stopped. Then every node must serve every stream.
     pub(crate) async fn run(mut self, state: RunState) -> Result<(), Failure> {
-        let mut turn = 0;
+        let mut rng = self.cluster.random_stream("ledger");
         while !state.is_stopped() {
-            let stream = turn % RECORD_LENS.len();
-            let node = turn / RECORD_LENS.len() % state.nodes;
-            self.append(node, stream).await;
-            self.read((node + 1) % state.nodes, stream).await?;
+            let stream = rng.random_range(0..RECORD_LENS.len());
+            self.append(rng.random_range(0..state.nodes), stream).await;
+            self.read(rng.random_range(0..state.nodes), stream).await?;
             self.cluster.sleep(PACE).await;
-            turn += 1;
         }
         // The cluster has not converged, which is reported.
         if self.cluster.unfinished_operation().is_some() {

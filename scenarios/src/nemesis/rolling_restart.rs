@@ -5,14 +5,16 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rand::Rng;
+use rand::seq::SliceRandom;
 use sim::fault::{Fault, Target};
 
 use super::{Injection, Nemesis, describe_range, range_ms, sample};
 
-/// Round after round over all nodes.
+/// Round after round over all nodes, each in a random order.
 #[derive(Clone, Debug)]
 pub struct RollingRestart {
-    nodes: u32,
+    /// The order of the current round.
+    nodes: Vec<u32>,
     /// Between the signal to stop and the restart: the node drains within this time.
     down: Range<Duration>,
     /// How long it runs before the next one is stopped.
@@ -20,7 +22,7 @@ pub struct RollingRestart {
     /// Whether the first round gives each node the index that an earlier version would have left.
     upgrades: bool,
     /// Restarts so far.
-    restarts: u32,
+    restarts: usize,
     /// What is left of the present restart.
     steps: VecDeque<Injection>,
 }
@@ -30,7 +32,7 @@ impl RollingRestart {
     #[must_use]
     pub fn of(nodes: u32) -> Self {
         Self {
-            nodes,
+            nodes: (1..=nodes).collect(),
             down: range_ms(1000..3500),
             up: range_ms(300..2500),
             upgrades: false,
@@ -49,13 +51,17 @@ impl RollingRestart {
 impl Nemesis for RollingRestart {
     fn next(&mut self, rng: &mut dyn Rng) -> Option<Injection> {
         if self.steps.is_empty() {
-            let target = || Target::node(self.restarts % self.nodes + 1);
+            let turn = self.restarts % self.nodes.len();
+            if turn == 0 {
+                self.nodes.shuffle(rng);
+            }
+            let target = || Target::node(self.nodes[turn]);
             let mut then = |after, fault| {
                 let after = sample(rng, after);
                 self.steps.push_back(Injection { after, fault });
             };
             then(&self.up, Fault::Stop(target()));
-            if self.upgrades && self.restarts < self.nodes {
+            if self.upgrades && self.restarts < self.nodes.len() {
                 then(&self.down, Fault::OldIndex(target()));
             }
             then(&self.down, Fault::Restart(target()));
@@ -73,24 +79,33 @@ impl Nemesis for RollingRestart {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use net::rng::RngSource;
 
-    fn first_five(mut nemesis: RollingRestart) -> Vec<String> {
+    fn first(count: usize, mut nemesis: RollingRestart) -> Vec<String> {
         let mut rng = RngSource::from_seed(1).stream("test");
-        let injections = (0..5).filter_map(|_| nemesis.next(&mut rng));
+        let injections = (0..count).filter_map(|_| nemesis.next(&mut rng));
         injections.map(|injection| injection.fault.to_string()).collect()
     }
 
     #[test]
     fn nodes_are_stopped_and_restarted_in_turn() {
-        let words = first_five(RollingRestart::of(2));
-        assert_eq!(words, ["stop n1", "restart n1", "stop n2", "restart n2", "stop n1"]);
+        let words = first(40, RollingRestart::of(2));
+        let rounds: BTreeSet<String> = words.chunks(4).map(|round| round.join(", ")).collect();
+        assert_eq!(
+            Vec::from_iter(rounds),
+            [
+                "stop n1, restart n1, stop n2, restart n2",
+                "stop n2, restart n2, stop n1, restart n1"
+            ]
+        );
     }
 
     #[test]
     fn the_first_round_of_an_upgrade_sets_indexes_back() {
-        let words = first_five(RollingRestart::of(1).upgrading());
+        let words = first(5, RollingRestart::of(1).upgrading());
         assert_eq!(
             words,
             ["stop n1", "old-index n1", "restart n1", "stop n1", "restart n1"]

@@ -37,9 +37,6 @@ const READS: [&str; 4] = [
     "GET /v1/follow?offset=now&prefix=feed/log",
 ];
 
-/// Each ending with each read.
-pub(super) const COMBINATIONS: usize = ENDINGS.len() * READS.len();
-
 /// The rule for the reader's token.
 fn token_rule(right: Right, expires_ms: Option<u64>) -> String {
     let token = NewToken {
@@ -53,23 +50,23 @@ fn token_rule(right: Right, expires_ms: Option<u64>) -> String {
 }
 
 impl Tenants {
-    /// Each call checks the next combination of live mode and ending.
+    /// Checks a random combination of live mode and ending.
     pub(super) async fn check_live_read(&mut self) -> CheckResult {
-        self.live_reads += 1;
-        let ending = match ENDINGS[self.live_reads / READS.len() % ENDINGS.len()] {
+        let line = self.one_of(READS);
+        let ending = match self.one_of(ENDINGS) {
             Ending::Expiry if !self.has_true_clock() => Ending::Revocation,
             ending => ending,
         };
-        let marker = format!("marker-{}.", self.live_reads);
+        let marker = self.new_name("marker");
         self.succeed(&format!("PUT {STREAM}"), &[], "").await?;
         let now_ms = EPOCH_MS + self.transport.now_ns() / 1_000_000;
         let expires_ms = (ending == Ending::Expiry).then_some(now_ms + AUTHORIZED_MS);
         self.reload_rules(&token_rule(Right::Read, expires_ms))?;
         let mut received = String::new();
         let read = async {
-            match READS[self.live_reads % READS.len()] {
-                line if line.ends_with("long-poll") => self.long_poll(line, &mut received).await,
-                line => self.read_events(line, &mut received).await,
+            match line.ends_with("long-poll") {
+                true => self.long_poll(line, &mut received).await,
+                false => self.read_events(line, &mut received).await,
             }
         };
         let (read, appended) = join(read, self.end_and_append(ending, &marker)).await;

@@ -28,6 +28,7 @@ use jepsen::workload::RunState;
 use net::rng::RngStream;
 use node::access::Rules;
 use rand::RngExt;
+use rand::seq::SliceRandom;
 use sim::cluster::{Cluster, Exemption, access::USER};
 
 pub(crate) use rules::{are_configured, configure};
@@ -102,8 +103,6 @@ pub(crate) struct Tenants {
     names: usize,
     /// The node of the current check.
     node: usize,
-    /// How many live reads were checked.
-    live_reads: usize,
     /// How many of the producer's appends to `metered/log` were acknowledged.
     acknowledged: u64,
     /// The ids of the subscriptions that checks may have created, and have not deleted.
@@ -164,7 +163,6 @@ impl Tenants {
         let mut rng = cluster.random_stream("tenants");
         Self {
             node: rng.random_range(0..cluster.shape().nodes as usize),
-            live_reads: rng.random_range(0..live_reads::COMBINATIONS),
             cluster,
             transport,
             rng,
@@ -175,10 +173,12 @@ impl Tenants {
         }
     }
 
-    /// Runs the checks on one node after the other until the run is stopped. Then each must be conclusive.
+    /// Runs the checks in random order on random nodes until the run is stopped. Then each must be conclusive.
     pub(crate) async fn run(mut self, state: RunState) -> Result<(), Failure> {
+        let mut checks = Check::ALL;
         while !state.is_stopped() {
-            for check in Check::ALL.into_iter().take_while(|_| !state.is_stopped()) {
+            checks.shuffle(&mut self.rng);
+            for check in checks.into_iter().take_while(|_| !state.is_stopped()) {
                 self.choose_next_node();
                 match self.check(check).await {
                     Ok(()) => {}
@@ -190,7 +190,7 @@ impl Tenants {
         }
         // A timeout now fails the run, and over slow links the creation of a subscription takes about two seconds.
         self.deadline = DEADLINE * 2;
-        for check in Check::ALL {
+        for check in checks {
             self.check_conclusively(check).await?;
         }
         Ok(())

@@ -7,23 +7,19 @@ use http::{Response, StatusCode};
 use jepsen::transport::Transport;
 use node::access::{NewToken, Right};
 use rand::RngExt;
+use rand::seq::SliceRandom;
 use sim::cluster::access::USER;
 
 use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, request, retry_after, rules};
-
-/// An idle account allows a burst of half a second.
-const REQUESTS_PER_SECOND: usize = 6;
-const BYTES_PER_SECOND: usize = 1000;
-const READERS: usize = 2;
 
 /// The documented accuracy of a rate.
 const TOLERANCE: f64 = 1.1;
 
 #[derive(Clone, Copy)]
 enum Limit {
-    Requests,
-    Bytes,
-    Readers,
+    Requests(usize),
+    Bytes(usize),
+    Readers(usize),
 }
 
 fn is_limited(response: &Response<Bytes>) -> bool {
@@ -32,7 +28,13 @@ fn is_limited(response: &Response<Bytes>) -> bool {
 
 impl Tenants {
     pub(super) async fn check_rate_limits(&mut self) -> CheckResult {
-        for limit in [Limit::Bytes, Limit::Readers, Limit::Requests] {
+        let mut limits = [
+            Limit::Bytes(self.rng.random_range(100..=1000)),
+            Limit::Readers(self.rng.random_range(1..=3)),
+            Limit::Requests(self.rng.random_range(1..=8)),
+        ];
+        limits.shuffle(&mut self.rng);
+        for limit in limits {
             let name = self.new_name("limited");
             let entry = NewToken {
                 name: &name,
@@ -46,16 +48,16 @@ impl Tenants {
                 false => (USER, format!("[[bucket]]\nname = {name:?}\n")),
             };
             let setting = match limit {
-                Limit::Requests => format!("requests_per_second = {REQUESTS_PER_SECOND}\n"),
-                Limit::Bytes => format!("bytes_per_second = \"{BYTES_PER_SECOND}B\"\n"),
-                Limit::Readers => format!("readers = {READERS}\n"),
+                Limit::Requests(limit) => format!("requests_per_second = {limit}\n"),
+                Limit::Bytes(limit) => format!("bytes_per_second = \"{limit}B\"\n"),
+                Limit::Readers(limit) => format!("readers = {limit}\n"),
             };
             let installed = self.install_rules(&rules::with_clients(&(table + &setting)))?;
             let path = format!("/v1/stream/{name}/log");
             let checked = match limit {
-                Limit::Requests => self.exceed_requests(token, &path).await,
-                Limit::Bytes => self.exceed_bytes(token, &path).await,
-                Limit::Readers => self.exceed_readers(token, &path).await,
+                Limit::Requests(limit) => self.exceed_requests(token, &path, limit).await,
+                Limit::Bytes(limit) => self.exceed_bytes(token, &path, limit).await,
+                Limit::Readers(limit) => self.exceed_readers(token, &path, limit).await,
             };
             self.unless_restarted(&installed, checked)?;
         }
@@ -72,21 +74,22 @@ impl Tenants {
         Duration::from_nanos(self.transport.now_ns() - began_ns).as_secs_f64()
     }
 
-    async fn exceed_requests(&self, token: &str, path: &str) -> CheckResult {
-        let (began_ns, burst) = (self.transport.now_ns(), REQUESTS_PER_SECOND / 2);
-        for admitted in 0..REQUESTS_PER_SECOND * 2 {
+    async fn exceed_requests(&self, token: &str, path: &str, limit: usize) -> CheckResult {
+        // An idle account allows a burst of half a second, and at least one request.
+        let (began_ns, burst) = (self.transport.now_ns(), (limit as f64 / 2.0).max(1.0));
+        for admitted in 0..limit * 2 {
             let response = self.probe(token, path).await?;
             let seconds = self.seconds_since(began_ns);
             if !is_limited(&response) {
-                if (admitted + 1) as f64 > burst as f64 + seconds * REQUESTS_PER_SECOND as f64 * TOLERANCE {
+                if (admitted + 1) as f64 > burst + seconds * limit as f64 * TOLERANCE {
                     return Err(CheckError::Violation(format!(
-                        "{} requests were admitted in {seconds:.3} s, at a limit of {REQUESTS_PER_SECOND} a second",
+                        "{} requests were admitted in {seconds:.3} s, at a limit of {limit} a second",
                         admitted + 1
                     )));
                 }
                 continue;
             }
-            if admitted < burst {
+            if admitted < burst as usize {
                 return Err(CheckError::Violation(format!(
                     "request {admitted} of a burst got {}",
                     describe(&response)
@@ -103,10 +106,10 @@ impl Tenants {
         Ok(())
     }
 
-    async fn exceed_bytes(&self, token: &str, path: &str) -> CheckResult {
+    async fn exceed_bytes(&self, token: &str, path: &str, limit: usize) -> CheckResult {
         const SECONDS: usize = 4;
         let began_ns = self.transport.now_ns();
-        let body = "x".repeat(BYTES_PER_SECOND * (SECONDS + 1));
+        let body = "x".repeat(limit * (SECONDS + 1));
         let created = self.call(request(token, &format!("PUT {path}"), &[], &body)).await?;
         if !created.status().is_success() {
             return Err(CheckError::Violation(format!(
@@ -119,13 +122,13 @@ impl Tenants {
             return Ok(());
         }
         Err(CheckError::Violation(format!(
-            "a request got {} just after {} bytes, at a limit of {BYTES_PER_SECOND} a second",
+            "a request got {} just after {} bytes, at a limit of {limit} a second",
             response.status(),
             body.len()
         )))
     }
 
-    async fn exceed_readers(&self, token: &str, path: &str) -> CheckResult {
+    async fn exceed_readers(&self, token: &str, path: &str, limit: usize) -> CheckResult {
         self.succeed(&format!("PUT {path}"), &[], "").await?;
         let mut readers = Vec::new();
         loop {
@@ -133,11 +136,11 @@ impl Tenants {
             let reader = self.transport.open(self.node, read, DEADLINE).await;
             let reader = reader.map_err(|error| CheckError::Inconclusive(error.why))?;
             let outcome = format!(
-                "live reader {} got {}, at a limit of {READERS}",
+                "live reader {} got {}, at a limit of {limit}",
                 readers.len() + 1,
                 reader.status()
             );
-            match (reader.status(), readers.len() < READERS) {
+            match (reader.status(), readers.len() < limit) {
                 (StatusCode::OK, true) => readers.push(reader),
                 (StatusCode::TOO_MANY_REQUESTS, false) => return Ok(()),
                 (StatusCode::TOO_MANY_REQUESTS, true) => return Err(CheckError::Violation(outcome)),

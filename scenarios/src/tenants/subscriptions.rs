@@ -1,8 +1,11 @@
-//! A worker with a quota of one subscription and one link, whose token is replaced and revoked while it holds a lease.
+//! A worker with a small quota of subscriptions and links, whose token is replaced and revoked while it holds a lease.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
 use node::access::{NewToken, Right};
+use rand::RngExt;
 use serde_json::{Value, json};
 use sim::cluster::access::USER;
 
@@ -13,11 +16,14 @@ const FRESH_TOKEN: &str = "of the worker, renewed";
 const WAKE_STREAM: &str = "feed/wakes";
 const JSON: (&str, &str) = ("content-type", "application/json");
 
+/// How many requests a check of the quota sends.
+const QUOTA_REQUESTS: usize = 8;
+
 /// How often a worker claims before a check gives up.
 const CLAIMS_MAX: usize = 20;
 
 /// The rules with the worker's token, for subscriptions whose ids begin with `prefix`.
-fn rules_with_worker(prefix: &str, token: &str) -> String {
+fn rules_with_worker(prefix: &str, token: &str, [subscriptions, links]: [usize; 2]) -> String {
     let token = NewToken {
         name: "worker",
         token,
@@ -25,7 +31,7 @@ fn rules_with_worker(prefix: &str, token: &str) -> String {
         on: &[format!("__ds/{prefix}"), "feed/".to_owned()],
         expires_ms: None,
     };
-    rules::with_clients(&(token.to_toml() + "subscriptions = 1\nlinks = 1\n"))
+    rules::with_clients(&(token.to_toml() + &format!("subscriptions = {subscriptions}\nlinks = {links}\n")))
 }
 
 /// A request with a JSON body to a route below the subscriptions.
@@ -51,30 +57,42 @@ fn pull_wake(stream: &str) -> Value {
 }
 
 impl Tenants {
-    /// `quota-accuracy`: a second subscription and a second link are rejected, and what exists can be confirmed.
+    /// `quota-accuracy`: subscriptions and links are accepted exactly if they fit, and what exists can be confirmed.
     pub(super) async fn check_subscription_quota(&mut self) -> CheckResult {
-        let id = self.new_subscription_id().await?;
-        let second = format!("{id}-second");
-        self.subscriptions.push(second.clone());
-        let installed = self.install_rules(&rules_with_worker(&id, TOKEN))?;
-        let link = |stream: &str| json!({ "streams": [stream] });
-        let without_links =
-            json!({ "type": "pull-wake", "wake_stream": WAKE_STREAM, "pattern": format!("feed/{id}/*") });
-        let checked = async {
-            for (method, route, body, statuses) in [
-                ("PUT", id.clone(), pull_wake("feed/a"), &[200, 201][..]),
-                ("PUT", second, without_links, &[429]),
-                ("PUT", id.clone(), pull_wake("feed/a"), &[200]),
-                ("POST", format!("{id}/streams"), link("feed/b"), &[429]),
-                ("POST", format!("{id}/streams"), link("feed/a"), &[204]),
-            ] {
-                self.expect(to_subscription(TOKEN, method, &route, &body), statuses)
-                    .await?;
-            }
-            Ok(())
-        };
-        self.unless_restarted(&installed, checked.await)?;
+        let prefix = self.new_subscription_id().await?;
+        let quota = [self.one_of([1, 2, 3]), self.one_of([1, 2, 3])];
+        let installed = self.install_rules(&rules_with_worker(&prefix, TOKEN, quota))?;
+        let checked = self.fill_subscription_quota(&prefix, quota).await;
+        self.unless_restarted(&installed, checked)?;
         self.delete_subscriptions().await
+    }
+
+    async fn fill_subscription_quota(&mut self, prefix: &str, [subscriptions, links]: [usize; 2]) -> CheckResult {
+        // The first stream of each subscription is the one that it was created with.
+        let mut linked: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for _ in 0..QUOTA_REQUESTS {
+            let id = format!("{prefix}{}", self.one_of(["", "-a", "-b"]));
+            let stream = self.one_of(["feed/a", "feed/b", "feed/c"]);
+            if !self.subscriptions.contains(&id) {
+                self.subscriptions.push(id.clone());
+            }
+            let put = |stream| to_subscription(TOKEN, "PUT", &id, &pull_wake(stream));
+            let link = to_subscription(TOKEN, "POST", &format!("{id}/streams"), &json!({ "streams": [stream] }));
+            let has_room = linked.values().map(Vec::len).sum::<usize>() < links;
+            let (request, statuses, adds): (_, &[u16], _) = match linked.get(&id) {
+                None if has_room && linked.len() < subscriptions => (put(stream), &[200, 201], true),
+                None => (put(stream), &[429], false),
+                Some(streams) if self.rng.random_bool(0.2) => (put(streams[0]), &[200], false),
+                Some(streams) if streams.contains(&stream) => (link, &[204], false),
+                Some(_) if has_room => (link, &[204], true),
+                Some(_) => (link, &[429], false),
+            };
+            self.expect(request, statuses).await?;
+            if adds {
+                linked.entry(id).or_default().push(stream);
+            }
+        }
+        Ok(())
     }
 
     /// `permissions-enforced`: a revoked worker cannot acknowledge, and the next one gets its data at once.
@@ -87,13 +105,13 @@ impl Tenants {
             .await?;
         self.succeed(&format!("PUT /v1/stream/{stream}"), &[], "a job").await?;
 
-        let installed = self.install_rules(&rules_with_worker(&id, TOKEN))?;
+        let installed = self.install_rules(&rules_with_worker(&id, TOKEN, [1, 1]))?;
         let claimed = self.claim(TOKEN, &id).await;
         let wake = self.unless_restarted(&installed, claimed)?;
         // Without attempt numbers, the cluster does not support `access_token`.
         let renews = wake["streams"][0]["attempt"].is_u64();
         if renews {
-            let installed = self.install_rules(&rules_with_worker(&id, FRESH_TOKEN))?;
+            let installed = self.install_rules(&rules_with_worker(&id, FRESH_TOKEN, [1, 1]))?;
             let renewed = self.renew(&id, &wake).await;
             self.unless_restarted(&installed, renewed)?;
         }

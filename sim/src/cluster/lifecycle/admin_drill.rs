@@ -383,12 +383,13 @@ impl Cluster {
         (0..self.0.shape.groups).filter(lacks_it).collect()
     }
 
-    /// A voter becomes the leader of group 0, and is then asked to give up its leadership.
+    /// A voter becomes the leader of a random group, and is then asked to give up its leadership.
     async fn drill_transfer(&self, id: u32) -> Checked {
-        let voters = self.voters();
+        let group = self.any_of(0..self.0.shape.groups).expect("there is a group");
+        let voters = self.voters_of(group);
         let id = voters[id as usize % voters.len()];
-        let (group, node) = (GroupId(0), NodeId(id.into()));
-        let leads = || self.leaders()[0] == Some(id);
+        let (group, node) = (GroupId(group), NodeId(id.into()));
+        let leads = || self.leaders()[group.0 as usize] == Some(id);
         let mut has_led = leads();
         let number = self.start_operation(&AdminRequest::Transfer { group, node }).await?;
         self.complete(number, || has_led |= leads()).await?;

@@ -44,7 +44,9 @@ impl Cluster {
         require(members.len() > 1, "the cluster has only one node")?;
         let mut id = self.member_for(&target);
         if self.voters() == [id] {
-            id = members.iter().copied().find(|other| *other != id).unwrap_or(id);
+            id = self
+                .any_of(members.iter().copied().filter(|other| *other != id))
+                .unwrap_or(id);
         }
         if members.len() <= VOTERS {
             self.scrub().await;

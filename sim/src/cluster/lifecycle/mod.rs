@@ -59,6 +59,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rand::RngExt;
+use rand::seq::IteratorRandom;
 
 use super::fault::{Fault, Target};
 use super::replicas::machine_of;
@@ -321,6 +322,12 @@ impl Cluster {
     /// The deployed machine that a resolved target stands for now.
     fn member_for(&self, target: &Target) -> u32 {
         self.or_deployed(target.ids().first().copied().unwrap_or(1))
+    }
+
+    /// A random one of these nodes or groups. It does not change the targets of later faults.
+    fn any_of(&self, ids: impl IntoIterator<Item = u32>) -> Option<u32> {
+        let mut rng = self.random_stream(&format!("operator at {}", self.engine().now_ns()));
+        ids.into_iter().choose(&mut rng)
     }
 
     fn chance(&self, probability: f64) -> bool {

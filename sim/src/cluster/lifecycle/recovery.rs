@@ -130,7 +130,7 @@ impl Cluster {
         require(self.voters().len() > 1, "there is only one voter")?;
         let mut survivor = self.member_for(&target);
         if self.role_of(survivor) == NodeRole::Edge {
-            survivor = self.voters()[0];
+            survivor = self.any_of(self.voters()).expect("there are several voters");
         }
         let config = self.config(survivor);
         if self.chance(0.2) {
@@ -220,7 +220,7 @@ impl Cluster {
             }
         }
         if !self.is_spread() && self.voters().len() >= VOTERS && self.chance(0.4) {
-            survivors.extend(self.voters().into_iter().find(|id| *id != survivor));
+            survivors.extend(self.any_of(self.voters().into_iter().filter(|id| *id != survivor)));
         }
         survivors.remove(&survivor);
         survivors
