@@ -139,7 +139,8 @@ impl Liveness {
     }
 
     fn check_deadlines(&self, history: &History) -> Verdict {
-        let has_timed_out = |event: &&Event| matches!(&event.ending, Ending::Unknown(why) if *why == CallErrorKind::Deadline.to_string());
+        let timeout = CallErrorKind::Deadline.to_string();
+        let has_timed_out = |event: &&Event| matches!(&event.ending, Ending::Unknown(why) if why.starts_with(&timeout));
         let Some(event) = history
             .events
             .iter()
