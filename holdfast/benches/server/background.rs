@@ -60,7 +60,7 @@ pub(crate) async fn tiering(streams: usize) {
     let folder = tempfile::tempdir().expect("a directory");
     let settings = cold::sections(
         &format!("http://{}", sink::serve().await),
-        "",
+        "tiering",
         "hot_age = '20s'\nevery = '1s'\n",
     );
     let live = Live::new(processes::start(folder.path(), "data", 1, &settings)).await;

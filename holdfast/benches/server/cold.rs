@@ -14,8 +14,10 @@ use http_body_util::Full;
 use net::serve::Client;
 use serde_json::{Value, json};
 
+use crate::cpu_timer::CpuTimer;
 use crate::load::Load;
 use crate::moto::Moto;
+use crate::paired::{cost_ratio, report_ratio};
 use crate::processes::{Usage, cpu_us, cpu_us_of, start};
 use crate::{KIB, answer, report, sink, write_large};
 
@@ -207,6 +209,22 @@ pub(crate) async fn flush(bench: &str, nodes: usize, load: &Load) {
         })
     });
     report(bench, &summaries.join(" · "), figures.collect());
+}
+
+/// The CPU time to append, tier and back up `mib` MiB of random bytes, relative to a log format without compression.
+pub(crate) async fn incompressible(mib: usize) {
+    let folder = tempfile::tempdir().expect("a directory");
+    let endpoint = format!("http://{}", sink::serve().await);
+    let [compressing, plain] = [("compressing", ""), ("plain", "[raft]\nlog_format = 10\n")]
+        .map(|(name, raft)| start(folder.path(), name, 1, &(sections(&endpoint, name, SOON) + raft)));
+    let cost = async |servers: &Vec<Server>| {
+        let timer = CpuTimer::start(servers);
+        write_large(&servers[0].authority, "random", mib, 64 * KIB).await;
+        moved(&servers[0]).await;
+        timer.elapsed_us() as f64
+    };
+    let ratio = cost_ratio(9, &compressing, &plain, cost).await;
+    report_ratio("incompressible", "CPU relative to log format 10", ratio);
 }
 
 async fn traffic(server: &Server) -> Value {

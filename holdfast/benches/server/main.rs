@@ -47,6 +47,7 @@ mod subscriber;
 mod subscriptions;
 mod tokens;
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
@@ -105,6 +106,7 @@ const ALL: &[&str] = &[
     "flush",
     "flush-three",
     "flush-hot-three",
+    "incompressible",
     "cold-catch-up",
     "puts",
     "restore",
@@ -158,6 +160,7 @@ fn main() {
                 "flush" => cold::flush(name, 1, &spread).await,
                 "flush-three" => cold::flush(name, 3, &spread).await,
                 "flush-hot-three" => cold::flush(name, 3, &hot).await,
+                "incompressible" => cold::incompressible(128).await,
                 "cold-catch-up" => cold::catch_up(256).await,
                 "puts" => cold::puts(10_000, 1024).await,
                 _ => cold::restore(100_000, 10_737).await,
@@ -388,7 +391,7 @@ async fn read_again_and_again(name: &str, server: &Server, mib: usize) {
     );
 }
 
-/// Creates a stream of `mib` MiB, in appends of `append_bytes`.
+/// Creates a stream of `mib` MiB of random bytes, in appends of `append_bytes`.
 async fn write_large(authority: &str, name: &str, mib: usize, append_bytes: usize) {
     let client = Client::default();
     let url = format!("http://{authority}/v1/stream/{name}");
@@ -402,9 +405,19 @@ async fn write_large(authority: &str, name: &str, mib: usize, append_bytes: usiz
         }
     };
     call(Request::put(&url), Bytes::new()).await;
-    let piece = Bytes::from(vec![b'x'; append_bytes]);
-    for _ in 0..mib * KIB * KIB / append_bytes {
-        call(Request::post(&url), piece.clone()).await;
+    // At least as long as a zstd frame, so that no frame has a repetition.
+    let word = |number: usize| {
+        BuildHasherDefault::<DefaultHasher>::new()
+            .hash_one(number)
+            .to_le_bytes()
+    };
+    let random: Bytes = (0..append_bytes.max(KIB * KIB) / 8).flat_map(word).collect();
+    for piece in random
+        .chunks_exact(append_bytes)
+        .cycle()
+        .take(mib * KIB * KIB / append_bytes)
+    {
+        call(Request::post(&url), random.slice_ref(piece)).await;
     }
 }
 
