@@ -102,12 +102,16 @@ impl Backlog {
         if age >= cold.hot_age || disks.any(|disk| disk.bytes_written() >= cold.hot_group) {
             return;
         }
+        // A node that rebuilds its tier accounting, as after an upgrade, treats all data as old.
+        if cluster.injected_faults().iter().any(|(_, fault)| !fault.is_repair()) {
+            return;
+        }
         for last in self.logs.iter().filter_map(|log| LastByte::of(cluster, log)) {
             let len = last.offset.0 + 1;
             let is_small = len <= cold.hot_stream && !(1..=len).contains(&cold.reference);
             if is_small && last.is_start_tiered(cluster) {
                 let because = format!("a stream of {len} bytes was tiered within {age:?}, below every limit");
-                auditor.report("tiering-thresholds", because, age, Excuse::AnyFault);
+                auditor.report("tiering-thresholds", because, age, Excuse::Never);
             }
         }
     }

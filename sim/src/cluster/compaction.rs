@@ -1,16 +1,16 @@
 //! Observation of journal compaction: which chunks a node has relocated, and which segments remain on its disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::FutureExt;
 use node::Node;
 use node::ids::GroupId;
-use storage::journal::RecordKind;
 use storage::journal::inspect::{Detail, Ends, Segment, inspect};
+use storage::journal::{Journal, RecordKind, Scanned};
 
-use super::Cluster;
 use super::chunks::{ChunkId, Contents};
 use super::machine::Machine;
+use super::{Cluster, Exemption};
 use crate::invariant::Violation;
 use crate::invariant::compaction_thresholds::{check_copied, is_sparse};
 
@@ -54,21 +54,43 @@ impl Cluster {
             let report = inspect(disk, "journal", Detail::Segments).now_or_never();
             let report = report.expect("a snapshot of a disk has no latency");
             let segments = report.expect("a snapshot of a disk has no faults").segments;
-            let is_pinned = |segment| has_log_entries(&node, segment) || may_be_resumed(segment, &segments);
             let mut live = BTreeMap::<u64, Vec<u64>>::new();
             for (_, chunk) in Contents::of(&machine.index.rows()).chunks {
                 if let Some(at) = chunk.location.in_journal() {
                     live.entry(at.segment).or_default().push(chunk.len.into());
                 }
             }
-            let mut unpinned = segments.iter().filter(|it| it.ends == Ends::Sealed && !is_pinned(*it));
+            let mut unpinned = segments
+                .iter()
+                .filter(|it| it.ends == Ends::Sealed && !has_log_entries(&node, it));
             unpinned.find_map(|&Segment { id, end, .. }| {
                 let chunks = live.remove(&id).unwrap_or_default();
                 let live: u64 = chunks.iter().sum();
-                is_sparse(end, self.0.shape.groups, &chunks)
+                (is_sparse(end, self.0.shape.groups, &chunks) && !self.may_resume_from(machine, id))
                     .then(|| format!("n{} keeps segment {id}, with {live} of {end} bytes live", machine.id))
             })
         })
+    }
+
+    /// Whether a segment may have data of an interrupted Raft snapshot, which is kept until the group's next entry.
+    fn may_resume_from(&self, machine: &Machine, segment: u64) -> bool {
+        let (mut in_segment, mut unfinished) = (BTreeSet::new(), BTreeSet::new());
+        let mut visit = |scanned: Scanned| {
+            let Scanned::Record(record) = scanned else { return };
+            if record.kind == RecordKind::Entry {
+                unfinished.remove(&record.group);
+            }
+            // The term of such a record is the incarnation of its stream, or 0 for a local copy.
+            if record.kind == RecordKind::Hot && record.term != 0 {
+                unfinished.insert(record.group);
+                in_segment.extend((record.location.position.segment == segment).then_some(record.group));
+            }
+        };
+        let disk = machine.disk.durable_snapshot(&self.engine().rng()).mount();
+        let options = self.journal_options(machine).expect("a running node has a journal");
+        let replayed = Journal::replay_for_repair(&disk, "journal", &options, &mut visit).now_or_never();
+        let is_corrupt = replayed.expect("a snapshot of a disk has no latency").is_err();
+        self.exempt_if(is_corrupt, Exemption::CorruptJournal) || !in_segment.is_disjoint(&unfinished)
     }
 }
 
@@ -78,18 +100,4 @@ fn has_log_entries(node: &Node, segment: &Segment) -> bool {
         let purged = || node.groups().status_of(GroupId(*group)).purged.map(|entry| entry.index);
         records.entries.is_some_and(|(_, last)| Some(last) > purged())
     })
-}
-
-/// Whether a segment may have data of an interrupted Raft snapshot, which is kept until the next entry of its group.
-fn may_be_resumed(segment: &Segment, journal: &[Segment]) -> bool {
-    let has_copies = |segment: &Segment| segment.kinds.contains_key(&RecordKind::Hot);
-    let ends_with_copies = |group: &u32| {
-        let has_data = |it: &&Segment| {
-            it.groups
-                .get(group)
-                .is_some_and(|of| has_copies(it) || of.entries.is_some())
-        };
-        journal.iter().rfind(has_data).is_some_and(has_copies)
-    };
-    has_copies(segment) && segment.groups.keys().any(ends_with_copies)
 }

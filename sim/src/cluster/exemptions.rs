@@ -35,7 +35,7 @@ macro_rules! exemptions {
 
 exemptions! {
     CorruptJournal "corrupt-journal"
-        "The durability check cannot replay a journal with an unrepaired record, and assumes that it has its entries.",
+        "A check cannot replay a journal with an unrepaired record, and assumes that it has its entries.",
     CorruptReplica "corrupt-replica"
         "A replica whose disk was corrupted or lost is not checked until it has been replaced.",
     CorruptNodeRemoved "corrupt-node-removed"

@@ -22,7 +22,7 @@ const CORRUPT_COPIES: u32 = 3;
 type Totals = BTreeMap<(u64, u32), (u64, u64)>;
 
 impl Cluster {
-    fn journal_options(&self, machine: &Machine) -> Option<Options> {
+    pub(in crate::cluster) fn journal_options(&self, machine: &Machine) -> Option<Options> {
         Some(Options {
             identity: machine.state().identity?,
             segment_bytes: self.0.shape.config.journal.segment,
