@@ -24,7 +24,7 @@ const REPLAY_MESSAGES: u64 = 100_000;
 
 const TOKEN_STREAMS: usize = 1000;
 /// Per stream and round.
-const TOKENS: u64 = 10;
+const TOKENS: u64 = 5;
 
 /// The default of `cold.hot_stream`, and a time longer than that of `cold.every`.
 const HOT_STREAM_MIB: usize = 64;
