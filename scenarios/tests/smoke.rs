@@ -25,12 +25,12 @@ const SEEDS_AFTER: u64 = 40;
 /// Rare events that a few seeds of every scenario don't show, and where they were seen: a scenario and a seed.
 const SEEN: [(&str, &str, u64); 8] = [
     ("bucket deletion finished by another node", "bucket-deletion-race", 149),
-    ("failed fork released its source", "forks-under-partitions", 125),
+    ("failed fork released its source", "forks-under-partitions", 138),
     ("drain timed out", "tiering", 104),
     ("incomplete snapshot discarded", "snapshot-catch-up", 124),
     ("snapshot restarted", "snapshot-catch-up", 150),
-    ("upload of a stream snapshot abandoned", "snapshot-trim-race", 102),
-    ("disk damage found", "disk-corruption", 103),
+    ("upload of a stream snapshot abandoned", "snapshot-trim-race", 105),
+    ("disk damage found", "disk-corruption", 117),
     ("index of an earlier version migrated", "rolling-upgrade", 102),
 ];
 
