@@ -6,6 +6,7 @@ mod corpus;
 mod crash_points;
 mod damage;
 #[cfg(feature = "slow-tests")]
+mod deadlines;
 mod determinism;
 mod directed;
 mod elections;

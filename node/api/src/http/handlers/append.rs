@@ -49,6 +49,7 @@ where
         incarnation: conditions::incarnation(cx, head).await?,
     };
     let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
+    cx.start_deadline();
     if is_keep_alive {
         return Box::pin(post.keep_alive(stream, &body)).await;
     }
@@ -84,6 +85,7 @@ where
         conditions::require_upgrade(cx).await?;
     }
     let (body, _held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
+    cx.start_deadline();
     let append = request::typed(append, &head.headers, body.len())?;
     match post.append_in_any_mode(&stream, &append, &body).await {
         Err(error) if error.code == "stream_not_found" => {}

@@ -1,6 +1,12 @@
 //! The state that all handlers share.
 
-use std::{ops::Deref, sync::Arc};
+use std::{
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use http::{HeaderValue, header, request::Parts};
 use net::{
@@ -37,6 +43,8 @@ pub(in crate::http) struct Context {
     pub(in crate::http) shared: Arc<Shared>,
     pub(in crate::http) client: ClientId,
     pub(in crate::http) from_operator: bool,
+    /// 0 before [`Context::start_deadline`].
+    pub(in crate::http) deadline_ns: AtomicU64,
     pub(in crate::http) audit: Option<Box<AuditRecord>>,
 }
 
@@ -54,6 +62,25 @@ impl Context {
         if let Some(record) = &self.audit {
             record.describe(detail.to_string());
         }
+    }
+
+    /// Makes all further steps share one deadline. Called when the last byte of a write has arrived.
+    pub(super) fn start_deadline(&self) {
+        self.deadline_ns.store(self.deadline().as_nanos(), Ordering::Relaxed);
+    }
+
+    /// The deadline of a step that begins now.
+    pub(super) fn deadline(&self) -> rt::Instant {
+        match self.deadline_ns.load(Ordering::Relaxed) {
+            0 => rt::Instant::now() + self.node.config.http.request_deadline,
+            nanos => rt::Instant::from_nanos(nanos),
+        }
+    }
+
+    /// The state of a stream, without its bytes.
+    pub(super) async fn row(&self, stream: &StreamName, local: bool) -> Result<Arc<StreamRow>, ApiError> {
+        let row = self.node.reader.look(stream, local, self.deadline()).await;
+        row.map_err(refusal::read_failed)
     }
 
     pub(super) fn body_budget(&self) -> Share<'_> {
@@ -115,11 +142,6 @@ impl Shared {
         }
     }
 
-    /// The deadline of a request that arrives now.
-    pub(super) fn deadline(&self) -> rt::Instant {
-        rt::Instant::now() + self.node.config.http.request_deadline
-    }
-
     /// Whether a read is `local`, and this node knows that its replica may lack committed writes.
     pub(super) fn is_stale(&self, stream: &StreamName, local: bool) -> bool {
         local && self.node.leaders.is_stale(stream)
@@ -133,12 +155,6 @@ impl Shared {
         has_history: bool,
     ) -> Option<StreamIdentity> {
         (has_history && self.node.config.http.identity_in_cursors).then(|| StreamIdentity::new(stream, token))
-    }
-
-    /// The state of a stream, without its bytes.
-    pub(super) async fn row(&self, stream: &StreamName, local: bool) -> Result<Arc<StreamRow>, ApiError> {
-        let row = self.node.reader.look(stream, local, self.deadline()).await;
-        row.map_err(refusal::read_failed)
     }
 
     /// How a write reaches a leader on another node. Browsers and most clients drop `Authorization` on a cross-origin redirect, so a

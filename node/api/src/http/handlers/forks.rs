@@ -42,6 +42,7 @@ pub(super) async fn fork(
     let needs_json = request::asks_for_json(&head.headers)?;
     let lifecycle = conditions::lifecycle(cx, head, true).await?;
     let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
+    cx.start_deadline();
     let missing = match bucket_of(head, &cx.node.config) {
         Some(_) => Missing::Refused,
         None => Missing::Made,

@@ -48,6 +48,7 @@ where
         conditions::require_upgrade(cx).await?;
     }
     let (mut body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
+    cx.start_deadline();
     if (json_mode || is_json(&create.content_type)) && !body.is_empty() {
         body = json::read(body, cx.json_limits, &mut held).await?;
     }
@@ -142,6 +143,7 @@ pub(super) async fn delete(
     stream: StreamName,
     delete: Delete,
 ) -> HttpResult {
+    cx.start_deadline();
     let mut command = Command::new(stream, Op::Delete(delete), Bytes::new());
     command.options.incarnation = conditions::incarnation(cx, head).await?;
     match write(cx, head, quotas, command).await? {
