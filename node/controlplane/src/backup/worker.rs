@@ -12,6 +12,7 @@ mod audit;
 mod history;
 mod purge;
 mod shutdown;
+mod throttle;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use crate::objects::{Put, Store, StoreError, upload_timeout};
 use crate::service::Service;
 use crate::stream::LOG_FORMAT_STORAGE;
 pub(crate) use shutdown::back_up_before_stop;
+use throttle::Throttle;
 
 /// The longest log after a state, in sizes of the state.
 const LOG_PER_STATE: u64 = 4;
@@ -100,7 +102,9 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
             rt::race(pause, worker.store.backup_requested()).await,
             Either::Right(())
         );
+        worker.throttle = Throttle::periodic(every);
         if is_requested {
+            worker.throttle = Throttle::default();
             // The leaders back up now, and an erasure waits for the purge of this log.
             worker.applied_before.clear();
         }
@@ -111,7 +115,8 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
             worker.step(cluster, is_due).await;
         }
         if is_due {
-            next_round = Instant::now() + every.mul_f64(worker.rng.random_range(0.8..1.2));
+            let interval = every.mul_f64(worker.rng.random_range(0.8..1.2));
+            next_round = Instant::now() + interval.saturating_sub(worker.throttle.paused());
         }
     }
 }
@@ -120,6 +125,7 @@ struct BackupWorker {
     service: Arc<Service>,
     store: Arc<Store>,
     rng: RngStream,
+    throttle: Throttle,
     /// See [`Store::generation`]; none before it was read.
     generation: Option<u64>,
     /// When the last audit ended; `None` after a failure.
@@ -142,6 +148,7 @@ impl BackupWorker {
             service,
             store,
             rng,
+            throttle: Throttle::default(),
             generation: None,
             audited_at: None,
             unverified_since: None,
@@ -296,7 +303,8 @@ impl BackupWorker {
         };
         let mut begins = true;
         while next <= applied.index {
-            let entries = match self.service.groups.back_up_log(group, next, READ_BYTES.get()).await {
+            let read = self.service.groups.back_up_log(group, next, READ_BYTES.get());
+            let entries = match self.throttle.run(read).await {
                 Ok(entries) if entries.is_empty() => return Ok(false),
                 Ok(entries) => entries,
                 // Other groups can be backed up all the same.
@@ -356,7 +364,7 @@ impl BackupWorker {
         let (mut part, mut begins) = (0, true);
         let mut next = taken.next().await;
         while let Ok(Some(frame)) = next {
-            next = taken.next().await;
+            next = self.throttle.run(taken.next()).await;
             if self.is_full(file, begins) {
                 self.put(cluster, std::mem::take(file)).await?;
                 part += u32::from(!begins);

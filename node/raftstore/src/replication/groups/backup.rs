@@ -6,6 +6,7 @@
 use std::io;
 
 use bytes::Bytes;
+use net::rt;
 
 use super::Groups;
 use crate::ids::GroupId;
@@ -191,6 +192,7 @@ impl Groups {
             id: entry_id(entry.log_id),
             bytes: codec::encode_entry(&entry),
         };
-        Ok(entries.into_iter().filter(|_| is_complete).map(logged).collect())
+        let encoding = rt::blocking(move || entries.into_iter().filter(|_| is_complete).map(logged).collect());
+        encoding.await.map_err(io::Error::other)
     }
 }

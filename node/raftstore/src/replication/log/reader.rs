@@ -57,10 +57,19 @@ impl LogReader {
                 return Ok(cached);
             }
             let journal = self.log.shared.journal.clone();
-            let locations: Vec<RecordLocation> = stored.iter().map(|(_, location)| *location).collect();
-            let reading = rt::offload(async move { journal.read_records(&locations).await });
-            let error = match reading.await.map_err(io::Error::other)? {
-                Ok(payloads) => return Ok(decode(&payloads, &stored)?.into_iter().chain(cached).collect()),
+            // Decoding thousands of entries takes too long for a thread that serves requests.
+            let reading = rt::offload(async move {
+                let locations: Vec<RecordLocation> = stored.iter().map(|(_, location)| *location).collect();
+                let payloads = journal.read_records(&locations).await;
+                (payloads.map(|payloads| decode(&payloads, &stored)), stored)
+            });
+            let (read, stored) = reading.await.map_err(io::Error::other)?;
+            let error = match read {
+                Ok(decoded) => {
+                    let mut entries = decoded?;
+                    entries.extend(cached);
+                    return Ok(entries);
+                }
                 Err(error) => error,
             };
             let Some((id, location)) = corrupt_entry(&error, &stored) else {
