@@ -1,5 +1,6 @@
 //! `create-on-append-idempotence`: producers append to a stream that does not exist, all at once and with `Stream-Create`.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,8 +10,8 @@ use rand::RngExt;
 use super::client::{Call, Client};
 use super::violation::{CREATION, CheckError, CheckResult};
 
-/// The producer of each concurrent sender. Two senders repeat each other, as after a timeout of the client.
-const SENDERS: [usize; 3] = [0, 0, 1];
+/// Concurrent senders. They have fewer producers, so some repeat each other, as after a timeout of the client.
+const SENDERS: RangeInclusive<usize> = 2..=4;
 
 const APPENDS: usize = 2;
 
@@ -25,8 +26,8 @@ fn line(producer: usize, seq: usize) -> String {
 }
 
 /// Whether the stream has a prefix of each producer's appends, which includes the acknowledged ones, and nothing else.
-fn is_stored_once(body: &str, acknowledged: &[usize]) -> bool {
-    let mut stored = [0; SENDERS.len()];
+fn is_stored_once(body: &str, producers: &[usize], acknowledged: &[usize]) -> bool {
+    let mut stored = vec![0; producers.len()];
     for found in body.split_inclusive('\n') {
         let next = (0..stored.len()).find(|producer| found == line(*producer, stored[*producer]));
         let Some(producer) = next else {
@@ -34,7 +35,7 @@ fn is_stored_once(body: &str, acknowledged: &[usize]) -> bool {
         };
         stored[producer] += 1;
     }
-    let mut senders = SENDERS.iter().zip(acknowledged);
+    let mut senders = producers.iter().zip(acknowledged);
     senders.all(|(producer, count)| stored[*producer] >= *count)
 }
 
@@ -44,11 +45,16 @@ impl Client {
         // Sometimes they race to create the bucket, too.
         let bucket = if self.rng.random_bool(0.3) { number } else { 0 };
         let stream = format!("inboxes-{bucket}/{number}");
-        let senders = SENDERS.map(|producer| {
+        let count = self.rng.random_range(SENDERS);
+        let producers: Vec<usize> = (0..count).map(|_| self.rng.random_range(0..count - 1)).collect();
+        let senders = producers.iter().map(|&producer| {
             let delay = Duration::from_micros(self.rng.random_range(0..RACE_US));
             (producer, delay, [(); ATTEMPTS].map(|()| self.any_node()))
         });
-        let sent = senders.map(|(producer, delay, nodes)| self.produce(&stream, producer, delay, nodes));
+        let senders: Vec<_> = senders.collect();
+        let sent = senders
+            .into_iter()
+            .map(|(producer, delay, nodes)| self.produce(&stream, producer, delay, nodes));
         let (acknowledged, results): (Vec<usize>, Vec<CheckResult>) = join_all(sent).await.into_iter().unzip();
         let errors = results.into_iter().filter_map(Result::err);
         let gravest = errors.max_by_key(|error| matches!(error, CheckError::Violation(_)));
@@ -64,9 +70,9 @@ impl Client {
             StatusCode::NOT_FOUND => "",
             _ => return Err(reply.unexpected()),
         };
-        if !is_stored_once(body, &acknowledged) {
+        if !is_stored_once(body, &producers, &acknowledged) {
             let reason =
-                format!("the producers {SENDERS:?} had {acknowledged:?} appends acknowledged, but got {body:?}");
+                format!("the producers {producers:?} had {acknowledged:?} appends acknowledged, but got {body:?}");
             return Err(reply.violation(reason).into());
         }
         gravest.map_or(Ok(()), Err)
@@ -114,7 +120,7 @@ mod tests {
             ("0-0\n0-0\n1-0\n0-1\n", false),
             ("0-1\n1-0\n0-0\n", false),
         ] {
-            assert_eq!(is_stored_once(body, &[2, 0, 1]), is_valid, "{body:?}");
+            assert_eq!(is_stored_once(body, &[0, 0, 1], &[2, 0, 1]), is_valid, "{body:?}");
         }
     }
 }

@@ -98,11 +98,18 @@ impl Cluster {
         health.is_ok_and(|health| health.is_healthy && health.tolerated_failures > 0)
     }
 
-    /// The leader of group 0 keeps its link to one follower only, and all voters stop that the others do not need for a quorum.
+    /// The leader of a random group. It is one of [`Cluster::voters`], from which the callers derive a quorum.
+    fn random_leader(&self) -> Option<u32> {
+        let (mut leaders, voters) = (self.leaders(), self.voters());
+        leaders.shuffle(&mut *self.rng());
+        leaders.into_iter().flatten().find(|id| voters.contains(id))
+    }
+
+    /// A leader keeps its link to one follower only, and all voters stop that the others do not need for a quorum.
     pub(crate) async fn strand_leader(self) -> Outcome {
         require(self.voters().len() >= VOTERS, "it would lose quorum")?;
         self.quiesce().await;
-        let leader = self.leaders()[0].ok_or(Skipped("group 0 has no leader"))?;
+        let leader = self.random_leader().ok_or(Skipped("no voter leads a group"))?;
         let mut quorum = self.voters();
         let size = quorum.len() / 2 + 1;
         quorum.retain(|id| *id != leader);
@@ -118,13 +125,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// The disk of the leader of group 0 stops completing operations, while its heartbeats go on.
+    /// The disk of a leader stops completing operations, while its heartbeats go on.
     pub(crate) async fn stall_leader(self) -> Outcome {
         require(self.voters().len() >= VOTERS, "it would lose quorum")?;
         self.quiesce().await;
         self.wait_for_connections(&self.deployed()).await;
         require(self.is_reported_healthy().await, "the status is not healthy")?;
-        let leader = self.leaders()[0].ok_or(Skipped("group 0 has no leader"))?;
+        let leader = self.random_leader().ok_or(Skipped("no voter leads a group"))?;
         let others: Vec<u32> = self.deployed().into_iter().filter(|id| *id != leader).collect();
         self.machine(leader).disk.freeze();
         let failure = format!("the disk of the leader n{leader} has stalled");
