@@ -3,6 +3,7 @@
 //! A bug counts as found only if a property in its header is violated, not if a run crashes, hangs or violates another property.
 
 use std::fs::{self, File};
+use std::ops::Range;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -13,8 +14,8 @@ use crate::reverts;
 use crate::scratch::Scratch;
 use crate::shell::{Shell, UsageError, root, word};
 
-/// A debug assertion may end a run before its property is violated. The sweep continues after such a seed if it is below this one.
-const PANICS_SKIPPED_BELOW: u64 = 20;
+/// A bug may first fail an assertion, or violate another property. The search ends after this many such seeds.
+const OTHER_FAILURES_MAX: usize = 20;
 
 /// So many incremental builds, one for each bug, take less time than one optimised build with switches.
 const SEPARATE_BUILDS_MAX: usize = 4;
@@ -148,18 +149,18 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
     };
     let mut missed = 0;
     for bug in &bugs {
-        let simulator = match &switched {
-            Some((simulator, names)) if names.contains(&bug.name) => simulator.clone(),
+        let (simulator, is_switched) = match &switched {
+            Some((simulator, names)) if names.contains(&bug.name) => (simulator.clone(), true),
             _ => {
                 scratch.reset()?;
                 scratch.shell.run(&["git", "apply", word(&bug.patch)?])?;
                 scratch.cargo("build", &["--quiet", "--profile", &arguments.profile, "--bin=sim"])?;
-                scratch.simulator(&arguments.profile)
+                (scratch.simulator(&arguments.profile), false)
             }
         };
         for engine in &arguments.engine {
             let label = format!("{:<36} {:<24} {engine:<8}", bug.name, bug.scenario);
-            match find(&scratch.shell, &simulator, engine, bug, arguments) {
+            match find(&scratch.shell, &simulator, is_switched, engine, bug, arguments) {
                 Ok(Failure { seed, property, .. }) => {
                     // Every change of the code shifts the seeds, so a difference from the table is not a failure.
                     let listed = table.row(&bug.name).filter(|row| row.seed != seed);
@@ -194,26 +195,51 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Sweeps the scenario of a bug until one of its properties is violated.
-fn find(shell: &Shell, simulator: &Path, engine: &str, bug: &Bug, arguments: &Arguments) -> Result<Failure> {
+/// Sweeps the scenario of a bug. With `is_switched`, the simulator can also run without the bug.
+fn find(
+    shell: &Shell,
+    simulator: &Path,
+    is_switched: bool,
+    engine: &str,
+    bug: &Bug,
+    arguments: &Arguments,
+) -> Result<Failure> {
     let output = root().join(format!("target/planted/{}-{engine}.json", bug.name));
     fs::create_dir_all(root().join("target/planted"))?;
     let shell = shell.logging_to(File::create(output.with_extension("json.err"))?);
-    let shell = shell.with("SEEDED_BUGS", &bug.name);
     let jobs = format!("--jobs={}", arguments.jobs);
-    let mut from = 0;
-    loop {
-        let seeds = format!("--seeds={from}..{}", arguments.seeds);
+    let sweep = |seeded: &str, seeds: Range<u64>| -> Result<Option<Failure>> {
+        let seeds = format!("--seeds={seeds:?}");
         let mut words = vec![word(simulator)?, "--engine", engine, "sweep"];
         words.extend(bug.scenario.split_whitespace());
         words.extend([seeds.as_str(), &jobs, "--until-broken", "--json"]);
-        let (status, lines) = shell.capture(&words)?;
-        fs::write(&output, &lines)?;
+        let (status, lines) = shell.with("SEEDED_BUGS", seeded).capture(&words)?;
+        if !seeded.is_empty() {
+            fs::write(&output, &lines)?;
+        }
         // The exit code is 1 if a property is violated.
         ensure!(matches!(status.code(), Some(0 | 1)), "the sweep failed ({status})");
         let summary: Summary = serde_json::from_str(lines.lines().last().context("the sweep printed nothing")?)?;
-        let Some(mut failure) = summary.first_broken else {
-            bail!("{} seeds pass", arguments.seeds);
+        Ok(summary.first_broken)
+    };
+    search(bug, arguments.seeds, |seeds| {
+        let failure = sweep(&bug.name, seeds)?;
+        if is_switched && let Some(Failure { seed, .. }) = failure {
+            ensure!(
+                sweep("", seed..seed + 1)?.is_none(),
+                "seed {seed} also fails without the bug"
+            );
+        }
+        Ok(failure)
+    })
+}
+
+/// The first of `seeds` seeds that violates a property of the bug. `sweep` returns the first failure in a range.
+fn search(bug: &Bug, seeds: u64, sweep: impl Fn(Range<u64>) -> Result<Option<Failure>>) -> Result<Failure> {
+    let (mut from, mut others) = (0, Vec::new());
+    while from < seeds && others.len() < OTHER_FAILURES_MAX {
+        let Some(mut failure) = sweep(from..seeds)? else {
+            break;
         };
         // A run that ends early also violates properties that have nothing to do with the bug, such as those of its recovery phase.
         let has_ended_early = failure.alias == "runs-to-the-end";
@@ -223,20 +249,42 @@ fn find(shell: &Shell, simulator: &Path, engine: &str, bug: &Bug, arguments: &Ar
         } else if let Some(listed) = listed.filter(|_| !has_ended_early) {
             failure.property.clone_from(listed);
         }
-        let Failure { seed, property, .. } = &failure;
-        if has_ended_early && !bug.may_violate(property) && *seed < PANICS_SKIPPED_BELOW {
-            from = seed + 1;
-            continue;
+        if failure.is_violated && bug.may_violate(&failure.property) {
+            return Ok(failure);
         }
-        ensure!(
-            failure.is_violated,
-            "at seed {seed} the check of {property} was inconclusive"
-        );
-        ensure!(
-            bug.may_violate(property),
-            "seed {seed} violates {property}, which is none of: {}",
-            bug.properties.join(", ")
-        );
-        return Ok(failure);
+        from = failure.seed + 1;
+        others.push(format!("{} (seed {})", failure.property, failure.seed));
+    }
+    ensure!(!others.is_empty(), "{seeds} seeds pass");
+    bail!(
+        "no seed violates {}; other failures: {}",
+        bug.properties.join(" or "),
+        others.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_violations_and_inconclusive_checks_neither_count_nor_end_the_search() {
+        let bug = &Bug::all().unwrap()[0];
+        let own = bug.properties[0].as_str();
+        let sweep = |seeds: Range<u64>| {
+            let mut failures = [(1, "another", true), (2, own, false), (5, own, true)].into_iter();
+            let first = failures.find(|(seed, ..)| seeds.contains(seed));
+            Ok(first.map(|(seed, property, is_violated)| Failure {
+                seed,
+                alias: property.into(),
+                property: property.into(),
+                is_violated,
+                violations: vec![property.into()],
+            }))
+        };
+        assert_eq!(search(bug, 6, sweep).unwrap().seed, 5);
+        let error = |seeds| search(bug, seeds, sweep).err().unwrap().to_string();
+        assert!(error(5).contains("another (seed 1)"));
+        assert_eq!(error(1), "1 seeds pass");
     }
 }
