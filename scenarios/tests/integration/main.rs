@@ -5,8 +5,8 @@ mod commit_delay;
 mod corpus;
 mod crash_points;
 mod damage;
-#[cfg(feature = "slow-tests")]
 mod deadlines;
+#[cfg(feature = "slow-tests")]
 mod determinism;
 mod directed;
 mod elections;
