@@ -615,9 +615,23 @@ fn an_idle_sole_voter_is_up_to_date() {
 /// Each small append lies between two bodies that were uploaded directly. They must not take one `cold.hot_age` each.
 #[test]
 fn data_between_uploaded_appends_is_tiered_together() {
+    is_tiered_within_one_age(|shape| shape.config.cold.reference = 1000);
+}
+
+/// The stream is below `cold.hot_stream`, and fills several objects. They must not take one `cold.hot_age` each.
+#[test]
+fn data_for_several_objects_is_tiered_together() {
+    is_tiered_within_one_age(|shape| {
+        shape.config.cold.reference = 0;
+        shape.config.cold.object = 4 << 10;
+    });
+}
+
+/// Alternates short and long appends, and expects none of them in the journal once they are due.
+fn is_tiered_within_one_age(configure: fn(&mut Shape)) {
     let shape = |shape: &mut Shape| {
         *shape = Shape::of(3, 1).with_cold();
-        shape.config.cold.reference = 1000;
+        configure(shape);
     };
     DirectedTest::seed(0x9a9).set(shape).run(|t| async move {
         let log = t.create("log").await;
@@ -625,7 +639,7 @@ fn data_between_uploaded_appends_is_tiered_together() {
         for _ in 0..6 {
             acked.push(t.stores(0, &log).await);
             let long = Append {
-                len: 2000,
+                len: 5000,
                 ..t.record()
             };
             assert!(stored(&t.append(0, &log, &long).await).is_some());

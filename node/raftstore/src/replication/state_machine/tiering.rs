@@ -131,6 +131,17 @@ impl Rows<'_> {
     }
 }
 
+/// The time from which the age of a stream counts, once this is its first chunk in the journal.
+fn arrival_ms(state: &GroupState, incarnation: u64, chunk: &Chunk) -> u64 {
+    // If the group records commit times, a chunk without one is old, and the stream keeps its age. Otherwise the chunk may be new, and
+    // a busy stream would be due in every round.
+    let previous = state.history.and(state.tiers.hot.get(&incarnation));
+    let committed_ms = chunk.part_times().next().flatten();
+    committed_ms
+        .or(previous.map(|hot| hot.row.since_ms))
+        .unwrap_or(state.position.last_now_ms)
+}
+
 /// Sets the first byte of a stream in the journal: that of its next chunk there from `from` on.
 pub(crate) fn find_next_hot(
     state: &mut GroupState,
@@ -147,8 +158,7 @@ pub(crate) fn find_next_hot(
         if matches!(chunk.location, Location::Journal(_)) {
             let row = HotRow {
                 from: Offset(end.0.saturating_sub(chunk.len.into())),
-                // Not every chunk has a commit time. It is no newer than this, so it moves at most one age too late.
-                since_ms: state.position.last_now_ms,
+                since_ms: arrival_ms(state, incarnation, &chunk),
             };
             state.tiers.set_hot(batch, rows, incarnation, row);
             return Ok(());
