@@ -133,8 +133,8 @@ impl Rows<'_> {
 
 /// The time from which the age of a stream counts, once this is its first chunk in the journal.
 fn arrival_ms(state: &GroupState, incarnation: u64, chunk: &Chunk) -> u64 {
-    // If the group records commit times, a chunk without one is old, and the stream keeps its age. Otherwise the chunk may be new, and
-    // a busy stream would be due in every round.
+    // If the group records commit times, a chunk without one is old, and the stream keeps its age. Otherwise the
+    // chunk may be new, and a busy stream would be due in every round.
     let previous = state.history.and(state.tiers.hot.get(&incarnation));
     let committed_ms = chunk.part_times().next().flatten();
     committed_ms
