@@ -174,6 +174,56 @@ describe("respond", TOGETHER, () => {
     assert.deepEqual(await ending("respond/once"), ["a😀b", "complete"]);
   });
 
+  for (const [name, source, code, states = ["open", "closed"]] of [
+    ["has a chunk", () => ["b"], "stream_exists"],
+    ["is empty", () => [], "stream_exists"],
+    ["throws", () => Promise.reject(new RangeError()), "RangeError"],
+    ["is aborted", (controller) => new Promise(() => controller.abort()), "stream_exists"],
+    ["is silent", () => new Promise(() => {}), "stream_exists", ["closed"]],
+  ]) {
+    for (const state of states) {
+      it(`leaves a faster, ${state} response intact if its own source ${name}`, async () => {
+        const [stream, controller] = [`respond/${state} ${name}`, new AbortController()];
+        let faster;
+        const overtaken = async () => {
+          const create = { exclusive: true, idleTimeoutSeconds: 60 };
+          faster = holdfast.writer(stream, { contentType: "text/plain", create });
+          await faster.append("a");
+          if (state === "closed") await faster.close();
+          return source(controller);
+        };
+        assert.deepEqual(await codes([holdfast.respond(stream, overtaken, { signal: controller.signal })]), [code]);
+        if (state === "open") {
+          await faster.append("a");
+          await faster.close();
+        }
+        assert.deepEqual(await ending(stream), [state === "open" ? "aa" : "a", "complete"]);
+      });
+    }
+  }
+
+  it("recognises its own first chunk if a keep-alive reports a cancel before the acknowledgement", async () => {
+    const reported = gate();
+    const client = new Holdfast({
+      urls,
+      async fetch(url, init) {
+        const response = await fetch(url, init);
+        if (response.status === 409) reported.open();
+        if (init.body) await holdfast.cancel("respond/own").then(() => reported.opened).then(() => sleep(100));
+        return response;
+      },
+    });
+    const source = new ReadableStream({ start: (chunks) => chunks.enqueue("a") });
+    assert.equal((await client.respond("respond/own", source)).closeReason, "cancelled");
+  });
+
+  it("closes as failed if the outcome of its first chunk is unknown", async () => {
+    const denied = () => Response.json({ error: { code: "forbidden", message: "scripted" } }, { status: 403 });
+    const client = faulty((send, count) => (count === 0 ? send().then(() => page(524)) : denied()));
+    await assert.rejects(client.respond("respond/unknown", ["a"]), { code: "outcome_unknown" });
+    assert.deepEqual(await ending("respond/unknown"), ["a", "failed"]);
+  });
+
   it("closes as failed after the chunks of a source that throws", async () => {
     await assert.rejects(
       holdfast.respond("respond/failed", async function* () {

@@ -230,3 +230,35 @@ def test_only_one_of_two_responses_is_stored(client, name):
         assert sorted(threads.map(respond, "ab")) == ["complete", "stream_exists"]
     assert respond("c") == "stream_exists"
     assert client.stream(name).read() in (["aa"], ["bb"])
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+@pytest.mark.parametrize("chunks", [["b"], [], None])
+def test_a_faster_response_stays_intact(client, name, is_closed, chunks):
+    has_lost, faster = threading.Event(), []
+
+    def first():
+        yield "a"
+        if not is_closed:
+            has_lost.wait()
+        yield "a"
+
+    def overtaken():
+        faster.append(threads.submit(client.respond, name, first()))
+        until(faster[0].done if is_closed else client.stream(name).read)
+        if chunks is None:
+            raise LookupError
+        yield from chunks
+
+    with ThreadPoolExecutor() as threads:
+        error = threads.submit(client.respond, name, overtaken()).exception()
+        has_lost.set()
+    assert isinstance(error, LookupError) if chunks is None else error.code == "stream_exists"
+    assert (faster[0].result().close_reason, client.stream(name).read()) == ("complete", ["aa"])
+
+
+def test_a_response_fails_if_the_outcome_of_its_first_chunk_is_unknown(client, proxied, proxy, name):
+    proxy.script(lose, lambda request: request.reject(403, "forbidden"), when=is_append)
+    with pytest.raises(OutcomeUnknown):
+        proxied.respond(name, ["a"])
+    assert client.cancel(name).close_reason == "failed"

@@ -1,6 +1,6 @@
 // Creates a stream, keeps it open, and closes it.
 import { hasCode, HoldfastError, unknownOutcome, unsupported } from "./error.js";
-import { type CloseReason, closeReasonOf, isBeginning } from "./message.js";
+import { bytesBetween, type CloseReason, closeReasonOf, isBeginning } from "./message.js";
 import { query, streamPath } from "./paths.js";
 import { isProxyPage, outcomeOf } from "./retry.js";
 import type { Call, Result, Transport } from "./transport.js";
@@ -30,8 +30,15 @@ export class Lifecycle {
   readonly path: string;
   incarnation: string | undefined;
   idleTimeoutMs = Infinity;
+  /**
+   * The `Stream-Seq` of an exclusive writer's first append or close, while none of its data can be in the stream.
+   * That header must increase, so the stream accepts this value from only one writer.
+   */
+  claim: string | undefined;
   readonly #transport: Transport;
   readonly #stream: string;
+  /** The tail at the creation. A fork begins with data. */
+  #start = "0";
 
   constructor(transport: Transport, stream: string) {
     this.#transport = transport;
@@ -55,7 +62,10 @@ export class Lifecycle {
     const fields = { "content-type": contentType, "stream-ttl": ttlSeconds, [IDLE_TIMEOUT]: idleTimeoutSeconds };
     const { status, headers } = await this.#request("PUT", { ...fields, ...options.headers }, call);
     if (idleTimeoutSeconds && !headers.has(IDLE_TIMEOUT)) throw unsupported("idleTimeoutSeconds");
-    if (exclusive && status !== 201 && !isBeginning(headers.get("stream-next-offset")!)) throw this.taken();
+    if (!exclusive) return;
+    this.claim = "0";
+    this.#start = headers.get("stream-next-offset")!;
+    if (status !== 201 && !isBeginning(this.#start)) throw this.#taken();
   }
 
   /** Returns whether the cluster supports keep-alives. */
@@ -70,19 +80,33 @@ export class Lifecycle {
   }
 
   async close(reason: CloseReason, call: Call): Promise<Ending> {
+    let ending: Ending;
     try {
       // This obtains the incarnation without the permission to read.
       const isOutdated = !this.incarnation && !(await this.keepAlive(call));
       if (isOutdated && reason !== "complete") throw unsupported(`the close reason ${reason}`);
       const fields = { "stream-closed": "true", "stream-close-reason": reason === "complete" ? undefined : reason };
-      return endingOf((await this.#request("POST", fields, call)).headers);
+      ending = endingOf((await this.#request("POST", { ...fields, "stream-seq": this.claim }, call)).headers);
     } catch (error) {
-      if (!hasCode(error, "stream_closed")) throw error;
-      return endingOf(new Headers(error.headers));
+      if (!hasCode(error, "stream_closed")) throw this.explain(error);
+      ending = endingOf(new Headers(error.headers));
     }
+    if (this.#hasForeignData(ending.offset)) throw this.#taken();
+    return ending;
   }
 
-  taken(): HoldfastError {
+  /** Replaces a rejection with `stream_exists` if its cause is that another writer was first. */
+  explain(error: unknown): unknown {
+    if (hasCode(error, "stream_seq_conflict")) return this.#taken();
+    const isTaken = hasCode(error, "stream_closed") && this.#hasForeignData(error.headers["stream-next-offset"]);
+    return isTaken ? this.#taken() : error;
+  }
+
+  #hasForeignData(tail: string | undefined): boolean {
+    return this.claim !== undefined && tail !== undefined && bytesBetween(this.#start, tail) > 0;
+  }
+
+  #taken(): HoldfastError {
     return new HoldfastError("stream_exists", `another writer has appended to ${this.#stream}`, { status: 409 });
   }
 

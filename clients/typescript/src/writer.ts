@@ -61,8 +61,6 @@ export class Writer<T = unknown> {
   #producer = newProducer();
   #error: unknown;
   #isCreating = false;
-  /** The first append of an exclusive writer has not been acknowledged. */
-  #isClaiming = false;
   #state: "open" | "ending" | "ended" = "open";
   #keepAliveTimer: ReturnType<typeof setTimeout> | undefined;
 
@@ -154,7 +152,6 @@ export class Writer<T = unknown> {
 
   async #create(options: CreateOptions): Promise<void> {
     this.#isCreating = true;
-    this.#isClaiming = options.exclusive ?? false;
     // The idle timeout runs while a lost response is awaited.
     const timeoutMs = this.#timeoutMs((options.idleTimeoutSeconds ?? Infinity) * 1000);
     const call = { ...this.#call, timeoutMs };
@@ -198,8 +195,7 @@ export class Writer<T = unknown> {
 
   async #send(sent: Sent): Promise<void> {
     const { signal } = sent.abandon;
-    // `Stream-Seq` must increase, so the stream accepts this value from only one writer.
-    const claim = this.#isClaiming && sent.seq === 0 ? "0" : undefined;
+    const claim = sent.seq === 0 ? this.#stream.claim : undefined;
     const headers = this.#stream.headers({ "content-type": this.#contentType, "stream-seq": claim });
     const init = { headers, body: sent.batch.body() };
     for (;;) {
@@ -215,7 +211,7 @@ export class Writer<T = unknown> {
 
   #acknowledge({ batch }: Sent, response: Response): void {
     this.#stream.observe(response);
-    this.#isClaiming = false;
+    this.#stream.claim = undefined;
     this.#inFlight.shift();
     this.#bufferedBytes -= batch.bytes + batch.count * ENTRY_BYTES;
     const end = response.headers.get("stream-next-offset")!;
@@ -227,8 +223,7 @@ export class Writer<T = unknown> {
   #recover({ batch: { count, bytes }, seq }: Sent, error: HoldfastError): void {
     const isTooLarge = error.status === 413 && count > 1;
     const isUnknownProducer = error.code === "producer_forgotten" || error.headers["producer-expected-seq"] === "0";
-    if (error.code === "stream_seq_conflict") return this.#fail(this.#stream.taken());
-    if (!isTooLarge && !(isUnknownProducer && seq > 0)) return this.#fail(error);
+    if (!isTooLarge && !(isUnknownProducer && seq > 0)) return this.#fail(this.#stream.explain(error));
     if (isTooLarge) this.#limits.maxBatchBytes = bytes / 2;
     this.#bufferedBytes = 0;
     for (const batch of [...this.#abandonBatches(), ...this.#unsent.splice(0)]) {
@@ -258,8 +253,10 @@ export class Writer<T = unknown> {
       const timeoutMs = this.#timeoutMs(this.#stream.idleTimeoutMs);
       if (!(await this.#stream.keepAlive({ ...this.#call, retryMs, timeoutMs }))) this.#limits.keepAliveMs = Infinity;
     } catch (error) {
-      // A writer that is ending may have closed the stream itself.
-      if (this.#state === "open" && hasCode(error, "stream_closed", "user_changed", ...DELETED)) this.#refuse(error);
+      // A writer that is ending may have closed the stream itself, and the data may be that of a claim in flight.
+      const isAmbiguous = this.#state !== "open" || (this.#stream.claim !== undefined && this.#inFlight.length > 0);
+      const isFinal = hasCode(error, "stream_closed", "user_changed", ...DELETED);
+      if (isFinal && !isAmbiguous) this.#refuse(this.#stream.explain(error));
     }
     this.#scheduleKeepAlive();
   }
@@ -276,6 +273,7 @@ export class Writer<T = unknown> {
   }
 
   #fail(error: unknown, ofSent = error): void {
+    if (hasCode(ofSent, "outcome_unknown")) this.#stream.claim = undefined;
     for (const batch of this.#abandonBatches()) batch.reject(ofSent);
     for (const batch of this.#unsent.splice(0)) batch.reject(error);
     clearTimeout(this.#keepAliveTimer);

@@ -5,7 +5,7 @@ import inspect
 from collections.abc import AsyncIterable, Callable, Iterable, Mapping
 from contextlib import suppress
 
-from ._errors import Conflict, HoldfastError, StreamClosed, require
+from ._errors import Conflict, HoldfastError, OutcomeUnknown, StreamClosed, require
 from ._runtime import Interrupted, application_loop, call_back, until
 from ._transport import FOREVER
 from ._wire import byte_offset, is_json
@@ -16,6 +16,8 @@ Source = Iterable[object] | AsyncIterable[object]
 
 # While the source is silent, only a keep-alive reveals a close.
 _KEEP_ALIVE_INTERVAL = 1
+# The Stream-Seq of the first append or close. Of two calls that both find the stream empty, it admits only one.
+_CLAIM = "0"
 
 
 async def respond(
@@ -35,23 +37,31 @@ async def respond(
     except (HoldfastError, asyncio.CancelledError):
         await call_back(_close, source)
         raise
-    # Of two calls that both find the stream empty, Stream-Seq admits only one.
-    pipeline = Pipeline(target, application_loop.get(), max_silence=_KEEP_ALIVE_INTERVAL, first_seq="0")
+    pipeline = Pipeline(target, application_loop.get(), max_silence=_KEEP_ALIVE_INTERVAL, first_seq=_CLAIM)
 
     async def end(intended: str) -> Ending:
         with suppress(HoldfastError):
             await pipeline.flush()
+        claim = None if pipeline.has_stored or isinstance(pipeline.error, OutcomeUnknown) else _CLAIM
         match pipeline.error:
             case None:
-                return await target.close(intended, FOREVER)
+                try:
+                    ending = await target.close(intended, FOREVER, claim)
+                except Conflict as conflict:
+                    if conflict.code == "stream_seq_conflict":
+                        raise exists from conflict
+                    raise
             case StreamClosed(close_reason=reason, headers=fields):
-                return Ending(reason if reason == "abandoned" else "cancelled", fields["stream-next-offset"])
+                ending = Ending(reason if reason == "abandoned" else "cancelled", fields["stream-next-offset"])
             case HoldfastError(code="stream_seq_conflict"):
                 raise exists
             case error:
                 with suppress(HoldfastError):
-                    await target.close("failed")
+                    await target.close("failed", seq=claim)
                 raise error
+        if claim and byte_offset(ending.offset) > 0:
+            raise exists
+        return ending
 
     try:
         try:

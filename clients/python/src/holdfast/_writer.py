@@ -89,6 +89,7 @@ class Pipeline:
         self.error: Exception | None = None
         self.ended = asyncio.Event()
         self.last: Receipt | None = None
+        self.has_stored = False
         self._target, self._first_seq = target, first_seq
         self._is_json = is_json(target.content_type)
         self._max_buffer_bytes, self._max_batch_bytes = max_buffer_bytes, max_batch_bytes
@@ -211,6 +212,7 @@ class Pipeline:
                 else:
                     raise
             else:
+                self.has_stored = True
                 self._acknowledged_at = time.monotonic()
                 self._free(flights.popleft().batch.memory_bytes)
                 oldest.batch.values.clear()

@@ -68,9 +68,10 @@ class Target:
             if error.code not in ("empty_body", "upgrade_unfinished"):
                 raise
 
-    async def close(self, reason: str, retry_time: float | None = None) -> Ending:
+    async def close(self, reason: str, retry_time: float | None = None, seq: str | None = None) -> Ending:
         """The first close wins, so the result may have another reason."""
         fields = {"stream-closed": "true", "stream-close-reason": None if reason == "complete" else reason}
+        fields["stream-seq"] = seq
         headers: Mapping[str, str]
         try:
             if not self.incarnation:
