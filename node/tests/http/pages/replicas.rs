@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use node_testkit::time::until;
+
 use crate::{
     server::{TEXT, code, header, within},
     three_nodes::{end, three},
@@ -37,7 +39,8 @@ fn a_replica_rejects_a_token_or_an_end_only_after_it_has_caught_up() {
         // Without a quorum, the replica cannot tell an old token from one that it has not seen yet.
         end(servers.split_off(1)).await;
         let alone = &servers[0];
-        while alone.call("HEAD", "s", &[], b"").await.status() != 503 {}
+        let is_unavailable = async || alone.call("HEAD", "s", &[], b"").await.status() == 503;
+        until("the lease ends", is_unavailable).await;
         for (method, path, token, status) in [
             ("GET", "s?consistency=local", current, 200),
             ("GET", "s?consistency=local", old, 503),

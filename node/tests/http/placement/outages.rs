@@ -30,7 +30,8 @@ fn an_edge_node_uses_the_replicas_that_remain_and_reports_when_none_does() {
         // The edge node counts for no quorum.
         cluster.stop(2).await;
         let edge = cluster.node(EDGE);
-        while edge.call("HEAD", &paths[0], &[], b"").await.status() != 503 {}
+        let is_unavailable = async || edge.call("HEAD", &paths[0], &[], b"").await.status() == 503;
+        until("the lease ends", is_unavailable).await;
         for path in &paths {
             let local = edge.call("GET", &format!("{path}?consistency=local"), &[], b"").await;
             assert_eq!((local.status().as_u16(), &local.body()[..]), (200, &b"ab"[..]));
