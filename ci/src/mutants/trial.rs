@@ -13,8 +13,9 @@ use crate::budget::Run;
 use crate::shell::{Shell, word};
 use crate::test_programs::TestProgram;
 
-/// The limit of wall time for a test, in seconds. Tests wait for real timers, so a mutant can block one without using the CPU.
-const TEST_TIMEOUT_S: u64 = 90;
+/// A mutant can block a test without using the CPU, so its wall time is limited to this multiple of the CPU limit.
+/// Several tests share a core, and one that is only slow must not kill a mutant.
+const WALL_TIME_FACTOR: u64 = 10;
 
 /// Something that may kill a mutant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -127,7 +128,8 @@ impl Programs {
             .iter()
             .find(|it| it.name == program)
             .context("an unknown test program")?;
-        let (shell, timeout) = (shell.within(&program.directory), TEST_TIMEOUT_S.to_string());
+        let shell = shell.within(&program.directory);
+        let timeout = (self.timeout_s * WALL_TIME_FACTOR).to_string();
         for _ in 0..2 {
             let (status, _) = self.limited(&shell, &["timeout", &timeout, word(&program.path)?, "--exact", name])?;
             if status.success() {
