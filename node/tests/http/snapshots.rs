@@ -705,6 +705,9 @@ fn a_read_at_offset_snapshot_continues_after_the_snapshot() {
             assert_eq!(header(headers, "cache-control"), "no-store");
             assert_eq!(header(headers, "stream-next-offset"), format!("{next:020}"));
             assert_eq!(headers.contains_key("stream-up-to-date"), snapshot.is_none());
+            if let Some(offset) = snapshot {
+                assert_eq!(header(headers, "stream-offset"), format!("{offset:020}"));
+            }
         }
         let live = server.call("GET", "demo/log?offset=snapshot&live=sse", &[], b"").await;
         assert_eq!(code(&live), "bad_live");

@@ -88,6 +88,16 @@ fn a_wait_that_is_cancelled_or_times_out_leaves_nothing() {
 }
 
 #[test]
+fn a_repeated_claim_ends_at_its_deadline() {
+    run(async {
+        let budget = Budget::new(100, IDLE);
+        let (_held, mut claim) = (taken(&budget, 1, 95), taken(&budget, 1, 5));
+        let waited = claim.wait_for(20, Instant::now() + IDLE / 2).await;
+        assert_eq!((waited, budget.held()), (Err(Exhausted), 95));
+    });
+}
+
+#[test]
 fn an_uncontended_claim_bypasses_the_ledger() {
     let budget = Budget::new(1600, IDLE);
     let claims = [taken(&budget, 1, 100), taken(&budget, 1, 1)];
