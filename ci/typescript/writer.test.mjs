@@ -202,6 +202,41 @@ describe("respond", TOGETHER, () => {
     }
   }
 
+  for (const start of ["tail", "fork-offset", "start-offset"]) {
+    for (const chunks of [["b"], []]) {
+      it(`writes ${chunks.length} chunks to a stream that begins at a ${start}`, async () => {
+        const stream = `respond/${start}-${chunks.length}`;
+        const { offset } = await holdfast.respond(`${stream}-source`, ["a"]);
+        const fork = { "Stream-Forked-From": `/v1/stream/${stream}-source` };
+        const [headers, inherited, isResent] = {
+          tail: [fork, "a", false],
+          "fork-offset": [{ ...fork, "Stream-Fork-Offset": offset }, "a", true],
+          "start-offset": [{ "Stream-Start-Offset": offset.split("~")[0] }, "", true],
+        }[start];
+        const client = new Holdfast({
+          urls,
+          async fetch(url, init) {
+            if (isResent && init.method === "PUT") await fetch(url, init);
+            return fetch(url, init);
+          },
+        });
+        assert.equal((await client.respond(stream, chunks, { headers })).closeReason, "complete");
+        const response = await fetch(`${urls[0]}/v1/stream/${stream}`);
+        assert.equal(await response.text(), inherited + chunks.join(""));
+      });
+    }
+  }
+
+  it("rejects a fork with data of its own", async () => {
+    const { offset } = await holdfast.respond("respond/source", ["a"]);
+    const headers = { "Stream-Forked-From": "/v1/stream/respond/source", "Stream-Fork-Offset": offset };
+    const create = { idleTimeoutSeconds: 60, headers };
+    const other = holdfast.writer("respond/fork", { contentType: "text/plain", create });
+    await other.append("b");
+    await assert.rejects(holdfast.respond("respond/fork", assert.fail, { headers }), { code: "stream_exists" });
+    await other.close();
+  });
+
   it("recognises its own first chunk if a keep-alive reports a cancel before the acknowledgement", async () => {
     const reported = gate();
     const client = new Holdfast({

@@ -5,6 +5,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import httpx
 import pytest
 from holdfast_server import start_server
 from support import until
@@ -255,6 +256,31 @@ def test_a_faster_response_stays_intact(client, name, is_closed, chunks):
         has_lost.set()
     assert isinstance(error, LookupError) if chunks is None else error.code == "stream_exists"
     assert (faster[0].result().close_reason, client.stream(name).read()) == ("complete", ["aa"])
+
+
+@pytest.mark.parametrize("chunks", [["b"], []])
+@pytest.mark.parametrize("start", ["tail", "fork offset", "start offset"])
+def test_a_response_need_not_begin_at_zero(client, proxied, proxy, name, start, chunks):
+    offset = client.respond(f"{name}/source", ["a"]).offset
+    fork = {"Stream-Forked-From": f"/v1/stream/{name}/source"}
+    headers, inherited, faults = {
+        "tail": (fork, "a", []),
+        "fork offset": ({**fork, "Stream-Fork-Offset": offset}, "a", [lose]),
+        "start offset": ({"Stream-Start-Offset": offset.partition("~")[0]}, "", [lose]),
+    }[start]
+    proxy.script(*faults, when=lambda request: request.command == "PUT")
+    assert proxied.respond(f"{name}/next", chunks, headers=headers).close_reason == "complete"
+    assert httpx.get(f"{proxy.target}/v1/stream/{name}/next").text == inherited + "".join(chunks)
+
+
+def test_a_response_rejects_a_fork_with_data_of_its_own(client, name):
+    offset = client.respond(f"{name}/source", ["a"]).offset
+    headers = {"Stream-Forked-From": f"/v1/stream/{name}/source", "Stream-Fork-Offset": offset}
+    fork = client.stream(f"{name}/fork", content_type="text/plain")
+    fork.create(idle_timeout=60, headers=headers)
+    fork.append("b")
+    with pytest.raises(Conflict, match="already holds a response"):
+        client.respond(f"{name}/fork", ["c"], headers=headers)
 
 
 def test_a_response_fails_if_the_outcome_of_its_first_chunk_is_unknown(client, proxied, proxy, name):

@@ -1,6 +1,6 @@
 // Creates a stream, keeps it open, and closes it.
 import { hasCode, HoldfastError, unknownOutcome, unsupported } from "./error.js";
-import { bytesBetween, type CloseReason, closeReasonOf, isBeginning } from "./message.js";
+import { bytesBetween, type CloseReason, closeReasonOf } from "./message.js";
 import { query, streamPath } from "./paths.js";
 import { isProxyPage, outcomeOf } from "./retry.js";
 import type { Call, Result, Transport } from "./transport.js";
@@ -64,8 +64,10 @@ export class Lifecycle {
     if (idleTimeoutSeconds && !headers.has(IDLE_TIMEOUT)) throw unsupported("idleTimeoutSeconds");
     if (!exclusive) return;
     this.claim = "0";
-    this.#start = headers.get("stream-next-offset")!;
-    if (status !== 201 && !isBeginning(this.#start)) throw this.#taken();
+    const [tail, sent] = [headers.get("stream-next-offset")!, new Headers(options.headers)];
+    // A retry of this client's own request gets 200 too.
+    this.#start = status === 201 ? tail : (sent.get("stream-fork-offset") ?? sent.get("stream-start-offset") ?? "0");
+    if (this.#hasForeignData(tail)) throw this.#taken();
   }
 
   /** Returns whether the cluster supports keep-alives. */

@@ -32,7 +32,10 @@ async def respond(
     exists = Conflict("stream_exists", f"{target.path} already holds a response")
     try:
         created = await target.create(ttl, idle_timeout, headers)
-        if byte_offset(created.headers["stream-next-offset"]) > 0:
+        tail = byte_offset(created.headers["stream-next-offset"])
+        # A retry of this client's own request gets 200 too.
+        start = tail if created.status_code == 201 else _requested_start(headers or {})
+        if tail > start:
             raise exists
     except (HoldfastError, asyncio.CancelledError):
         await call_back(_close, source)
@@ -59,7 +62,7 @@ async def respond(
                 with suppress(HoldfastError):
                     await target.close("failed", seq=claim)
                 raise error
-        if claim and byte_offset(ending.offset) > 0:
+        if claim and byte_offset(ending.offset) > start:
             raise exists
         return ending
 
@@ -89,6 +92,12 @@ async def respond(
         abandoned.headers = {"stream-close-reason": ending.close_reason}
         raise abandoned
     return ending
+
+
+def _requested_start(headers: Mapping[str, str]) -> int:
+    """The offset at which the stream's own data begins. A fork inherits the data before it."""
+    sent = {name.lower(): str(value) for name, value in headers.items() if value}
+    return byte_offset(sent.get("stream-fork-offset") or sent.get("stream-start-offset") or "0")
 
 
 async def _copy(source: AsyncIterable[object], skipped: tuple[object, ...], pipeline: Pipeline) -> None:
