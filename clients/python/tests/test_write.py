@@ -254,7 +254,9 @@ def test_a_faster_response_stays_intact(client, name, is_closed, chunks):
     with ThreadPoolExecutor() as threads:
         error = threads.submit(client.respond, name, overtaken()).exception()
         has_lost.set()
-    assert isinstance(error, LookupError) if chunks is None else error.code == "stream_exists"
+    expected = LookupError if chunks is None else "stream_exists"
+    # A keep-alive may report the close before the source raises.
+    assert getattr(error, "code", type(error)) in ({expected, "stream_exists"} if is_closed else {expected})
     assert (faster[0].result().close_reason, client.stream(name).read()) == ("complete", ["aa"])
 
 
