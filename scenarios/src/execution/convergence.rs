@@ -158,8 +158,9 @@ impl Execution {
         let cluster = &self.cluster;
         // Age is measured by the time of a group, which does not go back with its leader's clock.
         let ages = cluster.has_right_clocks() && cluster.shape().config.cold.hot_age < DUTY_TIMEOUT / 4;
+        let repairs = !cluster.exempts_repair().await;
         let duties: [(_, Pending, _); 3] = [
-            ("self-repair", Cluster::unreplaced_voter, true),
+            ("self-repair", Cluster::unreplaced_voter, repairs),
             (
                 "tiering-thresholds",
                 Cluster::untiered_chunk,

@@ -54,6 +54,8 @@ exemptions! {
         "A leader's view of a replica is not compared with its log while their terms differ: another leader may have replaced entries.",
     PlacementWithDeadMember "placement-with-dead-member"
         "While a node that no operator replaces is down, replicas may stay on it, and a move to it may not end.",
+    RepairWithoutFreeNode "repair-without-free-node"
+        "With fewer storage nodes than wanted voters, no node lacks a group, so a dead voter is not replaced.",
     ExitAfterDiskFault "exit-after-disk-fault"
         "A process that has met a fault of its own disk may exit until 8 s after the repair.",
     ExitAfterDataLoss "exit-after-data-loss"

@@ -6,6 +6,7 @@ use rand::seq::IndexedRandom;
 
 use super::availability::QUORUM_LIVENESS;
 use super::{Cluster, Outcome, Target, require};
+use crate::cluster::Exemption;
 use crate::engine::Down;
 
 /// The property that they are, and not before that time.
@@ -52,6 +53,17 @@ impl Cluster {
             let group = (0..self.0.shape.groups).find(|group| self.voters_of(*group).contains(&id))?;
             Some(format!("n{id} is down, but still votes in group {group}"))
         })
+    }
+
+    /// Whether an [unreplaced voter](Self::unreplaced_voter) may stay, because every node has every group.
+    /// One of them is a learner if their number is even. Counts the exemption.
+    pub async fn exempts_repair(&self) -> bool {
+        if self.unreplaced_voter().is_none() {
+            return false;
+        }
+        let wanted = self.roster().await.and_then(|roster| roster.voters);
+        let applies = self.storage_nodes().len() < wanted.unwrap_or(self.0.shape.voters() as usize);
+        self.exempt_if(applies, Exemption::RepairWithoutFreeNode)
     }
 
     /// Whether every group can do without a node, and keep its zones.
