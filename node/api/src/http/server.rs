@@ -244,7 +244,7 @@ impl Http {
             shared: self.cx.clone(),
             client: context.client.unwrap_or(origin.address),
             from_operator: origin.from_operator,
-            deadline_ns: AtomicU64::new(0),
+            deadline_ns: AtomicU64::new(self.cx.new_deadline_ns()),
             audit: Action::of(head, &request, self.cx.node.config.http.on_snapshot).map(|action| {
                 let account = context.grant.as_ref().map(|grant| &grant.account);
                 Box::new(AuditRecord::new(action, head, account, origin.ip))

@@ -8,7 +8,7 @@ use super::{conditions, context::Context, write::write};
 use crate::{
     access::Quota,
     http::{
-        body::{self, Reservation},
+        body::Reservation,
         errors::{ApiError, ErrorCode},
         headers::{PRODUCER_TRANSIENT, TRUE},
         json, request,
@@ -48,8 +48,7 @@ where
         lifecycle: &conditions::lifecycle(cx, head, false).await?,
         incarnation: conditions::incarnation(cx, head).await?,
     };
-    let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
-    cx.start_deadline();
+    let (body, mut held) = cx.collect(body, cx.bodies.limits(&head.headers)).await?;
     if is_keep_alive {
         return Box::pin(post.keep_alive(stream, &body)).await;
     }
@@ -84,8 +83,7 @@ where
     if json_mode {
         conditions::require_upgrade(cx).await?;
     }
-    let (body, _held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
-    cx.start_deadline();
+    let (body, _held) = cx.collect(body, cx.bodies.limits(&head.headers)).await?;
     let append = request::typed(append, &head.headers, body.len())?;
     match post.append_in_any_mode(&stream, &append, &body).await {
         Err(error) if error.code == "stream_not_found" => {}

@@ -89,7 +89,7 @@ async fn check_no_body(
         max_bytes: 0,
         ..cx.bodies.limits(&head.headers)
     };
-    match body::collect(body, limits, cx.body_budget()).await {
+    match cx.collect(body, limits).await {
         Err(error) if error.status == StatusCode::PAYLOAD_TOO_LARGE => Err(not_a_stream(bucket, "a body")),
         collected => collected.map(drop),
     }

@@ -105,7 +105,7 @@ async fn read_order(cx: &Context, head: &Parts, body: impl Body<Data = Bytes>) -
         remedy: "send one operation",
         ..cx.bodies.limits(&head.headers)
     };
-    let (order, _held) = body::collect(body, limits, cx.body_budget()).await?;
+    let (order, _held) = cx.collect(body, limits).await?;
     serde_json::from_slice(&order).map_err(|error| {
         let message = format!("invalid operation: {error}; expected JSON such as {{\"do\":\"replace\",\"node\":3}}");
         ErrorCode::BadOrder.with_message(message)

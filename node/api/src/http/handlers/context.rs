@@ -8,7 +8,10 @@ use std::{
     },
 };
 
+use bytes::Bytes;
+use futures_util::FutureExt;
 use http::{HeaderValue, header, request::Parts};
+use http_body::Body;
 use net::{
     clock::Clock,
     rng::{RngSource, RngStream},
@@ -21,7 +24,7 @@ use crate::{
     config::{CacheScope, WriteRouting},
     http::{
         audit::AuditRecord,
-        body::{Bodies, Share},
+        body::{self, Bodies, Reservation, Share},
         counts::Counts,
         errors::ApiError,
         json,
@@ -43,7 +46,6 @@ pub(in crate::http) struct Context {
     pub(in crate::http) shared: Arc<Shared>,
     pub(in crate::http) client: ClientId,
     pub(in crate::http) from_operator: bool,
-    /// 0 before [`Context::start_deadline`].
     pub(in crate::http) deadline_ns: AtomicU64,
     pub(in crate::http) audit: Option<Box<AuditRecord>>,
 }
@@ -64,17 +66,32 @@ impl Context {
         }
     }
 
-    /// Makes all further steps share one deadline. Called when the last byte of a write has arrived.
-    pub(super) fn start_deadline(&self) {
-        self.deadline_ns.store(self.deadline().as_nanos(), Ordering::Relaxed);
+    /// The deadline that all steps of the request share.
+    pub(super) fn deadline(&self) -> rt::Instant {
+        rt::Instant::from_nanos(self.deadline_ns.load(Ordering::Relaxed))
     }
 
-    /// The deadline of a step that begins now.
-    pub(super) fn deadline(&self) -> rt::Instant {
-        match self.deadline_ns.load(Ordering::Relaxed) {
-            0 => rt::Instant::now() + self.node.config.http.request_deadline,
-            nanos => rt::Instant::from_nanos(nanos),
-        }
+    /// Gives the remaining steps a new deadline.
+    pub(super) fn restart_deadline(&self) {
+        self.deadline_ns.store(self.new_deadline_ns(), Ordering::Relaxed);
+    }
+
+    /// Postpones the deadline by the time that a read of the request body takes.
+    pub(super) fn receive<T>(&self, read: impl Future<Output = T>) -> impl Future<Output = T> {
+        let began_ns = rt::Instant::now().as_nanos();
+        read.inspect(move |_| {
+            let waited_ns = rt::Instant::now().as_nanos() - began_ns;
+            self.deadline_ns.fetch_add(waited_ns, Ordering::Relaxed);
+        })
+    }
+
+    /// Receives the whole request body. The reservation accounts for its memory.
+    pub(super) fn collect(
+        &self,
+        body: impl Body<Data = Bytes>,
+        limits: body::Limits,
+    ) -> impl Future<Output = Result<(Bytes, Reservation), ApiError>> {
+        self.receive(body::collect(body, limits, self.body_budget()))
     }
 
     /// The state of a stream, without its bytes.
@@ -140,6 +157,11 @@ impl Shared {
             operations,
             process,
         }
+    }
+
+    /// The deadline of a request that begins now.
+    pub(in crate::http) fn new_deadline_ns(&self) -> u64 {
+        (rt::Instant::now() + self.node.config.http.request_deadline).as_nanos()
     }
 
     /// Whether a read is `local`, and this node knows that its replica may lack committed writes.

@@ -64,7 +64,7 @@ pub(super) async fn post(
         remedy: "split the streams over several requests",
         ..cx.bodies.limits(&head.headers)
     };
-    let (body, _held) = body::collect(body, limits, cx.body_budget()).await?;
+    let (body, _held) = cx.collect(body, limits).await?;
     let request = follow_body::request(options, &body, cx.node.config.http.follow_streams as usize)?;
     // The reservation now covers the parsed positions.
     drop(body);

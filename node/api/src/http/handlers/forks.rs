@@ -13,7 +13,6 @@ use super::{
 use crate::{
     access::Quota,
     http::{
-        body,
         errors::{ApiError, ErrorCode},
         headers::incarnation,
         json, refusal, request,
@@ -41,8 +40,7 @@ pub(super) async fn fork(
     let source_token = request::source_incarnation(&head.headers)?;
     let needs_json = request::asks_for_json(&head.headers)?;
     let lifecycle = conditions::lifecycle(cx, head, true).await?;
-    let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
-    cx.start_deadline();
+    let (body, mut held) = cx.collect(body, cx.bodies.limits(&head.headers)).await?;
     let missing = match bucket_of(head, &cx.node.config) {
         Some(_) => Missing::Refused,
         None => Missing::Made,

@@ -95,7 +95,10 @@ where
     F: Future<Output = HttpResult>,
 {
     let holder = Arc::<Holder>::default();
-    let response = unless_revoked(&holder, handler(holder.clone())).await?;
+    // A long-poll may outlast the deadline, and its error may need a lookup of the bucket.
+    let response = unless_revoked(&holder, handler(holder.clone()))
+        .await
+        .inspect_err(|_| cx.restart_deadline())?;
     if !is_sse {
         return settle(cx, head, response, cx.read_memory.claim(cx.client)).await;
     }

@@ -29,7 +29,7 @@ pub(super) async fn revoke(
         remedy: "send the name of one token",
         ..cx.bodies.limits(&head.headers)
     };
-    let (request, _held) = body::collect(body, limits, cx.body_budget()).await?;
+    let (request, _held) = cx.collect(body, limits).await?;
     let RevokeToken { name } = serde_json::from_slice(&request)
         .map_err(|_| ErrorCode::BadOrder.with_message(r#"expected JSON such as {"name":"reader"}"#))?;
     if cx.node.access.is_open() {

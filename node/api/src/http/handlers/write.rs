@@ -9,7 +9,6 @@ use super::{conditions, context::Context, quotas};
 use crate::{
     access::Quota,
     http::{
-        body,
         connection::ConnectionInfo,
         errors::ApiError,
         headers::{JSON_MODE, STREAM_MODE, in_ascii, value},
@@ -47,8 +46,7 @@ where
     if json_mode {
         conditions::require_upgrade(cx).await?;
     }
-    let (mut body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
-    cx.start_deadline();
+    let (mut body, mut held) = cx.collect(body, cx.bodies.limits(&head.headers)).await?;
     if (json_mode || is_json(&create.content_type)) && !body.is_empty() {
         body = json::read(body, cx.json_limits, &mut held).await?;
     }
@@ -143,7 +141,6 @@ pub(super) async fn delete(
     stream: StreamName,
     delete: Delete,
 ) -> HttpResult {
-    cx.start_deadline();
     let mut command = Command::new(stream, Op::Delete(delete), Bytes::new());
     command.options.incarnation = conditions::incarnation(cx, head).await?;
     match write(cx, head, quotas, command).await? {

@@ -135,13 +135,17 @@ impl Upload<'_> {
             .max(self.cx.node.config.cold.external_body_min().unwrap_or(0));
         let part_bytes = usize::try_from(part.min(config.max_body)).unwrap_or(usize::MAX);
         let budget = self.cx.body_budget();
-        let mut next = reader.part(part_bytes, budget).await?;
+        let mut next = self.cx.receive(reader.part(part_bytes, budget)).await?;
         while let Some((part, held)) = next {
             self.digest.update(&part);
-            let (stored, following) = join(self.store(part), reader.part(part_bytes, budget)).await;
+            let (stored, following) = join(self.store(part), self.cx.receive(reader.part(part_bytes, budget))).await;
             drop(held);
             self.len = stored?;
             next = following?;
+            // The body is read only as fast as it is stored, so one deadline would limit its size.
+            if next.is_some() {
+                self.cx.restart_deadline();
+            }
         }
         Ok(())
     }
@@ -186,7 +190,8 @@ impl Upload<'_> {
         let (blob, len) = (self.blob, self.len);
         let command = self.command(SnapshotOp::Drop { blob, len }, Bytes::new());
         let writer = &self.cx.node.writer;
-        if let Err(error) = writer.write(command, rt::Instant::now() + DROP_TIMEOUT).await {
+        let deadline = self.cx.deadline().min(rt::Instant::now() + DROP_TIMEOUT);
+        if let Err(error) = writer.write(command, deadline).await {
             tracing::debug!(blob, %error, "failed to abort snapshot upload; the leader will time it out");
         }
     }

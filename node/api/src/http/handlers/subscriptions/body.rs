@@ -5,11 +5,7 @@ use http::request::Parts;
 use http_body::Body;
 
 use super::super::context::Context;
-use crate::http::{
-    body::{self, Reservation},
-    errors::ApiError,
-    request::subscription_body,
-};
+use crate::http::{body::Reservation, errors::ApiError, request::subscription_body};
 
 /// Reads it within the limit for such bodies. The reservation accounts for its memory.
 pub(super) async fn read_body(
@@ -20,5 +16,5 @@ pub(super) async fn read_body(
     let mut limits = cx.bodies.limits(&head.headers);
     limits.max_bytes = limits.max_bytes.min(subscription_body::BYTES_MAX);
     limits.remedy = "list fewer streams in one request";
-    body::collect(body, limits, cx.body_budget()).await
+    cx.collect(body, limits).await
 }
