@@ -137,11 +137,17 @@ impl Liveness {
         if is_late && self.may_ask_impaired_replica(event, &period) {
             return Some(Exemption::ReadDetour);
         }
-        let has_needed_ticks = self.ticks_for_records(event) > 0
-            && self.is_small(event, &period)
+        let exemption = if self.may_read_small_pages(event) {
+            Exemption::ReadInSmallPages
+        } else if self.ticks_for_records(event) > 0 {
+            Exemption::ReadWithCoarseTimers
+        } else {
+            return None;
+        };
+        let is_needed = self.is_small(event, &period)
             && period.end > period.start + self.latency_limit(&period)
             && self.guarantee(event).is_ok();
-        has_needed_ticks.then_some(Exemption::ReadWithCoarseTimers)
+        is_needed.then_some(exemption)
     }
 
     /// Checks that no fault can affect any request to a node.
@@ -274,7 +280,7 @@ impl Liveness {
             from_ns = from_ns.max(failover.period.end);
         }
         let by_ns = from_ns.saturating_add(self.latency_limit(period) + self.ticks_for_records(event));
-        let is_small = self.is_small(event, period);
+        let is_small = self.is_small(event, period) && !self.may_read_small_pages(event);
         match (
             by_ns < period.start + nanos(DEADLINE).min(self.request_deadline()),
             from_ns > period.start,
@@ -294,6 +300,10 @@ impl Liveness {
         }
     }
 
+    fn may_read_small_pages(&self, event: &Event) -> bool {
+        self.timing.has_small_pages && matches!(event.op, Op::Read(_))
+    }
+
     /// What coarse timers may add to a read, in nanoseconds.
     fn ticks_for_records(&self, event: &Event) -> u64 {
         event.seen().map_or(0, |(_, seen)| seen.tags.len() as u64) * self.timing.per_record
@@ -304,7 +314,7 @@ impl Liveness {
         match &event.op {
             Op::Read(read) => {
                 let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);
-                read.live.is_none() && !self.is_tiered() && bytes <= u64::from(LONG) && !self.timing.has_small_pages
+                read.live.is_none() && !self.is_tiered() && bytes <= u64::from(LONG)
             }
             Op::Append(append) => !self.may_be_uploaded(append) && !self.may_wait_for_count(event, period),
             _ => true,

@@ -97,6 +97,28 @@ fn a_read_is_exempt_only_if_it_has_needed_the_ticks_of_coarse_timers() {
 }
 
 #[test]
+fn a_read_may_be_slow_if_both_quanta_and_socket_windows_are_small() {
+    let mut run = liveness(&[], None);
+    let read = |took_ms| Event {
+        op: Op::Read(Read::default()),
+        ..head(1, 5000, took_ms)
+    };
+    for (quanta, windows, is_exempt) in [(0.9, 0.0, false), (0.0, 0.2, false), (0.9, 0.2, true)] {
+        let mut scenario = Scenario::new("any");
+        (scenario.engine.small_quanta, scenario.net.small_windows) = (quanta, windows);
+        run.timing = Timing::of(&scenario, EngineKind::Default);
+        assert_eq!(run.guarantee(&read(1000)) == Ok(Guarantee::Response), is_exempt);
+        let expected = is_exempt.then_some(Exemption::ReadInSmallPages);
+        assert_eq!(run.latency_exemption(&read(1000)), expected);
+        assert_eq!(run.latency_exemption(&read(10)), None);
+        assert!(matches!(
+            run.guarantee(&head(1, 5000, 10)),
+            Ok(Guarantee::ResponseBy(_))
+        ));
+    }
+}
+
+#[test]
 fn a_fault_of_a_follower_excuses_only_its_own_requests_until_it_has_settled() {
     let run = liveness(&[(10_000, "isolate n3"), (12_000, "heal")], None);
     for (node, at_ms, expected) in [

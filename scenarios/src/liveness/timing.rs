@@ -53,7 +53,7 @@ pub(crate) struct Timing {
     pub(super) slack: u64,
     /// What each record may add to a read: it may need a disk read of its own, which ends at a timer tick.
     pub(super) per_record: u64,
-    /// Whether a read may need many round trips for little data.
+    /// Whether a read may need many round trips for little data: to a replica, or to reopen a socket window.
     pub(super) has_small_pages: bool,
     /// Whether the followers of a crashed leader hear of each other's candidacy before their own turn.
     has_fast_links: bool,
@@ -78,7 +78,8 @@ impl Timing {
             nodes: scenario.shape.nodes,
             refuses_connections: is_default,
             per_record: nanos(options.tick),
-            has_small_pages: options.small_quanta > 0.0 && scenario.shape.is_spread(),
+            has_small_pages: options.small_quanta > 0.0
+                && (scenario.shape.is_spread() || scenario.net.small_windows > 0.0),
             has_fast_links: (message + options.defer_max + options.hold_max) * 8
                 < scenario.shape.config.raft.heartbeat / 5,
             slack: nanos(PROCESSING + message * MESSAGES + options.hold_max * HOLDS),

@@ -108,6 +108,8 @@ exemptions! {
         "In a spread cluster, an append under a quota may wait for a count on an impaired node, even if its own group is healthy.",
     ReadDetour "read-detour"
         "A node without a replica reads from its own zone first. A slow or silent node there may delay the read, which must still succeed.",
+    ReadInSmallPages "read-in-small-pages"
+        "With small quanta, a read may wait for a replica or a socket window every few bytes. It must still succeed.",
     ReadWithCoarseTimers "read-with-coarse-timers"
         "Each disk read ends at a timer tick, so a read may exceed its time limit by a tick for each record.",
     NodeRanDuringStatus "node-ran-during-status"
