@@ -226,9 +226,10 @@ async function browser(streams, origin) {
   const below = `${streams}/v1/stream/demo/browser`;
   await create(`${below}/events`);
   await openPage("page", origin, below);
-  // Longer than two event streams, and the pause between them.
+  // Appends continue until after the page has reconnected, however slowly the browser starts.
   let text = "";
-  for (let number = 0; number < 60; number++) {
+  for (let number = 0, remaining = 10; remaining > 0 && number < 400; number++) {
+    if ((await call("GET", `${below}/reconnected?offset=now`)).status === 200) remaining--;
     await append(`${below}/events`, `${number},`);
     text += `${number},`;
     await sleep(200);
