@@ -158,7 +158,10 @@ fn tools(shell: &Shell) -> Result<()> {
 }
 
 fn fresh_seeds(shell: &Shell) -> Result<()> {
-    shell.nice(19).run(&[word(&built("sim"))?, "sweep", "--fresh", "1"])
+    // The timeout is in wall time, and this step gets only the CPU that the others leave.
+    shell
+        .nice(19)
+        .run(&[word(&built("sim"))?, "sweep", "--fresh=1", "--timeout=900"])
 }
 
 fn opinion(shell: &Shell) -> Result<()> {
