@@ -15,6 +15,7 @@ mod holds;
 mod key_rotation;
 mod members;
 mod rare_rows;
+mod request_costs;
 mod restart;
 mod revocations;
 mod silent_replicas;

@@ -134,7 +134,8 @@ impl Maintenance {
     async fn sweep(&self) -> io::Result<()> {
         let began = rt::Instant::now();
         let mut pacing = Pacing::with_factor(began, 1);
-        let mut turns: VecDeque<_> = self.groups.iter().collect();
+        let with_garbage = self.groups.iter().filter(|group| group.machine.state().has_garbage);
+        let mut turns: VecDeque<_> = with_garbage.collect();
         while let Some(group) = turns.pop_front() {
             let machine = group.machine.clone();
             let step = rt::blocking(move || {
