@@ -52,7 +52,8 @@ fn violation(line: &str) -> Option<(&str, &str)> {
 /// # Errors
 /// If the simulator cannot be built, or a search fails to run.
 pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
-    let (simulator, switched) = Scratch::open(shell)?.build_with_switches(&Bug::all()?)?;
+    let scratch = Scratch::open(shell)?;
+    let (simulator, switched) = scratch.build_with_switches(&Bug::all()?)?;
     for bug in BUGS {
         ensure!(switched.contains(bug), "the seeded bug {bug} has no switch");
     }

@@ -4,7 +4,7 @@
 //! that flag (see `ci/madsim/`), so that the dependencies are reused from the test build.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -48,10 +48,12 @@ pub struct Scratch {
     pub shell: Shell,
     tree: PathBuf,
     target: PathBuf,
+    /// Keeps other commands from resetting the copy while it is in use.
+    _lock: File,
 }
 
 impl Scratch {
-    /// Creates the directories of the copy, if necessary.
+    /// Creates the directories of the copy, if necessary, and waits until no other command uses it.
     ///
     /// # Errors
     /// If that fails.
@@ -59,6 +61,14 @@ impl Scratch {
         let directory = root().join("target/scratch");
         let (tree, target) = (directory.join("tree"), directory.join("target"));
         fs::create_dir_all(&tree)?;
+        let lock = File::create(directory.join("lock"))?;
+        match lock.try_lock() {
+            Err(TryLockError::WouldBlock) => {
+                original.print(format_args!("waiting for another command that uses target/scratch"));
+                lock.lock()?;
+            }
+            result => result.context("cannot lock target/scratch")?,
+        }
         reuse_dependencies(original, &target)?;
         // The ceiling hides the repository from git, so that the paths in patches are relative to the copy.
         let shell = original.within(&tree).with("GIT_CEILING_DIRECTORIES", &directory);
@@ -69,6 +79,7 @@ impl Scratch {
                 .with("CARGO_TERM_COLOR", "never"),
             tree,
             target,
+            _lock: lock,
         })
     }
 
