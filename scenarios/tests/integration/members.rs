@@ -129,3 +129,32 @@ fn a_connected_quorum_replaces_a_leader_that_reaches_only_one_of_its_members() {
         .set(shape)
         .run(|t| async move { t.carry_out("strand-leader").await });
 }
+
+/// Edge nodes poll the roster, so they still see their own turn when the next one has begun.
+#[test]
+fn a_rolling_restart_restarts_every_node_once() {
+    let with_edges = |shape: &mut Shape| {
+        *shape = Shape::of(6, 1);
+        shape.placement.voters = 3;
+        shape.placement.edges = 3;
+    };
+    for seed in 0..3 {
+        DirectedTest::seed(seed).set(with_edges).run(|t| async move {
+            t.inject(Fault::RestartInTurn);
+            let mut stopped = Vec::new();
+            let mut previous = Vec::new();
+            for _ in 0..300 {
+                t.pass_ms(100).await;
+                let down: Vec<usize> = (0..t.nodes()).filter(|node| !t.runs(*node)).collect();
+                assert!(down.len() <= 1, "{down:?} are down together");
+                if down != previous {
+                    stopped.extend_from_slice(&down);
+                }
+                previous = down;
+            }
+            stopped.sort_unstable();
+            assert_eq!(stopped, [0, 1, 2, 3, 4, 5]);
+            assert!(t.node(0).expect("it runs").open_operation().is_none());
+        });
+    }
+}

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 
 use super::{AdminRequestRefused, Operations};
 use crate::{
-    cluster::roster::{AdminRequest, Operation, Roster},
+    cluster::roster::{AdminRequest, AdminRequestError, Operation, Roster, Turn},
     peer::PeerState,
 };
 
@@ -42,15 +42,16 @@ impl Operations {
         let (me, now_ms) = (self.service.config.server.node_id, self.clock.now_ms());
         let stepped = match operation.turn {
             Some(turn) if turn.node == me && turn.process.is_none_or(|process| process == self.process) => {
-                self.take_turn(number, &operation.order).await
+                self.take_turn(number, turn, &operation.order).await
             }
             Some(turn) if turn.node == me => {
                 // Otherwise an outage of the identity provider would leave no node ready.
                 if self.service.access.awaits_keys() || !self.has_caught_up().await {
                     return;
                 }
-                self.update(|roster| roster.return_from_restart(number, VERSION, now_ms))
+                self.update_turn(turn, |roster| roster.return_from_restart(number, VERSION, now_ms))
                     .await
+                    .map(drop)
             }
             _ if !self.is_in_charge() || operation.turn.is_none() && !self.all_answer(roster) => return,
             Some(_) if !is_late(operation, now_ms) => return,
@@ -62,7 +63,7 @@ impl Operations {
     }
 
     /// Stops this node for its turn. If it would not come back as ordered, it keeps running and pauses the operation.
-    async fn take_turn(&self, number: u64, order: &AdminRequest) -> Result<(), AdminRequestRefused> {
+    async fn take_turn(&self, number: u64, turn: Turn, order: &AdminRequest) -> Result<(), AdminRequestRefused> {
         let check = self.restart_check.acquire().clone();
         let next_version = match check {
             Some(check) => check.run().await,
@@ -70,20 +71,40 @@ impl Operations {
         };
         let (node, now_ms) = (self.service.config.server.node_id, self.clock.now_ms());
         if let Some(reason) = obstacle(order, next_version) {
-            self.update(|roster| roster.decline_restart(number, node, &reason, now_ms))
-                .await?;
-            tracing::warn!(
-                event = "restart_paused",
-                number,
-                reason,
-                "restart check failed; this node keeps running and the rolling restart is paused"
-            );
+            let declined = self.update_turn(turn, |roster| roster.decline_restart(number, node, &reason, now_ms));
+            if declined.await? {
+                tracing::warn!(
+                    event = "restart_paused",
+                    number,
+                    reason,
+                    "restart check failed; this node keeps running and the rolling restart is paused"
+                );
+            }
             return Ok(());
         }
-        self.update(|roster| roster.leave_for_restart(number, self.process, now_ms))
-            .await?;
-        self.restarts.begin();
+        let left = self.update_turn(turn, |roster| roster.leave_for_restart(number, self.process, now_ms));
+        if left.await? {
+            self.restarts.begin();
+        }
         Ok(())
+    }
+
+    /// Applies `change` if the turn is still `seen`, and returns whether it is.
+    ///
+    /// A node chooses its step from a cached roster. If that is stale, the step would apply to the turn of the next node.
+    async fn update_turn(
+        &self,
+        seen: Turn,
+        change: impl Fn(&mut Roster) -> Result<(), AdminRequestError> + Send + Sync,
+    ) -> Result<bool, AdminRequestRefused> {
+        self.update(|roster| {
+            let current = roster.restart().and_then(|(_, operation)| operation.turn);
+            if current != Some(seen) {
+                return Ok(false);
+            }
+            change(roster).map(|()| true)
+        })
+        .await
     }
 
     /// Whether this node has everything that is committed now.
