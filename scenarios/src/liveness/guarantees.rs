@@ -26,6 +26,9 @@ const CLEANUP: u64 = 5000 * MS;
 /// The longest pause between two attempts to repair a record.
 const REPAIR_BACKOFF: u64 = 8000 * MS;
 
+/// How long a node that has started waits for the group that stores revocations: 2 s, and two polling intervals.
+const REVOCATIONS_WAIT: u64 = 2200 * MS;
+
 /// How many times as long as an append a creation, deletion or fork may take.
 const STEPS_MAX: u64 = 4;
 
@@ -139,6 +142,8 @@ impl Liveness {
         }
         let exemption = if self.may_read_small_pages(event) {
             Exemption::ReadInSmallPages
+        } else if self.may_wait_for_revocations(event, &period) {
+            Exemption::RequestAcrossGroups
         } else if self.ticks_for_records(event) > 0 {
             Exemption::ReadWithCoarseTimers
         } else {
@@ -213,9 +218,7 @@ impl Liveness {
             Exemption::RequestWithoutQuorum,
         )?;
         let settled = period.start.saturating_sub(settling)..period.end;
-        let outages = self.outages.iter();
-        let mut outages =
-            outages.flat_map(|group| group.periods.iter().chain(group.failovers.iter().map(|it| &it.period)));
+        let mut outages = self.outages.iter().flat_map(Outages::all);
         let is_affected = outages.any(|outage| overlap(outage, &settled) || self.affects(outage, node, period));
         unless(is_affected, Exemption::RequestAcrossGroups)
     }
@@ -280,7 +283,9 @@ impl Liveness {
             from_ns = from_ns.max(failover.period.end);
         }
         let by_ns = from_ns.saturating_add(self.latency_limit(period) + self.ticks_for_records(event));
-        let is_small = self.is_small(event, period) && !self.may_read_small_pages(event);
+        let is_small = self.is_small(event, period)
+            && !self.may_read_small_pages(event)
+            && !self.may_wait_for_revocations(event, period);
         match (
             by_ns < period.start + nanos(DEADLINE).min(self.request_deadline()),
             from_ns > period.start,
@@ -302,6 +307,18 @@ impl Liveness {
 
     fn may_read_small_pages(&self, event: &Event) -> bool {
         self.timing.has_small_pages && matches!(event.op, Op::Read(_))
+    }
+
+    /// Whether the node has just started, during an outage of the group that stores revocations. See "Revocation" in
+    /// `docs/access-rules.md`.
+    fn may_wait_for_revocations(&self, event: &Event, period: &Range<u64>) -> bool {
+        let node = self.node_of(event);
+        let mut downtimes = self.health.downtimes.iter().filter(|it| it.node == node);
+        let recently = period.start.saturating_sub(REVOCATIONS_WAIT + self.timing.slack)..period.start;
+        let group = &self.outages[group_of(&StreamName::revocations(), self.shape.groups).index()];
+        self.shape.config.access.has_rules()
+            && downtimes.any(|it| recently.contains(&it.until_ns))
+            && group.all().any(|outage| self.affects(outage, node, period))
     }
 
     /// What coarse timers may add to a read, in nanoseconds.

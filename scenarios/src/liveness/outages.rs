@@ -117,6 +117,11 @@ impl Outages {
         }
         outages
     }
+
+    /// The periods of all outages, including failovers.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Range<u64>> {
+        self.periods.iter().chain(self.failovers.iter().map(|it| &it.period))
+    }
 }
 
 /// Whether balancing may choose this node to lead the group. Unless groups are spread, the nodes take turns until the members change.

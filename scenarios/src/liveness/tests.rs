@@ -2,6 +2,7 @@
 
 use jepsen::history::{Answer, Ending, Op, Read, Refusal, Seen, Timestamp};
 use jepsen::record::Tag;
+use node::stream::{StreamName, group_of};
 use sim::cluster::{Downtime, Exemption, Exit, NodeState, Term};
 
 use super::timing::OBSERVATION;
@@ -115,6 +116,33 @@ fn a_read_may_be_slow_if_both_quanta_and_socket_windows_are_small() {
             run.guarantee(&head(1, 5000, 10)),
             Ok(Guarantee::ResponseBy(_))
         ));
+    }
+}
+
+#[test]
+fn a_node_that_has_just_started_may_wait_for_the_group_of_revocations() {
+    for (has_rules, has_outage, node, at_ms, is_exempt) in [
+        (true, true, 3, 14_000, true),
+        (false, true, 3, 14_000, false),
+        (true, false, 3, 14_000, false),
+        (true, true, 2, 14_000, false),
+        (true, true, 3, 15_000, false),
+    ] {
+        let mut run = liveness(&[(10_000, "crash n3"), (12_000, "restart n3")], None);
+        run.shape.config.access.rules = has_rules.then(String::new);
+        run.shape.groups = 3;
+        run.outages.resize_with(3, Outages::default);
+        let group = group_of(&StreamName::revocations(), 3).index();
+        run.outages[group]
+            .periods
+            .extend(has_outage.then_some(10_000 * MS..16_000 * MS));
+        let request = head(node, at_ms, 500);
+        let guarantee = run.guarantee(&request).expect("its own group is available");
+        assert_eq!(guarantee == Guarantee::Response, is_exempt);
+        assert_eq!(
+            run.latency_exemption(&request),
+            is_exempt.then_some(Exemption::RequestAcrossGroups)
+        );
     }
 }
 
