@@ -81,8 +81,10 @@ fn violated_by_lies(from_ms: u64, seed: u64) -> Vec<String> {
 /// A write of a follower lands over other records. When the node starts after a power loss, it repairs them, or reports that it cannot.
 #[test]
 fn a_misdirected_write_is_detected_and_never_served() {
+    let refused = Arc::new(AtomicU32::new(0));
     for twice in [false, true] {
-        for seed in 0..3 {
+        for seed in 0..5 {
+            let refused = Arc::clone(&refused);
             DirectedTest::seed(0xa57a + seed).run(move |t| async move {
                 let log = t.create("log").await;
                 let leader = t.leader();
@@ -97,7 +99,7 @@ fn a_misdirected_write_is_detected_and_never_served() {
                     acked.push(t.stores(leader, &log).await);
                 }
                 // Only behind a checkpoint can a node do without records whose headers are lost.
-                let has_checkpoint = seed > 0;
+                let has_checkpoint = matches!(seed, 1 | 2);
                 if has_checkpoint {
                     t.pass_ms(6000).await;
                 }
@@ -106,8 +108,15 @@ fn a_misdirected_write_is_detected_and_never_served() {
                 t.inject(Fault::Restart(t.at(damaged)));
                 t.pass_ms(3000).await;
                 let words = t.exit_reasons();
-                assert_eq!(t.runs(damaged), has_checkpoint, "{words:?}");
-                assert_eq!(words.is_empty(), has_checkpoint, "{words:?}");
+                assert_eq!(words.is_empty(), t.runs(damaged), "{words:?}");
+                if !t.runs(damaged) {
+                    assert!(!has_checkpoint, "{words:?}");
+                    refused.fetch_add(1, Relaxed);
+                } else if !has_checkpoint {
+                    // A short write may miss every header.
+                    let status = integrity(&t, damaged);
+                    assert!(status.repaired > 0, "{status:?}");
+                }
                 assert!(words.iter().all(|words| words.contains("corrupt")), "{words:?}");
                 for node in [leader, other, damaged].into_iter().filter(|node| t.runs(*node)) {
                     acked.push(t.stores(node, &log).await);
@@ -116,6 +125,7 @@ fn a_misdirected_write_is_detected_and_never_served() {
             });
         }
     }
+    assert!(refused.load(Relaxed) > 0, "no write destroyed a header");
 }
 
 /// A member returns with an empty disk: it has lost its votes and what it acknowledged. Even the node that may bootstrap a cluster
