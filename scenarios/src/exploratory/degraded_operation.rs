@@ -28,7 +28,8 @@ pub(super) fn impaired_leader(source: &RngSource) -> Scenario {
     let nodes = source.stream("impaired leader").random_range(3..=4);
     let shape = Shape::of(nodes, 3).with_cold();
     Scenario {
-        fault_phase: millis(40_000),
+        // Until the repair. If a slow disk has counted as stalled, its groups return only a minute after that.
+        fault_phase: millis(65_000),
         ..with_light_load("impaired-leader", shape, vec![Fault::ImpairLeader])
     }
 }
