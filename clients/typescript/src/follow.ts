@@ -1,10 +1,10 @@
 // Follows many streams over one connection (`POST /v1/follow`), and keeps the position in each.
 import { fromBase64 } from "./base64.js";
-import { DELETED, hasCode } from "./error.js";
+import { DELETED, hasCode, HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import { type Feed, forbiddenBy, type Item, MISSING, type Selection } from "./feed.js";
-import { AS_MESSAGES, type CloseReason, isBeginning, type Message } from "./message.js";
+import { AS_MESSAGES, type CloseReason, isBeginning, isGap, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
-import { hasHadSnapshot, loadSnapshot } from "./snapshot.js";
+import { causeOfLateStart, loadSnapshot } from "./snapshot.js";
 import type { Transport } from "./transport.js";
 import { backoffMs, onAbort, sleep } from "./waiting.js";
 
@@ -78,6 +78,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   /** Under a prefix: any stream without a position was created after the start, and is read from its beginning. */
   #hasStarted: boolean;
   #isConnected: boolean | undefined;
+  #lastGap: string | undefined;
   /** Present during an iteration. Aborting it causes a reconnect. */
   #connection: AbortController | undefined;
 
@@ -198,18 +199,27 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
           continue;
         }
         const { next } = this.#streams.get(stream)?.position ?? MISSING;
+        if (next !== MISSING.next && !item.error && isGap(next, offset)) return this.#rejectGap(item);
         if (next === MISSING.next && !item.error && !isBeginning(offset)) {
-          // Without a snapshot, the earliest message that retention has left is the beginning.
-          const omitsState = item.snapshotOffset || (await hasHadSnapshot(this.#transport, stream, signal));
+          const cause = item.snapshotOffset ? "snapshot" : await causeOfLateStart(this.#transport, stream, offset, signal);
           if (signal.aborted) return;
+          if (cause === "gap") return this.#rejectGap(item);
           this.#streams.set(stream, { position: { next: offset } });
-          if (omitsState) yield notice("trimmed", stream);
+          // Without a snapshot, the earliest message that retention has left is the beginning.
+          if (cause === "snapshot") yield notice("trimmed", stream);
           if (signal.aborted) return;
         }
         const update = this.#apply(item);
         if (update) yield update;
       }
     }
+  }
+
+  /** The next request asks for the missing data. If the response skips it again, the loop fails. */
+  #rejectGap({ stream, offset }: Item): void {
+    const gap = `${stream} from ${this.#streams.get(stream)?.position?.next ?? MISSING.next}`;
+    if (gap === this.#lastGap) throw new HoldfastError(UNEXPECTED_RESPONSE, `a read of ${gap} has skipped to ${offset}`);
+    this.#lastGap = gap;
   }
 
   /** Reports the streams that an error names as forbidden. Throws it if it names none, or no other stream remains. */

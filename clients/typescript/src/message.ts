@@ -34,6 +34,12 @@ export function bytesBetween(from: string, to: string): number {
   return parseInt(to, 10) - parseInt(from, 10);
 }
 
+/** Whether a reader at `position` would miss data, or a deletion, if it continued at this qualified offset. */
+export function isGap(position: string, offset: string): boolean {
+  const isRecreated = position.includes("~") && incarnationOf(position) !== incarnationOf(offset);
+  return isRecreated || bytesBetween(position, offset) > 0;
+}
+
 /** Returns a function that subtracts a number of bytes from this qualified offset. */
 export function offsetsBefore(qualified: string): (bytes: number) => string {
   const digits = qualified.indexOf("~");

@@ -169,7 +169,7 @@ export class SharedFeed implements Feed {
 
   async *read(request: FeedRequest): AsyncGenerator<Item[], void> {
     const reader = new Reader(request);
-    reader.moveTo([...this.#connections].find((connection) => connection.accepts(reader)) ?? this.#open());
+    this.#place(reader);
     const unlink = onAbort(request.signal, () => reader.end());
     try {
       while (reader.connection || reader.queue.length > 0) {
@@ -186,6 +186,19 @@ export class SharedFeed implements Feed {
     }
   }
 
+  #place(reader: Reader): void {
+    reader.moveTo([...this.#connections].find((connection) => connection.accepts(reader)) ?? this.#open());
+  }
+
+  /** A reader that joins during a request misses its event, which may move the others to positions that it cannot share. */
+  #separate(connection: Connection): void {
+    const kept: Reader[] = [];
+    for (const reader of [...connection.readers]) {
+      if (kept.every((other) => reader.canShareWith(other))) kept.push(reader);
+      else this.#place(reader);
+    }
+  }
+
   #open(bisection?: Bisection): Connection {
     const connection = new Connection();
     connection.bisection = bisection;
@@ -199,6 +212,7 @@ export class SharedFeed implements Feed {
       // Loops that start together cause one request.
       await sleep(0, undefined);
       if (connection.readers.size === 0) break;
+      this.#separate(connection);
       await connection.serve(this.#feed, () => this.#merge()).catch((error) => this.#isolate(connection, error));
     }
     this.#connections.delete(connection);

@@ -1,6 +1,6 @@
 // Loads the newest snapshot of a stream as messages.
 import { DELETED, hasCode } from "./error.js";
-import { incarnationOf, isJson, type Message } from "./message.js";
+import { bytesBetween, incarnationOf, isJson, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
 import type { Transport } from "./transport.js";
 
@@ -21,13 +21,24 @@ export async function loadSnapshot(
   return { messages: (await valuesOf(response)).map((value) => ({ value, offset: next, next, time: null })), next };
 }
 
-/** Whether a trimmed stream has a snapshot, or retention has deleted one. */
-export async function hasHadSnapshot(transport: Transport, stream: string, signal: AbortSignal): Promise<boolean> {
+/**
+ * Why a read from the beginning has started at a later offset. `snapshot`: the stream has one, or retention has deleted
+ * it. `retention`: the data is gone, and no state depends on it. `gap`: the stream still has earlier data.
+ */
+export async function causeOfLateStart(
+  transport: Transport,
+  stream: string,
+  offset: string,
+  signal: AbortSignal,
+): Promise<"snapshot" | "retention" | "gap"> {
   const path = streamPath(stream) + query({ offset: "snapshot", max_bytes: 1 });
   const { response, error } = await transport.send(path, { persistent: true, signal });
-  if (!error) return response.headers.has("stream-snapshot-offset");
-  if (!hasCode(error, "offset_trimmed", ...DELETED)) throw error;
-  return error.code === "offset_trimmed";
+  if (error) {
+    if (!hasCode(error, "offset_trimmed", ...DELETED)) throw error;
+    return error.code === "offset_trimmed" ? "snapshot" : "retention";
+  }
+  if (response.headers.has("stream-snapshot-offset")) return "snapshot";
+  return bytesBetween(response.headers.get("stream-earliest-offset") ?? offset, offset) > 0 ? "gap" : "retention";
 }
 
 async function valuesOf(response: Response): Promise<unknown[]> {
