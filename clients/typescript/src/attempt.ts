@@ -29,10 +29,13 @@ export class Attempt {
     return this.#controller.signal;
   }
 
-  /** Waits for a promise until `signal` aborts. The attempt is over if it fails or takes longer than this. */
-  async within<T>(ms: number, promise: Promise<T>): Promise<T> {
-    const limit = timer(ms);
-    void limit.promise.then(() => this.#controller.abort(timeoutError(ms)));
+  /** Waits for a promise until `signal` aborts. The attempt is over if it fails or makes no progress for this long. */
+  async within<T>(ms: number, promise: Promise<T>, progressedAt = () => -Infinity): Promise<T> {
+    let limit = timer(ms);
+    void limit.promise.then(async () => {
+      for (let restMs; (restMs = progressedAt() + ms - performance.now()) > 0;) await (limit = timer(restMs)).promise;
+      this.#controller.abort(timeoutError(ms));
+    });
     try {
       // In Node.js 20, an abort does not always reject a read of the body.
       const result = await abortable(promise, this.signal);
@@ -63,6 +66,27 @@ export class Attempt {
     }
     this.#unlink();
     return new Response(chunks.length > 0 ? new Blob(chunks) : null, response);
+  }
+
+  /** Passes on each complete line of the body as it arrives. */
+  async lines(response: Response, idleMs: number, onLine: (line: string) => void): Promise<void> {
+    let rest = "";
+    const take = (text: string) => {
+      const lines = (rest + text).split("\n");
+      rest = lines.pop()!;
+      for (const line of lines) if (line) onLine(line);
+    };
+    // One timer for the whole body, which may arrive in as many chunks as it has lines.
+    let receivedAt = performance.now();
+    const receive = async () => {
+      if (!response.body?.getReader) return take(await response.text());
+      const [reader, decoder] = [this.#readerOf(response), new TextDecoder()];
+      for (let chunk; !(chunk = await reader.read()).done; receivedAt = performance.now()) {
+        take(decoder.decode(chunk.value, { stream: true }));
+      }
+    };
+    await this.within(idleMs, receive(), () => receivedAt);
+    this.#unlink();
   }
 
   #readerOf({ body }: Response): ReadableStreamDefaultReader<Uint8Array<ArrayBuffer>> {

@@ -26,12 +26,13 @@ export class HoldfastError extends FetchError {
 export const UNEXPECTED_RESPONSE = "unexpected_response";
 
 /** Consumes the body of an error response. */
-export async function errorOf(response: Response, url: string): Promise<HoldfastError> {
+export async function errorOf(response: Response, url: string, redirect?: string): Promise<HoldfastError> {
   const { status, headers } = response;
   const json = (await response.json().catch(() => undefined)) as { error?: { code?: string; message?: string } } | undefined;
   // Some gateways have errors of the same shape, with the status as their code.
   const isOwn = typeof json?.error?.code === "string" && /^[a-z_]+$/i.test(json.error.code);
-  const { code = UNEXPECTED_RESPONSE, message = `status ${status} from ${url}` } = isOwn ? json.error! : {};
+  const source = redirect ? `${redirect}, to which ${url} redirects` : url;
+  const { code = UNEXPECTED_RESPONSE, message = `status ${status} from ${source}` } = isOwn ? json.error! : {};
   return new HoldfastError(code, message, { status, headers, json, url });
 }
 
@@ -49,8 +50,8 @@ export function unknownOutcome(request: string, cause: unknown): HoldfastError {
 }
 
 /** For an option that an older node has ignored. */
-export function unsupported(option: string): HoldfastError {
-  return new HoldfastError("upgrade_unfinished", `${option} requires version 0.4.0 on all nodes`);
+export function unsupported(option: string, version = "0.4.0"): HoldfastError {
+  return new HoldfastError("upgrade_unfinished", `${option} requires version ${version} on all nodes`);
 }
 
 export function requirePositive(options: Record<string, number>): void {

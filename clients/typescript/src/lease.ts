@@ -66,11 +66,11 @@ export class Lease {
   }
 
   /** Acknowledges the progress, and ends the wake. Throws if the lease was lost, or the server does not confirm. */
-  async end(failed: Failure[]): Promise<void> {
+  async end(failed: Failure[], signal?: AbortSignal): Promise<void> {
     this.#renewing.abort();
     // A lease that has expired by the local clock may have been renewed by a request whose response was lost.
     if (hasCode(this.signal.reason, "FENCED")) throw this.signal.reason;
-    await this.#acknowledge({ done: true, failed }, { retryMs: this.#claim.lease_ttl_ms ?? this.#transport.retryMs });
+    await this.#acknowledge({ done: true, failed }, { signal, retryMs: this.#claim.lease_ttl_ms ?? this.#transport.retryMs });
     this.signal.throwIfAborted();
   }
 

@@ -1,4 +1,5 @@
 // Decides which requests may be repeated, as the table "Retries" in docs/errors.md does.
+import { isMisconfiguration } from "./diagnosis.js";
 import { type HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import { isJson } from "./message.js";
 import { isEventStream } from "./sse.js";
@@ -9,9 +10,10 @@ export type Outcome = "permanent" | "not-executed" | "unknown";
 /** The failures to connect that Node.js reports. Browsers do not tell them from a lost response. */
 const CONNECT_ERRORS = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
 
-export function outcomeOf({ status, code, cause }: HoldfastError): Outcome {
-  if (code === "token_unavailable" || code === "body_timeout") return "not-executed";
-  if (code === "user_changed") return "permanent";
+export function outcomeOf(error: HoldfastError): Outcome {
+  const { status, code, cause } = error;
+  if (code === "token_unavailable" || code === "body_timeout" || isMisconfiguration(error)) return "not-executed";
+  if (code === "user_changed" || code === "redirected") return "permanent";
   if (status === 0) {
     const systemCode = (cause as { cause?: { code?: string } } | undefined)?.cause?.code;
     return CONNECT_ERRORS.includes(systemCode ?? "") ? "not-executed" : "unknown";
@@ -26,6 +28,11 @@ export function outcomeOf({ status, code, cause }: HoldfastError): Outcome {
 /** Whether a proxy has responded in place of the cluster. Its 401 and 413 concern the request, and so are final. */
 export function isProxyPage({ status, code }: HoldfastError): boolean {
   return code === UNEXPECTED_RESPONSE && status !== 401 && status !== 413;
+}
+
+/** Whether a write may have been executed despite this error. */
+export function mayHaveExecuted(error: HoldfastError): boolean {
+  return outcomeOf(error) === "unknown" || isProxyPage(error);
 }
 
 /** Whether a successful response can be the cluster's, as opposed to a maintenance page or a captive portal. */

@@ -1,16 +1,19 @@
 // Sends requests to the current node with the current token, and moves to the next node when one fails.
 import { Attempt } from "./attempt.js";
-import { errorOf, HoldfastError, messageOf, UNEXPECTED_RESPONSE, unknownOutcome } from "./error.js";
+import { isMisconfiguration, reasonOf, redirectError, unreachable } from "./diagnosis.js";
+import { errorOf, HoldfastError, UNEXPECTED_RESPONSE, unknownOutcome } from "./error.js";
+import { Nodes } from "./nodes.js";
 import { isDenial, isFromCluster, isIdempotent, isProxyPage, isRead, outcomeOf, retryAfterMs } from "./retry.js";
 import { isEventStream } from "./sse.js";
 import { Session, type Token, type TokenSource } from "./token.js";
+import { Uplink } from "./uplink.js";
 import { backoffMs, sleep, throwIfAborted } from "./waiting.js";
 
 export interface HoldfastOptions {
   /** The URLs of nodes or proxies of one cluster, without `/v1/…`. */
   urls: string | readonly string[];
   token?: TokenSource;
-  /** How long a node may take to respond, including the upload, or pause within a response. Default: 10,000. */
+  /** How long a node may take to respond, or pause within a response. Default: 10,000. */
   timeoutMs?: number;
   /** The same for a live read. It must exceed the server's `http.long_poll_timeout` and `http.sse_heartbeat`. Default: 45,000. */
   liveTimeoutMs?: number;
@@ -18,7 +21,7 @@ export interface HoldfastOptions {
   live?: "auto" | "poll";
   /** How long a request is retried after its first failure. Loops and writers have no limit. Default: 30,000. */
   retryMs?: number;
-  /** Called with each failure that is followed by a retry. */
+  /** Called with each failure that is followed by a retry. Default: long retries go to `console.warn`. */
   onRetry?: (error: HoldfastError) => void;
   /** Replaces the global `fetch`, for example to set `credentials`. */
   fetch?: typeof fetch;
@@ -44,36 +47,46 @@ export interface Call extends Pick<HoldfastOptions, "timeoutMs" | "retryMs" | "o
   session?: Session;
   /** Changes the request before each attempt. */
   amend?: (request: RequestInit & { headers: Headers }, accessToken: string | undefined) => void;
+  /** Gets the lines of a successful NDJSON response, whose body is then consumed. */
+  onLine?: (line: string, origin: Origin) => void;
   signal?: AbortSignal | null;
   /** Ends the retries in place of `signal`, but lets an attempt finish. */
   retrySignal?: AbortSignal;
 }
 
-/** The end of an attempt. After an error status, it has both a response and an error. */
-export type Result = { token?: Token } & (
-  { response: Response; error?: undefined } | { response?: Response; error: HoldfastError }
-);
+/** Where an attempt went, and with which access token. */
+export interface Origin {
+  node?: number;
+  token?: Token;
+  /** The node serves other streams, so its other requests should continue. */
+  isNodeServing?: boolean;
+}
 
-/** The rate that an upload is given time for, once it has timed out at every node. */
-const SLOW_BYTES_PER_MS = 4;
+/** The end of an attempt. After an error status, it has both a response and an error. */
+export type Result<R = Response> = Origin & ({ response: R; error?: undefined } | { response?: R; error: HoldfastError });
+
+/** An election or a restart of a node is shorter. */
+const WARN_AFTER_MS = 10_000;
+const WARN_INTERVAL_MS = 30_000;
+/** A long-poll that is denied after this time had been accepted at first. */
+const ACCEPTED_AFTER_MS = 1000;
+
+const isLongPoll = (path: string) => /[?&]live=long-poll(&|$)/.test(path);
 
 export class Transport {
   readonly urls: readonly [string, ...string[]];
   readonly timeoutMs: number;
   readonly retryMs: number;
   readonly #options: HoldfastOptions;
-  /** The interruptible attempts in flight, and their nodes. */
-  readonly #interruptible = new Map<Attempt, number>();
+  readonly #nodes: Nodes;
+  readonly #uplink = new Uplink();
   readonly #resetListeners = new Set<() => void>();
   #session: Session;
-  #current = 0;
-  /** Until then, a proxy's page may mean that `urls` is wrong. */
-  #hasReachedCluster = false;
+  #warnAt = 0;
 
   constructor(options: HoldfastOptions) {
-    const [first, ...others] = [options.urls].flat().map(baseUrl);
-    if (!first) throw new TypeError("urls is empty");
-    this.urls = [first, ...others];
+    this.#nodes = new Nodes(options.urls);
+    this.urls = this.#nodes.urls;
     this.timeoutMs = options.timeoutMs ?? 10_000;
     this.#options = options;
     this.retryMs = options.retryMs ?? 30_000;
@@ -87,7 +100,7 @@ export class Transport {
   resetToken(): void {
     this.#session = new Session(this.#options.token);
     for (const listener of this.#resetListeners) listener();
-    for (const attempt of this.#interruptible.keys()) attempt.abort(new Error("the access token was reset"));
+    for (const attempt of this.#nodes.interruptible.keys()) attempt.abort(new Error("the access token was reset"));
   }
 
   /** Returns a function that removes the listener. */
@@ -122,26 +135,39 @@ export class Transport {
   }
 
   async send(path: string, call: Call): Promise<Result> {
-    const { json, signal, retrySignal = signal, persistent, retryMs = persistent ? Infinity : this.retryMs } = call;
+    const { json } = call;
     const init = json ? { method: "POST", ...call.init, body: JSON.stringify(json) } : (call.init ?? {});
     const { method = "GET" } = init;
     const headers = json || !(init.headers instanceof Headers) ? new Headers(init.headers) : init.headers;
     if (json) headers.set("content-type", "application/json");
     const idempotent = call.idempotent ?? isIdempotent(method, headers);
-    const uploadMs = persistent ? ((init.body as { length?: number } | undefined)?.length ?? 0) / SLOW_BYTES_PER_MS : 0;
+    const isOnlyAttempt = !idempotent || (call.retryMs ?? (call.persistent ? Infinity : this.retryMs)) === 0;
+    const attempt = () => this.attempt(path, { ...init, headers }, { ...call, isOnlyAttempt });
+    return this.retry({ method, path, idempotent }, call, attempt);
+  }
+
+  /** Repeats an attempt until it succeeds, or its error is final. */
+  async retry<R>(
+    { method, path, idempotent }: { method: string; path: string; idempotent: boolean },
+    call: Call,
+    attempt: () => Promise<Result<R>>,
+  ): Promise<Result<R>> {
+    const { signal, retrySignal = signal, persistent, retryMs = persistent ? Infinity : this.retryMs } = call;
     let failedAt: number | undefined;
-    let timeouts = 0;
     let failures = 0;
+    let misconfigured = 0;
     let isTokenRenewed = false;
     let mayBeExecuted = false;
 
     for (;;) {
-      const node = this.#current;
       const session = this.#session;
-      const timeoutMs = (call.timeoutMs ?? this.timeoutMs) + (timeouts >= this.urls.length ? uploadMs : 0);
-      const result = await this.#attempt(node, path, { ...init, headers }, { ...call, timeoutMs });
-      const { error, token } = result;
+      const startedAt = performance.now();
+      const result = await attempt();
+      const { error, token, node } = result;
       if (!error) return result;
+      // An idle long-poll can outlast one token after another. That is no reason to doubt the next.
+      const wasAccepted = isLongPoll(path) && performance.now() - startedAt >= ACCEPTED_AFTER_MS;
+      if (error.code === "unauthorized" && (wasAccepted || (token && token.expiresAt <= Date.now()))) isTokenRenewed = false;
       if (isDenial(error) && token && this.#session.reject(token, error.code === "unauthorized") && !isTokenRenewed) {
         isTokenRenewed = true;
         continue;
@@ -151,42 +177,49 @@ export class Transport {
       const isPage = persistent && isProxyPage(error);
       const outcome = isPage ? "unknown" : outcomeOf(error);
       if (outcome === "permanent" || (call.needsUpgrade && error.code === "upgrade_unfinished")) return result;
-      if ((error.cause as Error | undefined)?.name === "TimeoutError") timeouts++;
       mayBeExecuted ||= outcome === "unknown" && !isRead(method) && !call.idempotent;
 
       // Another node is tried at once, unless all have failed or the node is not the cause.
-      const isNodeFailure = error.status !== 429 && error.code !== "token_unavailable" && session === this.#session;
-      if (isNodeFailure) this.#leave(node, ["unreachable", "no_leader"].includes(error.code));
+      const isNodeFailure = error.status !== 429 && node !== undefined && session === this.#session;
+      const isUnresponsive = ["unreachable", "no_leader"].includes(error.code) && !result.isNodeServing;
+      if (isNodeFailure) this.#nodes.leave(node, isUnresponsive);
       failures++;
       const isNextUntried = isNodeFailure && failures % this.urls.length !== 0;
       const delayMs = isNextUntried ? 0 : Math.max(retryAfterMs(error), backoffMs(failures / this.urls.length - 1));
       failedAt ??= performance.now();
-      const mayBeWrongUrl = isPage && !this.#hasReachedCluster && outcomeOf(error) === "permanent";
+      // A certificate that has worked before may be renewed, so running calls outlast that.
+      misconfigured = isMisconfiguration(error) && !this.#nodes.hasReachedCluster ? misconfigured + 1 : 0;
+      const mayBeWrongUrl = isPage && !this.#nodes.hasReachedCluster && outcomeOf(error) === "permanent";
       if (mayBeWrongUrl && error.status < 300 && !isNextUntried) return result;
       const deadline = failedAt + (mayBeWrongUrl ? Math.min(retryMs, this.retryMs) : retryMs);
-      if ((mayBeExecuted && !idempotent) || performance.now() + delayMs >= deadline) {
+      if ((mayBeExecuted && !idempotent) || misconfigured >= this.urls.length || performance.now() + delayMs >= deadline) {
         if (!mayBeExecuted || error.code === "outcome_unknown") return result;
         return { error: unknownOutcome(`${method} ${path}`, error) };
       }
-      this.#options.onRetry?.(error);
+      this.reportRetry(error, performance.now() + delayMs - Math.min(startedAt, failedAt));
       call.onRetry?.(error);
       await sleep(delayMs, retrySignal);
       throwIfAborted(retrySignal);
     }
   }
 
-  async #attempt(node: number, path: string, init: RequestInit, call: Call): Promise<Result> {
-    const { signal, timeoutMs = this.timeoutMs } = call;
+  /** Tells the application of a failure that has lasted this long, and is retried. */
+  reportRetry(error: HoldfastError, lastedMs: number): void {
+    if (this.#options.onRetry) return this.#options.onRetry(error);
+    if (lastedMs < WARN_AFTER_MS || performance.now() < this.#warnAt) return;
+    this.#warnAt = performance.now() + WARN_INTERVAL_MS;
+    console.warn(`holdfast: still retrying after ${error.message}`);
+  }
+
+  /** Sends a request once, to the current node. Rejects only if the call is aborted. */
+  async attempt(path: string, init: RequestInit, call: Call & { isOnlyAttempt?: boolean }): Promise<Result> {
+    const nodes = this.#nodes;
+    const node = nodes.current;
+    const { signal, timeoutMs = this.timeoutMs, isOnlyAttempt, onLine } = call;
     const { fetch = globalThis.fetch, liveTimeoutMs = 45_000 } = this.#options;
     const url = this.urls[node] + path;
     const headers = new Headers(init.headers);
     throwIfAborted(signal);
-    const failure = (code: string, message: string, cause: unknown): Result => {
-      throwIfAborted(signal);
-      // Node.js says only "fetch failed", and has the reason in `cause`.
-      const reason = messageOf((cause instanceof TypeError && cause.cause) || cause) || messageOf(cause);
-      return { error: new HoldfastError(code, `${message}: ${reason}`, { url, cause }) };
-    };
 
     let token: Token | undefined;
     let tokenFailure: Result | undefined;
@@ -195,11 +228,13 @@ export class Transport {
       try {
         token = await session.token(timeoutMs, signal);
       } catch (cause) {
-        tokenFailure = failure("token_unavailable", "the token function failed", cause);
+        throwIfAborted(signal);
+        const message = `the token function failed: ${reasonOf(cause)}`;
+        tokenFailure = { error: new HoldfastError("token_unavailable", message, { url, cause }) };
         token = session.last;
         if (!token || !call.usesLastToken) return tokenFailure;
       }
-      if (session !== this.#session) return this.#attempt(node, path, init, call);
+      if (session !== this.#session) return this.attempt(path, init, call);
       if (call.session && !session.hasUserOf(call.session)) {
         return { error: new HoldfastError("user_changed", "the user who began this write has signed out", { url }) };
       }
@@ -209,39 +244,37 @@ export class Transport {
     call.amend?.(request, token?.value);
 
     throwIfAborted(signal);
-    const attempt: Attempt = new Attempt(signal, () => this.#interruptible.delete(attempt));
-    const isLongPoll = /[?&]live=long-poll(&|$)/.test(path);
-    if (call.interruptible || isLongPoll) this.#interruptible.set(attempt, node);
+    const attempt: Attempt = new Attempt(signal, () => nodes.interruptible.delete(attempt));
+    if (call.interruptible || isLongPoll(path)) nodes.interruptible.set(attempt, node);
+    const startedAt = performance.now();
     try {
-      const waitMs = isLongPoll ? liveTimeoutMs : timeoutMs;
-      const head = await attempt.within(waitMs, fetch(url, { ...request, signal: attempt.signal }));
-      const onFailure = () => attempt.isInterrupted || this.#leave(node, attempt.signal.aborted);
+      const waitMs = isLongPoll(path) ? liveTimeoutMs : timeoutMs;
+      const upload = { body: request.body, timeoutMs: waitMs, isOnlyAttempt };
+      const head = await this.#uplink.wait(attempt, fetch(url, { ...request, signal: attempt.signal }), upload);
+      if (onLine && head.ok && head.headers.get("content-type")?.startsWith("application/x-ndjson")) {
+        nodes.hasReachedCluster = true;
+        const origin = { node, token };
+        await attempt.lines(head, waitMs, (line) => onLine(line, origin));
+        nodes.recordResponse(node);
+        return { response: head, node };
+      }
+      const onFailure = () => attempt.isInterrupted || nodes.leave(node, attempt.signal.aborted);
       const response = isEventStream(head) && head.body?.getReader
         ? attempt.stream(head, liveTimeoutMs, onFailure)
         : await attempt.buffer(head, waitMs);
-      const isGenuine = response.ok && isFromCluster(path, response);
+      nodes.recordResponse(node);
+      const redirected = redirectError(url, request, head);
+      if (redirected) return { error: redirected };
+      const isGenuine = response.ok && !onLine && isFromCluster(path, response);
       const isSuccess = call.persistent ? isGenuine : response.ok;
-      const error = isSuccess ? undefined : await errorOf(response.clone(), url);
-      this.#hasReachedCluster ||= error ? error.code !== UNEXPECTED_RESPONSE : isGenuine;
+      const error = isSuccess ? undefined : await errorOf(response.clone(), url, head.redirected ? head.url : undefined);
+      nodes.hasReachedCluster ||= error ? error.code !== UNEXPECTED_RESPONSE : isGenuine;
       if (tokenFailure && error?.status === 401) return tokenFailure;
-      return error ? { response, token, error } : { response };
+      return error ? { response, node, token, error } : { response };
     } catch (cause) {
-      return failure("unreachable", `${this.urls[node]} is unreachable`, cause);
+      if (signal?.aborted && !isLongPoll(path)) nodes.recordAbort(node, startedAt);
+      throwIfAborted(signal);
+      return { node, error: unreachable(this.urls[node]!, path, cause) };
     }
   }
-
-  /** Concurrent requests that fail at one node advance by only one node. */
-  #leave(node: number, isUnresponsive: boolean): void {
-    if (this.#current === node) this.#current = (node + 1) % this.urls.length;
-    if (!isUnresponsive || this.urls.length === 1) return;
-    for (const [attempt, at] of this.#interruptible) {
-      if (at === node) attempt.abort(new Error("another request to this node has failed"));
-    }
-  }
-}
-
-function baseUrl(text: string): string {
-  const url = new URL(text);
-  if (!["http:", "https:"].includes(url.protocol)) throw new TypeError(`${text} does not begin with http:// or https://`);
-  return url.origin + url.pathname.replace(/\/+$/, "");
 }

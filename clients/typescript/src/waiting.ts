@@ -1,11 +1,24 @@
 // Timers and abort signals. `AbortSignal.any` is avoided: in Node.js 20, a long-lived signal retains an entry for each use of it.
 
+/** Node.js warns of a leak if a signal has more than ten listeners, so the calls that share a signal share one. */
+const LISTENERS = new WeakMap<AbortSignal, { all: Set<() => void>; notifyAll: () => void }>();
+
 /** Calls `listener` when the signal aborts, or at once if it has. Returns a function that removes the listener. */
 export function onAbort(signal: AbortSignal | null | undefined, listener: (reason: unknown) => void): () => void {
-  const notify = () => listener(signal?.reason);
-  if (signal?.aborted) notify();
-  else signal?.addEventListener("abort", notify, { once: true });
-  return () => signal?.removeEventListener("abort", notify);
+  if (!signal || signal.aborted) {
+    if (signal) listener(signal.reason);
+    return () => {};
+  }
+  const { all = new Set<() => void>(), notifyAll = () => all.forEach((each) => each()) } = LISTENERS.get(signal) ?? {};
+  if (all.size === 0) {
+    LISTENERS.set(signal, { all, notifyAll });
+    signal.addEventListener("abort", notifyAll, { once: true });
+  }
+  const notify = () => listener(signal.reason);
+  all.add(notify);
+  return () => {
+    if (all.delete(notify) && all.size === 0) signal.removeEventListener("abort", notifyAll);
+  };
 }
 
 /** Settles as the promise does, or rejects when the signal aborts. */
@@ -23,6 +36,30 @@ export async function abortable<T>(promise: Promise<T>, signal: AbortSignal | nu
 export async function sleep(ms: number, signal: AbortSignal | null | undefined): Promise<void> {
   const { promise, cancel } = timer(ms);
   await abortable(promise, signal).catch(cancel);
+}
+
+/** How long an aborted call waits for the server to record its end. */
+export const GRACE_MS = 5000;
+
+/** Calls `listener` this long after the signal aborts. Returns a function that cancels that. */
+export function afterAbort(signal: AbortSignal | undefined, ms: number, listener: (reason: unknown) => void): () => void {
+  let limit: ReturnType<typeof timer> | undefined;
+  const unlink = onAbort(signal, (reason) => void (limit = timer(ms)).promise.then(() => listener(reason)));
+  return () => {
+    unlink();
+    limit?.cancel();
+  };
+}
+
+/** Runs a task with a signal that aborts `GRACE_MS` after `signal` does, or after the start if it has already. */
+export async function withGrace<T>(signal: AbortSignal | undefined, task: (late: AbortSignal) => Promise<T>): Promise<T> {
+  const late = new AbortController();
+  const unlink = afterAbort(signal, GRACE_MS, (reason) => late.abort(reason));
+  try {
+    return await task(late.signal);
+  } finally {
+    unlink();
+  }
 }
 
 /** Larger delays overflow in `setTimeout`, which then fires at once. */

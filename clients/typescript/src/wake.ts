@@ -5,7 +5,7 @@ import type { Lease } from "./lease.js";
 import { AS_MESSAGES, type CloseReason, closeReasonOf, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
 import type { Transport } from "./transport.js";
-import { sleep } from "./waiting.js";
+import { afterAbort, GRACE_MS, onAbort, sleep } from "./waiting.js";
 
 export interface WakeStream {
   path: string;
@@ -94,15 +94,18 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
   const endAt = performance.now() + turnMs;
   let yieldedAt = performance.now();
   let hasProgress = false;
+  // In an outage, reads must not delay a shutdown for the whole lease.
+  const reads = new AbortController();
+  const unlinks = [onAbort(signal, (reason) => reads.abort(reason)), afterAbort(shutdown, GRACE_MS, () => reads.abort())];
   // Older nodes count a wake without progress as a failure, so a shutdown takes effect only after a message.
-  const isStopped = () => signal.aborted || (hasProgress && shutdown?.aborted);
+  const isStopped = () => reads.signal.aborted || (hasProgress && shutdown?.aborted);
 
   async function takeTurn(pending: WakeStream, shareMs: number): Promise<Failure | "finished" | "unfinished"> {
     const context = { stream: pending.path, generation: wake.generation, attempt: pending.attempt ?? 1 };
     let shareEndAt: number | undefined;
     let isReading = true;
     try {
-      for await (const { message, closeReason, next, isLast } of readPending<T>(transport, pending, handling)) {
+      for await (const { message, closeReason, next, isLast } of readPending<T>(transport, pending, handling, reads.signal)) {
         if (signal.aborted) return "unfinished";
         shareEndAt ??= performance.now() + shareMs;
         isReading = false;
@@ -119,7 +122,7 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
       }
       return "finished";
     } catch (error) {
-      if (signal.aborted) return "unfinished";
+      if (signal.aborted || (isReading && reads.signal.aborted)) return "unfinished";
       onError(error, pending.path);
       // `bad_query` means that the stream is not JSON.
       const isOutage = isReading && !hasCode(error, "bad_query", "forbidden");
@@ -129,15 +132,19 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
 
   const handled: Handled = { failed: [], unfinished: [] };
   const streams = wake.streams.filter(({ has_pending }) => has_pending);
-  for (const [index, pending] of streams.entries()) {
-    const shareMs = (endAt - performance.now()) / (streams.length - index);
-    const result = isStopped() ? "unfinished" : await takeTurn(pending, shareMs);
-    if (typeof result === "object") handled.failed.push(lease.supported(result));
-    if (result !== "unfinished") continue;
-    const interruption = { stream: pending.path, error: "the wake has ended early", interrupted: true, delay_ms: 0 };
-    // Otherwise the server would count an attempt, or acknowledge a close that was not handled.
-    const isReported = lease.isUpgraded && isStopped() && (!hasProgress || pending.closed);
-    (isReported ? handled.failed : handled.unfinished).push(lease.supported(interruption));
+  try {
+    for (const [index, pending] of streams.entries()) {
+      const shareMs = (endAt - performance.now()) / (streams.length - index);
+      const result = isStopped() ? "unfinished" : await takeTurn(pending, shareMs);
+      if (typeof result === "object") handled.failed.push(lease.supported(result));
+      if (result !== "unfinished") continue;
+      const interruption = { stream: pending.path, error: "the wake has ended early", interrupted: true, delay_ms: 0 };
+      // Otherwise the server would count an attempt, or acknowledge a close that was not handled.
+      const isReported = lease.isUpgraded && isStopped() && (!hasProgress || pending.closed);
+      (isReported ? handled.failed : handled.unfinished).push(lease.supported(interruption));
+    }
+  } finally {
+    for (const unlink of unlinks) unlink();
   }
   return handled;
 }
@@ -146,7 +153,8 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
 async function* readPending<T>(
   transport: Transport,
   { path, acked_offset, tail_offset, incarnation, closed }: WakeStream,
-  { lease: { signal }, onClose, onError = logError }: Handling<T>,
+  { onClose, onError = logError }: Handling<T>,
+  signal: AbortSignal,
 ): AsyncGenerator<Step<T>, void> {
   const qualified = (offset: string) => (incarnation ? `${offset}~${incarnation}` : offset);
   const call = { signal, persistent: true, interruptible: true, retryMs: transport.retryMs };

@@ -6,7 +6,7 @@ import { query, streamPath, subscriptionPath } from "./paths.js";
 import { randomId } from "./producer.js";
 import type { Transport } from "./transport.js";
 import { type Handler, handleWake, type HandlingOptions, logError, validateHandling } from "./wake.js";
-import { onAbort } from "./waiting.js";
+import { onAbort, withGrace } from "./waiting.js";
 
 export interface WorkOptions extends HandlingOptions {
   /** The most wakes that this pool handles at once. The subscription's `concurrency` limits all pools together. Default: 1. */
@@ -40,7 +40,7 @@ export async function work<T>(transport: Transport, subscription: string, handle
       // `done` acknowledges the close of any stream that has not failed.
       return { failed: claim.streams.filter(({ closed }) => closed).map(({ path }) => failureOf(path, error)) };
     });
-    await lease.end(failed).catch((error: unknown) => onError(error));
+    await withGrace(stop.signal, (late) => lease.end(failed, late)).catch((error: unknown) => onError(error));
   }
 
   try {
@@ -79,9 +79,9 @@ async function claimOrWait(transport: Transport, path: string, wakeStream: strin
   const { headers } = await read({ offset: "now" });
   if (headers.has("stream-closed")) throw new HoldfastError("stream_closed", `the wake stream ${wakeStream} is closed`);
   try {
-    // A claim is not aborted in flight: its streams would stay blocked until the lease expires.
+    // A claim in flight gets time to finish: its streams would stay blocked until the lease expires.
     const call = { json: { worker, claim_id: randomId() }, idempotent: true, persistent: true, retrySignal: signal };
-    const response = await transport.request(`${path}/claim`, call);
+    const response = await withGrace(signal, (late) => transport.request(`${path}/claim`, { ...call, signal: late }));
     return (await response.json()) as Claim;
   } catch (error) {
     if (!hasCode(error, "NO_PENDING_WORK", "ALREADY_CLAIMED")) throw error;
