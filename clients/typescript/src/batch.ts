@@ -21,20 +21,33 @@ export function ignorable<T>(promise: Promise<T>): Promise<T> {
 /** The result of the append with this index. */
 type Results = (index: number) => string | Promise<string>;
 
-const [OPENING_BRACKET, COMMA, CLOSING_BRACKET] = [0x5b, 0x2c, 0x5d];
-/** Shorter text is encoded in place, which reserves three bytes per character. */
-const IN_PLACE_MAX = 4096;
+const NON_ASCII = /[\u0080-\uffff]/;
+/** With the flag `u`, this matches no half of a pair. */
+const LONE_SURROGATES = /[\ud800-\udfff]/gu;
 
-/** An append retains few objects, because garbage collection limits the rate of small ones. */
+export function bytesOf(data: Data): Uint8Array<ArrayBuffer> {
+  return typeof data === "string" ? new TextEncoder().encode(data) : (data as Uint8Array<ArrayBuffer>);
+}
+
+/** The size of well-formed text in UTF-8. */
+function utf8Length(text: string): number {
+  let bytes = text.length;
+  for (let at = 0; at < text.length; at++) {
+    const unit = text.charCodeAt(at);
+    if (unit >= 0x80) bytes += unit < 0x800 || (unit >= 0xd800 && unit < 0xe000) ? 1 : 2;
+  }
+  return bytes;
+}
+
+/** Text stays text: most batches hold one token, and travel inside the JSON of a shared request. */
 export class Batch {
   /** The size in the stream, where a comma follows each JSON message. */
   bytes = 0;
   readonly #isJson: boolean;
-  readonly #encoder = new TextEncoder();
+  readonly #parts: Data[] = [];
   readonly #ends: number[] = [];
   readonly #promises: Promise<string>[] = [];
-  /** The data begins at index 1. */
-  #buffer = Uint8Array.of(OPENING_BRACKET);
+  #body: Data | undefined;
   #settle!: (results: Results | Promise<never>) => void;
   readonly #results = new Promise<Results>((resolve) => { this.#settle = resolve; });
   #settled = 0;
@@ -49,25 +62,32 @@ export class Batch {
     return this.#ends.length;
   }
 
+  get isSealed(): boolean {
+    return this.#body !== undefined;
+  }
+
   add(data: Data): Promise<string> {
-    if (typeof data === "string" && data.length < IN_PLACE_MAX) {
-      this.bytes += this.#encoder.encodeInto(data, this.#reserve(3 * data.length)).written;
+    if (this.isSealed) throw new Error("a batch has changed after it was sent");
+    if (typeof data === "string" && NON_ASCII.test(data)) {
+      // As `TextEncoder` does. A lone surrogate would make a whole shared request invalid.
+      const text = data.replace(LONE_SURROGATES, "\ufffd");
+      this.#parts.push(text);
+      this.bytes += utf8Length(text);
     } else {
-      const bytes = typeof data === "string" ? this.#encoder.encode(data) : data;
-      this.#reserve(bytes.length).set(bytes);
-      this.bytes += bytes.length;
+      // The application may reuse its buffer.
+      this.#parts.push(typeof data === "string" ? data : new Uint8Array(data));
+      this.bytes += data.length;
     }
-    if (this.#isJson) this.#buffer[++this.bytes] = COMMA;
+    if (this.#isJson) this.bytes++;
     const promise = this.#results.then(this.#nextResult);
     this.#ends.push(this.bytes);
     this.#promises.push(promise);
     return promise;
   }
 
-  /** Nothing may be added afterwards. */
-  body(): Uint8Array<ArrayBuffer> {
-    if (this.#isJson) this.#buffer[this.bytes] = CLOSING_BRACKET;
-    return this.#buffer.subarray(this.#isJson ? 0 : 1, this.bytes + 1);
+  /** Returns the body of the append. Nothing may be added afterwards. */
+  seal(): Data {
+    return (this.#body ??= this.#join());
   }
 
   /** `offsetBefore` gets the number of bytes that follow an append in this batch. */
@@ -82,21 +102,16 @@ export class Batch {
 
   /** Passes each append to `add`, whose result becomes its own. */
   transfer(add: (data: Data) => Promise<string>): void {
-    const results = this.#ends.map((end, index) => {
-      return add(this.#buffer.subarray((this.#ends[index - 1] ?? 0) + 1, this.#isJson ? end : end + 1));
-    });
+    const results = this.#parts.map(add);
     this.#promises.forEach(ignorable);
     this.#settle((index) => results[index]!);
   }
 
-  /** Returns the free part of the buffer, with space for this many bytes and a comma. */
-  #reserve(bytes: number): Uint8Array {
-    const needed = this.bytes + bytes + 2;
-    if (needed > this.#buffer.length) {
-      const larger = new Uint8Array(Math.max(needed, 2 * this.#buffer.length));
-      larger.set(this.#buffer);
-      this.#buffer = larger;
-    }
-    return this.#buffer.subarray(this.bytes + 1);
+  #join(): Data {
+    if (this.#isJson) return `[${this.#parts.join(",")}]`;
+    if (this.#parts.every((part) => typeof part === "string")) return this.#parts.join("");
+    const body = new Uint8Array(this.bytes);
+    this.#parts.forEach((part, index) => body.set(bytesOf(part), this.#ends[index - 1]));
+    return body;
   }
 }

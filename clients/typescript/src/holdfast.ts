@@ -7,34 +7,37 @@ import { History, type HistoryOptions } from "./history.js";
 import { SigningKeys } from "./keys.js";
 import { type Ending, Lifecycle } from "./lifecycle.js";
 import { list, type ListedStream } from "./list.js";
+import { BATCH_INTERVAL_MS, Outbox } from "./outbox.js";
 import { streamPath } from "./paths.js";
 import { Producers } from "./producer.js";
 import { respond, type RespondOptions, type Source, writerOptionsOf } from "./respond.js";
+import { canShareRequests } from "./runtime.js";
 import { SharedFeed } from "./shared.js";
 import { Subscription } from "./subscription.js";
 import { type HoldfastOptions, Transport } from "./transport.js";
 import type { Handler } from "./wake.js";
 import { handleWebhook, verifyWebhook, type Webhook, type WebhookOptions, type WebhookRequest, type WebhookResult } from "./webhook.js";
 import { work, type WorkOptions } from "./work.js";
-import { Writer, type WriterOptions } from "./writer.js";
+import { sendAlone } from "./write.js";
+import { Writer, type WriterOptions, type Writing } from "./writer.js";
 
 export class Holdfast {
   readonly #transport: Transport;
   readonly #keys: SigningKeys;
-  readonly #producers: Producers;
+  readonly #writing: Writing;
   readonly #feed: Feed;
   readonly #historyFeed: Feed;
 
   constructor(options: HoldfastOptions) {
-    const { live = "auto" } = options;
+    const { live = "auto", batchIntervalMs = BATCH_INTERVAL_MS } = options;
     if (live !== "auto" && live !== "poll") throw new TypeError(`live must be "auto" or "poll", not ${live}`);
-    this.#transport = new Transport(options);
-    this.#keys = new SigningKeys(this.#transport);
-    this.#producers = new Producers(this.#transport);
-    this.#feed = new HttpFeed(this.#transport, live === "auto");
-    // In workerd, a connection ends with the incoming request that has opened it.
-    const canShare = globalThis.navigator?.userAgent !== "Cloudflare-Workers";
-    this.#historyFeed = canShare ? new SharedFeed(this.#feed) : this.#feed;
+    const transport = (this.#transport = new Transport(options));
+    this.#keys = new SigningKeys(transport);
+    const outbox = new Outbox(transport, batchIntervalMs);
+    const send = canShareRequests() ? outbox.send : sendAlone(transport);
+    this.#writing = { transport, producers: new Producers(transport), outbox, send };
+    this.#feed = new HttpFeed(transport, live === "auto");
+    this.#historyFeed = canShareRequests() ? new SharedFeed(this.#feed) : this.#feed;
   }
 
   /** Discards the cached access token, and reconnects live reads. Call it when a user signs in or out. */
@@ -55,14 +58,14 @@ export class Holdfast {
     // The official client's own retries would repeat an append whose result is unknown.
     const backoffOptions = { ...BackoffDefaults, maxRetries: 0 };
     const fetch: typeof this.fetch = (input, init) =>
-      this.#transport.fetch(input, init, (path, call) => this.#producers.sendPlain(path, call));
+      this.#transport.fetch(input, init, (path, call) => this.#writing.producers.sendPlain(path, call));
     const url = this.url(stream);
     return new DurableStream({ contentType: "application/json", ...options, url, fetch, backoffOptions });
   }
 
   /** A writer whose appends are stored exactly once and in order, across outages of any length. */
   writer<T = unknown>(stream: string, options: WriterOptions = {}): Writer<T> {
-    return new Writer(this.#transport, this.#producers, stream, options);
+    return new Writer(this.#writing, new Lifecycle(this.#writing.send, stream), options);
   }
 
   /** Creates a stream, writes a source to it, and closes it. If another client closes it, the source is aborted. */
@@ -73,7 +76,7 @@ export class Holdfast {
   /** Closes a stream as `cancelled`, unless it is closed already. */
   async cancel(stream: string): Promise<Ending> {
     const { retryMs, session } = this.#transport;
-    return new Lifecycle(this.#transport, stream).close("cancelled", { retryMs, session });
+    return new Lifecycle(sendAlone(this.#transport), stream).close("cancelled", { retryMs, session });
   }
 
   /** Lists the streams of a bucket, such as `rooms`, or those with a prefix, such as `rooms/a`, by name. */

@@ -1,9 +1,11 @@
 // Creates a stream, keeps it open, and closes it.
 import { hasCode, HoldfastError, unknownOutcome, unsupported } from "./error.js";
-import { bytesBetween, type CloseReason, closeReasonOf } from "./message.js";
+import { bytesBetween, type CloseReason } from "./message.js";
 import { query, streamPath } from "./paths.js";
-import { isProxyPage, outcomeOf } from "./retry.js";
+import { mayHaveExecuted, outcomeOf } from "./retry.js";
 import type { Call, Result, Transport } from "./transport.js";
+import { abortable } from "./waiting.js";
+import type { Fields, Reply, Send, Target, Write } from "./write.js";
 
 export interface CreateOptions {
   /** The stream closes as `abandoned` when no writer has been alive for this long. */
@@ -26,54 +28,55 @@ export interface Ending {
 const IDLE_TIMEOUT = "stream-idle-timeout";
 
 /** The incarnation of a stream that the first response names. No later request affects a successor. */
-export class Lifecycle {
+export class Lifecycle implements Target {
+  readonly name: string;
   readonly path: string;
+  readonly send: Send;
+  isSlow = false;
   incarnation: string | undefined;
   idleTimeoutMs = Infinity;
   /**
    * The `Stream-Seq` of an exclusive writer's first append or close, while none of its data can be in the stream.
    * That header must increase, so the stream accepts this value from only one writer.
    */
-  claim: string | undefined;
-  readonly #transport: Transport;
-  readonly #stream: string;
+  firstSeq: string | undefined;
   /** The tail at the creation. A fork begins with data. */
   #start = "0";
 
-  constructor(transport: Transport, stream: string) {
-    this.#transport = transport;
-    this.#stream = stream;
-    this.path = streamPath(stream) + query({ offsets: "qualified" });
+  constructor(send: Send, name: string) {
+    this.send = send;
+    this.name = name;
+    this.path = streamPath(name) + query({ offsets: "qualified" });
   }
 
-  /** These headers, without the undefined ones, and with the incarnation. */
-  headers(fields: Record<string, string | number | null | undefined>): [string, string][] {
-    const entries = Object.entries({ ...fields, "stream-incarnation": this.incarnation });
-    return entries.flatMap(([name, value]) => (value === undefined || value === null ? [] : [[name, String(value)]]));
-  }
-
-  observe({ headers }: Response): void {
-    this.incarnation ??= headers.get("stream-incarnation") ?? undefined;
-    if (headers.has(IDLE_TIMEOUT)) this.idleTimeoutMs = Number(headers.get(IDLE_TIMEOUT)) * 1000;
+  observe({ headers }: Reply): void {
+    this.incarnation ??= headers["stream-incarnation"];
+    if (headers[IDLE_TIMEOUT]) this.idleTimeoutMs = Number(headers[IDLE_TIMEOUT]) * 1000;
   }
 
   async create(contentType: string, options: CreateOptions, call: Call): Promise<void> {
     const { idleTimeoutSeconds, ttlSeconds, exclusive } = options;
-    const fields = { "content-type": contentType, "stream-ttl": ttlSeconds, [IDLE_TIMEOUT]: idleTimeoutSeconds };
-    const { status, headers } = await this.#request("PUT", { ...fields, ...options.headers }, call);
-    if (idleTimeoutSeconds && !headers.has(IDLE_TIMEOUT)) throw unsupported("idleTimeoutSeconds");
-    if (!exclusive) return;
-    this.claim = "0";
-    const [tail, sent] = [headers.get("stream-next-offset")!, new Headers(options.headers)];
+    const given = Object.entries(options.headers ?? {}).filter(([, value]) => value !== undefined && value !== null);
+    const sent: Fields = {
+      "content-type": contentType,
+      "stream-ttl": ttlSeconds?.toString(),
+      [IDLE_TIMEOUT]: idleTimeoutSeconds?.toString(),
+      ...Object.fromEntries(new Headers(given)),
+    };
+    const { status, headers } = await this.request("PUT", sent, call);
+    if (idleTimeoutSeconds && !headers[IDLE_TIMEOUT]) throw unsupported("idleTimeoutSeconds");
+    const tail = headers["stream-next-offset"]!;
     // A retry of this client's own request gets 200 too.
-    this.#start = status === 201 ? tail : (sent.get("stream-fork-offset") ?? sent.get("stream-start-offset") ?? "0");
+    this.#start = status === 201 ? tail : (sent["stream-fork-offset"] ?? sent["stream-start-offset"] ?? "0");
+    if (!exclusive) return;
+    this.firstSeq = "0";
     if (this.#hasForeignData(tail)) throw this.#taken();
   }
 
   /** Returns whether the cluster supports keep-alives. */
   async keepAlive(call: Call): Promise<boolean> {
     try {
-      await this.#request("POST", { "stream-keep-alive": "true" }, call);
+      await this.request("POST", { "stream-keep-alive": "true" }, call);
       return true;
     } catch (error) {
       if (hasCode(error, "empty_body", "upgrade_unfinished")) return false;
@@ -88,10 +91,10 @@ export class Lifecycle {
       const isOutdated = !this.incarnation && !(await this.keepAlive(call));
       if (isOutdated && reason !== "complete") throw unsupported(`the close reason ${reason}`);
       const fields = { "stream-closed": "true", "stream-close-reason": reason === "complete" ? undefined : reason };
-      ending = endingOf((await this.#request("POST", { ...fields, "stream-seq": this.claim }, call)).headers);
+      ending = endingOf((await this.request("POST", { ...fields, "stream-seq": this.firstSeq }, call)).headers);
     } catch (error) {
       if (!hasCode(error, "stream_closed")) throw this.explain(error);
-      ending = endingOf(new Headers(error.headers));
+      ending = endingOf(error.headers);
     }
     if (this.#hasForeignData(ending.offset)) throw this.#taken();
     return ending;
@@ -105,17 +108,21 @@ export class Lifecycle {
   }
 
   #hasForeignData(tail: string | undefined): boolean {
-    return this.claim !== undefined && tail !== undefined && bytesBetween(this.#start, tail) > 0;
+    return this.firstSeq !== undefined && tail !== undefined && bytesBetween(this.#start, tail) > 0;
   }
 
   #taken(): HoldfastError {
-    return new HoldfastError("stream_exists", `another writer has appended to ${this.#stream}`, { status: 409 });
+    return new HoldfastError("stream_exists", `another writer has appended to ${this.name}`, { status: 409 });
   }
 
-  async #request(method: string, fields: Parameters<Lifecycle["headers"]>[0], call: Call): Promise<Response> {
-    const init = { method, headers: this.headers(fields) };
+  /** Sends a request without a body to this incarnation. */
+  async request(method: Write["method"], fields: Fields, call: Call): Promise<Reply> {
+    const headers = { ...fields, "stream-incarnation": this.incarnation };
+    const urgency = "stream-keep-alive" in fields ? undefined : "first";
     const always = { idempotent: true, needsUpgrade: true, persistent: true };
-    const response = await this.#transport.request(this.path, { ...call, ...always, init });
+    const sending = this.send({ target: this, method, headers: () => headers, urgency }, { ...call, ...always });
+    const { response, error } = await abortable(sending, call.signal);
+    if (error) throw error;
     this.observe(response);
     return response;
   }
@@ -139,13 +146,14 @@ export async function sendClose(transport: Transport, path: string, call: Call):
     headers.set("stream-incarnation", incarnation);
   }
   let mayBeClosed = false;
-  const onRetry = (error: HoldfastError) => { mayBeClosed ||= outcomeOf(error) === "unknown" || isProxyPage(error); };
+  const onRetry = (error: HoldfastError) => { mayBeClosed ||= mayHaveExecuted(error); };
   const result = await transport.send(path, { ...call, init: { ...call.init, headers }, idempotent: true, onRetry });
   if (!result.error || result.error.code === "outcome_unknown") return result;
   const isUnknown = mayBeClosed || outcomeOf(result.error) === "unknown";
   return isUnknown ? { error: unknownOutcome(`POST ${path}`, result.error) } : result;
 }
 
-export function endingOf(headers: Headers): Ending {
-  return { closeReason: closeReasonOf(headers), offset: headers.get("stream-next-offset")! };
+export function endingOf(headers: Fields): Ending {
+  const closeReason = (headers["stream-close-reason"] ?? "complete") as CloseReason;
+  return { closeReason, offset: headers["stream-next-offset"]! };
 }

@@ -1,8 +1,9 @@
 // Appends with the headers of a short-lived producer, which make a repetition harmless.
 import { hasCode, HoldfastError, unknownOutcome } from "./error.js";
 import { sendClose } from "./lifecycle.js";
-import { isFromCluster, isProxyPage, outcomeOf } from "./retry.js";
+import { isFromCluster, mayHaveExecuted } from "./retry.js";
 import type { Call, Result, Transport } from "./transport.js";
+import { type Fields, headersOf, type Reply } from "./write.js";
 
 const TRANSIENT = "producer-transient";
 const UPGRADE_RETRY_MS = 60_000;
@@ -16,6 +17,9 @@ export interface Append {
   mayBeStored?: boolean;
 }
 
+/** Sends an append, with the result of `headers` added to each attempt. */
+type Transmit<R> = (headers: () => Fields, retries: Pick<Call, "needsUpgrade" | "onRetry">) => Promise<Result<R>>;
+
 /** `crypto.randomUUID` is missing on pages without TLS, and all of `crypto` in React Native. */
 export function randomId(): string {
   const words = new Uint32Array(4);
@@ -24,8 +28,8 @@ export function randomId(): string {
 }
 
 /** Whether `Stream-Next-Offset` is the end of the append. The duplicate of an ordinary producer gets the tail. */
-export function hasExactOffset({ status, headers }: Response): boolean {
-  return status === 200 || headers.has(TRANSIENT);
+export function hasExactOffset({ status, headers }: Reply): boolean {
+  return status === 200 || TRANSIENT in headers;
 }
 
 export class Producers {
@@ -39,29 +43,29 @@ export class Producers {
   }
 
   /** After any error but `outcome_unknown`, the append is not in the stream. */
-  async send(path: string, append: Append, call: Call): Promise<Result> {
-    const isTransient = performance.now() >= this.#transientAt;
-    const headers = new Headers(call.init?.headers);
-    for (const field of ["id", "epoch", "seq"] as const) headers.set(`producer-${field}`, String(append[field]));
-    if (isTransient) headers.set(TRANSIENT, "true");
-    const result = await this.#transport.send(path, {
-      ...call,
-      init: { ...call.init, method: "POST", headers },
-      needsUpgrade: isTransient,
-      amend: ({ headers }) => {
-        const ageSeconds = Math.ceil(Math.abs(Date.now() - (append.firstSentAt ??= Date.now())) / 1000);
-        if (isTransient && append.mayBeStored) headers.set("producer-retry-age", String(ageSeconds));
-      },
-      onRetry: (error) => { append.mayBeStored ||= outcomeOf(error) === "unknown" || isProxyPage(error); },
-    });
+  async send<R>(path: string, append: Append, transmit: Transmit<R>): Promise<Result<R>> {
+    const isTransient = this.#transientAt === 0 || performance.now() >= this.#transientAt;
+    const headers = () => {
+      const now = Date.now();
+      const ageSeconds = Math.ceil(Math.abs(now - (append.firstSentAt ??= now)) / 1000);
+      return {
+        "producer-id": append.id,
+        "producer-epoch": String(append.epoch),
+        "producer-seq": String(append.seq),
+        "producer-transient": isTransient ? "true" : undefined,
+        "producer-retry-age": isTransient && append.mayBeStored ? String(ageSeconds) : undefined,
+      };
+    };
+    const onRetry = (error: HoldfastError) => { append.mayBeStored ||= mayHaveExecuted(error); };
+    const result = await transmit(headers, { needsUpgrade: isTransient, onRetry });
     const { error } = result;
     if (!error) return result;
     if (isTransient && error.code === "upgrade_unfinished") {
       this.#transientAt = performance.now() + UPGRADE_RETRY_MS;
-      return this.send(path, append, call);
+      return this.send(path, append, transmit);
     }
     if (append.mayBeStored && !isConclusive(error)) return { error: unknownOutcome(`POST ${path}`, error) };
-    return error.code === "insufficient_scope" ? asForbidden(error) : result;
+    return error.code === "insufficient_scope" ? { error: asForbidden(error) } : result;
   }
 
   /** Sends any request, and makes it idempotent if it is an append or a close without a producer. */
@@ -75,12 +79,25 @@ export class Producers {
     // A new epoch is valid in every stream, whatever became of the previous append.
     const { id, epoch } = this.#idle.pop() ?? { id: randomId(), epoch: -1 };
     const append = { id, epoch: epoch + 1, seq: 0 };
-    const result = await this.send(path, append, call).finally(() => this.#idle.push(append));
-    const isPage = !result.error && result.response.headers.get("content-type")?.startsWith("text/html");
-    if (isPage && !isFromCluster(path, result.response)) {
-      return { error: unknownOutcome(`POST ${path}`, "a proxy has responded with a page") };
-    }
+    const result = await this.sendRequest(path, append, call).finally(() => this.#idle.push(append));
     return hasCode(result.error, "too_many_producers") ? this.#transport.send(path, call) : result;
+  }
+
+  /** Sends a request of the official client as this append. */
+  async sendRequest(path: string, append: Append, call: Call): Promise<Result> {
+    const result = await this.send(path, append, (fields, retries) => {
+      const headers = new Headers(call.init?.headers);
+      // With this header, the transport knows that it may repeat the request.
+      headers.set("producer-id", append.id);
+      const amend: Call["amend"] = (request) => headersOf(fields()).forEach((value, name) => request.headers.set(name, value));
+      return this.#transport.send(path, { ...call, ...retries, init: { ...call.init, headers }, amend });
+    });
+    const { response, error } = result;
+    if (error?.status === 403) {
+      return { error, response: response ?? new Response(JSON.stringify(error.json), { status: 403, headers: error.headers }) };
+    }
+    const isPage = !error && response.headers.get("content-type")?.startsWith("text/html") && !isFromCluster("POST", path, response);
+    return isPage ? { error: unknownOutcome(`POST ${path}`, "a proxy has responded with a page") } : result;
   }
 }
 
@@ -93,14 +110,11 @@ function isConclusive(error: HoldfastError): boolean {
 }
 
 /** The server responds to producers with 401 in place of 403, which the official ones take for a stale epoch. */
-function asForbidden({ json: original, headers: fields, url }: HoldfastError): Result {
+function asForbidden({ json: original, headers: fields, url }: HoldfastError): HoldfastError {
   const { error } = original as { error: { message: string; permission?: string } };
   const code = error.permission ? "forbidden" : "origin_not_allowed";
   const json = { error: { ...error, code } };
   const headers = new Headers(fields);
   headers.delete("content-length");
-  return {
-    response: new Response(JSON.stringify(json), { status: 403, headers }),
-    error: new HoldfastError(code, error.message, { status: 403, headers, json, url }),
-  };
+  return new HoldfastError(code, error.message, { status: 403, headers, json, url });
 }

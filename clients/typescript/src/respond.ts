@@ -39,7 +39,7 @@ export async function respond(writer: Writer, source: Source<unknown>, options: 
     const isCancelled = options.signal?.aborted && !writer.signal.aborted;
     if (isCancelled) return writer.close("cancelled");
     // If this fails too, the idle timeout ends the stream.
-    const ending = await writer.close("failed").catch(() => closed && endingOf(new Headers(closed.headers)));
+    const ending = await writer.close("failed").catch(() => closed && endingOf(closed.headers));
     if (!closed || !ending || ending.closeReason === "abandoned" || ending.closeReason === "failed") throw error;
     // A stop button may close the stream without a reason.
     return { ...ending, closeReason: "cancelled" };

@@ -36,9 +36,9 @@ export function mayHaveExecuted(error: HoldfastError): boolean {
 }
 
 /** Whether a successful response can be the cluster's, as opposed to a maintenance page or a captive portal. */
-export function isFromCluster(path: string, response: Response): boolean {
+export function isFromCluster(method: string | undefined, path: string, response: Response): boolean {
   if (path.startsWith("/v1/follow")) return isEventStream(response);
-  if (/^\/v1\/stream\/(?!__ds\/)/.test(path)) return response.headers.has("stream-next-offset");
+  if (method !== "DELETE" && /^\/v1\/stream\/(?!__ds\/)/.test(path)) return response.headers.has("stream-next-offset");
   return response.status === 204 || isJson(response.headers.get("content-type") ?? "");
 }
 

@@ -3,6 +3,7 @@ import { hasCode, unsupported } from "./error.js";
 import { Lifecycle } from "./lifecycle.js";
 import { subscriptionPath } from "./paths.js";
 import type { Transport } from "./transport.js";
+import { sendAlone } from "./write.js";
 
 /** The fields that can be changed. `null` restores a default. */
 export interface SubscriptionSettings {
@@ -62,7 +63,7 @@ export class Subscription {
     const { type = config.webhook ? "webhook" : "pull-wake", wake_stream, start, wake_on_close } = config;
     if (wake_stream) {
       const call = { retryMs: this.#transport.retryMs };
-      await new Lifecycle(this.#transport, wake_stream).create("application/json", WAKE_STREAM, call).catch((error) => {
+      await new Lifecycle(sendAlone(this.#transport), wake_stream).create("application/json", WAKE_STREAM, call).catch((error) => {
         if (!hasCode(error, "stream_exists", "forbidden")) throw error;
       });
     }

@@ -21,6 +21,8 @@ export interface HoldfastOptions {
   live?: "auto" | "poll";
   /** How long a request is retried after its first failure. Loops and writers have no limit. Default: 30,000. */
   retryMs?: number;
+  /** How long writes to different streams may wait to share a request, up to 1,000. Default: 20. */
+  batchIntervalMs?: number;
   /** Called with each failure that is followed by a retry. Default: long retries go to `console.warn`. */
   onRetry?: (error: HoldfastError) => void;
   /** Replaces the global `fetch`, for example to set `credentials`. */
@@ -265,7 +267,7 @@ export class Transport {
       nodes.recordResponse(node);
       const redirected = redirectError(url, request, head);
       if (redirected) return { error: redirected };
-      const isGenuine = response.ok && !onLine && isFromCluster(path, response);
+      const isGenuine = response.ok && !onLine && isFromCluster(init.method, path, response);
       const isSuccess = call.persistent ? isGenuine : response.ok;
       const error = isSuccess ? undefined : await errorOf(response.clone(), url, head.redirected ? head.url : undefined);
       nodes.hasReachedCluster ||= error ? error.code !== UNEXPECTED_RESPONSE : isGenuine;

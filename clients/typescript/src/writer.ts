@@ -1,11 +1,14 @@
 // Appends to one stream exactly once and in order, in pipelined batches.
 import { Batch, type Data, dataOf, ignorable } from "./batch.js";
-import { DELETED, hasCode, HoldfastError, requirePositive, unknownOutcome } from "./error.js";
-import { type CreateOptions, type Ending, Lifecycle } from "./lifecycle.js";
+import { hasCode, HoldfastError, requirePositive, unknownOutcome } from "./error.js";
+import { KeepAlive, requestTimeoutMs } from "./keepalive.js";
+import type { CreateOptions, Ending, Lifecycle } from "./lifecycle.js";
 import { type CloseReason, isJson, offsetsBefore } from "./message.js";
+import type { Outbox } from "./outbox.js";
 import { type Append, hasExactOffset, randomId, type Producers } from "./producer.js";
 import type { Call, Transport } from "./transport.js";
 import { Condition, onAbort } from "./waiting.js";
+import type { Fields, Reply, Send, Write } from "./write.js";
 
 export interface WriterOptions {
   /** Default: `application/json`. */
@@ -26,6 +29,14 @@ export interface WriterOptions {
   signal?: AbortSignal;
 }
 
+/** What the writers of a client share. */
+export interface Writing {
+  transport: Transport;
+  producers: Producers;
+  outbox: Outbox;
+  send: Send;
+}
+
 interface Sent extends Append {
   batch: Batch;
   /** Shared by the batches of one producer id. */
@@ -36,16 +47,16 @@ interface Sent extends Append {
 const IN_FLIGHT_MAX = 8;
 /** Counted for each append, so that the buffer bounds their number too. */
 const ENTRY_BYTES = 16;
-/** Leaves time to try other nodes. */
-const KEEP_ALIVES_PER_TIMEOUT = 4;
-const KEEP_ALIVE_MAX_MS = 3_600_000;
+/** An application waits for each append if this many in a row have followed an acknowledgement within a millisecond. */
+const AWAITED_STREAK = 3;
+const RESOLVED = Promise.resolve();
 
 const newProducer = () => ({ id: randomId(), epoch: 0, seq: 0, abandon: new AbortController() });
 
 /** The stored appends are always a prefix of the calls: once an append is rejected, so are all later ones. */
 export class Writer<T = unknown> {
-  readonly #transport: Transport;
-  readonly #producers: Producers;
+  readonly #client: Writing;
+  readonly #keepAlive: KeepAlive;
   readonly #stream: Lifecycle;
   readonly #call: Call;
   readonly #contentType: string;
@@ -62,23 +73,28 @@ export class Writer<T = unknown> {
   #error: unknown;
   #isCreating = false;
   #state: "open" | "ending" | "ended" = "open";
-  #keepAliveTimer: ReturnType<typeof setTimeout> | undefined;
+  #acknowledgedAt = -Infinity;
+  #awaitedStreak = 0;
 
-  constructor(transport: Transport, producers: Producers, stream: string, options: WriterOptions) {
+  constructor(client: Writing, stream: Lifecycle, options: WriterOptions, session = client.transport.session) {
     const { maxBufferBytes = 16 << 20, maxBatchBytes = 512 << 10, maxInFlight = 4, keepAliveMs = Infinity } = options;
     const { contentType = "application/json", create, signal } = options;
     this.#limits = { maxBufferBytes, maxBatchBytes, maxInFlight, keepAliveMs };
     requirePositive(this.#limits);
     if (maxInFlight > IN_FLIGHT_MAX) throw new RangeError(`maxInFlight must be at most ${IN_FLIGHT_MAX}`);
-    this.#transport = transport;
-    this.#producers = producers;
-    this.#stream = new Lifecycle(transport, stream);
-    this.#call = { persistent: true, interruptible: true, session: transport.session, signal };
+    this.#client = client;
+    this.#stream = stream;
+    this.#call = { persistent: true, interruptible: true, session, signal };
+    this.#keepAlive = new KeepAlive(client.transport, stream, this.#call, keepAliveMs, (error) => {
+      // A writer that is ending may have closed the stream itself, and the data may be that of a first append in flight.
+      const isAmbiguous = this.#state !== "open" || (stream.firstSeq !== undefined && this.#inFlight.length > 0);
+      if (!isAmbiguous) this.#refuse(stream.explain(error));
+    });
     this.#contentType = contentType;
     this.#isJson = options.json || isJson(contentType);
-    this.#unlink = onAbort(signal, (reason) => this.#fail(reason, unknownOutcome(`an append to ${stream}`, reason)));
+    this.#unlink = onAbort(signal, (reason) => this.#fail(reason, unknownOutcome(`an append to ${stream.name}`, reason)));
     if (create) void this.#create(create === true ? {} : create);
-    else this.#scheduleKeepAlive();
+    else this.#keepAlive.restart();
   }
 
   /** Aborts with the writer's first error, for example when another client has closed the stream. */
@@ -89,6 +105,7 @@ export class Writer<T = unknown> {
   /** Resolves when the stream is created and the buffer is less than half full. Rejects if the writer has failed. */
   get ready(): Promise<void> {
     const hasCapacity = () => !this.#isCreating && this.#bufferedBytes < this.#limits.maxBufferBytes / 2;
+    if (hasCapacity() && this.#error === undefined) return RESOLVED;
     return this.#changed.until(() => this.signal.aborted || hasCapacity()).then(() => this.#throwIfFailed());
   }
 
@@ -140,7 +157,7 @@ export class Writer<T = unknown> {
     this.#state = "ending";
     return finish().finally(() => {
       this.#state = "ended";
-      clearTimeout(this.#keepAliveTimer);
+      this.#keepAlive.stop();
       this.#unlink();
     });
   }
@@ -152,20 +169,22 @@ export class Writer<T = unknown> {
 
   async #create(options: CreateOptions): Promise<void> {
     this.#isCreating = true;
-    // The idle timeout runs while a lost response is awaited.
-    const timeoutMs = this.#timeoutMs((options.idleTimeoutSeconds ?? Infinity) * 1000);
+    const timeoutMs = requestTimeoutMs(this.#client.transport, (options.idleTimeoutSeconds ?? Infinity) * 1000);
     const call = { ...this.#call, timeoutMs };
     const needsMode = this.#isJson && !isJson(this.#contentType);
     const headers = { ...options.headers, ...(needsMode && { "stream-mode": "json" }) };
     await this.#stream.create(this.#contentType, { ...options, headers }, call).catch((error) => this.#fail(error));
     this.#isCreating = false;
+    this.#keepAlive.restart();
     this.#advance();
   }
 
   #enqueue(data: Data): Promise<string> {
-    let batch = this.#unsent.at(-1);
-    if (!batch) queueMicrotask(() => this.#sendBatches());
-    if (!batch || batch.bytes + data.length > this.#limits.maxBatchBytes) {
+    // A batch that still waits in the outbox takes further appends.
+    let batch = this.#unsent.at(-1) ?? this.#inFlight.at(-1)?.batch;
+    if (!batch) this.#awaitedStreak = performance.now() - this.#acknowledgedAt < 1 ? this.#awaitedStreak + 1 : 0;
+    if (!batch || batch.isSealed || batch.bytes + data.length > this.#limits.maxBatchBytes) {
+      void RESOLVED.then(() => this.#sendBatches());
       this.#unsent.push((batch = new Batch(this.#isJson)));
     }
     const before = batch.bytes;
@@ -176,7 +195,7 @@ export class Writer<T = unknown> {
 
   #advance(): void {
     this.#sendBatches();
-    this.#scheduleKeepAlive();
+    if (this.#error !== undefined && this.#bufferedBytes === 0) this.#keepAlive.stop();
     this.#changed.notify();
   }
 
@@ -184,8 +203,10 @@ export class Writer<T = unknown> {
     // Until the incarnation is known, a second batch could reach a recreated stream.
     const window = this.#stream.incarnation ? this.#limits.maxInFlight : 1;
     while (!this.#isCreating && this.#unsent.length > 0 && this.#inFlight.length < window) {
-      const sent = { ...this.#producer, batch: this.#unsent.shift()! };
-      this.#producer.seq++;
+      // Beside other streams, only full batches are pipelined, so that overload gives larger items instead of more.
+      if (this.#inFlight.length > 0 && this.#unsent.length === 1 && this.#client.outbox.isSharing) return;
+      const { id, epoch, abandon } = this.#producer;
+      const sent = { id, epoch, seq: this.#producer.seq++, abandon, batch: this.#unsent.shift()! };
       this.#inFlight.push(sent);
       this.#send(sent).catch((error: unknown) => {
         if (!sent.abandon.signal.aborted) this.#fail(error, unknownOutcome("an append", error));
@@ -195,13 +216,24 @@ export class Writer<T = unknown> {
 
   async #send(sent: Sent): Promise<void> {
     const { signal } = sent.abandon;
-    const claim = sent.seq === 0 ? this.#stream.claim : undefined;
-    const headers = this.#stream.headers({ "content-type": this.#contentType, "stream-seq": claim });
-    const init = { headers, body: sent.batch.body() };
+    const { transport, producers } = this.#client;
+    const target = this.#stream;
+    const own = {
+      "content-type": this.#contentType,
+      "stream-incarnation": target.incarnation,
+      "stream-seq": sent.seq === 0 ? target.firstSeq : undefined,
+    };
+    const urgency = sent.seq === 0 ? "first" : this.#awaitedStreak >= AWAITED_STREAK ? "awaited" : undefined;
+    const transmit = (fields: () => Fields, { needsUpgrade, onRetry }: Call) => {
+      const write: Write = { target, method: "POST", headers: () => Object.assign(fields(), own), batch: sent.batch, urgency };
+      const { persistent, interruptible, session } = this.#call;
+      const timeoutMs = requestTimeoutMs(transport, target.idleTimeoutMs);
+      return target.send(write, { persistent, interruptible, session, signal, timeoutMs, needsUpgrade, onRetry });
+    };
     for (;;) {
       const wasOldest = this.#inFlight[0] === sent;
-      const { response, error } = await this.#producers.send(this.#stream.path, sent, { ...this.#call, init, signal });
-      await this.#changed.until(() => signal.aborted || this.#inFlight[0] === sent);
+      const { response, error } = await producers.send(target.path, sent, transmit);
+      if (!wasOldest) await this.#changed.until(() => signal.aborted || this.#inFlight[0] === sent);
       if (signal.aborted) return;
       if (!error) return this.#acknowledge(sent, response);
       // The error of any other batch may only mean that it has overtaken its predecessor.
@@ -209,12 +241,13 @@ export class Writer<T = unknown> {
     }
   }
 
-  #acknowledge({ batch }: Sent, response: Response): void {
+  #acknowledge({ batch }: Sent, response: Reply): void {
     this.#stream.observe(response);
-    this.#stream.claim = undefined;
+    this.#stream.firstSeq = undefined;
     this.#inFlight.shift();
     this.#bufferedBytes -= batch.bytes + batch.count * ENTRY_BYTES;
-    const end = response.headers.get("stream-next-offset")!;
+    this.#keepAlive.restart((this.#acknowledgedAt = performance.now()));
+    const end = response.headers["stream-next-offset"]!;
     batch.resolve(hasExactOffset(response) ? offsetsBefore(end) : () => end);
     this.#advance();
   }
@@ -238,49 +271,24 @@ export class Writer<T = unknown> {
     return this.#inFlight.splice(0).map(({ batch }) => batch);
   }
 
-  #scheduleKeepAlive(): void {
-    clearTimeout(this.#keepAliveTimer);
-    const intervalMs = Math.min(this.#limits.keepAliveMs, this.#stream.idleTimeoutMs / KEEP_ALIVES_PER_TIMEOUT);
-    const isFinished = this.#state === "ended" || (this.signal.aborted && this.#inFlight.length === 0);
-    if (intervalMs === Infinity || isFinished) return;
-    this.#keepAliveTimer = setTimeout(() => void this.#keepAlive(intervalMs), Math.min(intervalMs, KEEP_ALIVE_MAX_MS));
-    // A process that has nothing else to do may exit.
-    (this.#keepAliveTimer as { unref?: () => void }).unref?.();
-  }
-
-  async #keepAlive(retryMs: number): Promise<void> {
-    try {
-      const timeoutMs = this.#timeoutMs(this.#stream.idleTimeoutMs);
-      if (!(await this.#stream.keepAlive({ ...this.#call, retryMs, timeoutMs }))) this.#limits.keepAliveMs = Infinity;
-    } catch (error) {
-      // A writer that is ending may have closed the stream itself, and the data may be that of a claim in flight.
-      const isAmbiguous = this.#state !== "open" || (this.#stream.claim !== undefined && this.#inFlight.length > 0);
-      const isFinal = hasCode(error, "stream_closed", "user_changed", ...DELETED);
-      if (isFinal && !isAmbiguous) this.#refuse(this.#stream.explain(error));
-    }
-    this.#scheduleKeepAlive();
-  }
-
-  #timeoutMs(idleTimeoutMs: number): number {
-    return Math.min(this.#transport.timeoutMs, Math.max(1000, idleTimeoutMs / KEEP_ALIVES_PER_TIMEOUT) || Infinity);
-  }
-
   /** Rejects all later appends. Those in the buffer continue. */
   #refuse(error: unknown): void {
-    this.#error ??= error;
+    // React Native aborts without a reason.
+    this.#error ??= error ?? new Error("aborted");
+    if (this.#bufferedBytes === 0) this.#keepAlive.stop();
     this.#failed.abort(error);
     this.#changed.notify();
   }
 
   #fail(error: unknown, ofSent = error): void {
-    if (hasCode(ofSent, "outcome_unknown")) this.#stream.claim = undefined;
+    if (hasCode(ofSent, "outcome_unknown")) this.#stream.firstSeq = undefined;
     for (const batch of this.#abandonBatches()) batch.reject(ofSent);
     for (const batch of this.#unsent.splice(0)) batch.reject(error);
-    clearTimeout(this.#keepAliveTimer);
+    this.#keepAlive.stop();
     this.#refuse(error);
   }
 
   #throwIfFailed(): void {
-    if (this.#failed.signal.aborted) throw this.#error;
+    if (this.#error !== undefined) throw this.#error;
   }
 }
