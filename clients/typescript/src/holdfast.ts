@@ -10,9 +10,10 @@ import { list, type ListedStream } from "./list.js";
 import { BATCH_INTERVAL_MS, Outbox } from "./outbox.js";
 import { streamPath } from "./paths.js";
 import { Producers } from "./producer.js";
-import { respond, type RespondOptions, type Source, writerOptionsOf } from "./respond.js";
+import { respond, type RespondOptions } from "./respond.js";
 import { canShareRequests } from "./runtime.js";
 import { SharedFeed } from "./shared.js";
+import type { Source } from "./source.js";
 import { Subscription } from "./subscription.js";
 import { type HoldfastOptions, Transport } from "./transport.js";
 import type { Handler } from "./wake.js";
@@ -70,7 +71,7 @@ export class Holdfast {
 
   /** Creates a stream, writes a source to it, and closes it. If another client closes it, the source is aborted. */
   async respond<T>(stream: string, source: Source<T>, options: RespondOptions = {}): Promise<Ending> {
-    return respond(this.writer(stream, writerOptionsOf(options)), source, options);
+    return respond(this.#writing, stream, source, options);
   }
 
   /** Closes a stream as `cancelled`, unless it is closed already. */

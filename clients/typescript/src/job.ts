@@ -1,5 +1,6 @@
 // One call of a handler: its time limit, and what its exception means for the stream.
 import { HoldfastError, messageOf } from "./error.js";
+import { markInterruption } from "./interruption.js";
 import { onAbort, timer } from "./waiting.js";
 
 export interface Failure {
@@ -49,6 +50,7 @@ export function failureOf(stream: string, cause: unknown): Failure {
 export async function runJob(job: (signal: AbortSignal) => unknown, lease: AbortSignal, ms: number): Promise<unknown> {
   if (ms === Infinity) return job(lease);
   const controller = new AbortController();
+  markInterruption(controller.signal);
   const unlink = onAbort(lease, (reason) => controller.abort(reason));
   const limit = timer(ms);
   const expired = limit.promise.then(() => {

@@ -1,5 +1,6 @@
 // Keeps the lease of a claimed wake, and acknowledges its progress.
 import { hasCode, HoldfastError } from "./error.js";
+import { markInterruption } from "./interruption.js";
 import type { Failure } from "./job.js";
 import type { Call, Transport } from "./transport.js";
 import type { Wake } from "./wake.js";
@@ -50,6 +51,7 @@ export class Lease {
 
   /** Aborts `signal` and stops the renewals, so that a handler that hangs does not keep the lease. */
   abandon(reason: unknown): void {
+    [this.signal, reason].forEach(markInterruption);
     if (!this.#renewing.signal.aborted) this.#lost.abort(reason);
     this.#renewing.abort();
   }

@@ -1,100 +1,91 @@
 // Writes the output of a source, such as a language model, to a stream that always ends.
-import { hasCode } from "./error.js";
-import { type CreateOptions, type Ending, endingOf } from "./lifecycle.js";
+import { hasCode, unknownOutcome } from "./error.js";
+import { isStop } from "./interruption.js";
+import { requestTimeoutMs } from "./keepalive.js";
+import { type CreateOptions, type Ending, endingOf, Lifecycle } from "./lifecycle.js";
 import { isJson } from "./message.js";
-import { abortable, onAbort, throwIfAborted } from "./waiting.js";
-import type { Writer, WriterOptions } from "./writer.js";
-
-export type Chunks<T> = Iterable<T> | AsyncIterable<T> | ReadableStream<T>;
-
-/** A function is called once the stream exists. Its signal aborts when the response ends before the source does. */
-export type Source<T> = Chunks<T> | ((signal: AbortSignal) => Chunks<T> | PromiseLike<Chunks<T>>);
+import { Pump, type Source } from "./source.js";
+import type { Call } from "./transport.js";
+import { abortable, afterAbort, GRACE_MS, onAbort, withGrace } from "./waiting.js";
+import { Writer, type WriterOptions, type Writing } from "./writer.js";
 
 export interface RespondOptions extends Omit<CreateOptions, "exclusive"> {
   /** Default: `text/plain`. */
   contentType?: string;
   /** The stream closes as `abandoned` when this client has been gone for this long. Default: 60. `null`: never. */
   idleTimeoutSeconds?: number | null;
-  /** Aborts the source, and closes the stream as `cancelled`. */
+  /** Aborts the source, and closes the stream as `cancelled`; or as `abandoned` after a timeout, lost lease or shutdown. */
   signal?: AbortSignal;
   /** Called once the stream exists. */
   onCreated?: () => void;
 }
 
+/** One call of `respond()`. */
+export interface Responding {
+  client: Writing;
+  name: string;
+  options: RespondOptions;
+  settings: Settings;
+  pump: Pump;
+  /** Its signal gives up all requests. */
+  call: Call & { signal: AbortSignal };
+}
+
+type Settings = WriterOptions & { contentType: string; create: CreateOptions };
+
 /** A silent source learns of a stop button after this time. */
 const KEEP_ALIVE_MS = 1000;
 
-export function writerOptionsOf(options: RespondOptions): WriterOptions {
+export function settingsOf(options: RespondOptions): Settings {
   const { contentType = "text/plain", idleTimeoutSeconds = 60, ttlSeconds, headers } = options;
   const create = { idleTimeoutSeconds, ttlSeconds, headers, exclusive: true };
   return { contentType, create, keepAliveMs: KEEP_ALIVE_MS };
 }
 
-export async function respond(writer: Writer, source: Source<unknown>, options: RespondOptions): Promise<Ending> {
+export async function respond(client: Writing, name: string, source: Source<unknown>, options: RespondOptions): Promise<Ending> {
+  const { transport } = client;
+  const settings = settingsOf(options);
+  const pump = new Pump(source, isJson(settings.contentType));
+  const [aborted, givenUp] = [new AbortController(), new AbortController()];
+  const unlinks = [
+    onAbort(options.signal, (reason) => aborted.abort(reason)),
+    onAbort(aborted.signal, (reason) => pump.stop(reason)),
+    // The close outlasts the call, so that a stop during a failover still reaches the readers.
+    afterAbort(aborted.signal, GRACE_MS + transport.retryMs, (reason) => givenUp.abort(reason)),
+  ];
+  const timeoutMs = requestTimeoutMs(transport, (settings.create.idleTimeoutSeconds ?? Infinity) * 1000);
+  const call = { interruptible: true, session: transport.session, signal: givenUp.signal, timeoutMs };
+  const responding = { client, name, options, settings, pump, call };
+  const ended = respondOnce(responding).finally(() => {
+    for (const unlink of unlinks) unlink();
+    pump.stop();
+    givenUp.abort();
+  });
+  return withGrace(aborted.signal, (late) => abortable(ended, late).catch((error: unknown) => {
+    throw late.aborted ? unknownOutcome(`the close of ${name}`, error) : error;
+  }));
+}
+
+async function respondOnce({ client, name, options, settings, pump, call }: Responding): Promise<Ending> {
+  const stream = new Lifecycle(client.send, name);
+  await stream.create(settings.contentType, settings.create, call);
+  const writer = new Writer(client, stream, { ...settings, create: false, signal: call.signal }, call.session);
+  return deliver(pump, writer, options);
+}
+
+/** Copies the source to a stream that exists, and closes it with the reason for which the copy has ended. */
+export async function deliver(pump: Pump, writer: Writer, { signal, onCreated }: RespondOptions): Promise<Ending> {
   try {
-    await copy(source, writer, options);
+    onCreated?.();
+    await pump.copyTo(writer);
     return await writer.close();
   } catch (error) {
+    if (signal?.aborted && !writer.signal.aborted) return writer.close(isStop(signal) ? "cancelled" : "abandoned");
     const closed = [error, (error as Error | undefined)?.cause].find((cause) => hasCode(cause, "stream_closed"));
-    const isCancelled = options.signal?.aborted && !writer.signal.aborted;
-    if (isCancelled) return writer.close("cancelled");
     // If this fails too, the idle timeout ends the stream.
     const ending = await writer.close("failed").catch(() => closed && endingOf(closed.headers));
     if (!closed || !ending || ending.closeReason === "abandoned" || ending.closeReason === "failed") throw error;
     // A stop button may close the stream without a reason.
     return { ...ending, closeReason: "cancelled" };
   }
-}
-
-async function copy(source: Source<unknown>, writer: Writer, options: RespondOptions): Promise<void> {
-  const stop = new AbortController();
-  const { signal } = stop;
-  const unlinks = [writer.signal, options.signal].map((cause) => onAbort(cause, (reason) => stop.abort(reason)));
-  const takesValues = isJson(options.contentType ?? "");
-  try {
-    const opened = typeof source === "function" ? undefined : open(source, signal);
-    await abortable(writer.ready, signal);
-    options.onCreated?.();
-    const start = async () => opened ?? open(typeof source === "function" ? await source(signal) : source, signal);
-    const next = await abortable(start(), signal);
-    // The first half of a surrogate pair has no encoding of its own.
-    let half = "";
-    for (;;) {
-      const { done, value } = await abortable(next(), signal);
-      // A cancelled source reports its end too.
-      throwIfAborted(signal);
-      if (done) break;
-      let chunk = value;
-      if (!takesValues && typeof value === "string") {
-        const text = half + value;
-        half = /[\ud800-\udbff]/.test(text.slice(-1)) ? text.slice(-1) : "";
-        chunk = text.slice(0, text.length - half.length);
-      }
-      if (takesValues || (chunk as { length?: number } | undefined)?.length !== 0) void writer.append(chunk);
-      await abortable(writer.ready, signal);
-    }
-    if (half) void writer.append(half);
-  } catch (error) {
-    stop.abort(error);
-    throw error;
-  } finally {
-    for (const unlink of unlinks) unlink();
-  }
-}
-
-/** Returns a function that reads a chunk. The cancellation is not awaited, because a generator may be suspended. */
-function open(chunks: Chunks<unknown>, signal: AbortSignal): () => Promise<{ done?: boolean; value?: unknown }> {
-  const cancelWith = (cancel: (reason: unknown) => Promise<unknown>) => {
-    onAbort(signal, (reason) => void cancel(reason).catch(() => {}));
-  };
-  if (typeof chunks === "string") return open([chunks], signal);
-  // Unlike its iterator, the reader of a stream can be cancelled during a read.
-  if ("getReader" in chunks) {
-    const reader = chunks.getReader();
-    cancelWith((reason) => reader.cancel(reason));
-    return () => reader.read();
-  }
-  const iterator = Symbol.asyncIterator in chunks ? chunks[Symbol.asyncIterator]() : chunks[Symbol.iterator]();
-  cancelWith(async () => iterator.return?.());
-  return async () => iterator.next();
 }

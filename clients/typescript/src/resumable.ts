@@ -3,7 +3,8 @@ import { DELETED, errorOf, hasCode, HoldfastError } from "./error.js";
 import type { Holdfast } from "./holdfast.js";
 import { bytesBetween, offsetsBefore } from "./message.js";
 import { query } from "./paths.js";
-import { respond, type RespondOptions, writerOptionsOf } from "./respond.js";
+import { deliver, type RespondOptions, settingsOf } from "./respond.js";
+import { Pump } from "./source.js";
 import { logError } from "./wake.js";
 
 export interface CreateResumableStreamContextOptions extends Pick<RespondOptions, "idleTimeoutSeconds"> {
@@ -20,11 +21,14 @@ export interface CreateResumableStreamContextOptions extends Pick<RespondOptions
 
 type Text = ReadableStream<string>;
 
+/** The signal aborts when the response is cancelled. Cancelling the stream does not stop a model whose output is teed. */
+type MakeStream = (signal: AbortSignal) => Text;
+
 export interface ResumableStreamContext {
   /** Starts a response, or resumes it if another call has. Null if it has ended. */
-  resumableStream(streamId: string, makeStream: () => Text, skipCharacters?: number): Promise<Text | null>;
+  resumableStream(streamId: string, makeStream: MakeStream, skipCharacters?: number): Promise<Text | null>;
   /** Starts a response, and deletes an earlier one with this id. */
-  createNewResumableStream(streamId: string, makeStream: () => Text, skipCharacters?: number): Promise<Text | null>;
+  createNewResumableStream(streamId: string, makeStream: MakeStream, skipCharacters?: number): Promise<Text | null>;
   /** Null if the response has ended, and undefined if it does not exist. */
   resumeExistingStream(streamId: string, skipCharacters?: number): Promise<Text | null | undefined>;
   hasExistingStream(streamId: string): Promise<null | true | "DONE">;
@@ -46,11 +50,11 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
     return undefined;
   }
 
-  async function start(id: string, makeStream: () => Text): Promise<Text> {
-    const writer = holdfast.writer(nameOf(id), writerOptionsOf(settings));
+  async function start(id: string, makeStream: MakeStream): Promise<Text> {
+    const writer = holdfast.writer(nameOf(id), settingsOf(settings));
     // Of concurrent calls, only one stores this empty chunk, and calls the model.
     const offset = await writer.append("");
-    const written = respond(writer, () => makeStream(), settings).catch((error) => onError(error, nameOf(id)));
+    const written = deliver(new Pump(makeStream, true), writer, settings).catch((error) => onError(error, nameOf(id)));
     waitUntil?.(written);
     return read(holdfast, nameOf(id), offset, 0);
   }

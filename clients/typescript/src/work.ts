@@ -1,5 +1,6 @@
 // A pool of handlers for a pull-wake subscription.
 import { DELETED, hasCode, HoldfastError } from "./error.js";
+import { markInterruption } from "./interruption.js";
 import { failureOf } from "./job.js";
 import { type Claim, Lease } from "./lease.js";
 import { query, streamPath, subscriptionPath } from "./paths.js";
@@ -23,7 +24,10 @@ export async function work<T>(transport: Transport, subscription: string, handle
   validateHandling(options);
   const path = subscriptionPath(subscription);
   const stop = new AbortController();
-  const unlink = onAbort(options.signal, () => stop.abort());
+  const unlink = onAbort(options.signal, (reason) => {
+    [options.signal, reason].forEach(markInterruption);
+    stop.abort(reason);
+  });
   const running = new Set<Promise<void>>();
   const fatal: unknown[] = [];
   const fail = (error: unknown) => {

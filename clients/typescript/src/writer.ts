@@ -134,7 +134,7 @@ export class Writer<T = unknown> {
   }
 
   /** Flushes, and closes the stream. A writer that has failed cannot close it as `complete`. */
-  close(reason: Exclude<CloseReason, "abandoned"> = "complete"): Promise<Ending> {
+  close(reason: CloseReason = "complete"): Promise<Ending> {
     return this.#end(async () => {
       await this.#drain();
       // The stream may belong to another writer.

@@ -1,0 +1,68 @@
+// The AI SDK does not throw when its provider fails. It emits a part that says so, and then ends normally.
+import { HoldfastError } from "./error.js";
+
+/** The result of `streamText()`. */
+export interface TextResult {
+  readonly fullStream: AsyncIterable<{ type: string }>;
+}
+
+interface Part {
+  type?: string;
+  text?: string;
+  /** `text` before version 5. */
+  textDelta?: string;
+  error?: unknown;
+  errorText?: string;
+  finishReason?: string;
+  rawFinishReason?: string;
+}
+
+/** The server-sent events of the parts that matter here. */
+const EVENT = /^data: (\{"type":"(?:start|error|abort|finish)".*\})\n\n/gm;
+const EVENT_START = 'data: {"type":"';
+
+function failureOf(part: Part): unknown {
+  const incomplete = (message: string) => new HoldfastError("response_incomplete", message);
+  if (part.type === "error") return part.error ?? incomplete(`the model has failed: ${part.errorText}`);
+  if (part.type === "abort") return incomplete("the model was aborted");
+  if (part.type !== "finish") return undefined;
+  // The provider has named no reason: its response has ended before the last event.
+  const isTruncated = part.finishReason === "other" && "rawFinishReason" in part && part.rawFinishReason === undefined;
+  return part.finishReason === "error" || isTruncated ? incomplete("the model has not finished") : undefined;
+}
+
+export async function* textOf({ fullStream }: TextResult): AsyncGenerator<string | undefined, void> {
+  for await (const part of fullStream as AsyncIterable<Part>) {
+    const failure = failureOf(part);
+    if (failure) throw failure;
+    if (part.type === "text-delta") yield part.text ?? part.textDelta;
+  }
+}
+
+/** Finds a failure in the parts of `fullStream`, of a UI message stream, or of the server-sent events of that. */
+export class PartWatcher {
+  failure: unknown;
+  #hasStarted = false;
+
+  observe(chunk: unknown): void {
+    if (typeof chunk === "string") {
+      if (chunk.startsWith(EVENT_START)) for (const [, json] of chunk.matchAll(EVENT)) this.observe(parse(json!));
+    } else if (chunk instanceof Uint8Array) {
+      if (chunk[0] === EVENT_START.charCodeAt(0)) this.observe(new TextDecoder().decode(chunk));
+    } else if (chunk) {
+      const part = chunk as Part;
+      this.#hasStarted ||= part.type === "start";
+      // The application's own events may have a `type` too.
+      const isOfSdk = part.errorText !== undefined || (this.#hasStarted && (part.type !== "error" || "error" in part));
+      if (isOfSdk) this.failure ??= failureOf(part);
+    }
+  }
+}
+
+function parse(json: string): unknown {
+  try {
+    return JSON.parse(json);
+  } catch {
+    return undefined;
+  }
+}

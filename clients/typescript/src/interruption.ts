@@ -1,0 +1,18 @@
+// Tells an interruption (a deadline, a lost lease, a shutdown) from a user's stop. Both arrive as an aborted signal.
+
+/** Signals and their reasons. A signal that is derived from another, as by `AbortSignal.any`, keeps only the reason. */
+const INTERRUPTIONS = new WeakSet<object>();
+
+export function markInterruption(signalOrReason: unknown): void {
+  if (typeof signalOrReason === "object" && signalOrReason !== null) INTERRUPTIONS.add(signalOrReason);
+}
+
+export function isTimeout(reason: unknown): boolean {
+  const { name, code } = (reason ?? {}) as { name?: string; code?: string };
+  return name === "TimeoutError" || code === "job_timeout";
+}
+
+export function isStop(signal: AbortSignal | undefined): boolean {
+  if (!signal?.aborted) return false;
+  return !INTERRUPTIONS.has(signal) && !INTERRUPTIONS.has(signal.reason) && !isTimeout(signal.reason);
+}

@@ -1,0 +1,100 @@
+// Copies the output of a source, such as a language model, to a writer.
+import { PartWatcher, textOf, type TextResult } from "./ai-sdk.js";
+import { abortable, onAbort, throwIfAborted } from "./waiting.js";
+import type { Writer } from "./writer.js";
+
+export type Chunks<T> = Iterable<T> | AsyncIterable<T> | ReadableStream<T>;
+
+type Output<T> = Chunks<T> | TextResult;
+
+/** A function is called once the response owns its stream. Its signal aborts when the response ends before the source does. */
+export type Source<T> = Output<T> | ((signal: AbortSignal) => Output<T> | PromiseLike<Output<T>>);
+
+interface Step {
+  done?: boolean;
+  value?: unknown;
+}
+
+export class Pump {
+  readonly #stop = new AbortController();
+  readonly #open: () => Promise<ReturnType<typeof open>>;
+  readonly #takesValues: boolean;
+  #hasEnded = false;
+
+  constructor(source: Source<unknown>, takesValues: boolean) {
+    const { signal } = this.#stop;
+    let opened: Promise<ReturnType<typeof open>> | undefined;
+    this.#open = () => (opened ??= (async () => open(typeof source === "function" ? await source(signal) : source, signal))());
+    this.#takesValues = takesValues;
+    // Any source but a function may be running already, so `stop` must be able to cancel it. `copyTo` gets the error.
+    if (typeof source !== "function") this.#open().catch(() => {});
+  }
+
+  /** Aborts the source, unless it has ended. */
+  stop(reason?: unknown): void {
+    if (!this.#hasEnded) this.#stop.abort(reason);
+  }
+
+  /** Rejects as soon as the source or the writer fails, or `stop` is called. */
+  async copyTo(writer: Writer): Promise<void> {
+    const unlink = onAbort(writer.signal, (reason) => this.stop(reason));
+    try {
+      await abortable(this.#copy(writer), this.#stop.signal);
+      this.#hasEnded = true;
+    } catch (error) {
+      this.stop(error);
+      throw error;
+    } finally {
+      unlink();
+    }
+  }
+
+  async #copy(writer: Writer): Promise<void> {
+    const { signal } = this.#stop;
+    throwIfAborted(signal);
+    const next = await this.#open();
+    const parts = new PartWatcher();
+    // The first half of a surrogate pair has no encoding of its own.
+    let half = "";
+    for (;;) {
+      const { done, value } = await next();
+      // A cancelled source reports its end too.
+      throwIfAborted(signal);
+      if (done) break;
+      parts.observe(value);
+      let chunk = value;
+      if (!this.#takesValues && typeof value === "string") {
+        const text = half + value;
+        half = (text.charCodeAt(text.length - 1) & 0xfc00) === 0xd800 ? text.slice(-1) : "";
+        chunk = half ? text.slice(0, -1) : text;
+      }
+      if (chunk === undefined || (!this.#takesValues && isEmpty(chunk))) continue;
+      void writer.append(chunk);
+      await writer.ready;
+    }
+    if (half) void writer.append(half);
+    if (parts.failure) throw parts.failure;
+  }
+}
+
+function isEmpty(chunk: unknown): boolean {
+  return chunk === null || chunk === "" || (chunk instanceof Uint8Array && chunk.length === 0);
+}
+
+/** Returns a function that reads a chunk. The cancellation is not awaited, because a generator may be suspended. */
+function open(chunks: Output<unknown>, signal: AbortSignal): () => Step | Promise<Step> {
+  const cancelWith = (cancel: (reason: unknown) => Promise<unknown>) => {
+    onAbort(signal, (reason) => void cancel(reason).catch(() => {}));
+  };
+  if (typeof chunks === "string") return open([chunks], signal);
+  if ("fullStream" in chunks) return open(textOf(chunks), signal);
+  // Unlike its iterator, the reader of a stream can be cancelled during a read.
+  if ("getReader" in chunks) {
+    const reader = chunks.getReader();
+    cancelWith((reason) => reader.cancel(reason));
+    return () => reader.read();
+  }
+  const iterator = Symbol.asyncIterator in chunks ? chunks[Symbol.asyncIterator]() : chunks[Symbol.iterator]();
+  cancelWith(async () => iterator.return?.());
+  return () => iterator.next();
+}
