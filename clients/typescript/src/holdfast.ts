@@ -1,6 +1,7 @@
 // The entry point: a client of one cluster.
 import { BackoffDefaults, DurableStream, type DurableStreamOptions } from "@durable-streams/client";
 
+import { cancel, type CancelOptions } from "./cancel.js";
 import { HttpFeed, type Feed } from "./feed.js";
 import { Follow, type FollowOptions } from "./follow.js";
 import { History, type HistoryOptions } from "./history.js";
@@ -75,9 +76,9 @@ export class Holdfast {
   }
 
   /** Closes a stream as `cancelled`, unless it is closed already. */
-  async cancel(stream: string): Promise<Ending> {
+  async cancel(stream: string, { create, signal }: CancelOptions = {}): Promise<Ending> {
     const { retryMs, session } = this.#transport;
-    return new Lifecycle(sendAlone(this.#transport), stream).close("cancelled", { retryMs, session });
+    return cancel(sendAlone(this.#transport), stream, create, { retryMs, session, signal });
   }
 
   /** Lists the streams of a bucket, such as `rooms`, or those with a prefix, such as `rooms/a`, by name. */

@@ -1,4 +1,5 @@
 // The public names of the package.
+export type { CancelOptions } from "./cancel.js";
 export { HoldfastError } from "./error.js";
 export type { Follow, FollowOptions, Position, Positions, ReadOptions, Update } from "./follow.js";
 export type { History, HistoryOptions } from "./history.js";

@@ -40,6 +40,8 @@ export class Lifecycle implements Target {
    * That header must increase, so the stream accepts this value from only one writer.
    */
   firstSeq: string | undefined;
+  /** The `Stream-Seq` of a close, if that must fail once a later attempt has claimed the stream. */
+  closeSeq: string | undefined;
   /** The tail at the creation. A fork begins with data. */
   #start = "0";
 
@@ -63,14 +65,15 @@ export class Lifecycle implements Target {
       [IDLE_TIMEOUT]: idleTimeoutSeconds?.toString(),
       ...Object.fromEntries(new Headers(given)),
     };
+    this.#start = sent["stream-fork-offset"] ?? sent["stream-start-offset"] ?? "0";
     const { status, headers } = await this.request("PUT", sent, call);
     if (idleTimeoutSeconds && !headers[IDLE_TIMEOUT]) throw unsupported("idleTimeoutSeconds");
     const tail = headers["stream-next-offset"]!;
     // A retry of this client's own request gets 200 too.
-    this.#start = status === 201 ? tail : (sent["stream-fork-offset"] ?? sent["stream-start-offset"] ?? "0");
+    if (status === 201) this.#start = tail;
     if (!exclusive) return;
     this.firstSeq = "0";
-    if (this.#hasForeignData(tail)) throw this.#taken();
+    if (this.#hasForeignData(tail)) throw this.taken();
   }
 
   /** Returns whether the cluster supports keep-alives. */
@@ -91,28 +94,33 @@ export class Lifecycle implements Target {
       const isOutdated = !this.incarnation && !(await this.keepAlive(call));
       if (isOutdated && reason !== "complete") throw unsupported(`the close reason ${reason}`);
       const fields = { "stream-closed": "true", "stream-close-reason": reason === "complete" ? undefined : reason };
-      ending = endingOf((await this.request("POST", { ...fields, "stream-seq": this.firstSeq }, call)).headers);
+      ending = endingOf((await this.request("POST", { ...fields, "stream-seq": this.closeSeq ?? this.firstSeq }, call)).headers);
     } catch (error) {
       if (!hasCode(error, "stream_closed")) throw this.explain(error);
       ending = endingOf(error.headers);
     }
-    if (this.#hasForeignData(ending.offset)) throw this.#taken();
+    if (this.#hasForeignData(ending.offset)) throw this.taken();
     return ending;
   }
 
   /** Replaces a rejection with `stream_exists` if its cause is that another writer was first. */
   explain(error: unknown): unknown {
-    if (hasCode(error, "stream_seq_conflict")) return this.#taken();
+    if (hasCode(error, "stream_seq_conflict")) return this.taken();
     const isTaken = hasCode(error, "stream_closed") && this.#hasForeignData(error.headers["stream-next-offset"]);
-    return isTaken ? this.#taken() : error;
+    return isTaken ? this.taken() : error;
+  }
+
+  /** Whether a stream with this tail has more than the data that it was created with. */
+  hasData(tail: string): boolean {
+    return bytesBetween(this.#start, tail) > 0;
   }
 
   #hasForeignData(tail: string | undefined): boolean {
-    return this.firstSeq !== undefined && tail !== undefined && bytesBetween(this.#start, tail) > 0;
+    return this.firstSeq !== undefined && tail !== undefined && this.hasData(tail);
   }
 
-  #taken(): HoldfastError {
-    return new HoldfastError("stream_exists", `another writer has appended to ${this.name}`, { status: 409 });
+  taken(): HoldfastError {
+    return new HoldfastError("stream_exists", `${this.name} belongs to another writer`, { status: 409 });
   }
 
   /** Sends a request without a body to this incarnation. */

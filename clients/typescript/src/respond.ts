@@ -4,6 +4,7 @@ import { isStop } from "./interruption.js";
 import { requestTimeoutMs } from "./keepalive.js";
 import { type CreateOptions, type Ending, endingOf, Lifecycle } from "./lifecycle.js";
 import { isJson } from "./message.js";
+import { own } from "./ownership.js";
 import { Pump, type Source } from "./source.js";
 import type { Call } from "./transport.js";
 import { abortable, afterAbort, GRACE_MS, onAbort, withGrace } from "./waiting.js";
@@ -68,7 +69,11 @@ export async function respond(client: Writing, name: string, source: Source<unkn
 
 async function respondOnce({ client, name, options, settings, pump, call }: Responding): Promise<Ending> {
   const stream = new Lifecycle(client.send, name);
-  await stream.create(settings.contentType, settings.create, call);
+  const stopped = await own(stream, settings.contentType, settings.create, call);
+  if (stopped) {
+    options.onCreated?.();
+    return stopped;
+  }
   const writer = new Writer(client, stream, { ...settings, create: false, signal: call.signal }, call.session);
   return deliver(pump, writer, options);
 }

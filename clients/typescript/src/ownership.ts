@@ -1,0 +1,43 @@
+// Decides which response owns a stream, before any of them calls its model.
+// A claim is an append of no data with a rank as its `Stream-Seq`. That header must increase, so a stream accepts each
+// rank once, and then rejects the first append and the close of every lower one.
+import { hasCode } from "./error.js";
+import { type CreateOptions, type Ending, endingOf, type Lifecycle } from "./lifecycle.js";
+import { randomId } from "./producer.js";
+import type { Call } from "./transport.js";
+import type { Reply } from "./write.js";
+
+/** Exclusive writers and the responses of 0.4.0 send this with their first append, so a claim excludes them too. */
+const PLAIN_RANK = "0";
+
+/** Returns nothing if the cluster does not support claims. */
+export async function claim(stream: Lifecycle, rank: string, call: Call): Promise<Reply | undefined> {
+  // With a producer, a retry is a duplicate instead of a conflict.
+  const producer = { "producer-id": randomId(), "producer-epoch": "0", "producer-seq": "0", "producer-transient": "true" };
+  try {
+    const reply = await stream.request("POST", { ...producer, "stream-claim": "true", "stream-seq": rank }, call);
+    stream.firstSeq = `${rank}+`;
+    return reply;
+  } catch (error) {
+    if (hasCode(error, "empty_body", "upgrade_unfinished")) return undefined;
+    throw error;
+  }
+}
+
+/** Creates and claims the stream of a response without attempts. Returns its ending if it was stopped beforehand. */
+export async function own(stream: Lifecycle, contentType: string, create: CreateOptions, call: Call): Promise<Ending | undefined> {
+  try {
+    await stream.create(contentType, create, call);
+    const headers = (await claim(stream, PLAIN_RANK, call))?.headers;
+    if (headers && ("stream-closed" in headers || stream.hasData(headers["stream-next-offset"]!))) throw stream.taken();
+    return undefined;
+  } catch (error) {
+    if (hasCode(error, "stream_seq_conflict")) throw stream.taken();
+    if (!hasCode(error, "stream_exists", "stream_closed")) throw error;
+    // A keep-alive reports the ending without the permission to read.
+    const probed = await stream.keepAlive(call).catch((cause: unknown) => cause);
+    const ending = hasCode(probed, "stream_closed") ? endingOf(probed.headers) : undefined;
+    if (ending?.closeReason === "cancelled" && !stream.hasData(ending.offset)) return ending;
+    throw error.code === "stream_exists" ? error : stream.taken();
+  }
+}
