@@ -17,7 +17,7 @@ import { SharedFeed } from "./shared.js";
 import type { Source } from "./source.js";
 import { Subscription } from "./subscription.js";
 import { type HoldfastOptions, Transport } from "./transport.js";
-import type { Handler } from "./wake.js";
+import type { JobHandler } from "./wake.js";
 import { handleWebhook, verifyWebhook, type Webhook, type WebhookOptions, type WebhookRequest, type WebhookResult } from "./webhook.js";
 import { work, type WorkOptions } from "./work.js";
 import { sendAlone } from "./write.js";
@@ -102,7 +102,7 @@ export class Holdfast {
   }
 
   /** Handles the messages of a pull-wake subscription until `signal` aborts. Rejects after a permanent error, once all handlers have returned. */
-  work<T = unknown>(subscription: string, handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
+  work<T = unknown>(subscription: string, handler: JobHandler<T>, options: WorkOptions = {}): Promise<void> {
     return work(this.#transport, subscription, handler, options);
   }
 
@@ -115,7 +115,7 @@ export class Holdfast {
   }
 
   /** Handles the pending messages of a verified webhook, and returns the body for the response. */
-  handleWebhook<T = unknown>(webhook: Webhook, handler: Handler<T>, options: WebhookOptions = {}): Promise<WebhookResult> {
+  handleWebhook<T = unknown>(webhook: Webhook, handler: JobHandler<T>, options: WebhookOptions = {}): Promise<WebhookResult> {
     return handleWebhook(this.#transport, webhook, handler, options);
   }
 }

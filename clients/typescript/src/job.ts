@@ -3,6 +3,23 @@ import { HoldfastError, messageOf } from "./error.js";
 import { markInterruption } from "./interruption.js";
 import { onAbort, timer } from "./waiting.js";
 
+/** What a test must pass to a handler. */
+export interface HandlerContext {
+  stream: string;
+  /** Higher in each later wake: a fencing token for the handler's effects on this stream. */
+  generation: number;
+  /** A number. Only `any` lets a test omit it, as those of 0.3.0 do, and a handler use it without a check. */
+  attempt?: any; // eslint-disable-line @typescript-eslint/no-explicit-any
+  /** Aborts at the time limit or when the lease is lost, after which another worker may get this message. */
+  signal: AbortSignal;
+}
+
+/** What the package passes to a handler. */
+export interface Job extends HandlerContext {
+  /** 1 at first, and higher after each failure of this message that counts towards `max_attempts`. */
+  attempt: number;
+}
+
 export interface Failure {
   stream: string;
   error: string;

@@ -11,6 +11,11 @@ export interface Claim extends Wake {
   lease_ttl_ms?: number;
 }
 
+export interface Ack {
+  stream: string;
+  offset: string;
+}
+
 /** Leaves time to try another node when one does not respond. */
 const RENEWALS_PER_LEASE = 3;
 
@@ -22,7 +27,8 @@ export class Lease {
   readonly ttlMs: number;
   /** Whether all nodes accept `access_token`, `park` and `interrupted`. */
   readonly isUpgraded: boolean;
-  hasRenewed = false;
+  /** A webhook receiver may still roll back, so its renewals save no progress. */
+  readonly #isProvisional: boolean;
   readonly #presentsAccessToken: boolean;
   readonly #transport: Transport;
   readonly #path: string;
@@ -37,6 +43,7 @@ export class Lease {
     this.#transport = transport;
     this.#path = `${subscriptionPath}/${route}`;
     this.#claim = claim;
+    this.#isProvisional = route === "callback";
     this.ttlMs = claim.lease_ttl_ms ?? TTL_MAX_MS;
     this.isUpgraded = claim.streams.some(({ attempt }) => attempt !== undefined);
     this.#presentsAccessToken = this.isUpgraded && route === "ack";
@@ -62,7 +69,12 @@ export class Lease {
     return this.isUpgraded ? failure : { stream, error, ...(delay_ms !== undefined && { delay_ms }) };
   }
 
-  /** The offset is acknowledged with the next renewal, or by `end`. */
+  /** The offsets that the server has not confirmed. */
+  get progress(): Ack[] {
+    return [...this.#progress].map(([stream, offset]) => ({ stream, offset }));
+  }
+
+  /** The offset is acknowledged with a worker's next renewal, or at the end of the wake. */
   advance(stream: string, offset: string): void {
     this.#progress.set(stream, offset);
   }
@@ -72,7 +84,8 @@ export class Lease {
     this.#renewing.abort();
     // A lease that has expired by the local clock may have been renewed by a request whose response was lost.
     if (hasCode(this.signal.reason, "FENCED")) throw this.signal.reason;
-    await this.#acknowledge({ done: true, failed }, { signal, retryMs: this.#claim.lease_ttl_ms ?? this.#transport.retryMs });
+    const retryMs = this.#claim.lease_ttl_ms ?? this.#transport.retryMs;
+    await this.#acknowledge(this.progress, { done: true, failed }, { signal, retryMs });
     this.signal.throwIfAborted();
   }
 
@@ -83,14 +96,13 @@ export class Lease {
       const expiry = timer(this.ttlMs);
       void expiry.promise.then(() => lose(new HoldfastError("lease_expired", `wake ${this.#claim.generation} was not renewed in time`)));
       await sleep(this.#intervalMs, signal);
-      await this.#acknowledge({}, { signal }).then(() => { this.hasRenewed = true; }, lose);
+      await this.#acknowledge(this.#isProvisional ? [] : this.progress, {}, { signal }).catch(lose);
       expiry.cancel();
     }
   }
 
-  async #acknowledge(fields: object, call: Call): Promise<void> {
+  async #acknowledge(acks: Ack[], fields: object, call: Call): Promise<void> {
     const { wake_id, generation, token } = this.#claim;
-    const acks = [...this.#progress].map(([stream, offset]) => ({ stream, offset }));
     const json = { wake_id, generation, acks, ...fields };
     await this.#transport.request(this.#path, {
       json,

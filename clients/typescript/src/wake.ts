@@ -1,6 +1,6 @@
 // Reads the pending messages of a wake, and passes them to a handler. Workers and webhook receivers share this.
 import { DELETED, hasCode, messageOf, requirePositive } from "./error.js";
-import { type Failure, failureOf, runJob } from "./job.js";
+import { type Failure, failureOf, type HandlerContext, type Job, runJob } from "./job.js";
 import type { Lease } from "./lease.js";
 import { AS_MESSAGES, type CloseReason, closeReasonOf, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
@@ -23,20 +23,16 @@ export interface Wake {
   wake_id: string;
   generation: number;
   streams: WakeStream[];
-}
-
-export interface HandlerContext {
-  stream: string;
-  /** Higher in each later wake: a fencing token for the handler's effects on this stream. */
-  generation: number;
-  /** 1 at first, and higher after each failure of this message that counts towards `max_attempts`. */
-  attempt: number;
-  /** Aborts at the time limit or when the lease is lost, after which another worker may get this message. */
-  signal: AbortSignal;
+  /** Sorts after that of every earlier wake. Absent until all nodes have version 0.5.0. */
+  fence?: string;
+  max_attempts?: number | null;
 }
 
 /** Handles one message of a JSON stream. If it throws, the message is delivered again after a backoff. */
 export type Handler<T = unknown> = (message: Message<T>, context: HandlerContext) => unknown;
+
+/** A `Handler` whose context has the exact types. */
+export type JobHandler<T> = (message: Message<T>, job: Job) => unknown;
 
 /** `stream` is absent if the error concerns a whole wake. */
 export type ErrorListener = (error: unknown, stream?: string) => void;
@@ -53,7 +49,7 @@ export interface HandlingOptions {
 }
 
 interface Handling<T> extends HandlingOptions {
-  handler: Handler<T>;
+  handler: JobHandler<T>;
   lease: Lease;
   /** Ends the wake after the current message. */
   shutdown?: AbortSignal;

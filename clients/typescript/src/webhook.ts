@@ -3,11 +3,11 @@ import { fromBase64 } from "./base64.js";
 import { HoldfastError } from "./error.js";
 import type { Failure } from "./job.js";
 import type { SigningKeys } from "./keys.js";
-import { Lease } from "./lease.js";
+import { type Ack, Lease } from "./lease.js";
 import { subscriptionPath } from "./paths.js";
 import type { Transport } from "./transport.js";
-import { type Handler, handleWake, type HandlingOptions, logError, validateHandling, type Wake } from "./wake.js";
-import { onAbort } from "./waiting.js";
+import { handleWake, type HandlingOptions, type JobHandler, logError, validateHandling, type Wake } from "./wake.js";
+import { onAbort, throwIfAborted } from "./waiting.js";
 
 export interface WebhookRequest {
   /** The id of the subscription that this receiver serves. One key signs for all subscriptions, including those of other clients. */
@@ -24,6 +24,8 @@ export interface Webhook extends Wake {
   callback_url: string;
   callback_token: string;
   lease_ttl_ms?: number;
+  /** The response may have `acks`. */
+  response_acks?: boolean;
 }
 
 export interface WebhookOptions extends HandlingOptions {
@@ -31,16 +33,20 @@ export interface WebhookOptions extends HandlingOptions {
   signal?: AbortSignal;
 }
 
-/** The body of a response that acknowledges all streams of the wake, except those that have failed. */
+/** The body of a response that acknowledges all streams of the wake, except those that it lists. */
 export interface WebhookResult {
   done: true;
   failed: Failure[];
+  /** The progress in streams that were handled only in part. */
+  acks?: Ack[];
 }
 
 /** An Ed25519 signature has 64 bytes, or 86 characters. */
 const SIGNATURE = /^t=(\d+),kid=([^,]+),ed25519=([\w-]{86})$/;
 /** Bounds the time in which a captured request can be replayed. */
 const TOLERANCE_S = 300;
+/** The server reads 64 KiB of a response. */
+const RESULT_BYTES_MAX = 60_000;
 
 export async function verifyWebhook(keys: SigningKeys, { subscription, signature: header, body }: WebhookRequest): Promise<Webhook> {
   const bytes = bytesOf(body);
@@ -57,28 +63,47 @@ export async function verifyWebhook(keys: SigningKeys, { subscription, signature
   return webhook;
 }
 
-export async function handleWebhook<T>(transport: Transport, webhook: Webhook, handler: Handler<T>, options: WebhookOptions): Promise<WebhookResult> {
+export async function handleWebhook<T>(transport: Transport, webhook: Webhook, handler: JobHandler<T>, options: WebhookOptions): Promise<WebhookResult> {
   const { signal, onError = logError } = options;
   validateHandling(options);
   const claim = { ...webhook, token: webhook.callback_token };
   const lease = new Lease(transport, subscriptionPath(webhook.subscription_id), "callback", claim);
   const unlink = onAbort(signal, (reason) => lease.abandon(reason));
   try {
-    const { failed, unfinished } = await handleWake(transport, webhook, { ...options, handler, lease });
-    // The response to a short, complete wake acknowledges it, so the receiver can still reject it.
-    const isComplete = failed.length === 0 && unfinished.length === 0 && !lease.signal.aborted;
-    if (isComplete && !lease.hasRenewed) return { done: true, failed };
-    await lease.end(failed).catch((error: unknown) => {
-      signal?.throwIfAborted();
+    // Only the response acknowledges, because the receiver may still roll back. For an older node it cannot express a
+    // part of a backlog, so the wake is handled to its end.
+    const turnMs = options.turnMs ?? (webhook.response_acks ? undefined : Infinity);
+    const { failed, unfinished } = await handleWake(transport, webhook, { ...options, turnMs, handler, lease });
+    throwIfAborted(signal);
+    // If the wake is still in flight, the response acknowledges every stream that it does not list.
+    const giveUp = (error: unknown) => {
+      throwIfAborted(signal);
       onError(error);
-      // If the wake is still in flight, the response acknowledges every stream that it does not list.
       failed.push(...unfinished);
-    });
-    return { done: true, failed };
+    };
+    if (lease.signal.aborted) giveUp(lease.signal.reason);
+    else if (!webhook.response_acks && unfinished.length > 0) await lease.end(failed, signal).catch(giveUp);
+    // A stream whose turn has ended is not in `failed`, which a receiver may take as its reason to roll back.
+    const partial = new Set([...failed, ...unfinished].map(({ stream }) => stream));
+    const acks = webhook.response_acks ? lease.progress.filter(({ stream }) => partial.has(stream)) : [];
+    return withinLimit({ done: true, failed, ...(acks.length > 0 && { acks }) });
   } finally {
     unlink();
     lease.abandon(undefined);
   }
+}
+
+/** Gives up the error messages, and then all progress that does not fit. Those messages are delivered again. */
+function withinLimit(result: WebhookResult): WebhookResult {
+  const fits = (body: WebhookResult) => bytesOf(JSON.stringify(body)).length <= RESULT_BYTES_MAX;
+  if (fits(result)) return result;
+  let { acks = [] } = result;
+  let failed = result.failed.map((failure) => ({ ...failure, error: "" }));
+  if (fits({ ...result, failed })) return { ...result, failed };
+  // A failure without a stream applies to all that are not listed.
+  const others = { error: "the response is too large", interrupted: true, delay_ms: 0 } as Failure;
+  while (!fits({ done: true, failed, acks })) [failed, acks] = [failed.slice(0, failed.length / 2), acks.slice(0, acks.length / 2)];
+  return { done: true, failed: [...failed, others], acks };
 }
 
 function bytesOf(body: WebhookRequest["body"]): Uint8Array<ArrayBuffer> {

@@ -6,7 +6,7 @@ import { type Claim, Lease } from "./lease.js";
 import { query, streamPath, subscriptionPath } from "./paths.js";
 import { randomId } from "./producer.js";
 import type { Transport } from "./transport.js";
-import { type Handler, handleWake, type HandlingOptions, logError, validateHandling } from "./wake.js";
+import { handleWake, type HandlingOptions, type JobHandler, logError, validateHandling } from "./wake.js";
 import { onAbort, withGrace } from "./waiting.js";
 
 export interface WorkOptions extends HandlingOptions {
@@ -18,7 +18,7 @@ export interface WorkOptions extends HandlingOptions {
   signal?: AbortSignal;
 }
 
-export async function work<T>(transport: Transport, subscription: string, handler: Handler<T>, options: WorkOptions): Promise<void> {
+export async function work<T>(transport: Transport, subscription: string, handler: JobHandler<T>, options: WorkOptions): Promise<void> {
   const { concurrency = 1, worker = `worker-${Math.random().toString(36).slice(2, 10)}`, onError = logError } = options;
   if (!Number.isInteger(concurrency) || concurrency < 1) throw new RangeError(`concurrency must be a positive integer, not ${concurrency}`);
   validateHandling(options);
