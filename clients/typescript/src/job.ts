@@ -1,7 +1,7 @@
 // One call of a handler: its time limit, and what its exception means for the stream.
 import { HoldfastError, messageOf } from "./error.js";
 import { markInterruption } from "./interruption.js";
-import { onAbort, timer } from "./waiting.js";
+import { abortable, onAbort, timer, withGrace } from "./waiting.js";
 
 /** What a test must pass to a handler. */
 export interface HandlerContext {
@@ -18,6 +18,25 @@ export interface HandlerContext {
 export interface Job extends HandlerContext {
   /** 1 at first, and higher after each failure of this message that counts towards `max_attempts`. */
   attempt: number;
+}
+
+/** What `respond()` needs of a job beyond its public fields. */
+export interface Scope {
+  /** Returns a rank above those of all earlier responses of the subscription, or nothing with an older cluster. */
+  nextRank: () => string | undefined;
+  maxAttempts: number;
+  onError: (error: unknown) => void;
+  /** The responses in their last attempt, which turn a timeout into their ending. */
+  lastAttempts: number;
+}
+
+/** A symbol survives a copy of the context, and stays out of its JSON. */
+export const SCOPE = Symbol("holdfast.job");
+
+export function scopeOf(job: HandlerContext): Scope {
+  const scope = (job as { [SCOPE]?: Scope })[SCOPE];
+  if (!scope) throw new TypeError("job must be the context that work() or handleWebhook() passes to a handler");
+  return scope;
 }
 
 export interface Failure {
@@ -64,17 +83,22 @@ export function failureOf(stream: string, cause: unknown): Failure {
 }
 
 /** At the time limit, this aborts the job's signal and stops waiting for it. */
-export async function runJob(job: (signal: AbortSignal) => unknown, lease: AbortSignal, ms: number): Promise<unknown> {
+export async function runJob(job: (signal: AbortSignal) => unknown, lease: AbortSignal, ms: number, scope: Scope): Promise<unknown> {
   if (ms === Infinity) return job(lease);
   const controller = new AbortController();
   markInterruption(controller.signal);
   const unlink = onAbort(lease, (reason) => controller.abort(reason));
   const limit = timer(ms);
-  const expired = limit.promise.then(() => {
-    throw new HoldfastError("job_timeout", `the handler has not returned within ${ms} ms`);
-  });
   try {
-    return await Promise.race([expired, job(controller.signal)]);
+    const running = Promise.resolve(job(controller.signal));
+    const expired = limit.promise.then(async () => {
+      const error = new HoldfastError("job_timeout", `the handler has not returned within ${ms} ms`);
+      if (scope.lastAttempts === 0) throw error;
+      // The response now closes as failed, and the handler returns. A failure of the job could park its stream.
+      controller.abort(error);
+      return withGrace(controller.signal, (late) => abortable(running, late));
+    });
+    return await Promise.race([expired, running]);
   } catch (error) {
     controller.abort(error);
     throw error;

@@ -1,6 +1,8 @@
 // Writes the output of a source, such as a language model, to a stream that always ends.
 import { hasCode, unknownOutcome } from "./error.js";
 import { isStop } from "./interruption.js";
+import { JobResponse } from "./job-response.js";
+import type { HandlerContext } from "./job.js";
 import { requestTimeoutMs } from "./keepalive.js";
 import { type CreateOptions, type Ending, endingOf, Lifecycle } from "./lifecycle.js";
 import { isJson } from "./message.js";
@@ -13,12 +15,16 @@ import { Writer, type WriterOptions, type Writing } from "./writer.js";
 export interface RespondOptions extends Omit<CreateOptions, "exclusive"> {
   /** Default: `text/plain`. */
   contentType?: string;
-  /** The stream closes as `abandoned` when this client has been gone for this long. Default: 60. `null`: never. */
+  /** The stream closes as `abandoned` when this client has been gone for this long. Default: 60, or 3,600 with `job`. `null`: never. */
   idleTimeoutSeconds?: number | null;
   /** Aborts the source, and closes the stream as `cancelled`; or as `abandoned` after a timeout, lost lease or shutdown. */
   signal?: AbortSignal;
   /** Called once the stream exists. */
   onCreated?: () => void;
+  /** The context of the handler. A failure then leaves the stream open, and the retry of the job replaces the output. */
+  job?: HandlerContext;
+  /** With `job`: the attempt whose failure closes the stream. Default: 5. At most the subscription's `max_attempts`. */
+  maxAttempts?: number;
 }
 
 /** One call of `respond()`. */
@@ -32,24 +38,27 @@ export interface Responding {
   call: Call & { signal: AbortSignal };
 }
 
-type Settings = WriterOptions & { contentType: string; create: CreateOptions };
+type Settings = Omit<WriterOptions, "create"> & { contentType: string; create: CreateOptions };
 
 /** A silent source learns of a stop button after this time. */
 const KEEP_ALIVE_MS = 1000;
 
 export function settingsOf(options: RespondOptions): Settings {
-  const { contentType = "text/plain", idleTimeoutSeconds = 60, ttlSeconds, headers } = options;
+  const { contentType = "text/plain", idleTimeoutSeconds = options.job ? 3600 : 60, ttlSeconds, headers } = options;
   const create = { idleTimeoutSeconds, ttlSeconds, headers, exclusive: true };
   return { contentType, create, keepAliveMs: KEEP_ALIVE_MS };
 }
 
 export async function respond(client: Writing, name: string, source: Source<unknown>, options: RespondOptions): Promise<Ending> {
   const { transport } = client;
+  const { job } = options;
+  if (!job && options.maxAttempts !== undefined) throw new TypeError("maxAttempts needs the option job");
   const settings = settingsOf(options);
   const pump = new Pump(source, isJson(settings.contentType));
   const [aborted, givenUp] = [new AbortController(), new AbortController()];
   const unlinks = [
     onAbort(options.signal, (reason) => aborted.abort(reason)),
+    onAbort(job?.signal, (reason) => aborted.abort(reason)),
     onAbort(aborted.signal, (reason) => pump.stop(reason)),
     // The close outlasts the call, so that a stop during a failover still reaches the readers.
     afterAbort(aborted.signal, GRACE_MS + transport.retryMs, (reason) => givenUp.abort(reason)),
@@ -57,13 +66,15 @@ export async function respond(client: Writing, name: string, source: Source<unkn
   const timeoutMs = requestTimeoutMs(transport, (settings.create.idleTimeoutSeconds ?? Infinity) * 1000);
   const call = { interruptible: true, session: transport.session, signal: givenUp.signal, timeoutMs };
   const responding = { client, name, options, settings, pump, call };
-  const ended = respondOnce(responding).finally(() => {
+  const run = async () => (job ? new JobResponse(responding, job, aborted.signal).run() : respondOnce(responding));
+  const ended = run().finally(() => {
     for (const unlink of unlinks) unlink();
     pump.stop();
     givenUp.abort();
   });
   return withGrace(aborted.signal, (late) => abortable(ended, late).catch((error: unknown) => {
-    throw late.aborted ? unknownOutcome(`the close of ${name}`, error) : error;
+    // An interrupted attempt leaves its stream open, so it has no close whose outcome could be unknown.
+    throw late.aborted && (!job || isStop(options.signal)) ? unknownOutcome(`the close of ${name}`, error) : error;
   }));
 }
 

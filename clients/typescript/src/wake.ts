@@ -1,6 +1,6 @@
 // Reads the pending messages of a wake, and passes them to a handler. Workers and webhook receivers share this.
 import { DELETED, hasCode, messageOf, requirePositive } from "./error.js";
-import { type Failure, failureOf, type HandlerContext, type Job, runJob } from "./job.js";
+import { type Failure, failureOf, type HandlerContext, type Job, runJob, SCOPE } from "./job.js";
 import type { Lease } from "./lease.js";
 import { AS_MESSAGES, type CloseReason, closeReasonOf, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
@@ -90,6 +90,8 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
   const endAt = performance.now() + turnMs;
   let yieldedAt = performance.now();
   let hasProgress = false;
+  let responses = 0;
+  const nextRank = () => wake.fence && `${wake.fence}.${String(responses++).padStart(6, "0")}`;
   // In an outage, reads must not delay a shutdown for the whole lease.
   const reads = new AbortController();
   const unlinks = [onAbort(signal, (reason) => reads.abort(reason)), afterAbort(shutdown, GRACE_MS, () => reads.abort())];
@@ -97,7 +99,10 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
   const isStopped = () => reads.signal.aborted || (hasProgress && shutdown?.aborted);
 
   async function takeTurn(pending: WakeStream, shareMs: number): Promise<Failure | "finished" | "unfinished"> {
-    const context = { stream: pending.path, generation: wake.generation, attempt: pending.attempt ?? 1 };
+    const report = (error: unknown) => onError(error, pending.path);
+    const scope = { nextRank, maxAttempts: wake.max_attempts || Infinity, onError: report, lastAttempts: 0 };
+    const context = { stream: pending.path, generation: wake.generation, attempt: pending.attempt ?? 1, [SCOPE]: scope };
+    const run = (job: (context: Job) => unknown) => runJob((signal) => job({ ...context, signal }), signal, timeoutMs, scope);
     let shareEndAt: number | undefined;
     let isReading = true;
     try {
@@ -105,8 +110,8 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
         if (signal.aborted) return "unfinished";
         shareEndAt ??= performance.now() + shareMs;
         isReading = false;
-        if (message) await runJob((signal) => handler(message, { ...context, signal }), signal, timeoutMs);
-        if (closeReason) await runJob((signal) => onClose!({ closeReason }, { ...context, signal }), signal, timeoutMs);
+        if (message) await run((job) => handler(message, job));
+        if (closeReason) await run((job) => onClose!({ closeReason }, job));
         isReading = hasProgress = true;
         context.attempt = 1;
         lease.advance(pending.path, next);
@@ -119,7 +124,9 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
       return "finished";
     } catch (error) {
       if (signal.aborted || (isReading && reads.signal.aborted)) return "unfinished";
-      onError(error, pending.path);
+      // A deployment is not the fault of the message, and another worker can take it at once.
+      if (shutdown?.aborted && error === shutdown.reason) return interruptionOf(pending.path);
+      report(error);
       // `bad_query` means that the stream is not JSON.
       const isOutage = isReading && !hasCode(error, "bad_query", "forbidden");
       return { ...failureOf(pending.path, error), ...(isOutage && { interrupted: true }) };
@@ -134,15 +141,18 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
       const result = isStopped() ? "unfinished" : await takeTurn(pending, shareMs);
       if (typeof result === "object") handled.failed.push(lease.supported(result));
       if (result !== "unfinished") continue;
-      const interruption = { stream: pending.path, error: "the wake has ended early", interrupted: true, delay_ms: 0 };
       // Otherwise the server would count an attempt, or acknowledge a close that was not handled.
       const isReported = lease.isUpgraded && isStopped() && (!hasProgress || pending.closed);
-      (isReported ? handled.failed : handled.unfinished).push(lease.supported(interruption));
+      (isReported ? handled.failed : handled.unfinished).push(lease.supported(interruptionOf(pending.path)));
     }
   } finally {
     for (const unlink of unlinks) unlink();
   }
   return handled;
+}
+
+function interruptionOf(stream: string): Failure {
+  return { stream, error: "the wake has ended early", interrupted: true, delay_ms: 0 };
 }
 
 /** Yields the steps between the acknowledged offset and the tail. */
