@@ -86,9 +86,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     const { streams, prefix, from } = options;
     if ((streams === undefined) === (prefix === undefined)) throw new TypeError("follow() needs either streams or prefix");
     if (typeof streams === "string") throw new TypeError("streams must be a list of names");
-    if (options.snapshot && (options.last !== undefined || options.since)) {
-      throw new TypeError("snapshot excludes last and since");
-    }
+    validateStart(options);
     this.#transport = transport;
     this.#feed = feed;
     this.#options = options;
@@ -191,7 +189,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
         if (signal.aborted) return;
         const { stream, offset, streamNextOffset } = item;
         if (item.snapshot) {
-          const snapshot = await loadSnapshot(this.#transport, stream, streamNextOffset, signal);
+          const snapshot = await loadSnapshot(this.#transport, stream, streamNextOffset, { persistent: true, signal });
           if (!snapshot || signal.aborted) return;
           this.#streams.set(stream, { position: { next: snapshot.next } });
           yield { ...notice("snapshot", stream), messages: snapshot.messages as Message<T>[] };
@@ -201,7 +199,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
         const { next } = this.#streams.get(stream)?.position ?? MISSING;
         if (next !== MISSING.next && !item.error && isGap(next, offset)) return this.#rejectGap(item);
         if (next === MISSING.next && !item.error && !isBeginning(offset)) {
-          const cause = item.snapshotOffset ? "snapshot" : await causeOfLateStart(this.#transport, stream, offset, signal);
+          const cause = item.snapshotOffset ? "snapshot" : await causeOfLateStart(this.#transport, stream, offset, { persistent: true, signal });
           if (signal.aborted) return;
           if (cause === "gap") return this.#rejectGap(item);
           this.#streams.set(stream, { position: { next: offset } });
@@ -309,6 +307,10 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   #requireList(): void {
     if (this.#options.prefix !== undefined) throw new TypeError("streams cannot be added to or removed from a prefix");
   }
+}
+
+export function validateStart({ snapshot, last, since }: ReadOptions): void {
+  if (snapshot && (last !== undefined || since)) throw new TypeError("snapshot excludes last and since");
 }
 
 function notice(type: Update["type"], stream: string): Update<never> {

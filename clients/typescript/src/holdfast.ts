@@ -1,20 +1,23 @@
 // The entry point: a client of one cluster.
-import { BackoffDefaults, DurableStream, type DurableStreamOptions } from "@durable-streams/client";
-
 import { cancel, type CancelOptions } from "./cancel.js";
 import { HttpFeed, type Feed } from "./feed.js";
 import { Follow, type FollowOptions } from "./follow.js";
+import { fork, type ForkOptions } from "./fork.js";
 import { History, type HistoryOptions } from "./history.js";
 import { SigningKeys } from "./keys.js";
 import { type Ending, Lifecycle } from "./lifecycle.js";
 import { list, type ListedStream } from "./list.js";
+import type { Message } from "./message.js";
 import { BATCH_INTERVAL_MS, Outbox } from "./outbox.js";
 import { streamPath } from "./paths.js";
 import { Producers } from "./producer.js";
+import { read, type ReadOnceOptions } from "./read.js";
 import { respond, type RespondOptions } from "./respond.js";
 import { canShareRequests } from "./runtime.js";
 import { SharedFeed } from "./shared.js";
+import { publishSnapshot, type SnapshotOptions } from "./snapshot.js";
 import type { Source } from "./source.js";
+import { openStream, type Stream, type StreamOptions } from "./stream.js";
 import { Subscription } from "./subscription.js";
 import { type HoldfastOptions, Transport } from "./transport.js";
 import type { JobHandler } from "./wake.js";
@@ -56,13 +59,23 @@ export class Holdfast {
   }
 
   /** The official client's handle of a stream, with failover and idempotent appends. Default content type: JSON. */
-  stream(stream: string, options: Omit<DurableStreamOptions, "url" | "fetch" | "backoffOptions"> = {}): DurableStream {
-    // The official client's own retries would repeat an append whose result is unknown.
-    const backoffOptions = { ...BackoffDefaults, maxRetries: 0 };
-    const fetch: typeof this.fetch = (input, init) =>
-      this.#transport.fetch(input, init, (path, call) => this.#writing.producers.sendPlain(path, call));
-    const url = this.url(stream);
-    return new DurableStream({ contentType: "application/json", ...options, url, fetch, backoffOptions });
+  stream(stream: string, options: StreamOptions = {}): Stream {
+    return openStream(this.#writing, this.url(stream), options);
+  }
+
+  /** The messages that a stream has now. */
+  read<T = unknown>(stream: string, options: ReadOnceOptions = {}): Promise<Message<T>[]> {
+    return read(this.#transport, stream, options) as Promise<Message<T>[]>;
+  }
+
+  /** Creates a stream that begins with the data of another. Resolves with its tail. */
+  fork(source: string, target: string, options: ForkOptions = {}): Promise<{ offset: string }> {
+    return fork(this.#transport, source, target, options);
+  }
+
+  /** Publishes a value that represents a stream up to an offset. */
+  snapshot(stream: string, offset: string, value: unknown, options: SnapshotOptions = {}): Promise<void> {
+    return publishSnapshot(this.#transport, stream, offset, value, options);
   }
 
   /** A writer whose appends are stored exactly once and in order, across outages of any length. */

@@ -1,8 +1,8 @@
 // The paths of streams and subscriptions.
 
 /** @throws TypeError for a name that would address something else once the URL is normalized. */
-export function streamPath(stream: string): string {
-  return `/v1/stream/${stream.split("/").map((part) => segment(part, stream)).join("/")}`;
+export function streamPath(stream: string, route: "stream" | "snapshot" = "stream"): string {
+  return `/v1/${route}/${stream.split("/").map((part) => segment(part, stream)).join("/")}`;
 }
 
 export function subscriptionPath(id: string): string {

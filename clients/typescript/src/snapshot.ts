@@ -1,19 +1,44 @@
-// Loads the newest snapshot of a stream as messages.
+// Publishes the snapshot of a stream, and loads the newest as messages.
+import { bytesOf, dataOf } from "./batch.js";
 import { DELETED, hasCode } from "./error.js";
 import { bytesBetween, incarnationOf, isJson, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
-import type { Transport } from "./transport.js";
+import type { Call, Transport } from "./transport.js";
+
+export interface SnapshotOptions {
+  /** Default: `application/octet-stream` for a `Uint8Array`, and otherwise `application/json`. */
+  contentType?: string;
+  signal?: AbortSignal;
+}
+
+const holdsJson = (contentType: string) => isJson(contentType) || /^[^;]*\+json/i.test(contentType);
+
+export async function publishSnapshot(
+  transport: Transport,
+  stream: string,
+  offset: string,
+  value: unknown,
+  { signal, contentType = value instanceof Uint8Array ? "application/octet-stream" : "application/json" }: SnapshotOptions,
+): Promise<void> {
+  // Unlike an append, a snapshot may be empty.
+  const isEncoded = value instanceof Uint8Array || (typeof value === "string" && !holdsJson(contentType));
+  const body = bytesOf(isEncoded ? value : dataOf(value, holdsJson(contentType)));
+  const init = { method: "PUT", headers: { "content-type": contentType }, body };
+  const { retryMs, session } = transport;
+  await transport.request(streamPath(stream, "snapshot") + query({ offset }), { init, persistent: true, retryMs, session, signal });
+}
 
 /** Returns nothing if the incarnation of this qualified offset no longer has a snapshot. */
 export async function loadSnapshot(
   transport: Transport,
   stream: string,
   announced: string,
-  signal: AbortSignal,
+  call: Call,
 ): Promise<{ messages: Message[]; next: string } | undefined> {
-  const path = streamPath(stream) + query({ offset: "snapshot", offsets: "qualified" });
+  // The limit applies only to the data that a stream without a snapshot returns instead.
+  const path = streamPath(stream) + query({ offset: "snapshot", offsets: "qualified", max_bytes: 1 });
   const init = { headers: { "stream-incarnation": incarnationOf(announced) } };
-  const response = await transport.request(path, { init, persistent: true, signal }).catch((error: unknown) => {
+  const response = await transport.request(path, { ...call, init }).catch((error: unknown) => {
     if (!hasCode(error, "offset_trimmed", "snapshot_not_found", "stream_recreated", ...DELETED)) throw error;
   });
   if (!response?.headers.has("stream-snapshot-offset")) return undefined;
@@ -29,10 +54,10 @@ export async function causeOfLateStart(
   transport: Transport,
   stream: string,
   offset: string,
-  signal: AbortSignal,
+  call: Call,
 ): Promise<"snapshot" | "retention" | "gap"> {
   const path = streamPath(stream) + query({ offset: "snapshot", max_bytes: 1 });
-  const { response, error } = await transport.send(path, { persistent: true, signal });
+  const { response, error } = await transport.send(path, call);
   if (error) {
     if (!hasCode(error, "offset_trimmed", ...DELETED)) throw error;
     return error.code === "offset_trimmed" ? "snapshot" : "retention";
@@ -43,6 +68,6 @@ export async function causeOfLateStart(
 
 async function valuesOf(response: Response): Promise<unknown[]> {
   const type = response.headers.get("content-type") ?? "";
-  if (isJson(type) || /^[^;]*\+json/i.test(type)) return [await response.json()].flat();
+  if (holdsJson(type)) return [await response.json()].flat();
   return [/^text\//i.test(type) ? await response.text() : new Uint8Array(await response.arrayBuffer())];
 }

@@ -23,6 +23,8 @@ export interface SubscriptionConfig extends SubscriptionSettings {
   wake_stream?: string;
   /** `earliest`: existing data is pending too. */
   start?: "now" | "earliest";
+  /** `fork_offset`: the messages that a fork inherits are not pending. Default: `earliest`. */
+  fork_start?: "earliest" | "fork_offset";
   wake_on_close?: boolean;
 }
 
@@ -60,7 +62,7 @@ export class Subscription {
 
   /** Succeeds also if it exists with this configuration. Creates a missing wake stream, if the access token may. */
   async create(config: SubscriptionConfig): Promise<this> {
-    const { type = config.webhook ? "webhook" : "pull-wake", wake_stream, start, wake_on_close } = config;
+    const { type = config.webhook ? "webhook" : "pull-wake", wake_stream, start, fork_start, wake_on_close } = config;
     if (wake_stream) {
       const call = { retryMs: this.#transport.retryMs };
       await new Lifecycle(sendAlone(this.#transport), wake_stream).create("application/json", WAKE_STREAM, call).catch((error) => {
@@ -69,6 +71,7 @@ export class Subscription {
     }
     const created = (await (await this.#request("PUT", "", { ...config, type })).json()) as SubscriptionConfig;
     if (start === "earliest" && created.start !== start) throw unsupported("start");
+    if (fork_start === "fork_offset" && created.fork_start !== fork_start) throw unsupported("fork_start", "0.5.0");
     if (wake_on_close && !created.wake_on_close) throw unsupported("wake_on_close");
     return this;
   }
