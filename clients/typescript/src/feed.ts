@@ -1,35 +1,25 @@
 // The events of `POST /v1/follow`: from one streaming response, or from long-polls where responses do not stream.
 import { hasCode, HoldfastError } from "./error.js";
-import { AS_MESSAGES, type CloseReason, incarnationOf, type Message } from "./message.js";
+import { type FeedEvent, parseEvent } from "./item.js";
+import { AS_MESSAGES, incarnationOf } from "./message.js";
 import { query } from "./paths.js";
 import { serverEvents } from "./sse.js";
 import type { Call, Transport } from "./transport.js";
 import { onAbort, sleep } from "./waiting.js";
 
-/** An item of a `data` event. */
-export interface Item {
-  stream: string;
-  offset: string;
-  streamNextOffset: string;
-  data?: Message[] | string | Uint8Array;
-  encoding?: "base64";
-  upToDate?: boolean;
-  streamClosed?: boolean;
-  closeReason?: CloseReason;
-  /** The snapshot at `streamNextOffset` replaces the data before it. */
-  snapshot?: boolean;
-  /** The item skips data that the snapshot at this offset covers. */
-  snapshotOffset?: string;
-  error?: "offset_trimmed" | "stream_deleted";
-}
-
 export interface Cursor {
   readonly next: string;
   readonly closed?: boolean;
+  readonly upToDate?: boolean;
 }
 
 /** The position in a listed stream that does not exist. */
 export const MISSING: Cursor = { next: "-1" };
+
+/** Whether a reader needs stored data, which may be in an unreachable object store, as opposed to only new data. */
+export function isBehind(position: Cursor | undefined): boolean {
+  return !position || !(position.upToDate || position.closed || position.next === MISSING.next);
+}
 
 export interface Selection {
   /** The parameters for streams without a position. */
@@ -46,8 +36,8 @@ export interface FeedRequest {
 }
 
 export interface Feed {
-  /** Yields events until the caller must reconnect. The first has the start of every stream that exists. */
-  read(request: FeedRequest): AsyncIterable<Item[]>;
+  /** Yields events until the caller must reconnect. The first item of a stream is its start. */
+  read(request: FeedRequest): AsyncIterable<FeedEvent>;
 }
 
 type Mode = "sse" | "long-poll" | "false";
@@ -72,7 +62,7 @@ export class HttpFeed implements Feed {
     this.#isPolling = !mayStream;
   }
 
-  async *read({ select, signal, onRetry }: FeedRequest): AsyncGenerator<Item[], void> {
+  async *read({ select, signal, onRetry }: FeedRequest): AsyncGenerator<FeedEvent, void> {
     const call = { persistent: true, signal, onRetry };
     if (!this.#isPolling) yield* this.#stream(select(), call);
     const endAt = performance.now() + POLLING_LIFETIME_MS;
@@ -80,7 +70,8 @@ export class HttpFeed implements Feed {
       const nextAt = performance.now() + POLL_INTERVAL_MS;
       let hasEvents = false;
       try {
-        for await (const items of itemsOf(await this.#request(select(), mode, call))) {
+        const selection = select();
+        for await (const items of this.#events(selection, mode, await this.#request(selection, mode, call))) {
           hasEvents = true;
           yield items;
           void this.#probe(select, signal);
@@ -94,8 +85,21 @@ export class HttpFeed implements Feed {
     }
   }
 
+  /** Makes one attempt to read one event. */
+  async poll(selection: Selection, signal: AbortSignal): Promise<FeedEvent> {
+    const connection = new AbortController();
+    const unlink = onAbort(signal, () => connection.abort());
+    try {
+      const response = await this.#request(selection, "false", { persistent: true, retryMs: 0, signal: connection.signal });
+      return (await this.#events(selection, "false", response).next()).value ?? [];
+    } finally {
+      unlink();
+      connection.abort();
+    }
+  }
+
   /** Reads one streaming response. If that stalls, it ends, and the client polls. */
-  async *#stream(selection: Selection, call: Call): AsyncGenerator<Item[], void> {
+  async *#stream(selection: Selection, call: Call): AsyncGenerator<FeedEvent, void> {
     const connection = new AbortController();
     const unlink = onAbort(call.signal, () => connection.abort());
     const watch = <T>(promise: Promise<T>): Promise<T> => {
@@ -106,7 +110,8 @@ export class HttpFeed implements Feed {
       return promise.finally(() => clearTimeout(limit));
     };
     try {
-      yield* itemsOf(await watch(this.#request(selection, "sse", { ...call, signal: connection.signal })), watch);
+      const response = await watch(this.#request(selection, "sse", { ...call, signal: connection.signal }));
+      yield* this.#events(selection, "sse", response, watch);
     } catch (error) {
       if (!connection.signal.aborted) throw error;
     } finally {
@@ -140,16 +145,31 @@ export class HttpFeed implements Feed {
       closed: closed.length > 0 ? Object.fromEntries(closed) : undefined,
       prefix,
     };
-    const path = `/v1/follow${query({ ...start, ...AS_MESSAGES, live: mode === "sse" ? undefined : mode })}`;
+    const live = mode === "sse" ? undefined : mode;
+    const path = `/v1/follow${query({ ...start, ...AS_MESSAGES, compact: true, errors: "inline", live })}`;
     return this.#transport.request(path, { ...call, json, idempotent: true, interruptible: true });
   }
-}
 
-async function* itemsOf(...source: Parameters<typeof serverEvents>): AsyncGenerator<Item[], void> {
-  for await (const { type, data } of serverEvents(...source)) {
-    if (type === "data") yield JSON.parse(data) as Item[];
-    if (type === "overflow") {
-      throw new HoldfastError("too_many_streams", `the prefix has outgrown the server's limit: ${data}`);
+  async *#events({ streams }: Selection, mode: Mode, ...source: Parameters<typeof serverEvents>): AsyncGenerator<FeedEvent, void> {
+    // A long-poll follows a request that has reported the streams at `MISSING`.
+    const mayBeMissing = (position?: Cursor) => !position || (position.next === MISSING.next && mode !== "long-poll");
+    const unseen = new Set(streams.flatMap(([name, position]) => (mayBeMissing(position) ? name : [])));
+    for await (const { type, data } of serverEvents(...source)) {
+      if (type === "overflow") {
+        throw new HoldfastError("too_many_streams", `the prefix has outgrown the server's limit: ${data}`);
+      }
+      if (type !== "data") continue;
+      const items = parseEvent(data);
+      for (const item of items) {
+        unseen.delete(item.stream);
+        if (item.error !== "stream_unavailable") continue;
+        // The server retries by itself, and reports that only once.
+        const error = new HoldfastError(item.code ?? item.error, `${item.stream}: ${item.message}`, { status: 503 });
+        this.#transport.reportRetry(error, Infinity);
+      }
+      for (const stream of unseen) items.push({ stream, error: "stream_missing" });
+      unseen.clear();
+      yield items;
     }
   }
 }

@@ -1,11 +1,14 @@
 // Follows many streams over one connection (`POST /v1/follow`), and keeps the position in each.
 import { fromBase64 } from "./base64.js";
 import { DELETED, hasCode, HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
-import { type Feed, forbiddenBy, type Item, MISSING, type Selection } from "./feed.js";
-import { AS_MESSAGES, type CloseReason, isBeginning, isGap, type Message } from "./message.js";
+import { type Feed, forbiddenBy, MISSING, type Selection } from "./feed.js";
+import { type FeedEvent, isAbsence, type Item } from "./item.js";
+import { DEFERRED, Lookups } from "./lookups.js";
+import { AS_MESSAGES, type CloseReason, incarnationOf, isBeginning, isGap, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
+import { onResume } from "./runtime.js";
 import { causeOfLateStart, loadSnapshot } from "./snapshot.js";
-import type { Transport } from "./transport.js";
+import type { Call, Transport } from "./transport.js";
 import { backoffMs, onAbort, sleep } from "./waiting.js";
 
 /** The part of a stream that has been delivered. It can be stored as JSON. */
@@ -45,6 +48,8 @@ export interface ReadOptions {
   signal?: AbortSignal;
   /** Called with true when the first event arrives, with false when an attempt to connect fails, and so on. */
   onConnection?: (connected: boolean) => void;
+  /** Called when a connection finds that a stream does not exist. The loop waits for it. */
+  onMissing?: (stream: string) => void;
 }
 
 export type FollowOptions = ReadOptions & {
@@ -64,8 +69,12 @@ interface Followed {
 }
 
 const PAGE_DEFAULT = 50;
+/** How long the other streams wait for a lookup. */
+const LOOKUP_WAIT_MS = 500;
 /** The server ends every response after at least this time. One that ends earlier has failed. */
 const LIFETIME_MIN_MS = 1000;
+/** More of those in a row are reported: the stream is unreadable, or a proxy cuts the responses. */
+const SHORT_RESPONSES_MAX = 5;
 
 /** An endless sequence of updates. An iteration that follows a `break` or an error continues at the same positions. */
 export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
@@ -75,6 +84,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   readonly #streams = new Map<string, Followed>();
   /** The forbidden streams, which are requested again after the next response or `add()`. */
   readonly #omitted = new Set<string>();
+  readonly #lookups = new Lookups(() => this.#connection?.abort());
   /** Under a prefix: any stream without a position was created after the start, and is read from its beginning. */
   #hasStarted: boolean;
   #isConnected: boolean | undefined;
@@ -115,6 +125,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   remove(stream: string): void {
     this.#requireList();
     this.#omitted.delete(stream);
+    this.#lookups.forget(stream);
     if (this.#streams.delete(stream)) this.#connection?.abort();
   }
 
@@ -149,10 +160,13 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     const unlink = onAbort(signal, () => this.#connection?.abort());
     const unlinkReset = this.#transport.onTokenReset(() => {
       this.#omitted.clear();
+      this.#lookups.clear();
       this.#connection?.abort();
     });
+    // After a sleep or a change of network, the connection may be dead without an error, or in a long backoff.
+    const unlinkResume = onResume(() => this.#connection?.abort());
     try {
-      for (let failures = 0; !signal?.aborted;) {
+      for (let failures = 0, failingSince = performance.now(); !signal?.aborted;) {
         const connection = (this.#connection = new AbortController());
         const startedAt = performance.now();
         try {
@@ -161,13 +175,21 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
         } catch (error) {
           if (!connection.signal.aborted) yield* this.#omitForbidden(error);
         }
-        if (performance.now() - startedAt >= LIFETIME_MIN_MS) failures = 0;
-        else if (!connection.signal.aborted) await sleep(backoffMs(failures++), connection.signal);
+        if (performance.now() - startedAt >= LIFETIME_MIN_MS) [failures, failingSince] = [0, performance.now()];
+        else if (!connection.signal.aborted) {
+          if (failures >= SHORT_RESPONSES_MAX) {
+            const error = new HoldfastError("stream_unavailable", "the responses of /v1/follow keep ending at once");
+            this.#transport.reportRetry(error, performance.now() - failingSince);
+          }
+          await sleep(backoffMs(failures++), connection.signal);
+        }
         connection.abort();
       }
     } finally {
       unlink();
       unlinkReset();
+      unlinkResume();
+      this.#lookups.clear();
       this.#omitted.clear();
       this.#connection?.abort();
       this.#connection = undefined;
@@ -179,17 +201,19 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     const isEmpty = () => this.#options.prefix === undefined && this.#streams.size === this.#omitted.size;
     while (isEmpty() && !signal.aborted) await sleep(Infinity, signal);
     const onRetry = () => this.#setConnected(false);
-    let isFirst = true;
     for await (const items of this.#feed.read({ select: () => this.#selection(), signal, onRetry })) {
       if (signal.aborted) return;
-      if (isFirst) this.#begin(items);
-      isFirst = false;
+      this.#recordStarts(items);
       for (const item of items) {
         // The positions cover only what was yielded, so the next response repeats the remaining items.
         if (signal.aborted) return;
+        if (item.error === "stream_missing") this.#options.onMissing?.(item.stream);
+        if (isAbsence(item) || this.#lookups.isDeferred(item.stream)) continue;
         const { stream, offset, streamNextOffset } = item;
         if (item.snapshot) {
-          const snapshot = await loadSnapshot(this.#transport, stream, streamNextOffset, { persistent: true, signal });
+          const load = (call: Call) => loadSnapshot(this.#transport, stream, streamNextOffset, call);
+          const snapshot = await this.#lookUp(stream, incarnationOf(streamNextOffset), signal, load);
+          if (snapshot === DEFERRED) continue;
           if (!snapshot || signal.aborted) return;
           this.#streams.set(stream, { position: { next: snapshot.next } });
           yield { ...notice("snapshot", stream), messages: snapshot.messages as Message<T>[] };
@@ -199,7 +223,9 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
         const { next } = this.#streams.get(stream)?.position ?? MISSING;
         if (next !== MISSING.next && !item.error && isGap(next, offset)) return this.#rejectGap(item);
         if (next === MISSING.next && !item.error && !isBeginning(offset)) {
-          const cause = item.snapshotOffset ? "snapshot" : await causeOfLateStart(this.#transport, stream, offset, { persistent: true, signal });
+          const explain = (call: Call) => causeOfLateStart(this.#transport, stream, offset, call);
+          const cause = item.snapshotOffset ? "snapshot" : await this.#lookUp(stream, offset, signal, explain);
+          if (cause === DEFERRED) continue;
           if (signal.aborted) return;
           if (cause === "gap") return this.#rejectGap(item);
           this.#streams.set(stream, { position: { next: offset } });
@@ -211,6 +237,11 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
         if (update) yield update;
       }
     }
+  }
+
+  #lookUp<R>(stream: string, key: string, signal: AbortSignal, request: (call: Call) => Promise<R>): Promise<R | typeof DEFERRED> {
+    const isAlone = this.#options.prefix === undefined && this.#streams.size === 1;
+    return this.#lookups.run({ stream, key, signal, waitMs: isAlone ? Infinity : LOOKUP_WAIT_MS }, request);
   }
 
   /** The next request asks for the missing data. If the response skips it again, the loop fails. */
@@ -245,22 +276,24 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
 
   #selection(): Selection {
     const streams: Selection["streams"] = [];
-    for (const [name, { position }] of this.#streams) if (!this.#omitted.has(name)) streams.push([name, position]);
+    for (const [name, { position, upToDate }] of this.#streams) {
+      if (!this.#omitted.has(name)) streams.push([name, position && { ...position, upToDate }]);
+    }
     return { start: this.#start(), streams, prefix: this.#options.prefix };
   }
 
-  /** Records the start of every stream from the first event of a response, so that it is not chosen a second time. */
-  #begin(items: Item[]): void {
-    const start = this.#start();
-    const skipsData = start.offset === "now" || start.tail !== undefined || start.since !== undefined;
-    for (const { stream, offset, error } of skipsData ? items : []) {
-      if (error || this.#streams.get(stream)?.position) continue;
-      this.#streams.set(stream, { position: { next: offset, oldest: isBeginning(offset) ? undefined : offset } });
-    }
-    for (const [name, followed] of this.#streams) {
-      if (this.#omitted.has(name)) continue;
-      followed.position ??= MISSING;
-      followed.isForbidden = false;
+  /** Records the starts in an event before any of it is yielded, so that they are not chosen a second time. */
+  #recordStarts(items: FeedEvent): void {
+    for (const item of items) {
+      const followed = this.#streams.get(item.stream);
+      if (followed) followed.isForbidden = false;
+      if (followed?.position || item.error === "stream_unavailable") continue;
+      const start = this.#start();
+      const skipsData = start.offset === "now" || start.tail !== undefined || start.since !== undefined;
+      if (skipsData && !item.error) {
+        const { stream, offset } = item;
+        this.#streams.set(stream, { position: { next: offset, oldest: isBeginning(offset) ? undefined : offset } });
+      } else if (followed) followed.position = MISSING;
     }
     this.#hasStarted = true;
     this.#setConnected(true);

@@ -4,6 +4,7 @@ import { HttpFeed, type Feed } from "./feed.js";
 import { Follow, type FollowOptions } from "./follow.js";
 import { fork, type ForkOptions } from "./fork.js";
 import { History, type HistoryOptions } from "./history.js";
+import { IsolatingFeed } from "./isolation.js";
 import { SigningKeys } from "./keys.js";
 import { type Ending, Lifecycle } from "./lifecycle.js";
 import { list, type ListedStream } from "./list.js";
@@ -41,7 +42,7 @@ export class Holdfast {
     const outbox = new Outbox(transport, batchIntervalMs);
     const send = canShareRequests() ? outbox.send : sendAlone(transport);
     this.#writing = { transport, producers: new Producers(transport), outbox, send };
-    this.#feed = new HttpFeed(transport, live === "auto");
+    this.#feed = new IsolatingFeed(transport, new HttpFeed(transport, live === "auto"));
     this.#historyFeed = canShareRequests() ? new SharedFeed(this.#feed) : this.#feed;
   }
 
