@@ -8,12 +8,14 @@
 //! | `invalid`, `limits` | invalid requests; limits |
 //! | `pools`, `operators` | concurrent wakes and failing streams; changes of subscriptions, cursors and wakes |
 //! | `jobs` | existing data, closes, pausing, and which failures count |
+//! | `forks` | where the link of a fork starts |
 //! | `permissions`, `quotas` | access rules and wake tokens; quotas |
 //! | `faults` | requests while the disk or the index fails, a group is overloaded, or another request undoes them |
 //! | `cluster` | three nodes, and the loss of one; nodes without the replicas |
 
 mod cluster;
 mod faults;
+mod forks;
 mod invalid;
 mod jobs;
 mod lifecycle;

@@ -162,6 +162,7 @@ mod tests {
             is_confirmed,
             start: None,
             reports_closes: false,
+            triggers: None,
         })
     }
 

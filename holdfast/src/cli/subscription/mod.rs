@@ -157,6 +157,9 @@ struct CreateArgs {
     /// Where each stream starts: now, at its tail; or earliest, with its existing data. Default: now.
     #[arg(long, value_parser = ["now", "earliest"])]
     start: Option<String>,
+    /// Where a fork starts: with the data that it inherits, or at its fork offset. Default: earliest.
+    #[arg(long, value_parser = ["earliest", "fork_offset"])]
+    fork_start: Option<String>,
     /// Also issue a wake when a stream is closed.
     #[arg(long)]
     wake_on_close: bool,
@@ -172,6 +175,7 @@ impl CreateArgs {
         body["streams"] = json!(self.streams);
         body["wake_stream"] = json!(self.wake_stream);
         body["start"] = json!(self.start);
+        body["fork_start"] = json!(self.fork_start);
         body["wake_on_close"] = json!(self.wake_on_close.then_some(true));
         if let Some(fields) = body.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
@@ -187,15 +191,17 @@ impl CreateArgs {
         // Earlier versions ignore these fields.
         let asked = [
             ("start", self.start.as_deref() == Some("earliest")),
+            ("fork_start", self.fork_start.as_deref() == Some("fork_offset")),
             ("wake_on_close", self.wake_on_close),
         ];
-        if asked
+        let ignored: Vec<String> = asked
             .iter()
-            .any(|(field, is_asked)| *is_asked && created[field].is_null())
-        {
-            return Err(
-                Failure::unsupported("--start or --wake-on-close").with_hint("the subscription exists without them")
-            );
+            .filter(|(field, is_asked)| *is_asked && created[field].is_null())
+            .map(|(field, _)| format!("--{}", field.replace('_', "-")))
+            .collect();
+        if !ignored.is_empty() {
+            return Err(Failure::unsupported(&ignored.join(" or "))
+                .with_hint("the subscription exists with the default instead"));
         }
         for warning in created["warnings"]
             .as_array()

@@ -415,6 +415,17 @@ fn existing_backlogs_take_turns_and_end_with_their_close() {
 }
 
 #[test]
+fn the_start_of_forks_is_set_and_shown() {
+    with_server(async |server| {
+        let fixture = Fixture::new(server, "").await;
+        fixture
+            .succeed("create own --pattern own/* --wake-stream wake/jobs --fork-start fork_offset")
+            .await;
+        assert!(fixture.succeed("show own").await.contains("fork_offset"));
+    });
+}
+
+#[test]
 fn a_timeout_counts_as_an_attempt_and_an_exit_code_parks_the_stream() {
     with_server(async |server| {
         let fixture = Fixture::new(server, "").await;

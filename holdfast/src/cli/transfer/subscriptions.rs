@@ -20,7 +20,7 @@ use crate::cli::{
 };
 
 /// The fields of a subscription that are returned as they are set.
-const SETTINGS: [&str; 9] = [
+const SETTINGS: [&str; 10] = [
     "type",
     "pattern",
     "wake_stream",
@@ -29,6 +29,7 @@ const SETTINGS: [&str; 9] = [
     "max_streams",
     "max_attempts",
     "wake_on_close",
+    "fork_start",
     "description",
 ];
 

@@ -30,6 +30,9 @@ const VERSION_POOLS: u8 = 4;
 /// of its row.
 const VERSION_ENDINGS: u8 = 5;
 
+/// Version byte of a block with rows of log format 12. The layout is that of [`VERSION_ENDINGS`].
+const VERSION_ATTEMPTS: u8 = 6;
+
 /// One row of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ImageRow {
@@ -136,17 +139,23 @@ impl ImageRow {
 pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
     let has_json_mode = |at: &usize| matches!(&rows[*at], ImageRow::Stream { row, .. } if row.json_mode);
     let json_modes: Vec<usize> = (0..rows.len()).filter(has_json_mode).collect();
+    let needs = |log_format| {
+        rows.iter()
+            .any(|row| matches!(row, ImageRow::Subscription(row) if row.log_format() >= log_format))
+    };
     if rows.iter().any(ImageRow::needs_endings) {
+        let version = if needs(super::LOG_FORMAT_ATTEMPTS) {
+            VERSION_ATTEMPTS
+        } else {
+            VERSION_ENDINGS
+        };
         let extensions = rows
             .iter()
             .enumerate()
             .filter_map(|(at, row)| Some((at, row.extension()?)));
-        return versioned::encode(VERSION_ENDINGS, &(rows, json_modes, extensions.collect::<Vec<_>>()));
+        return versioned::encode(version, &(rows, json_modes, extensions.collect::<Vec<_>>()));
     }
-    if rows
-        .iter()
-        .any(|row| matches!(row, ImageRow::Subscription(row) if row.log_format() >= super::LOG_FORMAT_POOLS))
-    {
+    if needs(super::LOG_FORMAT_POOLS) {
         return versioned::encode(VERSION_POOLS, &(rows, json_modes));
     }
     if rows.iter().any(|row| matches!(row, ImageRow::Subscription(_))) {
@@ -170,7 +179,8 @@ pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
             let (rows, json_modes) = versioned::decode(what, found, block)?;
             (rows, json_modes, Vec::new())
         }
-        _ => versioned::decode(what, VERSION_ENDINGS, block)?,
+        Some(&VERSION_ENDINGS) => versioned::decode(what, VERSION_ENDINGS, block)?,
+        _ => versioned::decode(what, VERSION_ATTEMPTS, block)?,
     };
     for (at, extension) in extensions {
         match (rows.get_mut(at), extension) {

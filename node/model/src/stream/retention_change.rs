@@ -33,7 +33,7 @@ pub fn sample_marks<E>(
         return Ok(Vec::new());
     }
     let untimed_ms = times_since_ms.map_or(row.written_ms, |since_ms| since_ms.min(row.written_ms));
-    let own_start = row.base.as_ref().map_or(Offset(0), |base| base.offset);
+    let own_start = row.inherited();
     let mut lookup = |offset: Offset| -> Result<Option<(Offset, u64)>, E> {
         // As at the creation of a fork, its inherited bytes count as one append of that time.
         if offset < own_start {

@@ -169,6 +169,12 @@ impl StreamRow {
         self.json_mode || is_json(&self.content_type)
     }
 
+    /// The end of the data that it shares with its source; 0 unless it is a fork.
+    #[must_use]
+    pub fn inherited(&self) -> Offset {
+        self.base.as_ref().map_or(Offset(0), |base| base.offset)
+    }
+
     /// Why it was closed; `None` if it is open or complete.
     #[must_use]
     pub fn close_reason(&self) -> Option<CloseReason> {

@@ -21,8 +21,13 @@ pub(super) const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 pub enum Reply {
     /// Its body is a JSON object with `"done": true`.
     Done,
-    /// It also has `failed`, with this value.
-    DoneExcept(Value),
+    /// It also has `failed` or `acks`.
+    DoneExcept {
+        /// The streams that have failed, or null.
+        failed: Value,
+        /// The streams that were processed only in part, or null.
+        acks: Value,
+    },
     /// It has any other body: the receiver will call back.
     Accepted,
 }
@@ -90,10 +95,13 @@ pub(super) async fn read(response: Response<Incoming>) -> Result<Reply, Delivery
     let decoded = decode(&head.headers, received)?;
     let json = decoded.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&decoded);
     let body: Value = serde_json::from_slice(json).unwrap_or_default();
-    Ok(match &body["failed"] {
+    Ok(match (&body["failed"], &body["acks"]) {
         _ if body["done"] != true => Reply::Accepted,
-        Value::Null => Reply::Done,
-        failed => Reply::DoneExcept(failed.clone()),
+        (Value::Null, Value::Null) => Reply::Done,
+        (failed, acks) => Reply::DoneExcept {
+            failed: failed.clone(),
+            acks: acks.clone(),
+        },
     })
 }
 

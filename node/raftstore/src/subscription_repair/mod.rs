@@ -101,7 +101,7 @@ impl Plan {
                     (CursorRepair::Keep | CursorRepair::Clamp, Some(row)) => link.acked.min(row.tail),
                     (CursorRepair::Restart, Some(row)) => {
                         let since_ms = watched_since_ms(&view, subscription, Some(&link.stream))?;
-                        first_append_since(&view, row, since_ms)?
+                        link_start(&view, subscription, row, since_ms)?
                     }
                     (_, None) => Offset(0),
                 };
@@ -137,7 +137,7 @@ impl Plan {
                 {
                     continue;
                 }
-                let acked = first_append_since(view, row, since_ms)?;
+                let acked = link_start(view, subscription, row, since_ms)?;
                 if acked < row.tail || has_close(subscription, row) {
                     self.set_link(groups, subscription, stream, Some(row), acked);
                 }
@@ -190,6 +190,13 @@ impl Plan {
                     version: registration.version,
                     excluded: subscription.config.wake_stream().cloned(),
                 });
+                if subscription.triggers().skips_inherited {
+                    steps.push(RestoreStep::WatchTriggers {
+                        subscription: subscription.reference(),
+                        target: registration.target.clone(),
+                        triggers: subscription.triggers(),
+                    });
+                }
                 if subscription.triggers().closes {
                     steps.push(RestoreStep::WatchCloses {
                         subscription: subscription.reference(),
@@ -247,6 +254,12 @@ fn watched_since_ms(view: &GroupView, subscription: &Subscription, stream: Optio
     Ok(since_ms)
 }
 
+/// Where a link starts whose stream has been watched since this time.
+fn link_start(view: &GroupView, subscription: &Subscription, row: &StreamRow, since_ms: u64) -> io::Result<Offset> {
+    let watched_from = first_append_since(view, row, since_ms)?;
+    Ok(subscription.triggers().link_start(watched_from, row.inherited()))
+}
+
 /// The offset of the first append that was committed at `since_ms` or later, or else the tail.
 fn first_append_since(view: &GroupView, row: &StreamRow, since_ms: u64) -> io::Result<Offset> {
     if row.created_ms >= since_ms {
@@ -255,8 +268,7 @@ fn first_append_since(view: &GroupView, row: &StreamRow, since_ms: u64) -> io::R
     // The latest time of an append that has none.
     let untimed_ms = view.history().map_or(row.written_ms, |history| history.times_since_ms);
     // What a fork inherits was written before its creation.
-    let inherited = row.base.as_ref().map_or(Offset(0), |base| base.offset);
-    let (mut low, mut high) = (row.earliest.max(inherited).0, row.tail.0);
+    let (mut low, mut high) = (row.earliest.max(row.inherited()).0, row.tail.0);
     while low < high {
         let middle = low + (high - low) / 2;
         let time_ms = view

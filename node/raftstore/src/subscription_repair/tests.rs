@@ -74,6 +74,28 @@ fn appends_whose_notification_is_lost_become_pending() {
 }
 
 #[test]
+fn repaired_links_and_watches_skip_inherited_data() {
+    SubscribedNode::run(async |node| {
+        node.subscribe_to_own_data(&["lost", "later"]).await;
+        node.fork("events/idle", Offset(10), b"").await;
+        for stream in ["events/lost", "lost"] {
+            node.fork(stream, Offset(10), b"12").await;
+        }
+        node.take_outbox().await;
+
+        repair_twice(node).await;
+        for stream in ["events/later", "later"] {
+            node.fork(stream, Offset(10), b"12").await;
+        }
+        drain(node).await;
+        for stream in ["events/lost", "lost", "events/later", "later"] {
+            assert_eq!(cursor(node, stream), Some((10, 12)), "{stream}");
+        }
+        assert_eq!(cursor(node, "events/idle"), None);
+    });
+}
+
+#[test]
 fn links_that_are_ahead_of_their_streams_return_and_follow_them_again() {
     SubscribedNode::run(async |node| {
         node.subscribe(&["explicit"]).await;

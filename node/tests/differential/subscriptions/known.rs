@@ -84,11 +84,16 @@ pub(super) const KNOWN: &[KnownDifference] = &[
     },
     KnownDifference {
         request: "a wake",
-        ours: "has `attempt`, and `lease_ttl_ms` in a webhook",
+        ours: "has `attempt` and `fence`, and `lease_ttl_ms` and `response_acks` in a webhook",
         theirs: "no such fields",
         reason: "handlers bound their work",
         diverges: false,
-        explains: |case| ["/attempt", "/lease_ttl_ms"].iter().any(|key| case.key.ends_with(key)) && case.is_only_ours(),
+        explains: |case| {
+            ["/attempt", "/fence", "/response_acks", "/lease_ttl_ms"]
+                .iter()
+                .any(|key| case.key.ends_with(key))
+                && case.is_only_ours()
+        },
     },
     KnownDifference {
         request: "acknowledging the offset `-1` while the cursor is at the beginning",

@@ -126,6 +126,32 @@ fn existing_streams_are_linked_beyond_the_first_page() {
 }
 
 #[test]
+fn a_wake_has_the_limit_of_attempts_and_a_fence_that_increases_across_a_recreation() {
+    with_server(async |server: &Server| {
+        write(server, "chat/a").await;
+        let mut fences = Vec::new();
+        for max_attempts in [None, Some(json!(3))] {
+            subscribe(
+                server,
+                "s",
+                json!({ "pattern": "chat/*", "start": "earliest", "max_attempts": max_attempts }),
+            )
+            .await;
+            for _ in 0..2 {
+                let wake = claim(server, "s", "w").await.expect(200);
+                assert_eq!(wake.get("max_attempts"), max_attempts.as_ref());
+                fences.push(wake["fence"].as_str().expect("a fence").to_owned());
+                in_wake(server, "s/release", &wake, json!({ "failed": [{ "delay_ms": 0 }] }))
+                    .await
+                    .expect(204);
+            }
+            call(server, "DELETE", "s", &Value::Null).await.expect(204);
+        }
+        assert!(fences.is_sorted_by(|one, next| one < next), "{fences:?}");
+    });
+}
+
+#[test]
 fn a_pause_stops_only_new_wakes() {
     with_server(async |server: &Server| {
         subscribe(server, "s", json!({ "pattern": "chat/*" })).await;

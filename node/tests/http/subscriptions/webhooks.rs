@@ -56,6 +56,45 @@ fn a_webhook_is_signed_and_done_acknowledges_only_its_snapshot() {
 }
 
 #[test]
+fn progress_in_a_response_counts_only_if_it_succeeds_and_is_valid() {
+    with_config(admit_loopback, async |server: &Server| {
+        for stream in ["a", "b"] {
+            send(server, "", "PUT", &format!("/v1/stream/chat/{stream}"), b"[1,2,3,4]")
+                .await
+                .expect(201);
+        }
+        let receiver = Receiver::start().await;
+        let mut config = webhook(&receiver);
+        config["start"] = json!("earliest");
+        call(server, "PUT", "s", &config).await.expect(201);
+        let mut wake = receiver.next().await;
+        assert_eq!(wake.body["response_acks"], true);
+        for (status, stream, offset, has_failed, acked) in [
+            (200, "chat/a", "2", false, 2),
+            (500, "chat/a", "4", false, 2),
+            (200, "chat/a", "3", false, 2),
+            (200, "chat/typo", "4", false, 2),
+            (200, "chat/a", "4", true, 4),
+            (200, "chat/a", "soon", false, 4),
+            (200, "chat/a", "6~4503599627370496", false, 4),
+            (200, "chat/a", "2", false, 4),
+        ] {
+            let failed = has_failed.then(|| json!([{ "stream": stream }]));
+            let body = json!({ "done": true, "acks": [{ "stream": stream, "offset": offset }], "failed": failed });
+            wake.respond(status, &body.to_string()).await;
+            wake = receiver.next().await;
+            let expected = json!([link("chat/a", "glob", acked), link("chat/b", "glob", 8)]);
+            assert_eq!(describe(server, "s").await["streams"], expected, "{status} {body}");
+        }
+        wake.respond(200, &done("chat/a", 100).to_string()).await;
+        until(server, &format!("{ROOT}/s"), |found| {
+            found["streams"][0] == link("chat/a", "glob", 8)
+        })
+        .await;
+    });
+}
+
+#[test]
 fn a_callback_ends_the_wake_once() {
     with_config(admit_loopback, async |server: &Server| {
         let wake = pending(server).await.next().await.respond(202, "").await;

@@ -51,6 +51,7 @@ import { actionButton, handleActions } from "./subscription-actions.js";
  * @property {number} [wake_size]
  * @property {string} [description]
  * @property {string} [start]
+ * @property {string} [fork_start]
  * @property {boolean} [wake_on_close]
  * @property {string} [last_ending]
  * @property {Wake[]} wakes
@@ -144,6 +145,7 @@ function properties(status) {
     ["Webhook", status.webhook && userText(status.webhook.url)],
     ["Wake stream", status.wake_stream && streamLink(status.wake_stream)],
     ["Also woken by", [status.start && "existing data", status.wake_on_close && "closes"].filter(Boolean).join(", ")],
+    ["Forks start", status.fork_start && "at the fork offset"],
     ["Lease", duration(status.lease_ttl_ms / 1000)],
     ["Concurrency", count(status.concurrency)],
     ["Streams per wake", status.wake_size && `at most ${count(status.wake_size)}${status.max_streams > status.wake_size ? ` of ${count(status.max_streams)}` : ""}`],

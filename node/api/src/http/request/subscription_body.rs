@@ -41,6 +41,7 @@ struct CreateBody {
     max_attempts: Option<Value>,
     description: Option<String>,
     start: Option<String>,
+    fork_start: Option<String>,
     wake_on_close: Option<bool>,
 }
 
@@ -176,6 +177,11 @@ pub(in crate::http) fn create(body: &[u8]) -> Result<Creation, ApiError> {
             Some(_) => return Err(invalid("start must be \"now\" or \"earliest\"")),
         },
         closes: body.wake_on_close == Some(true),
+        skips_inherited: match body.fork_start.as_deref() {
+            None | Some("earliest") => false,
+            Some("fork_offset") => true,
+            Some(_) => return Err(invalid("fork_start must be \"earliest\" or \"fork_offset\"")),
+        },
     };
     let streams = stream_paths(&body.streams.unwrap_or_default())?;
     Ok(Creation {

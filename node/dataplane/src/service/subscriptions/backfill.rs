@@ -24,6 +24,8 @@ impl Subscriptions {
                 stream: entry.stream,
                 incarnation: entry.incarnation,
                 tail: Some(entry.tail),
+                // Existing data is pending, so only inherited data precedes the cursor.
+                inherited: row.triggers().skips_inherited.then_some(entry.acked),
             };
             let page = ControlAction::Backfill {
                 incarnation: row.incarnation,

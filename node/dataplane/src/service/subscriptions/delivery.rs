@@ -3,25 +3,24 @@
 use std::time::Duration;
 
 use net::rt::{self, Either, Instant};
-use serde_json::Value;
 
 use super::{
-    FailedStream, Subscriptions, disruptions::Disruptions, error::SubscriptionError, payload, wakes::CHECK_EVERY,
+    Subscriptions, disruptions::Disruptions, error::SubscriptionError, payload, response::Completion,
+    wakes::CHECK_EVERY,
 };
 use crate::{
     service::quotas::{Admission, NoRoom},
     stream::{
         Command, Op, Outcome, Refusal, StreamName,
         subscription::{
-            Action, BATCH_MAX, Cause, Delivery, Lease, PoolAction, StreamFailure, Subscription, SubscriptionId,
-            WakeClaims, WakeView,
+            Action, Cause, Delivery, Lease, PoolAction, Subscription, SubscriptionId, WakeClaims, WakeView,
         },
     },
     webhook::{DeliveryError, Reply, WebhookUrl},
 };
 
-/// If the receiver has finished the work: the streams that it reports as failed.
-type Finished = Option<Vec<StreamFailure>>;
+/// `None` if the receiver will call back.
+type Finished = Option<Completion>;
 
 /// A failed delivery.
 pub(super) struct Undelivered {
@@ -39,7 +38,15 @@ impl Undelivered {
         }
     }
 
-    fn of_handler(error: &str) -> Self {
+    /// The cluster could not process the receiver's response.
+    pub(super) fn of_cluster(error: impl std::fmt::Display, has_endings: bool) -> Self {
+        Self {
+            error: format!("failed to check `acks` in the response: {error}"),
+            cause: if has_endings { Cause::Cluster } else { Cause::Handler },
+        }
+    }
+
+    pub(super) fn of_handler(error: &str) -> Self {
         Self {
             error: error.to_owned(),
             cause: Cause::Handler,
@@ -104,7 +111,13 @@ impl Subscriptions {
         let claims = wake.claims;
         let is_pooled = row.pool.is_some() && row.config.is_webhook();
         let action = match delivered {
-            Ok(Some(failures)) if !failures.is_empty() => Action::Pool(PoolAction::Responded { claims, failures }),
+            Ok(Some(Completion {
+                acks: Some(acks),
+                failures,
+            })) => Action::Pool(PoolAction::Finish { claims, acks, failures }),
+            Ok(Some(Completion { failures, .. })) if !failures.is_empty() => {
+                Action::Pool(PoolAction::Responded { claims, failures })
+            }
             Ok(finished) => Action::Delivered {
                 claims,
                 done: finished.is_some(),
@@ -162,29 +175,18 @@ impl Subscriptions {
     pub(super) async fn post(&self, row: &Subscription, url: &str, wake: &WakeView) -> Result<Finished, Undelivered> {
         let url = url.parse::<WebhookUrl>().map_err(Undelivered::unsent)?;
         let tokens = self.router.identify(&wake.streams).await;
-        let body = payload::webhook(&row.id, &self.base_url(row), wake, tokens);
+        let (base_url, attempts) = (self.base_url(row), self.attempt_info(row, wake));
+        let body = payload::webhook(&row.id, &base_url, wake, tokens.clone(), attempts, row.pool.is_some());
         let signature = self.keys.sign(&body, self.step_deadline()).await;
         let signature = signature.map_err(Undelivered::unsent)?;
         match self.sender.post(&url, &signature, body, wake.claims.generation).await {
             Ok(Reply::Accepted) => Ok(None),
-            Ok(Reply::Done) => Ok(Some(Vec::new())),
-            Ok(Reply::DoneExcept(failed)) => match failures_in(wake, failed) {
-                Some(failures)
-                    if !self.has_endings() && failures.iter().any(|failure| failure.disposition.is_some()) =>
-                {
-                    Err(Undelivered::of_handler(
-                        "`park` and `interrupted` are not supported until all nodes are upgraded",
-                    ))
-                }
-                // Without a pool, the wake can only succeed or fail as a whole.
-                Some(failures) if failures.is_empty() || row.pool.is_some() => Ok(Some(failures)),
-                Some(_) => Err(Undelivered::of_handler(
-                    "the receiver reported that a stream has failed",
-                )),
-                None => Err(Undelivered::of_handler(
-                    "`failed` in the response is invalid, or names a stream outside the wake",
-                )),
-            },
+            Ok(Reply::Done) => Ok(Some(Completion::default())),
+            Ok(Reply::DoneExcept { failed, acks }) => {
+                let failures = self.reported_failures(row, wake, failed)?;
+                let acks = Box::pin(self.reported_acks(row, wake, &tokens, &failures, acks)).await?;
+                Ok(Some(Completion { acks, failures }))
+            }
             Err(error) => Err(Undelivered::of_request(&error, self.leaders.groups.wall_clock_ms())),
         }
     }
@@ -222,16 +224,4 @@ impl Subscriptions {
             Err(error) => format!("failed to append to the wake stream: {error}"),
         }))
     }
-}
-
-/// The value of `failed` in the response to a webhook; `None` if it is invalid.
-fn failures_in(wake: &WakeView, failed: Value) -> Option<Vec<StreamFailure>> {
-    let failed: Vec<FailedStream> = serde_json::from_value(failed).ok()?;
-    let failures: Vec<StreamFailure> = failed.into_iter().map(|one| one.parse().ok()).collect::<Option<_>>()?;
-    let is_listed = |stream: &StreamName| wake.streams.iter().any(|entry| entry.stream == *stream);
-    let is_valid = failures.len() <= BATCH_MAX
-        && failures
-            .iter()
-            .all(|failure| failure.stream.as_ref().is_none_or(is_listed));
-    is_valid.then_some(failures)
 }

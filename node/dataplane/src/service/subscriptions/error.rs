@@ -27,8 +27,8 @@ pub enum SubscriptionError {
     QuotaFull { key: &'static str, limit: u64 },
     #[error("not all nodes support worker pools")]
     PoolsUnsupported,
-    #[error("not all nodes support {0}")]
-    EndingsUnsupported(&'static str),
+    #[error("not all nodes support {features}")]
+    Unsupported { features: &'static str, log_format: u8 },
     #[error("the token is not a wake token of this subscription")]
     TokenInvalid,
     #[error("after is not a cursor of this subscription; start again at the first page")]

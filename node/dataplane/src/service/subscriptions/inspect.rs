@@ -330,8 +330,9 @@ async fn unlinked(
         let change = changes
             .get(&stream)
             .filter(|change| change.incarnation == row.incarnation);
+        let watched_from = change.map_or(row.tail, |change| change.from.min(row.tail));
         SnapshotEntry {
-            acked: subscription.start_offset(change.map_or(row.tail, |change| change.from.min(row.tail))),
+            acked: subscription.triggers().link_start(watched_from, row.inherited()),
             stream,
             incarnation: row.incarnation,
             is_explicit: false,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use net::rt::{self, Instant};
 
 use super::{
-    Found, StreamInfo, Subscriptions,
+    AttemptInfo, Found, StreamInfo, Subscriptions,
     error::SubscriptionError,
     queries::{ClaimProgress, Claimable, Granted, InFlight, Prospect},
     router::Freshness,
@@ -31,6 +31,7 @@ pub struct Claimed {
     row: Subscription,
     pub wake: WakeView,
     pub streams: Vec<StreamInfo>,
+    pub attempts: AttemptInfo,
 }
 
 impl Claimed {
@@ -117,7 +118,13 @@ impl Subscriptions {
         }
         if let Some(wake) = wake {
             let streams = StreamInfo::of(&wake.streams, self.router.identify(&wake.streams).await);
-            return Ok(Claimed { row, wake, streams });
+            let attempts = self.attempt_info(&row, &wake);
+            return Ok(Claimed {
+                row,
+                wake,
+                streams,
+                attempts,
+            });
         }
         if !matches!(&prospect, Prospect::Candidates(links) if links.is_empty()) {
             row = self.router.subscription(id, deadline).await?;

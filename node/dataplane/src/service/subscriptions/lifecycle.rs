@@ -11,7 +11,7 @@ use super::{Subscriptions, error::SubscriptionError, queries::Registrations};
 use crate::access::SubscriptionQuota;
 use crate::expect_outcome;
 use crate::stream::{
-    StreamName,
+    LOG_FORMAT_ATTEMPTS, StreamName,
     subscription::{
         Action, Config, ControlAction, CreateSubscription, Delivery, Limit, Origin, Owner, Phase, PoolAction,
         PoolLimits, Registration, RegistrationState, Secret, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal,
@@ -73,6 +73,10 @@ impl Subscriptions {
             self.sender.check_url(url)?;
         }
         self.require_upgrade().await?;
+        if triggers.skips_inherited {
+            self.require("subscriptions with fork_start", LOG_FORMAT_ATTEMPTS)
+                .await?;
+        }
         if triggers != Triggers::default() {
             self.require_endings("start and wake_on_close").await?;
         }

@@ -12,6 +12,7 @@
 //! | `unsent` | which webhooks this node may send |
 //! | `disruptions` | whether a failover or an outage may have broken a wake |
 //! | `delivery`, `payload`, `base_url` | delivering wakes; their JSON; the URL for callbacks |
+//! | `response` | what the response to a webhook acknowledges |
 //! | `keys` | the keys that sign webhooks |
 //! | `router`, `queries` | reads and writes in any group; the reads themselves |
 //! | `figures`, `error` | metrics; why a request fails |
@@ -32,6 +33,7 @@ mod outbox;
 mod payload;
 mod queries;
 mod quota;
+mod response;
 mod router;
 mod scheduler;
 mod timers;
@@ -46,7 +48,7 @@ use net::{entropy::Entropy, rt::Instant};
 
 pub use error::SubscriptionError;
 pub use lifecycle::NewSubscription;
-pub use payload::{FailedStream, StreamInfo};
+pub use payload::{AttemptInfo, FailedStream, StreamInfo};
 pub(super) use queries::QUERIES;
 pub use queries::Status;
 pub use router::Found;
@@ -63,7 +65,7 @@ use crate::{
     cluster::ClusterMembership,
     stream::{
         LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
-        subscription::SubscriptionId,
+        subscription::{Subscription, SubscriptionId, WakeView},
     },
     webhook::Sender,
 };
@@ -76,6 +78,7 @@ pub struct Subscriptions {
     pub keys: Keys,
     leaders: Arc<Leaders>,
     router: Router,
+    reader: Arc<Reader>,
     membership: ClusterMembership,
     sender: Sender,
     access: Arc<Access>,
@@ -102,6 +105,7 @@ impl Subscriptions {
             router: Router::new(leaders.clone(), reader.views.clone(), reader.writer.clone()),
             counters: Counters::new(leaders.groups.count()),
             leaders,
+            reader,
             membership,
             sender,
             access,
@@ -145,8 +149,20 @@ impl Subscriptions {
     /// # Errors
     /// If some member does not.
     pub async fn require_endings(&self, features: &'static str) -> Result<(), SubscriptionError> {
-        let upgraded = log_format::wait_for(&self.membership, LOG_FORMAT_ENDINGS).await;
-        upgraded.map_err(|UpgradeUnfinished| SubscriptionError::EndingsUnsupported(features))
+        self.require(features, LOG_FORMAT_ENDINGS).await
+    }
+
+    async fn require(&self, features: &'static str, log_format: u8) -> Result<(), SubscriptionError> {
+        let upgraded = log_format::wait_for(&self.membership, log_format).await;
+        upgraded.map_err(|UpgradeUnfinished| SubscriptionError::Unsupported { features, log_format })
+    }
+
+    /// What a wake of this subscription tells its consumer about attempts.
+    fn attempt_info(&self, row: &Subscription, wake: &WakeView) -> AttemptInfo {
+        AttemptInfo {
+            fence: wake.claims.fence(self.leaders.groups.restores()),
+            max_attempts: row.limits().max_attempts,
+        }
     }
 
     /// The time of a subscription's group, as far as this node knows it, in Unix milliseconds.

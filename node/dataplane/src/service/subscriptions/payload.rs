@@ -47,6 +47,14 @@ impl StreamInfo {
     }
 }
 
+/// The fields of a wake with which a consumer supersedes earlier attempts, and recognizes the last one.
+#[derive(Debug, Serialize)]
+pub struct AttemptInfo {
+    pub(super) fence: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) max_attempts: Option<u32>,
+}
+
 /// An element of `failed`, in the request that ends a wake or in the response to a webhook.
 #[derive(Debug, Deserialize)]
 pub struct FailedStream {
@@ -93,6 +101,11 @@ struct Webhook<'a> {
     callback_url: String,
     callback_token: &'a str,
     lease_ttl_ms: u64,
+    /// Whether the response may have `acks`. Earlier versions ignore them, and acknowledge the tails.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    response_acks: bool,
+    #[serde(flatten)]
+    attempts: AttemptInfo,
 }
 
 #[derive(Serialize)]
@@ -111,6 +124,8 @@ pub(super) fn webhook(
     base_url: &str,
     wake: &WakeView,
     tokens: Vec<Option<IncarnationToken>>,
+    attempts: AttemptInfo,
+    response_acks: bool,
 ) -> Bytes {
     let segment = utf8_percent_encode(id.as_str(), ESCAPED);
     let body = Webhook {
@@ -121,6 +136,8 @@ pub(super) fn webhook(
         callback_url: format!("{base_url}/v1/stream/__ds/subscriptions/{segment}/callback"),
         callback_token: &wake.token,
         lease_ttl_ms: wake.lease_ttl_ms,
+        response_acks,
+        attempts,
     };
     to_json(&body).into()
 }
@@ -183,6 +200,11 @@ mod tests {
             "https://example.com",
             &wake(),
             vec!["4503599627370496".parse().ok()],
+            AttemptInfo {
+                fence: wake().claims.fence(0x2_1234_5678),
+                max_attempts: Some(5),
+            },
+            true,
         ))
         .unwrap();
         let expected = json!({
@@ -200,6 +222,9 @@ mod tests {
             "callback_url": "https://example.com/v1/stream/__ds/subscriptions/a%2Fb%20%3F-1/callback",
             "callback_token": "token",
             "lease_ttl_ms": 1000,
+            "response_acks": true,
+            "fence": "f0000000200000000000000030000000000000007",
+            "max_attempts": 5,
         });
         assert_eq!(body, expected);
     }

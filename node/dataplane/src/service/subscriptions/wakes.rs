@@ -201,7 +201,7 @@ impl Subscriptions {
     }
 
     /// Reads a subscription and more of its rows from that replica.
-    fn read_home<T>(
+    pub(super) fn read_home<T>(
         &self,
         id: &SubscriptionId,
         read: impl FnOnce(&SubscriptionView<'_>, Subscription) -> std::io::Result<Option<T>>,

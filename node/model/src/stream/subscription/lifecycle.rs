@@ -14,9 +14,10 @@ use super::limits::{
 };
 use super::op::{CreateSubscription, Settlement};
 use super::outcome::{BadRequest, Limit, SubscriptionOutcome, SubscriptionRefusal, WatchResult};
-use super::pool::{Backfill, Control, Origin, Pool, PoolLimits, Triggers};
+use super::pool::{Backfill, Control, Origin, Pool, PoolLimits};
 use super::row::{Config, Delivery, Phase, Registration, RegistrationState, Subscription, SubscriptionRow, Target};
 use super::transaction::{Attempt, Transaction, refuse};
+use super::triggers::Triggers;
 use super::view::RowSource;
 use crate::stream::name::StreamName;
 use crate::stream::versioned;

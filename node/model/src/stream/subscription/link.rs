@@ -162,6 +162,10 @@ impl<S: RowSource> Transaction<'_, S> {
     pub(super) fn observe(&mut self, subscription: &mut Subscription, observed: &Observation) -> Result<(), S::Error> {
         let found = self.view().link(&subscription.id, &observed.stream)?;
         if let Some(old) = found.filter(Link::has_cursor) {
+            if observed.incarnation > old.incarnation && subscription.triggers().skips_inherited {
+                // It may be a fork, and only its notification says where it starts. The link's incarnation is deleted.
+                return self.update_link(subscription, Some(&old), &Observation::of(&old, None), Offset(0));
+            }
             self.update_link(subscription, Some(&old), observed, Offset(0))?;
         }
         Ok(())

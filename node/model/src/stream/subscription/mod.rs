@@ -21,6 +21,7 @@
 //! | `transaction`, `catalog`, `audit` | writing rows; what is derived from them in memory; their consistency |
 //! | `lifecycle`, `link`, `ack`, `backoff` | transitions in the subscription's group |
 //! | `pool`, `single_wake` | those of wakes: since log format 9, and before |
+//! | `triggers` | which data causes wakes, and so where a link starts |
 //! | `watch` | transitions in a stream's group |
 //! | `restore` | transitions after groups were restored from different moments |
 //! | `id`, `pattern`, `spelling`, `trie`, `token`, `cursor`, `limits` | ids; patterns and their matching; wake tokens; cursors of pages; bounds |
@@ -49,6 +50,7 @@ mod tests;
 mod token;
 mod transaction;
 mod trie;
+mod triggers;
 mod view;
 mod wake_view;
 mod watch;
@@ -66,7 +68,7 @@ pub use outcome::{BadAck, BadRequest, Limit, SubscriptionOutcome, SubscriptionRe
 pub use pattern::{BadPattern, Pattern};
 pub use pool::{
     Backfill, Cause, Changes, Control, ControlAction, Disposition, EndReason, Failures, Lease, Operation, Origin,
-    Owner, PARKED, Pool, PoolAction, PoolLimits, Progress, Queue, QueueState, StreamFailure, Triggers,
+    Owner, PARKED, Pool, PoolAction, PoolLimits, Progress, Queue, QueueState, StreamFailure,
 };
 pub use row::{
     Change, Close, Config, Delivery, EntryDetails, Holder, Link, Phase, Registration, RegistrationState, SnapshotEntry,
@@ -75,4 +77,5 @@ pub use row::{
 pub use spelling::pattern_warning;
 pub use token::{Claimant, Secret, WakeClaims, WakeId};
 pub use transaction::{RowWrites, Transaction};
+pub use triggers::Triggers;
 pub use view::{RowSource, StreamTail, View};

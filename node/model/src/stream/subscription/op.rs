@@ -6,13 +6,16 @@ use serde::{Deserialize, Serialize};
 use super::extension::extended;
 use super::id::{SubscriptionId, SubscriptionRef};
 use super::outcome::WatchResult;
-use super::pool::{Cause, ControlAction, PoolAction, Triggers};
+use super::pool::{Cause, ControlAction, PoolAction};
 use super::row::{Config, Link, Registration, RegistrationState, Subscription, Target, Watch};
 use super::token::{Secret, WakeClaims, WakeId};
+use super::triggers::Triggers;
 use super::view::StreamTail;
 use crate::ids::GroupId;
 use crate::stream::command::{Command, Op};
-use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS};
+use crate::stream::log_format::{
+    LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
+};
 use crate::stream::name::{StreamName, group_of};
 use crate::stream::offset::Offset;
 
@@ -132,6 +135,12 @@ impl Action {
             {
                 LOG_FORMAT_ENDINGS
             }
+            Self::Control(ControlAction::Create { triggers, .. }) if triggers.skips_inherited => LOG_FORMAT_ATTEMPTS,
+            Self::Control(ControlAction::Backfill { observed, .. })
+                if observed.iter().any(|one| one.inherited.is_some()) =>
+            {
+                LOG_FORMAT_ATTEMPTS
+            }
             Self::Control(ControlAction::TimeOut { .. }) => LOG_FORMAT_STORAGE,
             Self::Pool(PoolAction::Rejected {
                 cause: Cause::Gateway | Cause::Cluster,
@@ -182,9 +191,12 @@ pub struct Observation {
     /// Whether it is closed at that tail. Only subscriptions that are woken by closes are told.
     #[serde(skip)]
     pub is_closed: bool,
+    /// The end of the data that it inherits. Only the backfill of a subscription that skips such data is told.
+    #[serde(skip)]
+    pub inherited: Option<Offset>,
 }
 
-extended!(Observation, tail, is_closed);
+extended!(Observation, tail, is_closed, inherited);
 
 impl Observation {
     /// What a linearizable read of a link's stream has found. The read must begin after the link was read.
@@ -195,6 +207,7 @@ impl Observation {
             incarnation: current.map_or(link.incarnation, |current| current.incarnation),
             tail: current.map(|current| current.tail),
             is_closed: false,
+            inherited: None,
         }
     }
 }
@@ -277,6 +290,36 @@ pub enum WatchAction {
         /// Whether an earlier close of an explicit stream is reported, too.
         existing_data: bool,
     },
+    /// As `Install`, for a watch with [`Watch::triggers`].
+    InstallWithTriggers {
+        /// [`Watch::excluded`].
+        excluded: Option<StreamName>,
+        /// Those of its subscription.
+        triggers: Triggers,
+    },
+}
+
+impl WatchAction {
+    /// What an installation says about the triggers of its subscription.
+    pub(super) fn triggers(&self) -> Triggers {
+        match *self {
+            Self::InstallWithTriggers { triggers, .. } => triggers,
+            Self::InstallWithCloses { existing_data, .. } => Triggers {
+                existing_data,
+                closes: true,
+                skips_inherited: false,
+            },
+            Self::Install { .. } | Self::Confirm { .. } | Self::Remove => Triggers::default(),
+        }
+    }
+
+    fn log_format(&self) -> u8 {
+        match self {
+            Self::InstallWithTriggers { .. } => LOG_FORMAT_ATTEMPTS,
+            Self::InstallWithCloses { .. } => LOG_FORMAT_ENDINGS,
+            Self::Install { .. } | Self::Confirm { .. } | Self::Remove => LOG_FORMAT_SUBSCRIPTIONS,
+        }
+    }
 }
 
 impl Registration {
@@ -284,12 +327,13 @@ impl Registration {
     #[must_use]
     pub fn step(&self, subscription: &Subscription) -> WatchStep {
         let excluded = subscription.config.wake_stream().cloned();
-        let Triggers { existing_data, closes } = subscription.triggers();
+        let triggers = subscription.triggers();
         let action = match self.state {
             RegistrationState::Removing => WatchAction::Remove,
-            _ if closes => WatchAction::InstallWithCloses {
+            _ if triggers.skips_inherited => WatchAction::InstallWithTriggers { excluded, triggers },
+            _ if triggers.closes => WatchAction::InstallWithCloses {
                 excluded,
-                existing_data,
+                existing_data: triggers.existing_data,
             },
             _ => WatchAction::Install { excluded },
         };
@@ -380,6 +424,27 @@ pub enum RestoreStep {
         /// The closed stream.
         stream: StreamName,
     },
+    /// After `PutWatch`: set its [`Watch::triggers`].
+    WatchTriggers {
+        /// The owner of the watch.
+        subscription: SubscriptionRef,
+        /// What is watched.
+        target: Target,
+        /// Those of the subscription.
+        triggers: Triggers,
+    },
+}
+
+impl RestoreStep {
+    fn log_format(&self) -> u8 {
+        match self {
+            Self::WatchTriggers { .. } => LOG_FORMAT_ATTEMPTS,
+            Self::WatchCloses { .. } | Self::CloseLink { .. } => LOG_FORMAT_ENDINGS,
+            Self::ClearWatches | Self::PutWatch { .. } | Self::Reset { .. } | Self::SetLink { .. } => {
+                LOG_FORMAT_SUBSCRIPTIONS
+            }
+        }
+    }
 }
 
 impl SubscriptionOp {
@@ -400,22 +465,16 @@ impl SubscriptionOp {
     /// The oldest log format whose nodes can apply it.
     #[must_use]
     pub fn log_format(&self) -> u8 {
-        let has_closes = match self {
-            Self::Act(_, action) => return action.log_format(),
-            Self::Notify(notifications) => notifications.iter().any(|one| one.observed.is_closed),
-            Self::Notified(_) => false,
-            Self::Watch(steps) => steps
-                .iter()
-                .any(|step| matches!(step.action, WatchAction::InstallWithCloses { .. })),
-            Self::Restore(steps) => steps
-                .iter()
-                .any(|step| matches!(step, RestoreStep::WatchCloses { .. } | RestoreStep::CloseLink { .. })),
+        let newest = match self {
+            Self::Act(_, action) => Some(action.log_format()),
+            Self::Notify(notifications) if notifications.iter().any(|one| one.observed.is_closed) => {
+                Some(LOG_FORMAT_ENDINGS)
+            }
+            Self::Notify(_) | Self::Notified(_) => None,
+            Self::Watch(steps) => steps.iter().map(|step| step.action.log_format()).max(),
+            Self::Restore(steps) => steps.iter().map(RestoreStep::log_format).max(),
         };
-        if has_closes {
-            LOG_FORMAT_ENDINGS
-        } else {
-            LOG_FORMAT_SUBSCRIPTIONS
-        }
+        newest.unwrap_or(LOG_FORMAT_SUBSCRIPTIONS)
     }
 
     /// Whether it may go into the log of this group, of so many.
@@ -437,7 +496,9 @@ impl SubscriptionOp {
             Self::Watch(steps) => Box::new(steps.iter().filter_map(move |step| watched(&step.target))),
             Self::Restore(steps) => Box::new(steps.iter().filter_map(move |step| match step {
                 RestoreStep::ClearWatches => None,
-                RestoreStep::PutWatch { target, .. } | RestoreStep::WatchCloses { target, .. } => watched(target),
+                RestoreStep::PutWatch { target, .. }
+                | RestoreStep::WatchCloses { target, .. }
+                | RestoreStep::WatchTriggers { target, .. } => watched(target),
                 RestoreStep::Reset { id, .. } | RestoreStep::SetLink { id, .. } | RestoreStep::CloseLink { id, .. } => {
                     Some(id.name())
                 }

@@ -39,11 +39,22 @@ impl<S: RowSource> Transaction<'_, S> {
                     is_confirmed: true,
                     start: current.map(|current| (current.incarnation, current.tail)),
                     reports_closes: false,
+                    triggers: None,
                 }));
             }
             RestoreStep::WatchCloses { subscription, target } => {
                 if let Some(mut watch) = self.view().watch(subscription, target)? {
                     watch.reports_closes = true;
+                    self.put(SubscriptionRow::Watch(watch));
+                }
+            }
+            RestoreStep::WatchTriggers {
+                subscription,
+                target,
+                triggers,
+            } => {
+                if let Some(mut watch) = self.view().watch(subscription, target)? {
+                    watch.triggers = Some(*triggers);
                     self.put(SubscriptionRow::Watch(watch));
                 }
             }

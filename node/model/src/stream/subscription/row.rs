@@ -10,7 +10,8 @@ use super::outcome::Limit;
 use super::pattern::Pattern;
 use super::pool::{Control, Lease, Pool, PoolLimits, Progress, Queue};
 use super::token::{Secret, WakeClaims, WakeId};
-use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS};
+use super::triggers::Triggers;
+use crate::stream::log_format::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS};
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 use crate::stream::versioned::{self, BadFormat};
@@ -23,6 +24,9 @@ const VERSION_POOLS: u8 = 2;
 
 /// Version byte of a row that needs log format 10.
 const VERSION_ENDINGS: u8 = 3;
+
+/// Version byte of a row that needs log format 12.
+const VERSION_ATTEMPTS: u8 = 4;
 
 /// Any row of this module. It is stored under [`SubscriptionRow::key`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +115,8 @@ impl SubscriptionRow {
     #[must_use]
     pub fn log_format(&self) -> u8 {
         match self {
+            Self::Subscription(subscription) if subscription.triggers().skips_inherited => LOG_FORMAT_ATTEMPTS,
+            Self::Watch(watch) if watch.triggers.is_some() => LOG_FORMAT_ATTEMPTS,
             Self::Subscription(subscription) if subscription.control.is_some() => LOG_FORMAT_ENDINGS,
             Self::Subscription(subscription) if subscription.pool.is_some() => LOG_FORMAT_POOLS,
             Self::Link(link) if link.close.is_some() => LOG_FORMAT_ENDINGS,
@@ -136,6 +142,7 @@ impl SubscriptionRow {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let version = match self.log_format() {
+            LOG_FORMAT_ATTEMPTS => VERSION_ATTEMPTS,
             LOG_FORMAT_ENDINGS => VERSION_ENDINGS,
             LOG_FORMAT_POOLS => VERSION_POOLS,
             _ => VERSION,
@@ -150,7 +157,7 @@ impl SubscriptionRow {
     pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
         let version = bytes
             .first()
-            .map_or(VERSION, |found| VERSION_ENDINGS.min(*found).max(VERSION));
+            .map_or(VERSION, |found| VERSION_ATTEMPTS.min(*found).max(VERSION));
         versioned::decode("subscription row", version, bytes)
     }
 }
@@ -580,9 +587,13 @@ pub struct Watch {
     /// Whether the close of a stream is a change. That needs log format 10.
     #[serde(skip)]
     pub reports_closes: bool,
+    /// Those of a subscription that [skips inherited data](Triggers::skips_inherited). The watch then decides where
+    /// links start.
+    #[serde(skip)]
+    pub triggers: Option<Triggers>,
 }
 
-extended!(Watch, start, reports_closes);
+extended!(Watch, start, reports_closes, triggers);
 
 /// An entry of the outbox: a stream has grown or was deleted, and the subscription may not know. The stream's row tells
 /// which, so further appends leave this row alone.
@@ -594,7 +605,7 @@ pub struct Change {
     pub stream: StreamName,
     /// The stream's incarnation.
     pub incarnation: u64,
-    /// Its tail before the first append that is not reported.
+    /// Its tail before the first append that is not reported; or where [`Watch::triggers`] start a new link.
     pub from: Offset,
     /// The version of the watch that matched.
     pub version: u64,

@@ -62,6 +62,20 @@ pub struct WakeClaims {
 }
 
 impl WakeClaims {
+    /// The wake's fencing token, in a cluster whose last restore has this number. It has a fixed width, and increases
+    /// bytewise with every wake of a subscription id. Clients store it in `Stream-Seq`, so it is a format.
+    #[must_use]
+    pub fn fence(&self, restores: u64) -> String {
+        // A restore can bring back an earlier incarnation, so its counter, the high half of its number, comes first.
+        // The letter ranks every wake above the writers that have none, whose `Stream-Seq` begins with a digit.
+        format!(
+            "f{:08x}{:016x}{:016x}",
+            restores >> 32,
+            self.incarnation,
+            self.generation
+        )
+    }
+
     /// The token of these claims.
     #[must_use]
     pub fn sign(&self, secret: &Secret) -> String {

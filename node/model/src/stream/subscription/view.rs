@@ -43,6 +43,12 @@ pub trait RowSource {
     /// # Errors
     /// When the storage fails.
     fn is_closed(&self, stream: &StreamName) -> Result<bool, Self::Error>;
+
+    /// [`StreamRow::inherited`] of a stream of the group; 0 if it is missing.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    fn inherited(&self, stream: &StreamName) -> Result<Offset, Self::Error>;
 }
 
 /// What subscriptions need to know of a stream.
@@ -200,6 +206,7 @@ impl<'a, S: RowSource> View<'a, S> {
                     incarnation: change.incarnation,
                     tail,
                     is_closed,
+                    inherited: None,
                 },
                 from: change.from,
                 version: change.version,

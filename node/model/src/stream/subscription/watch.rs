@@ -14,9 +14,17 @@ use super::view::{RowSource, StreamTail};
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 
+impl Watch {
+    /// [`Change::from`] for the appends from `watched_from` on, to a stream that inherits the data below `inherited`.
+    fn link_start(&self, watched_from: Offset, inherited: Offset) -> Offset {
+        self.triggers
+            .map_or(watched_from, |triggers| triggers.link_start(watched_from, inherited))
+    }
+}
+
 impl<S: RowSource> Transaction<'_, S> {
     /// Records for each matching watch that this entry has made a stream grow, or has deleted it. Patterns ignore the
-    /// growth by a wake event.
+    /// growth by a wake event. `inherited` is the end of the data that the stream now shares with a source.
     ///
     /// # Errors
     /// When the storage fails, or a row is corrupt. The group must stop then.
@@ -25,6 +33,7 @@ impl<S: RowSource> Transaction<'_, S> {
         stream: &StreamName,
         before: Option<StreamTail>,
         after: Option<StreamTail>,
+        inherited: Offset,
         is_wake_event: bool,
     ) -> Result<(), S::Error> {
         let incarnation_after = after.map(|after| after.incarnation);
@@ -36,19 +45,8 @@ impl<S: RowSource> Transaction<'_, S> {
             _ => return Ok(()),
         };
         let is_concerned = |watch: &Watch| includes_patterns || matches!(watch.target, Target::Stream(_));
-        for (subscription, version) in self.matching_watches(stream, is_concerned)? {
-            let recorded = self.view().change(&subscription, stream)?;
-            if recorded.is_none_or(|change| change.incarnation != incarnation) {
-                self.put(SubscriptionRow::Change(Change {
-                    subscription,
-                    stream: stream.clone(),
-                    incarnation,
-                    from,
-                    version,
-                    index: self.index,
-                    since_ms: self.now_ms,
-                }));
-            }
+        for change in self.changes(stream, (incarnation, from), inherited, is_concerned)? {
+            self.record_change(change)?;
         }
         self.commit()
     }
@@ -58,19 +56,23 @@ impl<S: RowSource> Transaction<'_, S> {
     ///
     /// # Errors
     /// When the storage fails, or a row is corrupt. The group must stop then.
-    pub fn stream_closed(mut self, stream: &StreamName, end: StreamTail) -> Result<(), S::Error> {
-        for (subscription, version) in self.matching_watches(stream, |watch| watch.reports_closes)? {
-            self.record_close(subscription, version, stream, (end.incarnation, end.tail))?;
+    pub fn stream_closed(mut self, stream: &StreamName, end: StreamTail, inherited: Offset) -> Result<(), S::Error> {
+        for change in self.changes(stream, (end.incarnation, end.tail), inherited, |watch| {
+            watch.reports_closes
+        })? {
+            self.record_close(change)?;
         }
         self.commit()
     }
 
-    /// The subscription and version of each selected watch that matches a stream.
-    fn matching_watches(
+    /// The entry of the outbox for each selected watch that matches a stream.
+    fn changes(
         &self,
         stream: &StreamName,
+        (incarnation, from): (u64, Offset),
+        inherited: Offset,
         is_selected: impl Fn(&Watch) -> bool,
-    ) -> Result<Vec<(SubscriptionRef, u64)>, S::Error> {
+    ) -> Result<Vec<Change>, S::Error> {
         let explicit = match self.catalog.stream_watches {
             0 => Vec::new(),
             _ => self.view().watches_of(stream)?,
@@ -78,32 +80,41 @@ impl<S: RowSource> Transaction<'_, S> {
         let watches = explicit.iter().chain(self.catalog.patterns.matching(stream));
         Ok(watches
             .filter(|watch| is_selected(watch))
-            .map(|watch| (watch.subscription.clone(), watch.version))
+            .map(|watch| self.change_for(watch, stream, (incarnation, watch.link_start(from, inherited))))
             .collect())
     }
 
-    /// The entry gets a new index, so the receipt of an earlier notification does not clear it.
-    fn record_close(
-        &mut self,
-        subscription: SubscriptionRef,
-        version: u64,
-        stream: &StreamName,
-        (incarnation, tail): (u64, Offset),
-    ) -> Result<(), S::Error> {
-        let recorded = self
-            .view()
-            .change(&subscription, stream)?
-            .filter(|change| change.incarnation == incarnation);
-        let (from, since_ms) = recorded.map_or((tail, self.now_ms), |change| (change.from, change.since_ms));
-        self.put(SubscriptionRow::Closure(Change {
-            subscription,
+    fn change_for(&self, watch: &Watch, stream: &StreamName, (incarnation, from): (u64, Offset)) -> Change {
+        Change {
+            subscription: watch.subscription.clone(),
             stream: stream.clone(),
             incarnation,
             from,
-            version,
+            version: watch.version,
             index: self.index,
-            since_ms,
-        }));
+            since_ms: self.now_ms,
+        }
+    }
+
+    /// The entry of the outbox that already covers the appends of a change.
+    fn recorded(&self, change: &Change) -> Result<Option<Change>, S::Error> {
+        let found = self.view().change(&change.subscription, &change.stream)?;
+        Ok(found.filter(|found| found.incarnation == change.incarnation))
+    }
+
+    fn record_change(&mut self, change: Change) -> Result<(), S::Error> {
+        if self.recorded(&change)?.is_none() {
+            self.put(SubscriptionRow::Change(change));
+        }
+        Ok(())
+    }
+
+    /// The entry gets a new index, so the receipt of an earlier notification does not clear it.
+    fn record_close(&mut self, mut change: Change) -> Result<(), S::Error> {
+        if let Some(earlier) = self.recorded(&change)? {
+            (change.from, change.since_ms) = (earlier.from, earlier.since_ms);
+        }
+        self.put(SubscriptionRow::Closure(change));
         Ok(())
     }
 
@@ -135,7 +146,8 @@ impl<S: RowSource> Transaction<'_, S> {
     fn step_watch(&mut self, step: &WatchStep, patterns: &mut u64) -> Result<WatchResult, S::Error> {
         let is_pattern = matches!(step.target, Target::Pattern(_));
         let found = self.view().watch(&step.subscription, &step.target)?;
-        let watch = match (&step.action, found) {
+        let triggers = step.action.triggers();
+        let mut watch = match (&step.action, found) {
             (_, Some(later)) if later.version > step.version => return Ok(WatchResult::Removed),
             (WatchAction::Remove, Some(_)) => {
                 *patterns -= u64::from(is_pattern);
@@ -148,7 +160,12 @@ impl<S: RowSource> Transaction<'_, S> {
             },
             (WatchAction::Remove | WatchAction::Confirm { .. }, _) => return Ok(WatchResult::Removed),
             (_, Some(watch)) if watch.version == step.version => watch,
-            (WatchAction::Install { excluded } | WatchAction::InstallWithCloses { excluded, .. }, earlier) => {
+            (
+                WatchAction::Install { excluded }
+                | WatchAction::InstallWithCloses { excluded, .. }
+                | WatchAction::InstallWithTriggers { excluded, .. },
+                earlier,
+            ) => {
                 if earlier.is_none() {
                     if let Some(limit) = self.reached_limit(&step.target, *patterns)? {
                         return Ok(WatchResult::Rejected(limit));
@@ -163,7 +180,8 @@ impl<S: RowSource> Transaction<'_, S> {
                     index: self.index,
                     installed_ms: self.now_ms,
                     is_confirmed: false,
-                    reports_closes: matches!(step.action, WatchAction::InstallWithCloses { .. }),
+                    reports_closes: triggers.closes,
+                    triggers: triggers.skips_inherited.then_some(triggers),
                     start: match &step.target {
                         Target::Stream(stream) => self.start_watching(&step.subscription, stream)?,
                         Target::Pattern(_) => None,
@@ -171,14 +189,8 @@ impl<S: RowSource> Transaction<'_, S> {
                 }
             }
         };
-        if let WatchAction::InstallWithCloses {
-            existing_data: true, ..
-        } = step.action
-            && let (Target::Stream(stream), Some(start)) = (&watch.target, watch.start)
-            && watch.index == self.index
-            && self.source.is_closed(stream)?
-        {
-            self.record_close(watch.subscription.clone(), watch.version, stream, start)?;
+        if triggers.existing_data && watch.index == self.index {
+            self.report_existing(&mut watch)?;
         }
         let result = WatchResult::Installed {
             index: watch.index,
@@ -186,6 +198,27 @@ impl<S: RowSource> Transaction<'_, S> {
         };
         self.put(SubscriptionRow::Watch(watch));
         Ok(result)
+    }
+
+    /// Reports what an explicit stream had before its new watch, as far as [`Watch::start`] cannot express it.
+    fn report_existing(&mut self, watch: &mut Watch) -> Result<(), S::Error> {
+        let (Target::Stream(stream), Some((incarnation, from))) = (&watch.target, watch.start) else {
+            return Ok(());
+        };
+        let start = (incarnation, watch.link_start(from, self.source.inherited(stream)?));
+        debug_assert!(
+            start.1 <= from,
+            "a fork is never watched from within its inherited data"
+        );
+        watch.start = Some(start);
+        let change = self.change_for(watch, stream, start);
+        if watch.reports_closes && self.source.is_closed(stream)? {
+            self.record_close(change)?;
+        } else if start.1 < from {
+            // The result of the installation has one offset, so the tail follows in a notification.
+            self.record_change(change)?;
+        }
+        Ok(())
     }
 
     /// The limit that one more watch would exceed.

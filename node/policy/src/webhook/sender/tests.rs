@@ -106,7 +106,13 @@ fn the_response_determines_the_result() {
         (padded(RESPONSE_BYTES_MAX), Ok(Reply::Done)),
         (ok(r#"{"done":"true"}"#), Ok(Reply::Accepted)),
         (ok(&format!("\u{feff}{done}")), Ok(Reply::Done)),
-        (ok(r#"{"done":true,"failed":7}"#), Ok(Reply::DoneExcept(7.into()))),
+        (
+            ok(r#"{"done":true,"failed":7,"acks":8}"#),
+            Ok(Reply::DoneExcept {
+                failed: 7.into(),
+                acks: 8.into(),
+            }),
+        ),
         (ok("[true]"), Ok(Reply::Accepted)),
         (ok("secret"), Ok(Reply::Accepted)),
         ("HTTP/1.1 204 No Content\r\n\r\n".to_owned(), Ok(Reply::Accepted)),

@@ -17,7 +17,7 @@ use crate::keys::KeyRange;
 use crate::stream::subscription::{
     RowSource, RowWrites, StreamTail, SubscriptionCatalog, SubscriptionOp, SubscriptionRow, Transaction,
 };
-use crate::stream::{Command, Op, Outcome, StreamName, StreamRow};
+use crate::stream::{Command, Offset, Op, Outcome, StreamName, StreamRow};
 
 /// The rows of subscriptions in the index of one group.
 pub struct SubscriptionSource<'a> {
@@ -80,6 +80,12 @@ impl RowSource for SubscriptionSource<'_> {
     fn is_closed(&self, stream: &StreamName) -> io::Result<bool> {
         Ok(self.read_stream(stream, final_tail)?.is_some())
     }
+
+    fn inherited(&self, stream: &StreamName) -> io::Result<Offset> {
+        Ok(self
+            .read_stream(stream, |row| Some(row.inherited()))?
+            .unwrap_or_default())
+    }
 }
 
 /// The tail of a stream that is closed.
@@ -131,13 +137,14 @@ impl Changes<'_> {
         }
         let before = old.and_then(StreamTail::of);
         let after = new.and_then(StreamTail::of);
+        let inherited = new.map_or(Offset(0), StreamRow::inherited);
         let is_wake_event = matches!(command.op, Op::WakeEvent);
         self.transact(state, index, |transaction| {
-            transaction.stream_changed(&command.stream, before, after, is_wake_event)
+            transaction.stream_changed(&command.stream, before, after, inherited, is_wake_event)
         })?;
         match new.and_then(final_tail) {
             Some(end) if old.and_then(final_tail) != Some(end) => self.transact(state, index, |transaction| {
-                transaction.stream_closed(&command.stream, end)
+                transaction.stream_closed(&command.stream, end, inherited)
             }),
             _ => Ok(()),
         }

@@ -6,11 +6,14 @@ use super::one_node::{maintain_until, single_node};
 use super::three_nodes::Three;
 use super::*;
 use crate::stream::subscription::{
-    Action, Config, CreateSubscription, Delivery, Link, Notification, Pattern, Receipt, Secret, Settlement,
-    Subscription, SubscriptionId, SubscriptionOp, SubscriptionOutcome, SubscriptionRef, Target, WakeId, WatchAction,
-    WatchStep,
+    Action, Config, ControlAction, CreateSubscription, Delivery, Link, Notification, Origin, Pattern, PoolLimits,
+    Receipt, Secret, Settlement, Subscription, SubscriptionId, SubscriptionOp, SubscriptionOutcome, SubscriptionRef,
+    Target, Triggers, WakeId, WatchAction, WatchStep,
 };
-use crate::stream::{LOG_FORMAT_SUBSCRIPTIONS, group_of};
+use crate::stream::{
+    CommitFork, ForkBase, ForkOp, ForkOutcome, ForkRequest, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_SUBSCRIPTIONS, Lifetime,
+    PrepareFork, Retention, group_of,
+};
 
 const GROUP: GroupId = GroupId(0);
 
@@ -73,6 +76,50 @@ impl SubscribedNode {
         }
     }
 
+    /// Creates a fork with a body. Its source is never read, so it need not exist.
+    pub(crate) async fn fork(&self, stream: &str, offset: Offset, body: &'static [u8]) {
+        let step = |op, body| self.write(Command::new(name(stream), Op::Fork(op), Bytes::from_static(body)));
+        let request = ForkRequest {
+            source: name("source"),
+            offset: Some(offset),
+            sub: 0,
+            content_type: None,
+            closed: false,
+            if_match: None,
+            lifetime: None,
+            retention: Retention::default(),
+            retention_default: Retention::default(),
+        };
+        let prepare = PrepareFork {
+            request: request.clone(),
+            incarnation: 1,
+        };
+        let prepared = step(ForkOp::Prepare(Box::new(prepare)), &[]).await;
+        let Outcome::Fork(ForkOutcome::Prepared { token }) = prepared else {
+            panic!("{prepared:?}")
+        };
+        let base = ForkBase {
+            source: name("source"),
+            incarnation: 1,
+            offset,
+            fork_offset: offset,
+            sub: 0,
+            token,
+            reference_index: 1,
+            depth: 1,
+            has_own_lifetime: false,
+        };
+        let commit = CommitFork {
+            request,
+            base,
+            earliest: Offset(0),
+            content_type: "text/plain".into(),
+            lifetime: Lifetime::Forever,
+            registry_index: 0,
+        };
+        assert!(is_stored(&Ok(step(ForkOp::Commit(Box::new(commit)), body).await)));
+    }
+
     pub(crate) async fn delete(&self, stream: &str) {
         self.write(delete(stream)).await;
     }
@@ -80,6 +127,30 @@ impl SubscribedNode {
     /// Creates the subscription for the pattern `events/*` and these streams, and installs its watches.
     pub(crate) async fn subscribe(&self, streams: &[&str]) {
         self.write(create_subscription(streams)).await;
+        self.install_watches().await;
+    }
+
+    /// As [`Self::subscribe`], with links that start at the fork offset.
+    pub(crate) async fn subscribe_to_own_data(&self, streams: &[&str]) {
+        self.node
+            .network
+            .world
+            .log_format
+            .store(LOG_FORMAT_ATTEMPTS, Ordering::Relaxed);
+        let create = ControlAction::Create {
+            create: definition(streams),
+            limits: PoolLimits::default(),
+            origin: Origin::default(),
+            triggers: Triggers {
+                skips_inherited: true,
+                ..Triggers::default()
+            },
+        };
+        self.write(SubscriptionOp::act(id(), Action::Control(create))).await;
+        self.install_watches().await;
+    }
+
+    async fn install_watches(&self) {
         let subscription = self.subscription();
         let registrations = self.home().subscriptions(|rows, _| rows.registrations(&id()));
         let mut settlements = Vec::new();
@@ -152,8 +223,12 @@ fn pattern() -> Pattern {
 }
 
 fn create_subscription(streams: &[&str]) -> Command {
+    SubscriptionOp::act(id(), Action::Create(definition(streams)))
+}
+
+fn definition(streams: &[&str]) -> CreateSubscription {
     let wake_stream = name("wakes");
-    let create = CreateSubscription {
+    CreateSubscription {
         config: Config {
             delivery: Delivery::PullWake { wake_stream },
             pattern: Some(pattern()),
@@ -163,8 +238,7 @@ fn create_subscription(streams: &[&str]) -> Command {
         streams: streams.iter().copied().map(name).collect(),
         base_url: "http://node".into(),
         secret: Secret([1; 32]),
-    };
-    SubscriptionOp::act(id(), Action::Create(create))
+    }
 }
 
 fn claim() -> Command {

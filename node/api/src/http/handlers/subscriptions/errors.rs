@@ -13,7 +13,7 @@ use crate::{
         log_format::UpgradeUnfinished,
         subscriptions::{SubscriptionError, keys::KeysError},
     },
-    stream::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal},
+    stream::{LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal},
 };
 
 pub(super) fn failed(error: SubscriptionError, head: &Parts) -> ApiError {
@@ -31,7 +31,7 @@ pub(super) fn failed(error: SubscriptionError, head: &Parts) -> ApiError {
         SubscriptionError::PoolsUnsupported => {
             unsupported("worker pools and changes of subscriptions", LOG_FORMAT_POOLS)
         }
-        SubscriptionError::EndingsUnsupported(features) => unsupported(features, LOG_FORMAT_ENDINGS),
+        SubscriptionError::Unsupported { features, log_format } => unsupported(features, log_format),
         SubscriptionError::TokenInvalid => invalid_wake_token(),
         SubscriptionError::CursorInvalid => ErrorCode::BadQuery.with_message(error.to_string()),
         SubscriptionError::UrlRejected(rejected) => ErrorCode::WebhookUrlRejected.with_message(rejected.to_string()),

@@ -83,6 +83,7 @@ fn configuration(row: &Subscription) -> Value {
         "max_attempts": row.limits().max_attempts,
         "start": row.triggers().existing_data.then_some("earliest"),
         "wake_on_close": row.triggers().closes.then_some(true),
+        "fork_start": row.triggers().skips_inherited.then_some("fork_offset"),
         "paused": row.is_paused().then_some(true),
         "created_at": timestamp::format(row.created_ms),
     })
@@ -149,13 +150,15 @@ fn wake(lease: &Lease) -> Value {
 /// The response to a claim.
 pub(super) fn lease(claimed: &Claimed) -> Value {
     let wake = &claimed.wake;
-    json!({
+    let mut view = json!({
         "wake_id": wake.claims.wake_id.to_string(),
         "generation": wake.claims.generation,
         "token": wake.token,
         "streams": claimed.streams,
         "lease_ttl_ms": wake.lease_ttl_ms,
-    })
+    });
+    extend(&mut view, json!(claimed.attempts));
+    view
 }
 
 /// A page of the list of subscriptions.

@@ -13,17 +13,8 @@ use crate::stream::offset::Offset;
 use crate::stream::subscription::transaction::{Attempt, refuse};
 use crate::stream::subscription::{
     CreateSubscription, Observation, Phase, RowSource, Subscription, SubscriptionOutcome, SubscriptionRefusal,
-    Transaction, WakeClaims,
+    Transaction, Triggers, WakeClaims,
 };
-
-/// What causes wakes besides new appends. It is fixed when the subscription is created.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Triggers {
-    /// Whether every link starts at the beginning of its stream.
-    pub existing_data: bool,
-    /// Whether the close of a stream is pending until it is acknowledged.
-    pub closes: bool,
-}
 
 /// The progress of linking the streams that matched a pattern before its watches were installed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,13 +136,12 @@ impl Subscription {
             .filter(|_| self.phase == Phase::Active)
     }
 
-    /// Where a new link starts whose watch has reported the appends from this offset on.
-    #[must_use]
-    pub fn start_offset(&self, watched_from: Offset) -> Offset {
-        if self.triggers().existing_data {
-            Offset(0)
-        } else {
-            watched_from
+    /// Where a new link starts whose watch has reported this offset.
+    pub(in crate::stream::subscription) fn start_offset(&self, reported: Offset) -> Offset {
+        match self.triggers() {
+            // Only the stream's group knows the fork offset, so the watch has applied the triggers.
+            triggers if triggers.skips_inherited => reported,
+            triggers => triggers.link_start(reported, Offset(0)),
         }
     }
 }
@@ -179,7 +169,7 @@ impl<S: RowSource> Transaction<'_, S> {
                 if subscription.backfill() == Some(from) {
                     for one in observed {
                         let old = self.view().link(&subscription.id, &one.stream)?;
-                        self.update_link(subscription, old.as_ref(), one, Offset(0))?;
+                        self.update_link(subscription, old.as_ref(), one, one.inherited.unwrap_or_default())?;
                     }
                     subscription.control.get_or_insert_default().backfill.clone_from(next);
                 }

@@ -55,7 +55,8 @@ impl<'a> Ending<'a> {
 
 impl StreamFailure {
     /// The report on a stream: one that names it, or else one for all.
-    pub(super) fn of<'a>(failures: &'a [Self], stream: &StreamName) -> Option<&'a Self> {
+    #[must_use]
+    pub fn of<'a>(failures: &'a [Self], stream: &StreamName) -> Option<&'a Self> {
         let named = failures.iter().find(|failure| failure.stream.as_ref() == Some(stream));
         named.or_else(|| failures.iter().find(|failure| failure.stream.is_none()))
     }

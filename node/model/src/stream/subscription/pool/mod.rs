@@ -22,7 +22,7 @@ mod queue;
 mod row;
 
 pub use blame::{EndReason, Failures};
-pub use control::{Backfill, Control, ControlAction, Triggers};
+pub use control::{Backfill, Control, ControlAction};
 pub use op::{Cause, Changes, Disposition, Operation, PoolAction, StreamFailure};
 pub use row::{Lease, Origin, Owner, PARKED, Pool, PoolLimits, Progress, Queue, QueueState};
 

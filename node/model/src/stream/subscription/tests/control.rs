@@ -14,6 +14,7 @@ impl Cluster {
             triggers: Triggers {
                 existing_data: true,
                 closes: true,
+                skips_inherited: false,
             },
         }));
         cluster.settle();
@@ -33,7 +34,7 @@ impl Cluster {
             group.index,
             group.now_ms,
         )
-        .stream_closed(&stream, end)
+        .stream_closed(&stream, end, group.stored.fork_offset(Some(end)))
         .expect("readable");
         group.stored.closed.insert(end.incarnation);
         group.store(writes);
@@ -191,6 +192,7 @@ fn a_backfill_keeps_cursors_and_ignores_an_obsolete_page() {
         incarnation: wake.streams[0].incarnation,
         tail: Some(Offset(4)),
         is_closed: false,
+        inherited: None,
     };
     for paths in [["a", "b"], ["a", "c"]] {
         cluster.act(Action::Control(ControlAction::Backfill {

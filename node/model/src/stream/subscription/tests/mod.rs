@@ -2,6 +2,7 @@
 
 mod audit;
 mod control;
+mod forks;
 mod format;
 mod lifecycle;
 mod link;
@@ -61,6 +62,16 @@ struct Stored {
     streams: BTreeMap<StreamName, StreamTail>,
     /// The incarnations that are closed.
     closed: BTreeSet<u64>,
+    /// The fork offsets, by incarnation.
+    forks: BTreeMap<u64, Offset>,
+}
+
+impl Stored {
+    fn fork_offset(&self, stream: Option<StreamTail>) -> Offset {
+        stream
+            .and_then(|stream| self.forks.get(&stream.incarnation).copied())
+            .unwrap_or_default()
+    }
 }
 
 impl RowSource for Stored {
@@ -77,6 +88,10 @@ impl RowSource for Stored {
 
     fn stream(&self, stream: &StreamName) -> Result<Option<StreamTail>, BadFormat> {
         Ok(self.streams.get(stream).copied())
+    }
+
+    fn inherited(&self, stream: &StreamName) -> Result<Offset, BadFormat> {
+        Ok(self.fork_offset(self.stream(stream)?))
     }
 
     fn is_closed(&self, stream: &StreamName) -> Result<bool, BadFormat> {
@@ -147,7 +162,7 @@ impl Group {
         let mut writes = RowWrites::default();
         self.index += 1;
         Transaction::new(&self.stored, &mut self.catalog, &mut writes, self.index, self.now_ms)
-            .stream_changed(&stream, before, after, is_wake_event)
+            .stream_changed(&stream, before, after, self.stored.fork_offset(after), is_wake_event)
             .expect("readable");
         self.stored.streams.remove(&stream);
         self.stored.streams.extend(after.map(|after| (stream, after)));
