@@ -28,11 +28,19 @@ pub struct TailCache {
     inner: Mutex<Inner>,
 }
 
+/// An append that a group has applied.
+pub(crate) struct AppliedAppend {
+    pub(crate) incarnation: u64,
+    pub(crate) offset: Offset,
+    pub(crate) bytes: Bytes,
+    pub(crate) time_ms: Option<u64>,
+}
+
 struct Entry {
     /// The offset of the first byte.
     offset: u64,
     bytes: Bytes,
-    /// The commit time, for bytes from another node. A replica has it in its index.
+    /// The commit time, which spares a live reader a seek in the index.
     time_ms: Option<u64>,
 }
 
@@ -56,8 +64,8 @@ impl TailCache {
         }
     }
 
-    /// Adds the appends that a group has applied, as incarnation, offset and bytes, unless the group has no readers.
-    pub(crate) fn put_applied(&self, group: GroupId, has_waiters: bool, appends: Vec<(u64, u64, Bytes)>) {
+    /// Adds the appends that a group has applied, unless the group has no readers.
+    pub(crate) fn put_applied(&self, group: GroupId, has_waiters: bool, appends: Vec<AppliedAppend>) {
         if appends.is_empty() {
             return;
         }
@@ -66,22 +74,20 @@ impl TailCache {
         if has_waiters {
             *unread = 0;
         } else if *unread < UNREAD_BYTES_MAX.get().min(self.bytes_max) {
-            *unread += appends.iter().map(|(.., bytes)| bytes.len() + OVERHEAD).sum::<usize>();
+            *unread += appends
+                .iter()
+                .map(|append| append.bytes.len() + OVERHEAD)
+                .sum::<usize>();
         } else {
             return;
         }
         drop(inner);
-        for (incarnation, offset, bytes) in appends {
-            self.put(group, incarnation, offset, bytes);
+        for append in appends {
+            self.put_timed(group, append.incarnation, append.offset.0, append.bytes, append.time_ms);
         }
     }
 
-    /// Adds bytes of a stream from an offset on.
-    pub fn put(&self, group: GroupId, incarnation: u64, offset: u64, bytes: Bytes) {
-        self.put_timed(group, incarnation, offset, bytes, None);
-    }
-
-    /// As [`TailCache::put`], with the commit time of all of the bytes if it is known.
+    /// Adds bytes of a stream from an offset on, with the commit time of all of them if it is known.
     pub(crate) fn put_timed(&self, group: GroupId, incarnation: u64, offset: u64, bytes: Bytes, time_ms: Option<u64>) {
         let size = bytes.len() + OVERHEAD;
         if size > self.bytes_max {
@@ -187,6 +193,12 @@ impl Inner {
 mod tests {
     use super::*;
 
+    impl TailCache {
+        fn put(&self, group: GroupId, incarnation: u64, offset: u64, bytes: Bytes) {
+            self.put_timed(group, incarnation, offset, bytes, None);
+        }
+    }
+
     #[test]
     fn an_entry_is_found_by_any_of_its_offsets() {
         let cache = TailCache::new(10_000);
@@ -239,7 +251,12 @@ mod tests {
         let mut is_cached = |group, has_waiters| {
             let before = cache.bytes();
             incarnation += 1;
-            let appends = vec![(incarnation, 0, vec![0; UNREAD_BYTES_MAX.get()].into())];
+            let appends = vec![AppliedAppend {
+                incarnation,
+                offset: Offset(0),
+                bytes: vec![0; UNREAD_BYTES_MAX.get()].into(),
+                time_ms: None,
+            }];
             cache.put_applied(GroupId(group), has_waiters, appends);
             cache.bytes() > before
         };

@@ -111,17 +111,22 @@ impl View {
         self.query(Times(Span { incarnation, from, to })).await
     }
 
-    /// As [`View::times`], from this node's replica or tail cache. Empty if they are in neither.
+    /// As [`View::times`], from this node's tail cache or replica. Empty if they are in neither.
     pub(crate) fn times_at_hand(&self, incarnation: u64, from: Offset, to: Offset) -> Vec<TimedRun> {
-        let times = Times(Span { incarnation, from, to });
-        if let Some(runs) = self.locally(|replica| times.run(replica)) {
-            return runs.unwrap_or_default();
-        }
+        // The cache first: a scan for recent chunks makes the index write out its buffer, under a lock that all groups share.
         let cached = self.replicas.local.recent_times(incarnation, from, to);
-        cached
-            .into_iter()
-            .map(|(end, time_ms)| TimedRun { end, time_ms })
-            .collect()
+        let run = |(end, time_ms)| TimedRun {
+            end,
+            time_ms: Some(time_ms),
+        };
+        let runs: Vec<_> = cached.take(RUNS_MAX.get()).map(run).collect();
+        if !runs.is_empty() {
+            return runs;
+        }
+        let times = Times(Span { incarnation, from, to });
+        self.locally(|replica| times.run(replica))
+            .and_then(Result::ok)
+            .unwrap_or_default()
     }
 
     /// The layout of the next part of the bytes `from..to`, and where that part ends.
@@ -206,9 +211,10 @@ impl Query for Times {
     fn run(&self, replica: &GroupView) -> Result<Vec<TimedRun>, ReadFailure> {
         let Span { incarnation, from, to } = self.0;
         let (appends, known) = replica.append_times(incarnation, from, to)?;
-        let mut runs: Vec<TimedRun> = Vec::new();
+        let runs_max = RUNS_MAX.get();
+        let mut runs: Vec<TimedRun> = Vec::with_capacity(appends.len().min(runs_max));
         for (end, time_ms) in appends {
-            let (end, is_full) = (end.min(to), runs.len() == RUNS_MAX.get());
+            let (end, is_full) = (end.min(to), runs.len() == runs_max);
             match runs.last_mut() {
                 Some(last) if last.end == to || is_full => break,
                 Some(last) if last.time_ms == time_ms => last.end = end,

@@ -57,15 +57,15 @@ impl GroupView {
     }
 
     /// The commit times that the tail cache has of the bytes from `from` on, at most up to `to`: the end and the time of each run.
-    pub fn recent_times(&self, incarnation: u64, from: Offset, to: Offset) -> Vec<(Offset, Option<u64>)> {
-        let mut runs = Vec::new();
-        let mut at = from;
-        while at < to
-            && let Some((end, time_ms)) = self.machine.tail.time(self.machine.group, incarnation, at.0)
-        {
+    pub fn recent_times(&self, incarnation: u64, from: Offset, to: Offset) -> impl Iterator<Item = (Offset, u64)> {
+        let (machine, mut at) = (&self.machine, from);
+        std::iter::from_fn(move || {
+            if at >= to {
+                return None;
+            }
+            let (end, time_ms) = machine.tail.time(machine.group, incarnation, at.0)?;
             at = Offset(end).min(to);
-            runs.push((at, Some(time_ms)));
-        }
-        runs
+            Some((at, time_ms))
+        })
     }
 }

@@ -106,9 +106,7 @@ impl GroupView {
             return Ok(None);
         };
         let rows = self.machine.rows(&state);
-        let producer = row.find_producer(id, |id| {
-            rows.get(&rows.producer_key(row.incarnation, id), ProducerState::decode)
-        })?;
+        let producer = row.find_producer(id, |id| state.last_producers.get(rows, row.incarnation, id))?;
         Ok(Some((row, producer)))
     }
 

@@ -360,6 +360,7 @@ impl StateMachine {
             state.uploads = uploads;
             state.history = history;
             state.row_cache.clear();
+            state.last_producers.clear();
             state.has_garbage = false;
             state.swept.clear();
             state.backlog = backlog;

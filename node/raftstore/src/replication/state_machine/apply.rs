@@ -17,6 +17,7 @@ use crate::lock_labels;
 use crate::replication::{
     adapter::types::{ApplyResult, Entry, LogId, Payload, StoredMembership},
     log::codec::next_index,
+    tail_cache::AppliedAppend,
 };
 use crate::stream::{
     BlobChange, Command, EVICTED_PRODUCERS, ForkOp, History, LOG_FORMAT_ENTRY_COUNTS, LogPosition, Op, Outcome,
@@ -181,10 +182,11 @@ impl StateMachine {
     ) -> io::Result<Transition> {
         let (mut producer_state, mut has_evicted_producers) = (None, false);
         if let (Some(row), Some(tuple)) = (row, command.producer()) {
-            producer_state = row.find_producer(&tuple.id, |id| changes.producer(row.incarnation, id))?;
+            let producer = |id: &str| changes.producer(&state.last_producers, row.incarnation, id);
+            producer_state = row.find_producer(&tuple.id, producer)?;
             // Only a full stream evicts, one producer at a time.
             if producer_state.is_none() && tuple.seq > 0 && row.producers + 1 >= PRODUCERS_MAX {
-                has_evicted_producers = changes.producer(row.incarnation, EVICTED_PRODUCERS)?.is_some();
+                has_evicted_producers = producer(EVICTED_PRODUCERS)?.is_some();
             }
         }
         let idlest = match (row, &command.op) {
@@ -351,8 +353,12 @@ impl StateMachine {
         state.tiers.add_hot(&mut changes.batch, changes.rows, stored, now_ms);
         // A blob is read rarely and from its beginning: it must not evict what tailing readers need.
         if command.blob().is_none() {
-            let recent = (stored.incarnation, stored.offset.0, command.body.clone());
-            changes.recent.push(recent);
+            changes.recent.push(AppliedAppend {
+                incarnation: stored.incarnation,
+                offset: stored.offset,
+                bytes: command.body.clone(),
+                time_ms,
+            });
         }
         Ok(())
     }
@@ -363,6 +369,7 @@ impl StateMachine {
         state: &mut GroupState,
         mut changes: Changes<'_>,
     ) -> io::Result<BTreeMap<StreamName, ChangedStream>> {
+        changes.cache_producers(&mut state.last_producers);
         let rows = changes.rows;
         for (name, ChangedStream { row, .. }) in &changes.streams {
             let key = rows.stream_key(name);

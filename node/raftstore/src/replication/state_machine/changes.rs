@@ -9,9 +9,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::index::Batch;
 
+use super::last_producers::LastProducers;
 use super::rows::{PAGE, Rows};
 use super::tier_accounting::TierAccounting;
 use crate::keys::{Chunk, CommitTimes, KeyRange, Location, number};
+use crate::replication::tail_cache::AppliedAppend;
 use crate::stream::subscription::RowWrites;
 use crate::stream::{
     BucketRow, ForkIntent, Offset, ProducerState, Reference, StoredBody, StreamName, StreamPosition, StreamRow, Token,
@@ -26,6 +28,8 @@ pub(crate) struct Changes<'a> {
     pub(super) streams: BTreeMap<StreamName, ChangedStream>,
     /// Producers put or deleted, by incarnation and id.
     producers: BTreeMap<(u64, String), Option<ProducerState>>,
+    /// Incarnations that have lost a whole range of producers, which `producers` does not show.
+    purged_producers: Vec<u64>,
     /// Log indexes of deletions, by slot.
     last_deletions: BTreeMap<u64, u64>,
     pub(super) buckets: BucketChanges,
@@ -34,8 +38,8 @@ pub(crate) struct Changes<'a> {
     pub(super) has_new_membership: bool,
     /// Segments of the journal whose live bytes have changed.
     pub(super) segments: Vec<u64>,
-    /// Bytes for the tail cache: incarnation, offset, bytes.
-    pub(super) recent: Vec<(u64, u64, Bytes)>,
+    /// For the tail cache.
+    pub(super) recent: Vec<AppliedAppend>,
     /// Incarnations with new garbage, and the offset at which it begins.
     pub(super) garbage: Vec<(u64, Offset)>,
 }
@@ -54,6 +58,7 @@ impl<'a> Changes<'a> {
             batch: Batch::default(),
             streams: BTreeMap::new(),
             producers: BTreeMap::new(),
+            purged_producers: Vec::new(),
             last_deletions: BTreeMap::new(),
             buckets: BucketChanges::default(),
             forks: ForkRows::default(),
@@ -66,13 +71,26 @@ impl<'a> Changes<'a> {
     }
 
     /// The state of a producer.
-    pub(super) fn producer(&self, incarnation: u64, id: &str) -> io::Result<Option<ProducerState>> {
+    pub(super) fn producer(
+        &self,
+        cache: &LastProducers,
+        incarnation: u64,
+        id: &str,
+    ) -> io::Result<Option<ProducerState>> {
         match self.producers.get(&(incarnation, id.to_owned())) {
             Some(changed) => Ok(*changed),
-            None => {
-                let key = self.rows.producer_key(incarnation, id);
-                self.rows.get(&key, ProducerState::decode)
-            }
+            None => cache.get(self.rows, incarnation, id),
+        }
+    }
+
+    /// Moves the changes of producers to the cache, when the batch is written.
+    pub(super) fn cache_producers(&mut self, cache: &mut LastProducers) {
+        for ((incarnation, id), producer) in std::mem::take(&mut self.producers) {
+            cache.set(incarnation, id, producer);
+        }
+        // Last, because a deleted range may include rows that this batch has put.
+        for incarnation in self.purged_producers.drain(..) {
+            cache.invalidate(incarnation);
         }
     }
 
@@ -88,6 +106,7 @@ impl<'a> Changes<'a> {
 
     /// Deletes the producers of an incarnation, also those that this batch has put.
     pub(super) fn delete_producers(&mut self, incarnation: u64) -> io::Result<()> {
+        self.purged_producers.push(incarnation);
         let range = KeyRange::producers(self.rows.group, self.rows.generation, incarnation);
         let found = self.rows.index.scan(&range.from, &range.to, PAGE.get())?;
         // Each range tombstone slows down all reads of the index until it is flushed, so they must be rare.
@@ -137,6 +156,7 @@ impl<'a> Changes<'a> {
     /// Deletes the cohort of transient producers that an append has made obsolete, if there is one.
     pub(super) fn delete_obsolete_cohort(&mut self, old: &StreamRow, new: &StreamRow) {
         if let Some(prefix) = new.lifecycle.cohorts.obsolete_prefix(old.lifecycle.cohorts) {
+            self.purged_producers.push(new.incarnation);
             let Rows { group, generation, .. } = self.rows;
             let range = KeyRange::producers_with_prefix(group, generation, new.incarnation, &prefix);
             self.batch.delete_range(range.from, range.to);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `apply`, `changes` | applying a batch of entries; what it changes, written at once |
 //! | `buckets`, `forks`, `idle_producers` | the rows that commands on buckets and forks, and evictions of producers, need |
+//! | `last_producers` | the cache of producer rows |
 //! | `subscriptions`, `write_signal` | commands of subscriptions, and the match of changed streams against their watches; the wait for their writes |
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
@@ -29,6 +30,7 @@ pub(super) mod forks;
 pub(super) mod garbage;
 pub(super) mod idle_producers;
 mod keep_log;
+mod last_producers;
 pub(super) mod position;
 mod release_mark;
 pub(super) mod retention;
@@ -65,6 +67,7 @@ use crate::stream::{BlobRow, History, ObjectId, Offset, StreamName, StreamRow};
 use backlog::Backlog;
 use digests::{DigestPoint, Digests};
 use idle_producers::IdleProducers;
+use last_producers::LastProducers;
 use position::AppliedPosition;
 use release_mark::ReleaseMark;
 use retention::LogRetention;
@@ -178,6 +181,7 @@ pub(crate) struct GroupState {
     pub(crate) short_appends: ShortAppends,
     pub(crate) tiers: TierAccounting,
     pub(crate) idle: IdleProducers,
+    pub(crate) last_producers: LastProducers,
     pub(crate) subscriptions: SubscriptionCatalog,
 }
 
@@ -243,6 +247,7 @@ impl StateMachine {
             short_appends: ShortAppends::default(),
             tiers,
             idle: IdleProducers::default(),
+            last_producers: LastProducers::new(limits.rows),
             subscriptions: rows.subscription_catalog()?,
         };
         Ok(Self {

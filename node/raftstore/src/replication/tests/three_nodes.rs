@@ -259,6 +259,34 @@ fn an_old_leader_that_is_down_does_not_keep_the_log_of_a_busy_group() {
     });
 }
 
+#[test]
+fn a_snapshot_replaces_the_cached_producers_of_a_running_follower() {
+    run(async {
+        let three = Three::start().await;
+        three.store(create("a", b"")).await;
+        three.store(append_by("a", b"x", Some(("p", 0, 0)))).await;
+        three.same_everywhere().await;
+        let isolated = (three.leader(GroupId(0)).await + 1) % 3;
+        three.network.cut.lock().unwrap().push(three.nodes[isolated].id);
+        for seq in 1..60 {
+            three.store(append_by("a", &[7; 4500], Some(("p", 0, seq)))).await;
+        }
+        for place in (0..3).filter(|place| *place != isolated) {
+            let is_purged = || three.groups[place].status()[0].purged.is_some_and(|id| id.index > 40);
+            maintain_until(&three.groups[place], "the log is purged", is_purged).await;
+        }
+        three.network.cut.lock().unwrap().clear();
+        three.same_everywhere().await;
+        let (_, producer) = three.groups[isolated]
+            .view(GroupId(0))
+            .producer(&name("a"), "p")
+            .unwrap()
+            .unwrap();
+        assert_eq!(producer.unwrap().seq, 59);
+        three.shutdown().await;
+    });
+}
+
 /// A follower is down until the log that it needs is purged, and then gets a snapshot.
 #[test]
 fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
