@@ -152,6 +152,7 @@ impl File for FaultyFile {
 #[derive(Default)]
 pub(crate) struct FaultyStore {
     store: MemoryColdStore,
+    reads: RwLock<()>,
     /// Applies to the keys of puts and reads.
     pub(crate) unreachable: Marker,
     /// Whether another writer takes the key of the next backup file first.
@@ -161,6 +162,11 @@ pub(crate) struct FaultyStore {
 }
 
 impl FaultyStore {
+    /// Blocks all reads until the guard is dropped.
+    pub(crate) async fn suspend_reads(&self) -> RwLockWriteGuard<'_, ()> {
+        self.reads.write().await
+    }
+
     /// The highest number of concurrent deletions so far.
     pub(crate) fn most_in_flight(&self) -> usize {
         self.most_in_flight.load(Ordering::SeqCst)
@@ -183,6 +189,7 @@ impl ColdStore for FaultyStore {
         let (checked, reading) = (self.unreachable.check(key.as_bytes()), self.store.get_range(key, range));
         Box::pin(async move {
             checked?;
+            drop(self.reads.read().await);
             reading.await
         })
     }
@@ -226,9 +233,15 @@ pub(crate) struct FaultyIndex {
     /// Applies to the keys of lookups, and to the first keys of scans.
     pub(crate) unreadable: Marker,
     breakpoint: Mutex<Option<Breakpoint>>,
+    chunk_scans: AtomicU64,
 }
 
 impl FaultyIndex {
+    /// The number of scans for the chunks of a stream so far.
+    pub(crate) fn chunk_scans(&self) -> u64 {
+        self.chunk_scans.load(Ordering::Relaxed)
+    }
+
     /// Pauses the next scan for the chunks of an incarnation from an offset on, whether or not the result is polled.
     pub(crate) fn pause(
         &self,
@@ -271,6 +284,9 @@ impl FaultyIndex {
 impl Index for FaultyIndex {
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
         self.unreadable.check(from)?;
+        if matches!(Key::decode(from), Ok(Key::Chunk { .. })) {
+            self.chunk_scans.fetch_add(1, Ordering::Relaxed);
+        }
         self.pass(from, Moment::Before);
         let page = self.rows.scan(from, to, limit);
         self.pass(from, Moment::After);

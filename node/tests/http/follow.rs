@@ -1,7 +1,9 @@
 //! `/v1/follow`: every byte of every stream once, across reconnections, deletions and trims.
 
 pub(crate) mod client;
+mod envelopes;
 mod limits;
+mod outages;
 mod positions;
 mod queries;
 

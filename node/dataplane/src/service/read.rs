@@ -252,6 +252,21 @@ impl Reading {
         Ok(())
     }
 
+    /// Fetches about one piece now, so that none of it can fail after a part was sent. Nothing may have been fetched yet.
+    ///
+    /// # Errors
+    /// If the bytes cannot be read.
+    pub async fn prefetch(&mut self) -> Result<(), ReadFailure> {
+        debug_assert!(self.fetched.is_empty(), "these bytes would be returned twice");
+        let (mut at, until) = (self.at, Offset(self.at.0.saturating_add(self.piece)).min(self.plan.end));
+        while at < until {
+            let pieces = detached(self.fetch(at, until).await?);
+            at = Offset(at.0 + pieces.iter().map(|piece| piece.len() as u64).sum::<u64>());
+            self.fetched.extend(pieces);
+        }
+        Ok(())
+    }
+
     /// The next bytes; at least one. Not to be called when nothing is left.
     ///
     /// # Errors

@@ -106,6 +106,9 @@ impl Follower {
         let mut streams = BTreeSet::new();
         for item in items.iter().filter(|item| item["error"] != "stream_deleted") {
             assert!(streams.insert(item["stream"].as_str().expect("a name")), "{block}");
+            if item["error"] == "stream_unavailable" {
+                continue;
+            }
             let token = item["incarnation"].as_str().expect("a token").to_owned();
             let expected = self.next.insert(token, item["streamNextOffset"].clone());
             assert!(

@@ -58,6 +58,9 @@ fn an_invalid_request_names_its_parameter() {
             ("stream=a&tail=0", "bad_query", "tail"),
             ("stream=a&since=yesterday", "bad_query", "since"),
             ("stream=a&offset=0&envelope=1", "bad_query", "envelope"),
+            ("stream=a&offset=0&compact=true", "bad_query", "envelope"),
+            ("stream=a&offset=0&envelope=true&compact=1", "bad_query", "compact"),
+            ("stream=a&offset=0&errors=all", "bad_query", "errors"),
             ("stream=a&offset=0&consistency=any", "bad_query", "consistency"),
             ("stream=a&last_event_id=Ag", "bad_query", "last_event_id"),
         ];

@@ -3,12 +3,20 @@
 //! An event is built in memory, about `cache.read_piece` bytes of it. Only its last item may be longer, because of a large JSON message
 //! or of envelopes; that item is encoded while it is sent. If it fails, the event stays incomplete and clients ignore it.
 
-use std::{fmt::Display, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    future::poll_fn,
+    time::Duration,
+};
 
 use bytes::Bytes;
-use net::rt::Instant;
+use net::rt::{self, Instant};
 
-use super::item::{Format, Messages};
+use super::{
+    item::{Data, Format, Messages},
+    reads::{Outcome, Reads},
+};
 use crate::{
     config::Config,
     http::{
@@ -26,10 +34,16 @@ use crate::{
 /// The least that is read of a stream: the longest UTF-8 character, so that a text makes progress.
 const READ_BYTES_MIN: usize = 4;
 
+/// How long an event waits for its reads in all. An object store that works responds sooner.
+const READ_WAIT: Duration = Duration::from_millis(500);
+
 /// Produces the events of a follower.
 pub(super) struct Events {
     pub(super) follower: Follower,
     format: Format,
+    reads: Reads,
+    /// Failures that the next event reports. In the first event they would mean that the start of the stream is unknown.
+    unreported: BTreeMap<Key, ReadError>,
     mode: FollowMode,
     usage: Option<Box<FollowUsage>>,
     event_bytes: usize,
@@ -56,6 +70,13 @@ struct Round {
     budget: usize,
     /// Whether an item does more than confirm a position of the client.
     has_news: bool,
+    /// Whether an item has data.
+    has_data: bool,
+    is_first: bool,
+    /// Until when it waits for reads.
+    deadline: Instant,
+    /// The streams of the first event whose data is delayed, and which still need an item.
+    delayed: BTreeSet<Key>,
 }
 
 impl Events {
@@ -68,6 +89,8 @@ impl Events {
     ) -> Self {
         Self {
             follower,
+            reads: Reads::new(format.encoding, config),
+            unreported: BTreeMap::new(),
             format,
             mode,
             usage,
@@ -116,44 +139,63 @@ impl Events {
             last: Vec::new(),
             budget: self.event_bytes,
             has_news: false,
+            has_data: false,
+            is_first,
+            deadline: Instant::now() + READ_WAIT,
+            delayed: BTreeSet::new(),
         };
         for (token, stream) in self.follower.take_deleted() {
             round.has_news = true;
             self.format.write_deleted(&mut round.items, stream.as_ref(), token);
             round.items.push(b',');
         }
-        let deadline = self.follower.deadline();
-        for _ in 0..self.follower.ready_count() {
-            // Slow reads must not delay the event, or the end of the response, for long.
-            if Instant::now() >= deadline {
-                round.budget = 0;
-            }
-            if round.budget == 0 && !is_first {
-                break;
-            }
-            let Some(key) = self.follower.pop_ready() else { break };
-            let want_bytes = match round.budget {
-                0 => 0,
-                budget => budget.max(READ_BYTES_MIN),
-            };
-            let Err(error) = self.visit(&mut round, key, want_bytes).await else {
-                continue;
-            };
-            // The other streams of the round are still served, so that an unreadable one does not block them on every reconnection.
-            if !self.follower.is_outdated(key).await {
-                self.fail(&error);
-            }
-            if is_first && self.visit(&mut round, key, 0).await.is_err() {
-                (self.is_over, self.unfinished) = (true, None);
+        if let Err(error) = self.fill(&mut round).await {
+            self.fail(&error);
+            // The client would conclude that the streams without an item do not exist.
+            if is_first {
+                self.unfinished = None;
                 return None;
             }
         }
+        self.reads.admit_queued(&self.follower);
         // Deleted streams may have been removed.
         self.is_over |= !self.count_readers();
         self.follower.release_unused();
         self.is_over |= self.mode == FollowMode::Once || self.mode == FollowMode::LongPoll && round.has_news;
         self.has_backlog = round.budget == 0;
         (is_first || !round.items.is_empty() || !round.last.is_empty()).then(|| self.frame(&round))
+    }
+
+    /// Visits the queued streams.
+    async fn fill(&mut self, round: &mut Round) -> Result<(), ReadError> {
+        for _ in 0..self.follower.ready_count() {
+            if round.budget == 0 && !round.is_first {
+                break;
+            }
+            let Some(key) = self.follower.pop_ready() else { break };
+            self.visit(round, key, round.budget).await?;
+        }
+        if self.mode == FollowMode::Once {
+            self.wait_for_data(round).await?;
+        }
+        for key in std::mem::take(&mut round.delayed) {
+            self.visit(round, key, 0).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a delayed read has data, unless the event has some. Otherwise a client that takes only first events would never get slow data.
+    async fn wait_for_data(&mut self, round: &mut Round) -> Result<(), ReadError> {
+        let deadline = self.follower.deadline();
+        while !round.has_data && self.reads.is_running() && Instant::now() < deadline {
+            let ready = rt::timeout_at(deadline, poll_fn(|cx| self.follower.poll_ready(cx))).await;
+            // If another stream has changed, the client gets that with its next request.
+            match ready.ok().and_then(|()| self.follower.pop_ready()) {
+                Some(key) if round.delayed.remove(&key) => self.visit(round, key, round.budget).await?,
+                _ => break,
+            }
+        }
+        Ok(())
     }
 
     /// Adds new streams of a prefix. The error is the last event of the response, if it has one.
@@ -178,12 +220,28 @@ impl Events {
     }
 
     /// Adds the item of a stream to the event, if there is anything to report. On an error the stream keeps its position.
-    async fn visit(&mut self, round: &mut Round, key: Key, want_bytes: usize) -> Result<(), ReadError> {
-        let update = self.follower.update(key, want_bytes as u64).await?;
+    async fn visit(&mut self, round: &mut Round, key: Key, budget: usize) -> Result<(), ReadError> {
+        let update = match self.unreported.get(&key).filter(|_| !round.is_first) {
+            Some(_) => {
+                // This visit takes the place of one that a change may have asked for.
+                self.follower.enqueue(key);
+                self.unreported.remove(&key).map(Update::Unavailable)
+            }
+            None => self.follower.update(key)?,
+        };
         let before = round.items.len() + round.last.len();
-        round.has_news |= !matches!(update, None | Some(Update::Data(_)));
+        if !matches!(update, Some(Update::Data(_) | Update::Unavailable(_))) {
+            round.has_news |= update.is_some();
+            self.reads.cancel(&mut self.follower, key);
+        }
         match update {
             None => return Ok(()),
+            Some(Update::Reconnect) => self.is_over = true,
+            Some(Update::Unavailable(error)) => {
+                debug_assert!(self.format.inline_errors, "the client would take this item for a gap");
+                self.format.write_unavailable(&mut round.items, self.name(key)?, error);
+                round.items.push(b',');
+            }
             Some(Update::Deleted(token)) => {
                 self.format
                     .write_deleted(&mut round.items, self.follower.name(key), token);
@@ -199,28 +257,65 @@ impl Events {
                     .write_gap(&mut round.items, self.name(key)?, gap, r#""snapshot":true"#);
                 round.items.push(b',');
             }
-            Some(Update::Data(reading)) => {
-                let mut data = self.format.encode(reading, self.event_bytes).await?;
-                data.omitted_snapshot = self.follower.omitted_snapshot(key);
-                let was_known = self.follower.is_known(key);
-                let Some(progress) = self.follower.advance(key, &data.plan, data.next) else {
-                    return Ok(());
-                };
-                round.has_news |= !was_known || data.next > data.plan.start || progress == Progress::Closed;
-                let stream = self.name(key)?;
-                let used = data.encoded.len().max(data.plan.len() as usize);
-                round.budget = round.budget.saturating_sub(used);
-                if data.rest.is_some() {
-                    self.format.write_data(&mut round.last, stream, &data, progress);
-                    self.unfinished = data.rest.map(|rest| (key, rest));
-                } else {
-                    self.format.write_data(&mut round.items, stream, &data, progress);
-                    round.items.push(b',');
+            Some(Update::Data(planned)) if budget == 0 || planned.is_empty() => {
+                // Boxed, as all reads are, to keep the future of an event small.
+                let data = Box::pin(self.format.encoding.encode(planned, 0, self.event_bytes)).await?;
+                self.add_data(round, key, data)?;
+            }
+            Some(Update::Data(planned)) => {
+                let want_bytes = budget.max(READ_BYTES_MIN);
+                let outcome = self
+                    .reads
+                    .read(&mut self.follower, key, planned, want_bytes, round.deadline)
+                    .await;
+                if round.is_first && !matches!(outcome, Outcome::Data(_)) {
+                    round.delayed.insert(key);
+                }
+                match outcome {
+                    Outcome::Data(data) => self.add_data(round, key, *data)?,
+                    Outcome::Pending => {}
+                    Outcome::Failed(error) => self.report_failure(key, error),
                 }
             }
         }
         self.charge(key, round.items.len() + round.last.len() - before);
         Ok(())
+    }
+
+    /// Adds an item with data, and moves its stream past it.
+    fn add_data(&mut self, round: &mut Round, key: Key, mut data: Data) -> Result<(), ReadFailure> {
+        data.omitted_snapshot = self.follower.omitted_snapshot(key);
+        let was_known = self.follower.is_known(key);
+        let Some(progress) = self.follower.advance(key, &data.plan, data.next) else {
+            return Ok(());
+        };
+        round.has_data |= data.next > data.plan.start;
+        round.has_news |= !was_known || round.has_data || progress == Progress::Closed;
+        let stream = self.name(key)?;
+        let used = data.encoded.len().max(data.plan.len() as usize);
+        round.budget = round.budget.saturating_sub(used);
+        if data.rest.is_some() {
+            debug_assert!(self.unfinished.is_none(), "only the last item may be unfinished");
+            round.budget = 0;
+            self.format.write_data(&mut round.last, stream, &data, progress);
+            self.unfinished = data.rest.map(|rest| (key, rest));
+        } else {
+            self.format.write_data(&mut round.items, stream, &data, progress);
+            round.items.push(b',');
+        }
+        Ok(())
+    }
+
+    /// Lets the client know that a stream cannot be read, as far as that affects no other.
+    fn report_failure(&mut self, key: Key, error: ReadError) {
+        tracing::debug!(%error, stream = ?self.follower.name(key), "cannot read a followed stream");
+        if self.format.inline_errors {
+            self.unreported.insert(key, error);
+            self.follower.enqueue(key);
+        } else if !self.format.paths.is_empty() && self.reads.failed_count() == self.format.paths.len() {
+            // No listed stream is readable here, but another node may do better.
+            self.is_over = true;
+        }
     }
 
     fn name(&self, key: Key) -> Result<&StreamName, ReadFailure> {

@@ -7,29 +7,40 @@ use crate::{
         json,
         live::event::{EventEncoding, base64},
         offsets::PrintedOffset,
+        refusal,
         rewrite::{Encoder, Form},
     },
     service::{
-        ReadFailure,
-        follow::{Gap, Progress},
+        ReadError, ReadFailure,
+        follow::{Gap, PlannedRead, Progress},
         read::Reading,
     },
     stream::{CloseReason, IncarnationToken, Offset, ReadPlan, StreamName},
 };
 
 /// How a client wants its items.
-#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(in crate::http) struct Format {
     /// The listed streams as the client spelled them; empty for a prefix.
     pub(in crate::http) paths: BTreeMap<StreamName, String>,
+    pub(in crate::http) encoding: Encoding,
+    /// Whether a stream that cannot be read gets an item.
+    pub(in crate::http) inline_errors: bool,
+    /// Whether events have ids. Otherwise the client tracks its positions by name.
+    pub(in crate::http) has_ids: bool,
+}
+
+/// How the data of an item is encoded.
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
+#[derive(Clone, Copy)]
+pub(in crate::http) struct Encoding {
     /// Whether messages of JSON streams are wrapped in envelopes.
     pub(in crate::http) envelope: bool,
     /// `http.state_offsets`
     pub(in crate::http) state_offsets: bool,
     /// Whether offsets have their token.
     pub(in crate::http) qualified: bool,
-    /// Whether events have ids. Otherwise the client tracks its positions by name.
-    pub(in crate::http) has_ids: bool,
+    /// Whether `sizes` and `times` replace the envelopes.
+    pub(in crate::http) compact: bool,
 }
 
 /// The data of an item.
@@ -72,12 +83,20 @@ impl Messages {
     }
 }
 
-impl Format {
-    /// Fetches and encodes the data of a plan. JSON is extended to the end of a message, and encoded only up to about `buffer_bytes`.
-    pub(super) async fn encode(&self, mut reading: Box<Reading>, buffer_bytes: usize) -> Result<Data, ReadFailure> {
+impl Encoding {
+    /// Fetches and encodes up to `want_bytes`. JSON is extended to the end of a message, and encoded only up to about `buffer_bytes`.
+    pub(super) async fn encode(
+        self,
+        read: PlannedRead,
+        want_bytes: usize,
+        buffer_bytes: usize,
+    ) -> Result<Data, ReadError> {
+        let mut reading = Box::new(read.open(want_bytes as u64, buffer_bytes as u64).await?);
         let (token, encoding) = (reading.token(), EventEncoding::of(&reading));
         if encoding == EventEncoding::Json {
             reading.align_end(json::END).await?;
+            // The rest of an item is encoded inside its event, where a failure would lose the items of all streams.
+            reading.prefetch().await?;
         }
         let plan = *reading.plan();
         let mut data = Data {
@@ -96,7 +115,10 @@ impl Format {
                 state_offsets: self.state_offsets,
                 qualifier: self.qualifier(token),
             };
-            let encoder = form.rewrites().then(|| Encoder::new(form));
+            let encoder = match self.compact {
+                true => Some(Encoder::compact(form)),
+                false => form.rewrites().then(|| Encoder::new(form)),
+            };
             let mut messages = Messages { reading, encoder };
             while !messages.write_next(&mut data.encoded).await? {
                 if data.encoded.len() > buffer_bytes {
@@ -123,6 +145,12 @@ impl Format {
         Ok(data)
     }
 
+    fn qualifier(self, token: IncarnationToken) -> Option<IncarnationToken> {
+        self.qualified.then_some(token)
+    }
+}
+
+impl Format {
     /// Writes an item with data. If the data has a rest, the item is left open.
     pub(super) fn write_data(&self, out: &mut Vec<u8>, stream: &StreamName, data: &Data, progress: Progress) {
         self.open(out, stream, data.token, data.plan.start, data.next);
@@ -154,14 +182,14 @@ impl Format {
 
     fn write_snapshot_offset(&self, out: &mut Vec<u8>, token: IncarnationToken, offset: Option<Offset>) {
         if let Some(offset) = offset {
-            let offset = PrintedOffset(offset, self.qualifier(token));
+            let offset = PrintedOffset(offset, self.encoding.qualifier(token));
             write(out, format_args!(r#","snapshotOffset":"{offset}""#));
         }
     }
 
     fn open(&self, out: &mut Vec<u8>, stream: &StreamName, token: IncarnationToken, from: Offset, to: Offset) {
         self.write_name(out, stream);
-        let [from, to] = [from, to].map(|offset| PrintedOffset(offset, self.qualifier(token)));
+        let [from, to] = [from, to].map(|offset| PrintedOffset(offset, self.encoding.qualifier(token)));
         write(
             out,
             format_args!(r#","incarnation":"{token}","offset":"{from}","streamNextOffset":"{to}""#),
@@ -183,16 +211,23 @@ impl Format {
         );
     }
 
+    /// Writes the item for a stream that cannot be read, with the code that a read of it alone would get.
+    pub(super) fn write_unavailable(&self, out: &mut Vec<u8>, stream: &StreamName, error: ReadError) {
+        let message = error.to_string();
+        self.write_name(out, stream);
+        out.extend_from_slice(br#","error":"stream_unavailable","code":"#);
+        write_string(out, refusal::read_failed(error).code);
+        out.extend_from_slice(br#","message":"#);
+        write_string(out, &message);
+        out.push(b'}');
+    }
+
     fn write_name(&self, out: &mut Vec<u8>, stream: &StreamName) {
         out.extend_from_slice(br#"{"stream":"#);
         match self.paths.get(stream) {
             Some(path) => write_string(out, path),
             None => write_string(out, &stream.to_string()),
         }
-    }
-
-    fn qualifier(&self, token: IncarnationToken) -> Option<IncarnationToken> {
-        self.qualified.then_some(token)
     }
 }
 

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `events` | builds events from the streams that have changed |
 //! | `item` | the JSON of one stream in an event |
+//! | `reads` | keeps slow and failing reads from delaying other streams |
 //!
 //! This file decides when an event or a heartbeat is sent, and when the response ends. The next event is built only when the connection
 //! has taken the previous one.
 
 mod events;
 mod item;
+mod reads;
 
 use std::{
     future::poll_fn,
@@ -25,7 +27,7 @@ use net::{
     serve::InputEnd,
 };
 
-pub(super) use item::Format;
+pub(super) use item::{Encoding, Format};
 
 use super::{
     authorization::Lease, live::heartbeat::Heartbeats, request::FollowMode, response_body::ResponseBody,

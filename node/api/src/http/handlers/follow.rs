@@ -14,7 +14,7 @@ use crate::{
         authorization::RequestContext,
         body,
         errors::ApiError,
-        follow::{self, Client, Format},
+        follow::{self, Client, Encoding, Format},
         live::sse::X_ACCEL_BUFFERING,
         refusal,
         request::{FollowMode, FollowOptions, FollowRequest, follow_body, too_many_positions, too_many_streams},
@@ -78,11 +78,11 @@ async fn respond(
     request: FollowRequest,
     holder: Arc<Holder>,
 ) -> HttpResult {
-    let node = &cx.node;
+    let (node, options) = (&cx.node, request.options);
     let admitted = context.admit_follower(&node.access, &cx.clock, head, &request)?;
     let (mut usage, lease) = admitted.unzip();
     let has_ids = !matches!(request.query.start, Start::Positions(_));
-    if request.qualified {
+    if options.qualified {
         let upgraded = log_format::wait_for(&node.membership, LOG_FORMAT_HISTORY).await;
         upgraded.map_err(|_| refusal::upgrade_unfinished())?;
     }
@@ -105,9 +105,13 @@ async fn respond(
     }
     let format = Format {
         paths: request.paths,
-        envelope: request.envelope,
-        state_offsets: node.config.http.state_offsets,
-        qualified: request.qualified,
+        encoding: Encoding {
+            envelope: options.envelope,
+            compact: options.compact,
+            state_offsets: node.config.http.state_offsets,
+            qualified: options.qualified,
+        },
+        inline_errors: options.inline_errors,
         has_ids,
     };
     let input_end = InputEnd::default();
@@ -115,8 +119,8 @@ async fn respond(
         usage,
         lease,
         input_end: input_end.clone(),
-        mode: request.mode,
-        lifetime: match request.mode {
+        mode: options.mode,
+        lifetime: match options.mode {
             FollowMode::Sse => cx.cursors.jittered(node.config.http.sse_lifetime),
             FollowMode::LongPoll | FollowMode::Once => node.config.http.long_poll_timeout,
         },

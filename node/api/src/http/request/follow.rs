@@ -24,11 +24,7 @@ pub(in crate::http) struct FollowRequest {
     pub(in crate::http) query: FollowQuery,
     /// The listed streams as the client spelled them; empty for a prefix.
     pub(in crate::http) paths: BTreeMap<StreamName, String>,
-    /// `?envelope=true`
-    pub(in crate::http) envelope: bool,
-    /// `?offsets=qualified`
-    pub(in crate::http) qualified: bool,
-    pub(in crate::http) mode: FollowMode,
+    pub(in crate::http) options: FollowOptions,
 }
 
 /// `?live`: when the response ends.
@@ -42,7 +38,7 @@ pub(in crate::http) enum FollowMode {
     Once,
 }
 
-/// The query of a `POST`, whose body selects the streams.
+/// The query, except for the selection of streams.
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 #[derive(Debug, Clone, Copy)]
 pub(in crate::http) struct FollowOptions {
@@ -50,10 +46,16 @@ pub(in crate::http) struct FollowOptions {
     pub(super) from: ReadPosition,
     pub(super) window: Window,
     pub(super) local: bool,
-    pub(super) envelope: bool,
-    pub(super) qualified: bool,
+    /// `?envelope=true`
+    pub(in crate::http) envelope: bool,
+    /// `?compact=true`
+    pub(in crate::http) compact: bool,
+    /// `?errors=inline`
+    pub(in crate::http) inline_errors: bool,
+    /// `?offsets=qualified`
+    pub(in crate::http) qualified: bool,
     pub(super) from_snapshot: bool,
-    pub(super) mode: FollowMode,
+    pub(in crate::http) mode: FollowMode,
 }
 
 /// What a reconnection may add to a request besides its id, such as `Cache-Control`.
@@ -68,7 +70,9 @@ fn options(head: &Parts) -> Result<FollowOptions, ApiError> {
         return Err(ErrorCode::BadHeader
             .with_message("Stream-Incarnation does not apply to /v1/follow; use qualified offsets or an event id"));
     }
-    let [tail, since, envelope] = query::parameters(&head.uri, ["tail", "since", "envelope"])?;
+    let [tail, since, envelope, compact, errors] =
+        query::parameters(&head.uri, ["tail", "since", "envelope", "compact", "errors"])?;
+    let envelope = query::envelope(envelope.as_deref())?;
     Ok(FollowOptions {
         from: ReadPosition::Start,
         window: Window {
@@ -77,7 +81,18 @@ fn options(head: &Parts) -> Result<FollowOptions, ApiError> {
             ..Window::default()
         },
         local: query::is_local(&head.uri)?,
-        envelope: query::envelope(envelope.as_deref())?,
+        envelope,
+        compact: match compact.as_deref() {
+            None | Some("false") => false,
+            Some("true") if envelope => true,
+            Some("true") => return Err(bad_query("compact=true requires envelope=true")),
+            Some(_) => return Err(bad_query("compact must be true or false")),
+        },
+        inline_errors: match errors.as_deref() {
+            None => false,
+            Some("inline") => true,
+            Some(_) => return Err(bad_query("errors must be inline, or be omitted")),
+        },
         qualified: query::is_qualified(&head.uri)?,
         from_snapshot: false,
         mode: FollowMode::Sse,
@@ -147,11 +162,10 @@ pub(super) fn get(head: &Parts, streams_max: usize) -> Result<FollowRequest, Api
             selection,
             start,
             local: options.local,
+            may_defer: false,
         },
         paths,
-        envelope: options.envelope,
-        qualified: options.qualified,
-        mode: options.mode,
+        options,
     })
 }
 

@@ -7,7 +7,7 @@ use serde::{
     de::{self, MapAccess, Visitor},
 };
 
-use super::follow::{FollowOptions, FollowRequest, stream, too_many_streams, with_prefix};
+use super::follow::{FollowMode, FollowOptions, FollowRequest, stream, too_many_streams, with_prefix};
 use crate::{
     http::errors::{ApiError, ErrorCode},
     service::follow::{FollowQuery, POSITIONS_BYTES_MAX, Positions, Selection, Start, Tracked, position_bytes},
@@ -122,6 +122,8 @@ pub(in crate::http) fn request(
         }
         None => Selection::Streams(paths.keys().cloned().collect()),
     };
+    // A single stream delays no other, and a single event leaves no time for a retry. A prefix has no paths.
+    let may_defer = options.inline_errors && paths.len() > 1 && options.mode != FollowMode::Once;
     let others = (options.from, options.window);
     Ok(FollowRequest {
         query: FollowQuery {
@@ -132,11 +134,10 @@ pub(in crate::http) fn request(
                 from_snapshot: options.from_snapshot,
             }),
             local: options.local,
+            may_defer,
         },
         paths,
-        envelope: options.envelope,
-        qualified: options.qualified,
-        mode: options.mode,
+        options,
     })
 }
 

@@ -1,9 +1,10 @@
-//! JSON arrays whose messages differ from the stored ones: envelopes, and [`state_offsets`].
+//! JSON arrays whose messages differ from the stored ones: envelopes, their compact form in [`columns`], and [`state_offsets`].
 //!
 //! An envelope is `{"offset", "time", "value", "next"}`. `next` comes last, so that a message of any length is sent while it is fetched.
 //! An envelope may be 75 times as long as its stored message, so the output is produced in steps of bounded size. It has no line feeds,
 //! and thus fits into one line of an event.
 
+mod columns;
 mod quoted;
 mod state_offsets;
 
@@ -13,7 +14,8 @@ use bytes::{Buf as _, Bytes};
 use memchr::{memchr, memchr_iter, memrchr};
 use net::rt::{self, Quantum};
 
-use quoted::QuotedOffsets;
+use columns::Columns;
+use quoted::{QuotedOffsets, QuotedTimes};
 pub(super) use state_offsets::StateOffsets;
 
 use super::json;
@@ -23,7 +25,6 @@ use crate::{
         read::{Reading, TimedRun},
     },
     stream::{IncarnationToken, Offset},
-    timestamp,
 };
 
 /// The output of one step; the last message may exceed it by its overhead, and by `headers` that were held back.
@@ -89,8 +90,9 @@ pub(super) struct Encoder {
     state: State,
     /// The commit times of the next bytes.
     runs: VecDeque<TimedRun>,
-    /// The last time that was written, and its text. All messages of an append have the same.
-    formatted: Option<(u64, String)>,
+    quoted_times: QuotedTimes,
+    /// Set if these replace the envelopes.
+    columns: Option<Box<Columns>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -113,7 +115,17 @@ impl Encoder {
             at: Offset(0),
             state: State::Start,
             runs: VecDeque::new(),
-            formatted: None,
+            quoted_times: QuotedTimes::default(),
+            columns: None,
+        }
+    }
+
+    /// An encoder of compact envelopes. Its array must be the value of a member of an object, to which it adds two members.
+    pub(super) fn compact(form: Form) -> Self {
+        debug_assert!(form.envelope, "only envelopes have a compact form");
+        Self {
+            columns: Some(Box::default()),
+            ..Self::new(form)
         }
     }
 
@@ -220,7 +232,10 @@ impl Encoder {
             }
             let time_ms = self.run()?.time_ms;
             out.push(separator);
-            self.open_envelope(out, time_ms);
+            match &mut self.columns {
+                Some(columns) => columns.open(self.at, time_ms),
+                None => self.open_envelope(out, time_ms),
+            }
         } else {
             out.push(separator);
         }
@@ -233,18 +248,16 @@ impl Encoder {
         out.extend_from_slice(self.quoted.of(self.at));
         out.extend_from_slice(br#","time":"#);
         match time_ms {
-            Some(time_ms) => {
-                self.formatted.take_if(|(formatted_ms, _)| *formatted_ms != time_ms);
-                let format = || (time_ms, format!("\"{}\"", timestamp::format(time_ms)));
-                out.extend_from_slice(self.formatted.get_or_insert_with(format).1.as_bytes());
-            }
+            Some(time_ms) => out.extend_from_slice(self.quoted_times.of(time_ms)),
             None => out.extend_from_slice(b"null"),
         }
         out.extend_from_slice(br#","value":"#);
     }
 
     fn close(&mut self, out: &mut Vec<u8>) {
-        if self.form.envelope {
+        if let Some(columns) = &mut self.columns {
+            columns.close(self.at);
+        } else if self.form.envelope {
             out.extend_from_slice(br#","next":"#);
             out.extend_from_slice(self.quoted.of(self.at));
             out.push(b'}');
@@ -255,6 +268,9 @@ impl Encoder {
     fn finish(&self, out: &mut Vec<u8>) {
         debug_assert!(self.state != State::Inside, "the array ends inside a message");
         out.extend_from_slice(if self.state == State::Start { b"[]" } else { b"]" });
+        if let Some(columns) = &self.columns {
+            columns.write(out);
+        }
     }
 }
 

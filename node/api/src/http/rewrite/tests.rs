@@ -6,7 +6,7 @@ use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::http::offsets::PrintedOffset;
+use crate::{http::offsets::PrintedOffset, timestamp};
 
 /// Encodes stored bytes that begin at `from`, fetched in pieces of `piece_bytes`, in steps of `step_bytes`. Returns the steps.
 fn steps(
@@ -76,6 +76,33 @@ fn encoding_stops_before_a_message_whose_time_is_missing() {
     assert!(out.ends_with(br#""value":1,"next":"00000000000000000002"}"#));
 }
 
+#[test]
+fn compact_envelopes_have_sizes_and_time_differences_for_any_pieces() {
+    let stored = b"1.50\n\"a\"\n2\n[3]\n4\n{}\n";
+    let runs = [
+        (15, None),
+        (21, Some(1000)),
+        (25, None),
+        (27, Some(1025)),
+        (30, Some(1018)),
+    ];
+    let runs = runs.map(|(end, time_ms)| TimedRun {
+        end: Offset(end),
+        time_ms,
+    });
+    for piece_bytes in 1..=stored.len() {
+        let (mut encoder, mut out) = (Encoder::compact(envelopes(None)), Vec::new());
+        encoder.at = Offset(10);
+        for piece in stored.chunks(piece_bytes) {
+            encoder.piece = Bytes::copy_from_slice(piece);
+            encoder.write(&|_| runs.to_vec(), &|_| Vec::new(), &mut out, usize::MAX);
+        }
+        encoder.finish(&mut out);
+        let expected = r#"[1.50,"a",2,[3],4,{}],"sizes":[5,4,2,4,2,3],"times":[null,1000,0,null,25,-7]"#;
+        assert_eq!(String::from_utf8_lossy(&out), expected);
+    }
+}
+
 fn message() -> impl Strategy<Value = Value> {
     prop_oneof![
         (0..10_u8).prop_map(Value::from),
@@ -143,6 +170,22 @@ impl Tree {
 }
 
 proptest! {
+    #[test]
+    fn a_patched_offset_or_time_equals_a_formatted_one(
+        (mut number, is_qualified) in (0..1_u64 << 49, any::<bool>()),
+        steps in vec(prop_oneof![-2..3_i64, -5_000..20_000_i64], 1..40),
+    ) {
+        let qualifier = is_qualified.then(token);
+        let (mut offsets, mut times) = (QuotedOffsets::new(qualifier), QuotedTimes::default());
+        for step in steps {
+            number = number.saturating_add_signed(step);
+            let offset = format!("\"{}\"", PrintedOffset(Offset(number), qualifier));
+            prop_assert_eq!(offsets.of(Offset(number)), offset.as_bytes());
+            let time = format!("\"{}\"", timestamp::format(number));
+            prop_assert_eq!(times.of(number), time.as_bytes());
+        }
+    }
+
     #[test]
     fn state_offsets_change_exactly_the_bytes_that_the_model_does(
         appends in vec(vec(Tree::any(), 1..6), 0..10),

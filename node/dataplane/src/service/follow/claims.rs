@@ -14,7 +14,7 @@ const FREE_BYTES: usize = 16 * 1024;
 impl Follower {
     /// The waiters of the streams and of the prefix.
     fn waiter_count(&self) -> usize {
-        self.streams.len() + usize::from(self.discovery.is_some())
+        self.streams.len() + self.deferred.len() + usize::from(self.discovery.is_some())
     }
 
     /// Claims the slots for `more` waiters.
@@ -32,7 +32,7 @@ impl Follower {
         let closed = self.discovery.as_ref().and_then(|discovery| discovery.closed.as_ref());
         let positions = closed.map_or(0, |closed| closed.request_bytes + listed_bytes);
         let streams = (self.streams.len() + listed).saturating_sub(self.limit());
-        (streams * STREAM_BYTES + positions * POSITION_FACTOR).saturating_sub(FREE_BYTES)
+        (streams * STREAM_BYTES + positions * POSITION_FACTOR + self.read_bytes).saturating_sub(FREE_BYTES)
     }
 
     /// Claims the memory for `listed` further streams, whose positions have `listed_bytes`.
@@ -51,6 +51,22 @@ impl Follower {
             .resize(bytes)
             .await
             .map_err(|_| FollowError::NoMemory)
+    }
+
+    /// Claims the memory of a read that continues in the background. Returns whether it is available.
+    pub async fn claim_read(&mut self, bytes: usize) -> bool {
+        self.read_bytes += bytes;
+        let is_claimed = self.claim_memory(0, 0).await.is_ok();
+        if !is_claimed {
+            self.end_read(bytes);
+        }
+        is_claimed
+    }
+
+    /// Lets [`Follower::release_unused`] release the memory of such a read.
+    pub fn end_read(&mut self, bytes: usize) {
+        debug_assert!(bytes <= self.read_bytes, "the memory of a read is released twice");
+        self.read_bytes -= bytes;
     }
 
     /// Releases the claims of listings and of removed streams.

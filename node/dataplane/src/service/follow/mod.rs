@@ -2,7 +2,9 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `start` | resolves start offsets, a checkpoint or positions |
+//! | `start`, `resolve` | resolves start offsets, a checkpoint or positions; the same for one stream |
+//! | `barriers`, `deferred` | groups without a quorum; streams whose start is not known yet |
+//! | `planned`, `background` | the next read of a stream; work that must not delay other streams |
 //! | `prefix`, `discovery` | finds the streams of a prefix, within its limits; the state of that |
 //! | `checkpoint` | the positions in all streams, as an event id |
 //! | `claims` | reader slots and memory |
@@ -11,43 +13,52 @@
 //! An idle stream costs a [`Watch`], its row and a position. A change enqueues its stream, and only queued streams are looked up. No data is
 //! buffered: a slow follower falls behind in its streams. As for any live read, only the start needs a majority.
 
+mod background;
+mod barriers;
 mod checkpoint;
 mod claims;
+mod deferred;
 mod discovery;
+mod planned;
 mod prefix;
 mod ready;
+mod resolve;
 mod start;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::Arc,
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
-use futures_util::future::join_all;
 use net::rt::Instant;
 
+pub use background::{Background, retry_pause};
 pub use checkpoint::{Checkpoint, Progress};
 pub use discovery::{POSITIONS_BYTES_MAX, position_bytes};
+pub use planned::PlannedRead;
 pub use ready::Key;
 pub use start::{FollowQuery, Positions, Start, StartOffset, Tracked};
 
 use super::{
-    error::{ReadError, ReadFailure},
-    fork_chain::ForkChain,
+    error::ReadError,
     mirror::{Known, Mirrors, Watch},
-    read::{Identity, Reading},
+    read::Identity,
     reader::Reader,
     renewals::KeepAlive,
-    view::View,
 };
 use crate::{
     budget::Claim,
     ids::GroupId,
     stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow, group_of},
 };
+use deferred::Deferred;
 use discovery::Discovery;
 use ready::ReadyQueue;
+
+/// How long a step of the start waits for a group or a stream without which the others can be served.
+const START_WAIT: Duration = Duration::from_secs(1);
 
 /// Which streams are followed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,7 +116,11 @@ pub enum Update {
     /// The client loads the snapshot instead of this data.
     Snapshot(Gap),
     /// The next data, possibly none. The position moves only with [`Follower::advance`].
-    Data(Box<Reading>),
+    Data(PlannedRead),
+    /// The start is not known yet, nor whether the stream exists.
+    Unavailable(ReadError),
+    /// The client must repeat its request to learn the state of the stream.
+    Reconnect,
 }
 
 /// A reader of many streams.
@@ -115,8 +130,11 @@ pub struct Follower {
     selection: Selection,
     local: bool,
     from_snapshot: bool,
-    /// The follower resumed without a barrier, so this node may still apply the creation of a stream whose deletion the client has seen.
-    needs_barrier: bool,
+    /// The groups in which the follower has resumed without a barrier, with that barrier once it is needed.
+    unconfirmed: BTreeMap<GroupId, Option<Background<()>>>,
+    deferred: BTreeMap<Key, Deferred>,
+    /// The memory of the reads in the background.
+    read_bytes: usize,
     streams: BTreeMap<Key, Followed>,
     next_key: Key,
     ready: Arc<ReadyQueue>,
@@ -136,6 +154,8 @@ struct Followed {
     waker: Waker,
     /// The newest row that was seen, unless the stream was absent.
     row: Option<Arc<StreamRow>>,
+    /// Whether `row` precedes the barrier of its group.
+    is_outdated: bool,
     known: Known,
     /// The read floor when the name was last reported or listed. An absence in an older mirror may precede that creation.
     discovered_at: u64,
@@ -165,17 +185,11 @@ enum Presence {
     Unknown,
 }
 
-/// The row of a stream that exists as of the read floor.
-async fn live_row(view: &View, stream: &StreamName) -> Result<Option<Arc<StreamRow>>, ReadFailure> {
-    let (row, now_ms) = view.timed_row(stream).await?;
-    Ok(row.filter(|row| !row.is_tombstone && !row.is_expired(now_ms)))
-}
-
 impl Follower {
     /// The number of streams that count towards the limits.
     pub fn stream_count(&self) -> usize {
         if !self.discovery.as_ref().is_some_and(Discovery::exempts_closed) {
-            return self.streams.len();
+            return self.streams.len() + self.deferred.len();
         }
         let is_closed = |stream: &&Followed| stream.row.as_ref().is_some_and(|row| row.closed.is_some());
         self.streams.len() - self.streams.values().filter(is_closed).count()
@@ -183,7 +197,8 @@ impl Follower {
 
     /// The name of a stream, unless it was removed.
     pub fn name(&self, key: Key) -> Option<&StreamName> {
-        self.streams.get(&key).map(|stream| stream.waiter.stream())
+        let followed = self.streams.get(&key).map(|stream| stream.waiter.stream());
+        followed.or_else(|| self.deferred.get(&key).map(|deferred| &deferred.stream))
     }
 
     /// Whether the client has a position in the current incarnation of a stream.
@@ -222,6 +237,20 @@ impl Follower {
         self.ready.pop()
     }
 
+    /// Enqueues a stream.
+    pub fn enqueue(&self, key: Key) {
+        self.ready.push(key);
+    }
+
+    /// Runs `work` in the background, and enqueues a stream when it is done.
+    pub fn in_background<T: Send + 'static>(
+        &self,
+        key: Key,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Background<T> {
+        Background::spawn(self.ready.waker(key), work)
+    }
+
     /// Enqueues the streams that were not reported up to date because the replica was stale.
     pub fn recheck_stale(&self) {
         for (key, stream) in &self.streams {
@@ -246,21 +275,18 @@ impl Follower {
         checkpoint::encode(positions)
     }
 
-    /// Looks up a stream, and plans at most `want_bytes` of it. `None` if there is nothing to report.
+    /// Looks up a stream, without waiting. `None` if there is nothing to report.
     ///
     /// # Errors
-    /// If this node cannot read the stream.
-    pub async fn update(&mut self, key: Key, want_bytes: u64) -> Result<Option<Update>, ReadError> {
-        let mut presence = self.watch_and_look_up(key)?;
-        let is_new = |stream: &Followed| stream.position.is_none() && stream.row.is_some();
-        if self.needs_barrier && self.streams.get(&key).is_some_and(is_new) {
-            Box::pin(self.prepare_read(false, self.deadline())).await?;
-            self.needs_barrier = false;
-            for stream in self.streams.values_mut().filter(|stream| stream.position.is_none()) {
-                stream.row = None;
-                stream.known = Known::as_of(self.mirrors.floor(stream.waiter.group()));
-            }
-            presence = self.watch_and_look_up(key)?;
+    /// If the index of this node fails.
+    pub fn update(&mut self, key: Key) -> Result<Option<Update>, ReadError> {
+        self.confirm_groups();
+        if self.deferred.contains_key(&key) {
+            return Ok(self.update_deferred(key));
+        }
+        let presence = self.watch_and_look_up(key)?;
+        if self.awaits_barrier(key) {
+            return Ok(None);
         }
         let Some(stream) = self.streams.get_mut(&key) else {
             return Ok(None);
@@ -308,16 +334,14 @@ impl Follower {
             };
             return Ok(Some(start.map_or(Update::Trimmed(gap), |_| Update::Snapshot(gap))));
         }
-        let config = &self.reader.leaders.config;
-        let plan = ReadPlan::of(&row, from, Offset(from.0.saturating_add(want_bytes)).min(row.tail));
-        let chain = if plan.is_empty() || row.base.is_none() {
-            ForkChain::own(view, &row)
-        } else {
-            let deadline = Instant::now() + config.http.request_deadline;
-            Box::pin(self.reader.fork_chain(&view, name, &row, from, deadline)).await?
-        };
-        let reading = Reading::of(chain, row, plan, config.cache.read_piece, identity);
-        Ok(Some(Update::Data(Box::new(reading))))
+        Ok(Some(Update::Data(PlannedRead {
+            reader: self.reader.clone(),
+            view,
+            fork: row.base.is_some().then(|| name.clone()),
+            row,
+            identity,
+            from,
+        })))
     }
 
     /// Moves a stream to `next`, after the data of `plan` up to there was encoded. Returns what its item reports; `None` if the item
@@ -325,12 +349,16 @@ impl Follower {
     pub fn advance(&mut self, key: Key, plan: &ReadPlan, next: Offset) -> Option<Progress> {
         let stream = self.streams.get_mut(&key)?;
         let position = stream.position.as_mut()?;
+        let is_stale = || match self.local {
+            true => self.reader.leaders.is_stale(stream.waiter.stream()),
+            false => stream.is_outdated || self.unconfirmed.contains_key(&stream.waiter.group()),
+        };
         let progress = if plan.closed {
             Progress::Closed
         } else if !plan.at_tail {
             self.ready.push(key);
             Progress::Behind
-        } else if self.local && self.reader.leaders.is_stale(stream.waiter.stream()) {
+        } else if is_stale() {
             Progress::Behind
         } else {
             Progress::UpToDate
@@ -345,19 +373,6 @@ impl Follower {
         })
     }
 
-    /// Whether a stream was deleted or trimmed past its position, which explains a failed read. Its next update reports that.
-    pub async fn is_outdated(&self, key: Key) -> bool {
-        let stream = self.streams.get(&key);
-        let Some((stream, position)) = stream.and_then(|stream| Some((stream, stream.position.as_ref()?))) else {
-            return false;
-        };
-        let is_readable =
-            |row: Arc<StreamRow>| row.incarnation == position.incarnation && row.earliest <= position.next;
-        let view = self.reader.views.of(stream.waiter.group());
-        let row = Box::pin(live_row(&view, stream.waiter.stream())).await;
-        row.is_ok_and(|row| !row.is_some_and(is_readable))
-    }
-
     /// Updates the row of a stream. Any later change enqueues the stream again.
     fn watch_and_look_up(&mut self, key: Key) -> Result<Presence, ReadError> {
         let Some(stream) = self.streams.get_mut(&key) else {
@@ -369,8 +384,16 @@ impl Follower {
             self.ready.push(key);
         }
         let Some(observed_row) = stream.waiter.look(stream.known)? else {
-            return Ok(stream.row.clone().map_or(Presence::Unknown, Presence::Present));
+            // The first event needs an item for every stream that has a position.
+            let is_usable = !stream.is_outdated
+                || stream
+                    .position
+                    .as_ref()
+                    .is_some_and(|position| position.reported.is_none());
+            let row = stream.row.clone().filter(|_| is_usable);
+            return Ok(row.map_or(Presence::Unknown, Presence::Present));
         };
+        stream.is_outdated = false;
         stream.row = observed_row.live_row().cloned();
         if let Some(row) = &stream.row {
             stream.known = Known::row(row);
@@ -387,13 +410,23 @@ impl Follower {
 
     /// Starts to follow a stream whose slot is claimed, and enqueues it.
     fn add(&mut self, stream: &StreamName, row: Option<Arc<StreamRow>>, position: Option<Position>) {
-        let key = self.next_key;
+        let key = self.new_key();
+        self.add_as(key, stream, row, position);
+    }
+
+    fn new_key(&mut self) -> Key {
+        self.next_key += 1;
+        self.next_key
+    }
+
+    fn add_as(&mut self, key: Key, stream: &StreamName, row: Option<Arc<StreamRow>>, position: Option<Position>) {
         let floor = self.mirrors.floor(self.group(stream));
         let followed = Followed {
             waiter: self.mirrors.watch(stream),
             waker: self.ready.waker(key),
             known: row.as_deref().map_or(Known::as_of(floor), Known::row),
             row,
+            is_outdated: false,
             discovered_at: floor,
             position,
         };
@@ -401,19 +434,7 @@ impl Follower {
             discovery.insert(stream.name(), key);
         }
         self.streams.insert(key, followed);
-        self.next_key += 1;
         self.ready.push(key);
-    }
-
-    /// Waits until this node can serve all groups of the selection, with one barrier per group. Returns their leaders' times.
-    async fn prepare_read(&self, local: bool, deadline: Instant) -> Result<BTreeMap<GroupId, u64>, ReadError> {
-        let leaders = &self.reader.leaders;
-        let groups: BTreeSet<GroupId> = match &self.selection {
-            Selection::Streams(streams) => streams.iter().map(|stream| self.group(stream)).collect(),
-            Selection::Prefix { .. } => leaders.groups.ids().collect(),
-        };
-        let prepare = async |group| Ok((group, leaders.prepare_read(group, local, deadline).await?));
-        join_all(groups.into_iter().map(prepare)).await.into_iter().collect()
     }
 
     fn group(&self, stream: &StreamName) -> GroupId {

@@ -8,7 +8,7 @@ use std::{
 
 use net::rt::{Mutex, MutexGuard};
 
-/// Identifies a stream within its follower. A listed stream has its index in the list.
+/// Identifies a stream within its follower.
 pub type Key = usize;
 
 #[derive(Default)]

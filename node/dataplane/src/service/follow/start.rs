@@ -6,23 +6,23 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use net::rt::{Instant, Quantum};
+use net::rt::{self, Instant};
 
-use super::{Checkpoint, Claims, Deleted, FollowError, Follower, Position, Progress, Selection, live_row};
+use super::{
+    Checkpoint, Claims, Deleted, FollowError, Follower, Progress, START_WAIT, Selection,
+    barriers::Required,
+    deferred::is_outage,
+    resolve::{CONCURRENCY, Resolved, Resolver, Selected},
+};
 use crate::{
     ids::GroupId,
     service::{
-        error::{Bound, ReadError},
+        error::{ReadError, ReadFailure},
         mirror::Mirrors,
-        read::{Identity, MESSAGE_END, Reading},
-        reader::{Query, Reader, Window},
-        view::View,
+        reader::{Reader, Window},
     },
     stream::{IncarnationToken, Offset, ReadPosition, StreamName, StreamRow},
 };
-
-/// Streams that are resolved at once. Each may read a window of data, from the object store if it is cold.
-const CONCURRENCY: Quantum = Quantum::new(1..=16);
 
 /// A start offset, and the incarnation that it belongs to if it is qualified.
 pub type StartOffset = (ReadPosition, Option<IncarnationToken>);
@@ -73,32 +73,23 @@ pub struct FollowQuery {
     pub start: Start,
     /// Whether this node's own state will do.
     pub local: bool,
+    /// Whether the response may begin before the start in every stream is known. Requires a list, and [`Start::Positions`].
+    pub may_defer: bool,
 }
 
-/// A selected stream, and where the client starts in it.
-struct Selected {
-    stream: StreamName,
-    view: View,
-    found: Option<(Arc<StreamRow>, Identity)>,
-    from: StartOffset,
-    /// Applies if `from` is the beginning.
-    window: Window,
-    /// What the client has already been told.
-    reported: Option<Progress>,
-}
-
-/// Where a follower starts in a stream.
+/// The streams of a selection.
 #[derive(Default)]
-struct Resolved {
-    /// A row that reaches the position. `None`: the stream is looked up again.
-    row: Option<Arc<StreamRow>>,
-    /// `None`: the stream is read from its beginning.
-    position: Option<Position>,
+struct Lookup {
+    selected: Vec<Selected>,
+    /// The streams to defer, with the cause.
+    unavailable: Vec<(StreamName, ReadError)>,
+    /// The groups whose streams were looked up although their barrier has not passed.
+    unconfirmed: BTreeSet<GroupId>,
 }
 
 impl Start {
     /// The start in the stream at `index` of the selection, whose current incarnation has this token.
-    fn of(
+    pub(super) fn of(
         &self,
         index: usize,
         stream: &StreamName,
@@ -123,7 +114,7 @@ impl Start {
     }
 
     /// Whether the client has read this closed stream to its end.
-    fn is_finished(&self, stream: &StreamName, row: &StreamRow, token: IncarnationToken) -> bool {
+    pub(super) fn is_finished(&self, stream: &StreamName, row: &StreamRow, token: IncarnationToken) -> bool {
         let Self::Positions(positions) = self else { return false };
         row.closed.is_some() && positions.tracked.get(stream) == Some(&Tracked::Finished(token))
     }
@@ -132,6 +123,30 @@ impl Start {
     #[must_use]
     pub fn may_resume(&self) -> bool {
         !matches!(self, Self::Offsets(..))
+    }
+
+    /// Whether the client has a position in some incarnation, and so has certainly followed it before.
+    fn has_incarnations(&self) -> bool {
+        match self {
+            Self::Offsets(..) => false,
+            Self::Resume(checkpoint) => !checkpoint.0.is_empty(),
+            Self::Positions(positions) => positions.tracked.values().any(|tracked| tracked.token().is_some()),
+        }
+    }
+
+    /// Whether a stale row of a stream will do, because it shows what the client knows already.
+    fn is_confirmed_by(&self, selected: &Selected) -> bool {
+        match (selected.from, &selected.found) {
+            ((_, token), _) if token != selected.token() => false,
+            ((ReadPosition::At(offset), _), Some((row, _))) => offset <= row.tail,
+            (_, Some(_)) => selected.reported == Some(Progress::Closed),
+            // The client waits for its creation.
+            ((ReadPosition::Start, _), None) => match self {
+                Self::Positions(positions) => positions.tracked.contains_key(&selected.stream),
+                Self::Offsets(..) | Self::Resume(_) => self.may_resume(),
+            },
+            (_, None) => false,
+        }
     }
 
     /// The incarnations that the client has, and that these streams do not have.
@@ -169,12 +184,6 @@ impl Start {
     }
 }
 
-impl Selected {
-    fn token(&self) -> Option<IncarnationToken> {
-        self.found.as_ref().map(|(_, identity)| identity.token)
-    }
-}
-
 impl Follower {
     /// Starts to follow streams. All of them are queued.
     ///
@@ -191,6 +200,7 @@ impl Follower {
             selection,
             start,
             mut local,
+            may_defer,
         } = query;
         let mut follower = Self {
             reader,
@@ -198,9 +208,11 @@ impl Follower {
             selection,
             local,
             from_snapshot: matches!(&start, Start::Positions(positions) if positions.from_snapshot),
-            needs_barrier: false,
+            unconfirmed: BTreeMap::new(),
+            deferred: BTreeMap::new(),
             streams: BTreeMap::new(),
             next_key: 0,
+            read_bytes: 0,
             ready: Arc::default(),
             discovery: None,
             deleted: Vec::new(),
@@ -211,13 +223,25 @@ impl Follower {
         }
         // Before the listing, so that every stream is listed or reported as created.
         follower.watch_prefix(matches!(start, Start::Positions(_))).await?;
-        let mut selected = follower.select(&start, local, deadline).await?;
-        if local && start.may_be_ahead_of(&selected) {
+        let mut lookup = follower.select(&start, local, may_defer, deadline).await?;
+        if local && start.may_be_ahead_of(&lookup.selected) {
             local = false;
-            selected = follower.select(&start, local, deadline).await?;
+            lookup = follower.select(&start, local, may_defer, deadline).await?;
         }
-        follower.needs_barrier = local && start.may_resume();
+        let Lookup {
+            mut selected,
+            mut unavailable,
+            mut unconfirmed,
+        } = lookup;
+        if local && start.may_resume() {
+            unconfirmed = follower.groups();
+        }
+        follower.unconfirmed = unconfirmed.into_iter().map(|group| (group, None)).collect();
         follower.deleted = start.unmatched(&selected);
+        // A stream that was not looked up may still exist.
+        follower
+            .deleted
+            .retain(|(_, name)| !unavailable.iter().any(|(stream, _)| Some(stream) == name.as_ref()));
         selected.retain(
             |Selected { stream, found, .. }| match (found, &mut follower.discovery) {
                 (Some((row, identity)), Some(discovery)) if start.is_finished(stream, row, identity.token) => {
@@ -227,59 +251,122 @@ impl Follower {
                 _ => true,
             },
         );
-        follower.claim_slots(selected.len()).await?;
-        for batch in selected.chunks(CONCURRENCY.get()) {
-            let mut resolving = Vec::new();
-            for selected in batch {
-                resolving.push(follower.resolve(selected, deadline));
-            }
-            for (Selected { stream, .. }, resolved) in batch.iter().zip(join_all(resolving).await) {
-                let Resolved { row, position } =
-                    resolved.map_err(|error| FollowError::Stream(stream.clone(), error))?;
-                follower.add(stream, row, position);
-            }
+        follower.claim_slots(selected.len() + unavailable.len()).await?;
+        unavailable.extend(follower.add_selected(&selected, may_defer, deadline).await?);
+        if !unavailable.is_empty() {
+            follower.defer(start, unavailable);
         }
         Ok(follower)
     }
 
-    /// Looks up the streams of the selection.
-    async fn select(&mut self, start: &Start, local: bool, deadline: Instant) -> Result<Vec<Selected>, FollowError> {
-        let leaders_ms = self.prepare_read(local, deadline).await?;
-        let streams: Vec<StreamName> = match self.selection.clone() {
+    pub(super) fn resolver(&self) -> Resolver {
+        Resolver {
+            reader: self.reader.clone(),
+            renews: self.discovery.is_none(),
+        }
+    }
+
+    /// Resolves the starts in these streams, and follows them. Returns those to defer.
+    async fn add_selected(
+        &mut self,
+        selected: &[Selected],
+        may_defer: bool,
+        deadline: Instant,
+    ) -> Result<Vec<(StreamName, ReadError)>, FollowError> {
+        let (resolver, mut unavailable) = (&self.resolver(), Vec::new());
+        let defer_at = may_defer.then(|| Instant::now() + START_WAIT);
+        for batch in selected.chunks(CONCURRENCY.get()) {
+            let mut resolving = Vec::new();
+            for selected in batch {
+                resolving.push(limited(defer_at, resolver.resolve(selected, deadline)));
+            }
+            for (Selected { stream, .. }, resolved) in batch.iter().zip(join_all(resolving).await) {
+                match resolved {
+                    Ok(Resolved { row, position }) => self.add(stream, row, position),
+                    Err(error) if may_defer && is_outage(&error) => unavailable.push((stream.clone(), error)),
+                    Err(error) => return Err(FollowError::Stream(stream.clone(), error)),
+                }
+            }
+        }
+        Ok(unavailable)
+    }
+
+    /// Looks up the streams of the selection. Waits for a group without a quorum only if the first event could otherwise be wrong.
+    async fn select(
+        &mut self,
+        start: &Start,
+        local: bool,
+        may_defer: bool,
+        deadline: Instant,
+    ) -> Result<Lookup, FollowError> {
+        let mut required = if may_defer || start.has_incarnations() {
+            Required::Any
+        } else {
+            Required::All
+        };
+        loop {
+            let barriers = self.barriers(local, required, deadline).await?;
+            let mut lookup = Lookup::default();
+            let mut streams = self.names().await?;
+            if may_defer {
+                streams.retain(|stream| {
+                    let error = barriers[&self.group(stream)].as_ref().err();
+                    lookup
+                        .unavailable
+                        .extend(error.map(|error| (stream.clone(), error.clone())));
+                    error.is_none()
+                });
+            } else {
+                let failed = barriers.iter().filter(|(_, result)| result.is_err());
+                lookup.unconfirmed = failed.map(|(group, _)| *group).collect();
+            }
+            let (resolver, mut looking_up) = (self.resolver(), Vec::new());
+            for (stream, row) in streams.iter().zip(self.live_rows(&streams, deadline).await?) {
+                let now_ms = *barriers[&self.group(stream)].as_ref().unwrap_or(&0);
+                looking_up.push(resolver.look_up(stream, row, now_ms, deadline));
+            }
+            let rows = join_all(looking_up).await;
+            for (index, (stream, row)) in streams.into_iter().zip(rows).enumerate() {
+                let view = self.reader.views.of(self.group(&stream)).until(deadline);
+                lookup.selected.push(Selected::new(start, index, stream, view, row?));
+            }
+            if lookup.unconfirmed.is_empty() || self.can_resume_unconfirmed(start, &lookup) {
+                return Ok(lookup);
+            }
+            debug_assert!(required == Required::Any, "a required group is unconfirmed");
+            required = Required::All;
+        }
+    }
+
+    /// Whether the first event would tell the client nothing that depends on the barriers of the unconfirmed groups.
+    fn can_resume_unconfirmed(&self, start: &Start, lookup: &Lookup) -> bool {
+        let is_confirmed = |stream: &StreamName| !lookup.unconfirmed.contains(&self.group(stream));
+        // A stream that a stale listing lacks is found later, and then read from its beginning.
+        let skips_data = matches!(start, Start::Positions(positions) if positions.others != (ReadPosition::Start, Window::default()));
+        !(skips_data && self.discovery.is_some())
+            && lookup
+                .unconfirmed
+                .iter()
+                .all(|group| self.reader.leaders.groups.admits_local_read(*group))
+            && lookup
+                .selected
+                .iter()
+                .all(|one| is_confirmed(&one.stream) || start.is_confirmed_by(one))
+            && start
+                .unmatched(&lookup.selected)
+                .iter()
+                .all(|(_, stream)| stream.as_ref().is_some_and(is_confirmed))
+    }
+
+    /// The listed streams, or those that have the prefix.
+    async fn names(&mut self) -> Result<Vec<StreamName>, FollowError> {
+        Ok(match self.selection.clone() {
             Selection::Streams(streams) => streams.to_vec(),
             Selection::Prefix { bucket, prefix } => {
                 let names = self.list(&bucket, &prefix).await?;
                 names.keys().map(|name| StreamName::from_parts(&bucket, name)).collect()
             }
-        };
-        let mut looking_up = Vec::new();
-        for (stream, row) in streams.iter().zip(self.live_rows(&streams, deadline).await?) {
-            let now_ms = leaders_ms.get(&self.group(stream)).copied().unwrap_or(0);
-            looking_up.push(self.look_up(stream, row, now_ms, deadline));
-        }
-        let rows = join_all(looking_up).await;
-        let mut selected = Vec::with_capacity(streams.len());
-        for (index, (stream, row)) in streams.into_iter().zip(rows).enumerate() {
-            let view = self.reader.views.of(self.group(&stream)).until(deadline);
-            let found = row?.map(|row| {
-                let identity = Identity::of(&view, &stream, &row);
-                (row, identity)
-            });
-            let (from, window, reported) = start.of(index, &stream, found.as_ref().map(|(_, identity)| identity.token));
-            let is_finished = found
-                .as_ref()
-                .is_some_and(|(row, identity)| start.is_finished(&stream, row, identity.token));
-            let reported = reported.or(is_finished.then_some(Progress::Closed));
-            selected.push(Selected {
-                stream,
-                view,
-                found,
-                from,
-                window,
-                reported,
-            });
-        }
-        Ok(selected)
+        })
     }
 
     /// The rows of the streams that exist as of the read floors, with few queries per group.
@@ -308,103 +395,16 @@ impl Follower {
         }
         Ok(live)
     }
-
-    /// The row of a stream at the leader's time, which is 0 for a local read. A listed stream has its TTL renewed.
-    async fn look_up(
-        &self,
-        stream: &StreamName,
-        row: Option<Arc<StreamRow>>,
-        leaders_ms: u64,
-        deadline: Instant,
-    ) -> Result<Option<Arc<StreamRow>>, ReadError> {
-        let Some(row) = row else {
-            return Ok(None);
-        };
-        let renews = self.discovery.is_none();
-        // Both go through the log. Boxed, because few streams need them.
-        let found = if renews && row.needs_ttl_renewal(leaders_ms) {
-            let used = Box::pin(self.reader.used(stream, false, deadline)).await;
-            used.map(|(_, row)| row)
-        } else if row.is_expired(leaders_ms) {
-            Box::pin(self.reader.look(stream, false, deadline)).await
-        } else {
-            if renews && leaders_ms == 0 && row.lifetime.ttl_ms().is_some() {
-                self.reader.renew_later(stream);
-            }
-            Ok(row)
-        };
-        match found {
-            Err(ReadError::NotFound | ReadError::Gone) => Ok(None),
-            found => found.map(Some),
-        }
-    }
-
-    /// Resolves the start in a stream.
-    async fn resolve(&self, selected: &Selected, deadline: Instant) -> Result<Resolved, ReadError> {
-        let (stream, (read_from, expected)) = (&selected.stream, selected.from);
-        let Some((row, identity)) = &selected.found else {
-            return Ok(Resolved::default());
-        };
-        let beginning = || Resolved {
-            row: Some(row.clone()),
-            position: None,
-        };
-        if expected.is_some_and(|expected| expected != identity.token) {
-            return Ok(beginning());
-        }
-        let query = Query {
-            window: selected.window,
-            ..Query::new(stream.clone(), read_from, true, deadline)
-        };
-        let mut newest = row.clone();
-        let next = match read_from {
-            ReadPosition::Start if !query.selects_start() => return Ok(beginning()),
-            ReadPosition::Now => row.tail,
-            // A trimmed offset is reported in an event.
-            ReadPosition::At(offset) if offset <= row.earliest || offset == row.tail => offset,
-            ReadPosition::Start | ReadPosition::At(_) => match self.plan_start(&query, selected, row).await {
-                Ok(reading) => {
-                    // A window is resolved on the current row. A mirror may not have that yet.
-                    newest = Arc::new(reading.row().clone());
-                    reading.plan().start
-                }
-                // The stream was deleted or trimmed meanwhile. The first update reports that.
-                Err(error) => match (is_overtaken(&error, selected, row).await, read_from) {
-                    (true, ReadPosition::At(offset)) => offset,
-                    // With the outdated row, a node without the replica would send cached data from before the window.
-                    (true, _) => return Ok(Resolved::default()),
-                    (false, _) => return Err(error),
-                },
-            },
-        };
-        let renews = self.discovery.is_none();
-        let keep_alive = renews.then(|| self.reader.keep_alive(stream, row.lifetime)).flatten();
-        let mut position = Position::new(row, *identity, next, keep_alive);
-        (position.reported, position.is_known) = (selected.reported, expected.is_some());
-        Ok(Resolved {
-            row: Some(newest),
-            position: Some(position),
-        })
-    }
-
-    /// An empty reading at the start of a query, validated as for a read of one stream.
-    async fn plan_start(&self, query: &Query, selected: &Selected, row: &Arc<StreamRow>) -> Result<Reading, ReadError> {
-        let mut reading = self.reader.plan(query, selected.view.clone(), row.clone()).await?;
-        reading.limit(0);
-        if !query.selects_start() && row.is_json() && !reading.align(MESSAGE_END).await? {
-            let (bound, token) = (Bound::Offset, reading.token());
-            return Err(ReadError::InsideMessage { bound, token });
-        }
-        Ok(reading)
-    }
 }
 
-/// Whether a read failed because its stream was deleted or trimmed since it had this row.
-async fn is_overtaken(error: &ReadError, selected: &Selected, row: &StreamRow) -> bool {
-    let is_gone = matches!(error, ReadError::NotFound) || matches!(error, ReadError::Failed(failure) if failure.gone);
-    let is_same = |now: Arc<StreamRow>| (now.incarnation, now.earliest) == (row.incarnation, row.earliest);
-    is_gone
-        && live_row(&selected.view, &selected.stream)
-            .await
-            .is_ok_and(|now| !now.is_some_and(is_same))
+/// Gives up on the start of a stream at `until`, if that is set.
+async fn limited(
+    until: Option<Instant>,
+    resolving: impl Future<Output = Result<Resolved, ReadError>>,
+) -> Result<Resolved, ReadError> {
+    let Some(until) = until else { return resolving.await };
+    let result = rt::timeout_at(until, resolving).await;
+    result.unwrap_or_else(|rt::Elapsed| {
+        Err(ReadFailure::of("timed out reading the data that determines the start").into())
+    })
 }

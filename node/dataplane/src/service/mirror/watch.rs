@@ -49,6 +49,14 @@ impl Known {
         }
     }
 
+    /// The same for a reader that must not see a state with fewer applied entries.
+    pub(crate) fn not_before(self, applied_next: u64) -> Self {
+        Self {
+            minimum: self.minimum.max(applied_next),
+            ..self
+        }
+    }
+
     fn is_ahead_of(self, observed_row: &ObservedRow) -> bool {
         let positions = observed_row.position().zip(self.position);
         positions.is_some_and(|(mirrored, known)| mirrored.is_behind(known))
