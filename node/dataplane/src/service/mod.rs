@@ -273,7 +273,11 @@ impl Service {
     ) -> Result<Outcome, WriteError> {
         if matches!(
             command.op,
-            Op::Create(_) | Op::SequencedCreate(_) | Op::Delete(_) | Op::Append(Append { close: true, .. })
+            Op::Create(_)
+                | Op::SequencedCreate(_)
+                | Op::Delete(_)
+                | Op::Discard
+                | Op::Append(Append { close: true, .. })
         ) {
             self.writer
                 .assign_request_id(group_of(&command.stream, self.groups.count()), &mut command);

@@ -206,6 +206,7 @@ impl<'a> Evaluation<'a> {
             Op::EvictProducer(evict) => self.evict_producer(*evict),
             Op::Append(append) => self.append(append),
             Op::Delete(delete) => self.delete(delete),
+            Op::Discard => self.discard(),
             Op::Trim(trim) => self.trim(*trim),
             Op::RenewTtl(renew) => self.renew_ttl(*renew),
             Op::Expire => self.expire(),
@@ -324,7 +325,7 @@ impl<'a> Evaluation<'a> {
     }
 
     pub(super) fn append(self, append: &Append) -> Result<Transition, Refusal> {
-        if self.body_len == 0 && !append.close {
+        if self.body_len == 0 && !append.close && !append.is_claim(self.body_len) {
             return Err(Refusal::EmptyAppend);
         }
         let row = self.state.row.ok_or(Refusal::NotFound)?;
@@ -345,7 +346,7 @@ impl<'a> Evaluation<'a> {
                     let duplicate = self.duplicate(position, tuple).ok_or(Refusal::Closed { position })?;
                     Ok(self.used(row, duplicate))
                 }
-                None if self.body_len == 0 => Ok(self.used(row, Outcome::AlreadyClosed { position })),
+                None if self.body_len == 0 && append.close => Ok(self.used(row, Outcome::AlreadyClosed { position })),
                 _ => Err(Refusal::Closed { position }),
             };
         }

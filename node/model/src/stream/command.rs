@@ -139,7 +139,7 @@ impl ExternalBody {
 pub enum Op {
     /// `PUT`: create it, with the body as its first bytes.
     Create(Create),
-    /// `POST`: append the body, or close, or both. An empty body must close.
+    /// `POST`: append the body, or close, or both. An empty body must close, or be a [claim](Append::is_claim).
     Append(Append),
     /// `DELETE`.
     Delete(Delete),
@@ -179,6 +179,8 @@ pub enum Op {
     CloseIdle,
     /// Clip chunks of different streams. The command's stream is [`Tiered::placeholder_stream`].
     Clip(Vec<Clip>),
+    /// `DELETE` with `Stream-Discard`: delete it, if it is open and has no forks.
+    Discard,
 }
 
 /// `PATCH`. The sender computes the new policy and its marks from the stream's row. The command is refused if the stream
@@ -280,6 +282,15 @@ pub struct Append {
     pub if_match: Option<Condition>,
 }
 
+impl Append {
+    /// Whether it only records its `Stream-Seq`, which fences the writers with lower ones before there is any data.
+    /// Versions before [`LOG_FORMAT_ATTEMPTS`](super::LOG_FORMAT_ATTEMPTS) never proposed such an append.
+    #[must_use]
+    pub fn is_claim(&self, body_len: u64) -> bool {
+        body_len == 0 && !self.close && self.seq.is_some()
+    }
+}
+
 /// `DELETE`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delete {
@@ -343,6 +354,7 @@ impl Command {
             Op::Create(_)
             | Op::Append(_)
             | Op::Delete(_)
+            | Op::Discard
             | Op::Trim(_)
             | Op::RenewTtl(_)
             | Op::Expire
@@ -372,6 +384,7 @@ impl Command {
             Op::Create(_) | Op::Append(_) | Op::Delete(_) => true,
             Op::SequencedCreate(create) => !matches!(create.kind, CreateKind::Fork(_)),
             Op::Snapshot(op) => matches!(op, SnapshotOp::Begin { .. } | SnapshotOp::Trim { .. }),
+            Op::Discard => true,
             Op::Trim(_)
             | Op::RenewTtl(_)
             | Op::Expire

@@ -202,6 +202,21 @@ impl Evaluation<'_> {
         }))
     }
 
+    /// Deletes the partial output of a writer, so that another one can create the stream again.
+    pub(super) fn discard(self) -> Result<Transition, Refusal> {
+        let row = self.state.row.ok_or(Refusal::NotFound)?;
+        // An ending is final, also that of a stop which has overtaken this command.
+        if row.closed.is_some() {
+            let position = row.position();
+            return Err(Refusal::Closed { position });
+        }
+        // A tombstone would keep the name, and readers would wait for a stream that cannot be created.
+        if row.refs > 0 {
+            return Err(Refusal::HasForks);
+        }
+        self.delete(&Delete { if_match: None })
+    }
+
     /// Deletes the stream's row. If it is a fork, its source has to release a reference, which `outcome` tells.
     fn delete_row(self, row: &StreamRow, outcome: impl FnOnce(Option<Box<PendingRelease>>) -> Outcome) -> Transition {
         let release = row.pending_release(self.stream);

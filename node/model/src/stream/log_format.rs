@@ -43,6 +43,9 @@ const VERSION_ENDINGS: u8 = 10;
 /// Version byte of a meta that needs [`LOG_FORMAT_STORAGE`]: as [`VERSION_ENDINGS`], then the frame lengths.
 const VERSION_STORAGE: u8 = 11;
 
+/// Version byte of a meta that needs [`LOG_FORMAT_ATTEMPTS`]. The layout is that of [`VERSION_STORAGE`].
+const VERSION_ATTEMPTS: u8 = 12;
+
 /// The first format in which a command may have an [`ExternalBody`].
 pub const LOG_FORMAT_EXTERNAL_BODY: u8 = VERSION_EXTERNAL;
 
@@ -73,8 +76,11 @@ pub const LOG_FORMAT_ENDINGS: u8 = VERSION_ENDINGS;
 /// The first format with compression, imported streams, erasure and revoked access tokens.
 pub const LOG_FORMAT_STORAGE: u8 = VERSION_STORAGE;
 
+/// The first format with claims, discards, and subscriptions that skip what a fork inherits.
+pub const LOG_FORMAT_ATTEMPTS: u8 = VERSION_ATTEMPTS;
+
 /// The newest format that this program reads. It reads all older ones, too.
-pub const LOG_FORMAT: u8 = LOG_FORMAT_STORAGE;
+pub const LOG_FORMAT: u8 = LOG_FORMAT_ATTEMPTS;
 
 impl Command {
     /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.
@@ -85,6 +91,8 @@ impl Command {
             Some(_) => VERSION_EXTERNAL,
         };
         match &self.op {
+            Op::Discard => VERSION_ATTEMPTS,
+            Op::Append(append) if append.is_claim(self.body_len()) => VERSION_ATTEMPTS,
             _ if self.frame_lens().iter().any(Option::is_some) => VERSION_STORAGE,
             Op::Subscription(op) => op.log_format(),
             Op::Clip(_) => VERSION_STORAGE,
@@ -122,9 +130,9 @@ impl Command {
             (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS), external) => {
                 versioned::encode(version, &(external, self.options, self))
             }
-            (VERSION_STORAGE, external) => {
+            (version @ (VERSION_STORAGE | VERSION_ATTEMPTS), external) => {
                 let fields = (external, self.options, self, self.options.lifecycle, self.frame_lens());
-                versioned::encode(VERSION_STORAGE, &fields)
+                versioned::encode(version, &fields)
             }
             (version @ VERSION_ENDINGS, external) => {
                 versioned::encode(version, &(external, self.options, self, self.options.lifecycle))
@@ -160,8 +168,14 @@ impl Command {
                 (external, Self { options, ..command })
             }
             _ => {
+                // An unknown version is reported as differing from the newest.
+                let version = if found == VERSION_STORAGE {
+                    found
+                } else {
+                    VERSION_ATTEMPTS
+                };
                 let (mut external, options, mut command, lifecycle, frame_lens) =
-                    versioned::decode(what, VERSION_STORAGE, meta)?;
+                    versioned::decode(what, version, meta)?;
                 set_frame_lens(&mut command, &mut external, frame_lens)?;
                 let options = WriteOptions { lifecycle, ..options };
                 (external, Self { options, ..command })
@@ -224,7 +238,7 @@ mod tests {
     use super::LOG_FORMAT;
 
     /// Each version, and the newest log format that it writes. Only add rows.
-    const VERSIONS: [(&str, u8); 4] = [("0.1.0", 4), ("0.2.0", 6), ("0.3.0", 9), ("0.4.0", 11)];
+    const VERSIONS: [(&str, u8); 5] = [("0.1.0", 4), ("0.2.0", 6), ("0.3.0", 9), ("0.4.0", 11), ("0.5.0", 12)];
 
     /// A log format is irreversible, so operators must be able to tell from the version which one a binary writes.
     #[test]

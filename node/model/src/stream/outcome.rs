@@ -237,6 +237,8 @@ pub enum Refusal {
         /// Log index of the deletion.
         deleted_at: u64,
     },
+    /// [`Op::Discard`](super::Op::Discard): forks reference the stream (409).
+    HasForks,
 }
 
 /// A field with a bound.

@@ -199,6 +199,7 @@ impl Replay<'_> {
             command.op,
             Op::Delete(_) | Op::Trim(_) | Op::SetRetention(_) | Op::Snapshot(_)
         );
+        // A discard is not listed: it removes only the partial output of an attempt, which the next one replaces.
         let may_remove = is_request || matches!(command.op, Op::Expire);
         let earlier = self.unapplied.get(&command.stream);
         if earlier.is_some_and(|candidate| may_remove || candidate.is_some()) || self.unapplied.len() >= BATCH_STREAMS {

@@ -56,7 +56,7 @@ impl RetryPolicy {
     /// `applied` returns a lower bound of the number of entries that the group has applied.
     pub(super) fn new(command: &Command, applied: impl FnOnce() -> u64) -> Self {
         let deduplication = match (&command.op, command.options.lifecycle.request) {
-            (Op::Delete(_), _) => None,
+            (Op::Delete(_) | Op::Discard, _) => None,
             (Op::Append(_), Some(_)) => Some(Deduplication::Close),
             (_, Some(_)) => Some(Deduplication::Create),
             (Op::Append(append), None) if append.producer.is_some() && append.if_match.is_none() => {

@@ -297,6 +297,77 @@ fn the_commands_and_rows_of_log_format_10_keep_their_format() {
     assert!(found == include_str!("golden-control.txt").trim_end(), "now:\n{found}");
 }
 
+/// Golden, as above.
+#[test]
+fn the_commands_and_rows_of_log_format_12_keep_their_format() {
+    let mut cluster = Cluster::default();
+    let create = forks::create_skipping(Some("*"), &[]);
+    cluster.act(create.clone());
+    let backfill = ControlAction::Backfill {
+        incarnation: 1,
+        from: Backfill::default(),
+        observed: vec![Observation {
+            stream: name("a"),
+            incarnation: 2,
+            tail: Some(Offset(4)),
+            is_closed: false,
+            inherited: Some(Offset(3)),
+        }],
+        next: None,
+    };
+    let restore = RestoreStep::WatchTriggers {
+        subscription: cluster.row().reference(),
+        target: Target::Stream(name("a")),
+        triggers: forks::OWN_DATA,
+    };
+    let mut lines = Vec::new();
+    for command in [
+        SubscriptionOp::act(id(), create),
+        SubscriptionOp::act(id(), Action::Control(backfill)),
+        SubscriptionOp::Watch(cluster.steps()).into_command(),
+        SubscriptionOp::Restore(vec![restore]).into_command(),
+    ] {
+        let (meta, body) = command.encode();
+        lines.push(format!("command {}", hex(&meta)));
+        assert_eq!((meta[0], Command::decode(&meta, body)), (12, Ok(command)));
+    }
+    cluster.settle();
+    for group in [&cluster.home, &cluster.streams] {
+        lines.extend(group.stored.rows.values().map(|value| format!("row {}", hex(value))));
+        let rows: Vec<ImageRow> = group.rows().into_iter().map(ImageRow::Subscription).collect();
+        let block = encode_rows(&rows);
+        assert_eq!((block[0], decode_rows(&block)), (6, Ok(rows)));
+    }
+    let found = lines.join("\n");
+    assert!(found == include_str!("golden-forks.txt").trim_end(), "now:\n{found}");
+}
+
+#[test]
+fn fences_increase_across_wakes_recreations_and_restores() {
+    let fence = |(restores, incarnation, generation)| {
+        WakeClaims {
+            incarnation,
+            generation,
+            wake_id: WakeId([0; 12]),
+        }
+        .fence(restores)
+    };
+    let fences = [
+        (0, 9, 15),
+        (0, 9, 16),
+        (0, 9, u64::MAX),
+        (0, 16, 1),
+        (0x1_ffff_ffff, 9, 1),
+        (0x2_0000_0000, 1, 1),
+    ]
+    .map(fence);
+    assert!(fences[0].as_str() > "0~");
+    assert!(
+        fences.is_sorted_by(|one, next| one < next && one.len() == next.len()),
+        "{fences:?}"
+    );
+}
+
 #[test]
 fn a_batch_belongs_only_to_the_group_of_all_its_items() {
     const GROUPS: u32 = 2;
