@@ -122,6 +122,8 @@ impl Scratch {
         let units: Vec<String> = units.collect();
         let mut words = vec!["cargo", subcommand, "--package=sim", "--package=scenarios"];
         words.extend(["--package=features", "--features=scenarios/turmoil"]);
+        // Other builds omit openraft's validation of its own state, which is slow.
+        words.push("--config=profile.dev.package.validit.debug-assertions=true");
         words.extend(units.iter().map(String::as_str));
         words.extend(arguments);
         self.shell

@@ -130,7 +130,6 @@ fn directed(shell: &Shell) -> Result<()> {
 
 fn tidy(shell: &Shell) -> Result<()> {
     // With the profile of this program, whose dependencies are compiled already.
-    let shell = shell.without("RUSTC_WORKSPACE_WRAPPER");
     shell.run(&["cargo", "test", "--quiet", "--profile", "xtask", "--package", "ci"])
 }
 

@@ -1,7 +1,7 @@
 //! Time that each checker takes for a hundred thousand calls on a hundred streams.
 //!
 //! ```text
-//! cargo run --release --package jepsen --example hundred_thousand
+//! cargo run --release --package jepsen --features slow-tests --example hundred_thousand
 //! ```
 //!
 //! It exits with 1 if a property does not hold, or if all checks together take longer than ten seconds.

@@ -1,4 +1,4 @@
-//! The features of dependencies: the program needs none that only its tests enable, and both builds of the gate have the same.
+//! The features of dependencies: the program needs none that only its tests enable, and all test builds have the same.
 //!
 //! Cargo unifies features in a build, and the gate compiles the program together with its tests. So a missing feature would break only
 //! `cargo build`.
@@ -11,7 +11,9 @@ use std::{
 };
 
 /// Features that the program cannot depend on. Lints forbid the use of tokio's, and the task runner has its own build of proc-macro2.
-const TEST_ONLY: [(&str, &str); 4] = [
+/// Only ring uses version 0.2 of getrandom.
+const TEST_ONLY: [(&str, &str); 5] = [
+    ("getrandom", "std"),
     ("tokio", "io-std"),
     ("tokio", "process"),
     ("tokio", "test-util"),
@@ -20,7 +22,11 @@ const TEST_ONLY: [(&str, &str); 4] = [
 
 /// The crates of a build, by name and version, with their features.
 fn crates(arguments: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
-    let output = Command::new(env!("CARGO"))
+    crates_with(&mut Command::new(env!("CARGO")), arguments)
+}
+
+fn crates_with(cargo: &mut Command, arguments: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
+    let output = cargo
         .args(["tree", "--locked", "--prefix", "none", "--format", "{p}|{f}"])
         .args(arguments)
         .current_dir(ci::shell::root())
@@ -68,22 +74,38 @@ fn tests_enable_no_further_features_of_the_program() {
 }
 
 #[test]
-fn the_build_of_the_server_can_reuse_the_libraries_of_the_test_build() {
+fn other_builds_can_reuse_the_libraries_of_the_test_build() {
     // Without build dependencies and macros, whose features are separate.
-    let edges = ["--edges", "normal,dev,no-proc-macro"];
-    let tested = crates(&[&["--features", "sim,slow-tests"], &edges[..]].concat());
-    let whole = crates(&[&ci::steps::WHOLE[..], &edges].concat());
+    let edges = "--edges=normal,dev,no-proc-macro";
+    let tested = crates(&["--features=sim,slow-tests", edges]);
     assert!(tested.keys().any(|name| name.starts_with("openraft v")));
-    // The simulator's own features differ on purpose.
-    let shared = tested
-        .iter()
-        .filter(|(name, _)| !name.starts_with("sim v") && !name.starts_with("scenarios v"));
-    let missing: Vec<String> = shared
-        .flat_map(|(name, features)| {
-            let more = whole[name].difference(features);
-            more.map(move |feature| format!("{name}: {feature}"))
-        })
-        .collect();
+    let mut with_madsim = Command::new(env!("CARGO"));
+    with_madsim.env("RUSTC_WRAPPER", ci::shell::root().join("ci/madsim/enable"));
+    let engines = crates_with(&mut with_madsim, &["--features=sim,slow-tests,turmoil", edges]);
+    assert!(engines.keys().any(|name| name.starts_with("madsim v")));
+    let mut builds = vec![
+        (
+            "the server".to_owned(),
+            crates(&[&ci::steps::WHOLE[..], &[edges]].concat()),
+        ),
+        ("the engines".to_owned(), engines),
+    ];
+    // The lowest layer has none below it to reuse.
+    for layer in &ci::layers::LAYERS[1..] {
+        let package = layer.replace('/', "-");
+        builds.push((package.clone(), crates(&["--package", &package, edges])));
+    }
+    let mut missing = Vec::new();
+    for (build, crates) in builds {
+        for (name, features) in crates {
+            // The simulator's own features differ on purpose.
+            let is_simulator = name.starts_with("sim v") || name.starts_with("scenarios v");
+            if let Some(tested) = tested.get(&name).filter(|_| !is_simulator) {
+                let differing = features.symmetric_difference(tested);
+                missing.extend(differing.map(|feature| format!("{name}: {feature}, for {build}")));
+            }
+        }
+    }
     assert!(
         missing.is_empty(),
         "enable these in ci/features/Cargo.toml: {missing:#?}"

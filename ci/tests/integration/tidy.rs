@@ -60,7 +60,7 @@ fn dependency_rules() -> BTreeMap<&'static str, Vec<&'static str>> {
         let outside: &[&str] = match layer {
             "node/model" => &[],
             "node" => &["net", "net/testkit", "storage", "node/testkit"],
-            _ => &["net", "net/testkit", "storage"],
+            _ => &["ci/features", "net", "net/testkit", "storage"],
         };
         rules.insert(layer, [outside, &LAYERS[..height]].concat());
     }

@@ -1,7 +1,7 @@
 //! Compares the linearizability checker with two independent ones, which use another specification.
 //!
 //! ```text
-//! cargo run --package jepsen --example second_opinion -- HISTORY.jsonl …
+//! cargo run --package jepsen --features slow-tests --example second_opinion -- HISTORY.jsonl …
 //! ```
 //!
 //! The histories are those of `cargo sim run NAME --seed N --history FILE`. Each stream is checked as it is, and again with falsified
