@@ -150,6 +150,14 @@ async fn join_and_erase(client: &Client, server: &Running, data: &Path) {
     assert!(erased.status.success(), "{}", stderr_of(&erased));
 }
 
+/// Leaves a discard in the log. It names an incarnation, and so cannot be one of [`WRITES`].
+async fn discard(client: &Client, server: &Running) {
+    let created = send(client, server, &request("PUT /v1/stream/retried = partial")).await;
+    let token = &created.headers["stream-incarnation"];
+    let line = format!("DELETE /v1/stream/retried stream-discard:true stream-incarnation:{token}");
+    write(client, server, &line).await;
+}
+
 /// The requests that fill a new directory.
 const WRITES: &[&str] = &[
     "PUT /v1/stream/text content-type:text/plain = hello ",
@@ -207,7 +215,16 @@ const WRITES: &[&str] = &[
     "PUT /v1/stream/imported content-type:text/plain stream-start-offset:00000000000000001000 = from here",
     r#"POST /v1/stream/__ds/subscriptions/leased/seek content-type:application/json = {"stream":"jobs/early","offset":"-1"}"#,
     r#"POST /v1/stream/__ds/subscriptions/leased/claim content-type:application/json = {"worker":"v","claim_id":"c"}"#,
+    BRANCHES,
+    "PUT /v1/stream/branches/a stream-forked-from:/v1/stream/text = own",
+    "PUT /v1/stream/retried content-type:text/plain",
+    "POST /v1/stream/retried stream-claim:true stream-seq:2",
 ];
+
+const BRANCHES: &str = concat!(
+    "PUT /v1/stream/__ds/subscriptions/branches content-type:application/json = ",
+    r#"{"type":"pull-wake","pattern":"branches/*","wake_stream":"wakes","fork_start":"fork_offset"}"#,
+);
 
 const TRANSIENT_APPEND: &str = concat!(
     "POST /v1/stream/answer content-type:text/plain ",
@@ -265,6 +282,9 @@ const READS: &[&str] = &[
     POOL,
     ON_CLOSE,
     TRANSIENT_APPEND,
+    BRANCHES,
+    "GET /v1/stream/retried?offset=-1",
+    "POST /v1/stream/retried content-type:text/plain stream-seq:1 = fenced",
     "GET /v1/stream/answer?offset=-1",
     "GET /v1/stream/joined?envelope=true",
     "GET /v1/stream/joined?tail=3",
@@ -344,6 +364,7 @@ fn a_directory_of_this_version_is_kept() {
     let exchanges = rt::block_on(async {
         let (client, server) = (Client::new(ClientOptions::default()), start(&data));
         join_and_erase(&client, &server, &data).await;
+        discard(&client, &server).await;
         for line in WRITES {
             write(&client, &server, line).await;
         }

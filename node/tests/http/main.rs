@@ -10,6 +10,7 @@
 //! | `state_offsets`, `roots` | State Protocol events with offsets; further prefixes of stream URLs |
 //! | `identity` | readers of a stream that is recreated |
 //! | `write_options` | incarnations as preconditions, JSON mode, creation on append, idle timeouts, changes of retention |
+//! | `batch` | writes to many streams in one request |
 //! | `stalled_readers` | readers that stop reading |
 //! | `framing`, `content_encoding` | how request bodies are sent |
 //! | `connections` | slow, half-closed and disconnected clients |
@@ -37,6 +38,7 @@ mod access;
 mod admin;
 mod authorization;
 mod backup;
+mod batch;
 mod buckets;
 mod budgets;
 mod catch_up;

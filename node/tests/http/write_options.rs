@@ -1,6 +1,7 @@
 //! Options of writes: `Stream-Incarnation`, `Stream-Mode`, `Stream-Create`, idle timeouts and close reasons;
-//! and `PATCH` of the retention.
+//! claims and discards; and `PATCH` of the retention.
 
+mod attempts;
 mod creation;
 mod incarnation;
 mod json_mode;

@@ -12,7 +12,10 @@ use std::{
 use http::{Method, StatusCode, Uri};
 use net::rt::Mutex;
 
-use super::{body::Budget, routes::FOLLOW_PATH};
+use super::{
+    body::Budget,
+    routes::{BATCH_PATH, FOLLOW_PATH},
+};
 use crate::{
     admin::exposition::{self, Metric, Samples, metric_table},
     budget,
@@ -77,6 +80,10 @@ impl Counts {
 
     /// Counts an answer whose head was ready this long after the request's head; its body may still be on its way.
     pub(super) fn answered(&self, method: &Method, uri: &Uri, status: StatusCode, after: Duration) {
+        // Its items are counted instead. Its own head is sent before they finish, and would hide their errors and latency.
+        if status == StatusCode::OK && uri.path() == BATCH_PATH {
+            return;
+        }
         let last = METHODS.len() - 1;
         let method_at = METHODS.iter().position(|name| name == &method.as_str()).unwrap_or(last);
         let status_at = usize::from(status.as_u16()).saturating_sub(100).min(STATUSES - 1);

@@ -90,6 +90,8 @@ error_codes! {
     BadRetention = 400 "bad_retention",
     /// the body of `POST /v1/follow` is invalid
     BadFollow = 400 "bad_follow",
+    /// the body of `POST /v1/append`, or a field of an item, is invalid
+    BadBatch = 400 "bad_batch",
     /// a fork header is invalid, or requires another header that is missing
     BadFork = 400 "bad_fork",
     /// the sub-offset is beyond the end of its append: count from a later offset
@@ -136,6 +138,8 @@ error_codes! {
     StreamExists = 409 "stream_exists",
     /// the stream is closed; its final offset is in `Stream-Next-Offset`
     StreamClosed = 409 "stream_closed",
+    /// `Stream-Discard` does not delete a stream that forks reference
+    StreamHasForks = 409 "stream_has_forks",
     /// the content type differs from the stream's, which is in the field `expected`
     ContentTypeMismatch = 409 "content_type_mismatch",
     /// `Stream-Seq` is not greater than the field `last`

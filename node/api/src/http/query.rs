@@ -81,7 +81,7 @@ pub(super) fn max_bytes(text: &str) -> Result<u64, ApiError> {
 }
 
 /// Digits only. A number that does not fit becomes the largest one.
-fn number(text: &str) -> Option<u64> {
+pub(super) fn number(text: &str) -> Option<u64> {
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| text.parse().unwrap_or(u64::MAX))
 }

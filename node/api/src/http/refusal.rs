@@ -89,6 +89,8 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
         Refusal::IncarnationMismatch { current } => incarnation_mismatch(*current),
         Refusal::DeletedMeanwhile { .. } => ErrorCode::Backpressure
             .with_message("the stream was deleted during the request; nothing was stored, retry later"),
+        Refusal::HasForks => ErrorCode::StreamHasForks
+            .with_message("the stream has forks, so it could not be created again; delete them, or close the stream"),
         Refusal::StaleRetention => ErrorCode::Backpressure
             .with_message("concurrent requests keep changing this stream; its retention was not changed, retry later"),
     }
@@ -132,6 +134,14 @@ pub(super) fn lifecycle_unsupported(_: UpgradeUnfinished) -> ApiError {
     ErrorCode::UpgradeUnfinished.with_message(
         "Stream-Idle-Timeout, Stream-Keep-Alive, Stream-Close-Reason and Producer-Transient are not supported until \
          all nodes are upgraded and raft.log_format permits format 10; nothing was changed",
+    )
+}
+
+/// The same for the headers of log format 12.
+pub(super) fn attempts_unsupported(_: UpgradeUnfinished) -> ApiError {
+    ErrorCode::UpgradeUnfinished.with_message(
+        "Stream-Claim and Stream-Discard are not supported until all nodes are upgraded and raft.log_format permits \
+         format 12; nothing was changed",
     )
 }
 

@@ -3,6 +3,7 @@
 //! Invalid input is refused, never guessed at: a header given twice, a part of the producer headers, a number with a sign. Only
 //! unknown query parameters are ignored, as the protocol requires.
 
+mod batch;
 mod buckets;
 mod follow;
 pub(super) mod follow_body;
@@ -17,10 +18,11 @@ mod write;
 
 use http::{HeaderValue, Method, Uri, header, request::Parts};
 
+pub(super) use batch::{Batch, BatchOptions, Item};
 pub(super) use buckets::{BucketRequest, not_a_stream};
 pub(super) use follow::{FollowMode, FollowOptions, FollowRequest, too_many_positions, too_many_streams};
 pub(super) use forks::source_incarnation;
-pub(super) use lifecycle::{is_keep_alive, lifecycle};
+pub(super) use lifecycle::{is_claim, is_discard, is_keep_alive, lifecycle};
 pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};
 pub(super) use snapshots::SnapshotRequest;
 pub(super) use subscriptions::{OperatorRequest, SubscriptionRequest, WakeRequest};
@@ -69,6 +71,8 @@ pub(super) enum ApiRequest {
     Append(StreamName, Append),
     /// POST with `Stream-Create: true`.
     AppendOrCreate(StreamName, Append),
+    /// POST of writes to the streams in its body.
+    Batch(BatchOptions),
     /// PATCH.
     SetRetention(StreamName, RetentionRequest),
     /// DELETE.
@@ -111,6 +115,7 @@ impl ApiRequest {
             | Self::ListBuckets(_)
             | Self::Bucket(..)
             | Self::List(..)
+            | Self::Batch(_)
             | Self::Follow(_)
             | Self::FollowPositions(_)
             | Self::Subscription(..)
@@ -215,6 +220,8 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
         }
         Route::Follow if method == Method::POST => return follow::post(head).map(ApiRequest::FollowPositions),
         Route::Follow => return Err(not_allowed("GET, POST, OPTIONS")),
+        Route::Batch if method == Method::POST => return BatchOptions::parse(uri).map(ApiRequest::Batch),
+        Route::Batch => return Err(not_allowed("POST, OPTIONS")),
         Route::Bucket(bucket) => {
             let request = BucketRequest::parse(&bucket, method, uri, headers)?;
             return Ok(ApiRequest::Bucket(bucket.into_owned(), request));

@@ -38,6 +38,8 @@ pub(super) enum Route<'a> {
     Reserved(ReservedPath<'a>),
     /// `/v1/follow`
     Follow,
+    /// `/v1/append`
+    Batch,
     /// `/{bucket}`, percent-decoded: any name that a path may begin with.
     Bucket(Cow<'a, str>),
     /// `/{bucket}/streams`, the same.
@@ -123,6 +125,8 @@ impl<'a> SubResource<'a> {
 
 pub(super) const FOLLOW_PATH: &str = "/v1/follow";
 
+pub(super) const BATCH_PATH: &str = "/v1/append";
+
 /// The segment after a bucket that names the list of its streams.
 const STREAMS: &str = "streams";
 
@@ -144,6 +148,7 @@ pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
     }
     match path {
         FOLLOW_PATH => Ok(Route::Follow),
+        BATCH_PATH => Ok(Route::Batch),
         "/healthz" => Ok(Route::Admin(AdminEndpoint::Health)),
         "/readyz" | "/readyz/local" => Ok(Route::Admin(AdminEndpoint::ReadyLocal)),
         "/readyz/cluster" => Ok(Route::Admin(AdminEndpoint::ReadyCluster)),

@@ -1,10 +1,15 @@
 //! The request pipeline: checks, parses and authorizes a request, calls its handler, and adds the headers that all responses have.
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::{
+    net::IpAddr,
+    sync::{Arc, atomic::AtomicU64},
+};
 
 use bytes::Bytes;
-use http::{HeaderValue, Method, Response, header, request::Parts};
+use futures_util::future::BoxFuture;
+use http::{HeaderValue, Method, Request, Response, Uri, Version, header, request::Parts};
 use http_body::Body;
+use http_body_util::Full;
 use net::{clock::Clock, rng::RngSource, rt};
 
 use super::{
@@ -15,12 +20,12 @@ use super::{
     console,
     cors::AllowedOrigins,
     date::Date,
-    errors::ErrorCode,
+    errors::{ApiError, ErrorCode},
     framing, gzip,
-    handlers::{self, Context, Shared},
+    handlers::{self, Context, Pipeline, Shared},
     headers::vary,
     offsets,
-    request::{self, ApiRequest},
+    request::{self, ApiRequest, Item},
     response::{self, HttpResult},
     response_body::ResponseBody,
     restored_tags,
@@ -38,18 +43,20 @@ use crate::{
 /// What the response to a request depends on, whether the request succeeds or fails.
 #[derive(Default)]
 struct Caller {
+    is_item: bool,
     token_source: Option<TokenSource>,
     consumer: Option<Consumer>,
     vary: Option<HeaderValue>,
 }
 
 /// Answers the requests of one node.
+#[derive(Clone)]
 pub struct Http {
     cx: Arc<Shared>,
     clock: Arc<dyn Clock>,
     traces: Option<Arc<dyn Traces>>,
-    origins: AllowedOrigins,
-    date: Date,
+    origins: Arc<AllowedOrigins>,
+    date: Arc<Date>,
 }
 
 impl Http {
@@ -64,8 +71,8 @@ impl Http {
         traces: Option<Arc<dyn Traces>>,
     ) -> Self {
         Self {
-            origins: AllowedOrigins::new(&node.config.http.cors_origin),
-            date: Date::new(clock.clone()),
+            origins: AllowedOrigins::new(&node.config.http.cors_origin).into(),
+            date: Date::new(clock.clone()).into(),
             cx: Arc::new(Shared::new(node, operations, process, clock.clone(), rng)),
             clock,
             traces,
@@ -149,10 +156,7 @@ impl Http {
         let mut response = self
             .respond(origin, head, body, &mut caller)
             .await
-            .unwrap_or_else(|error| {
-                self.cx.counts.rejected(error.status, error.code);
-                response::error(error)
-            });
+            .unwrap_or_else(|error| self.failure(error));
         let method = &head.method;
         if method == Method::GET {
             response = gzip::compress(gzip::is_accepted(&head.headers), response);
@@ -184,11 +188,15 @@ impl Http {
         }
     }
 
+    /// Counts an error, and returns its response.
+    fn failure(&self, error: ApiError) -> Response<ResponseBody> {
+        self.cx.counts.rejected(error.status, error.code);
+        response::error(error)
+    }
+
     /// The response to a request that the listener does not admit.
     pub(crate) fn reject(&self, head: &Parts, reason: NotAdmitted) -> Response<ResponseBody> {
-        let error = reason.error();
-        self.cx.counts.rejected(error.status, error.code);
-        let mut response = response::error(error);
+        let mut response = self.failure(reason.error());
         if head.method == Method::HEAD {
             *response.body_mut() = ResponseBody::from(Bytes::new());
         }
@@ -244,6 +252,7 @@ impl Http {
             shared: self.cx.clone(),
             client: context.client.unwrap_or(origin.address),
             from_operator: origin.from_operator,
+            is_item: caller.is_item,
             deadline_ns: AtomicU64::new(self.cx.new_deadline_ns()),
             audit: Action::of(head, &request, self.cx.node.config.http.on_snapshot).map(|action| {
                 let account = context.grant.as_ref().map(|grant| &grant.account);
@@ -256,7 +265,8 @@ impl Http {
             body,
             received: &received,
         };
-        let mut result = handlers::handle(&cx, head, &mut context, request, counted).await;
+        let pipeline = || ItemPipeline::boxed(self, origin);
+        let mut result = handlers::handle(&cx, head, &mut context, request, counted, pipeline).await;
         if let Some(record) = cx.audit.take() {
             record.finish(result.as_ref().map_or_else(|error| error.status, Response::status));
         }
@@ -286,5 +296,63 @@ impl Http {
             restored_tags::resolve(&mut head.headers, restore);
         }
         is_member
+    }
+}
+
+/// The pipeline for the items of one `POST /v1/append`. It omits the headers that the enclosing response has.
+struct ItemPipeline {
+    http: Http,
+    address: ClientId,
+    ip: Option<IpAddr>,
+    started: rt::Instant,
+}
+
+impl ItemPipeline {
+    fn boxed(http: &Http, origin: Origin<'_>) -> Box<dyn Pipeline> {
+        Box::new(Self {
+            http: http.clone(),
+            address: origin.address,
+            ip: origin.ip,
+            started: rt::Instant::now(),
+        })
+    }
+
+    fn finish(&self, method: &Method, uri: &Uri, result: HttpResult) -> Response<ResponseBody> {
+        let cx = &self.http.cx;
+        let mut response = result.unwrap_or_else(|error| self.http.failure(error));
+        if let Some(restore) = cx.node.membership.last_restore() {
+            restored_tags::qualify(response.headers_mut(), restore);
+        }
+        cx.counts
+            .answered(method, uri, response.status(), self.started.elapsed());
+        response
+    }
+}
+
+impl Pipeline for ItemPipeline {
+    fn execute(&self, item: Item) -> BoxFuture<'_, Response<ResponseBody>> {
+        let (mut head, body) = Request::new(Full::new(item.body)).into_parts();
+        (head.method, head.uri, head.headers) = (item.method, item.uri, item.headers);
+        // This version needs no `Host`.
+        head.version = Version::HTTP_2;
+        Box::pin(async move {
+            let origin = Origin {
+                address: self.address,
+                ip: self.ip,
+                from_operator: false,
+                // The enclosing request has attributed the connection.
+                on_authenticated: &|_| {},
+            };
+            let mut caller = Caller {
+                is_item: true,
+                ..Caller::default()
+            };
+            let result = self.http.respond(origin, &mut head, body, &mut caller).await;
+            self.finish(&head.method, &head.uri, result)
+        })
+    }
+
+    fn fail(&self, error: ApiError) -> Response<ResponseBody> {
+        self.finish(&Method::POST, &Uri::default(), Err(error))
     }
 }

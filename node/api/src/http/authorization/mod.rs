@@ -149,6 +149,16 @@ pub(super) async fn authorize(
             ..RequestContext::default()
         });
     }
+    // Each item is authorized and charged as a request of its own. The client is needed for its share of the memory.
+    if matches!(request, ApiRequest::Batch(_)) {
+        let credentials = credentials?;
+        let token = credentials.as_ref().and_then(|sent| sent.token_for(Right::Append));
+        let grant = access.authenticate(token, clock.now_ms()).await;
+        return Ok(RequestContext {
+            client: ClientId::of_account(&grant.map_err(denial::unauthenticated)?.account),
+            ..RequestContext::default()
+        });
+    }
     // Read first, so that a lease misses no later change.
     let version = access.version();
     let snapshots_trim = node.config.http.on_snapshot == OnSnapshot::Trim;

@@ -146,6 +146,8 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             | AdminEndpoint::ReadyServing
             | AdminEndpoint::OpenApi => return None,
         },
+        // Each item is checked as a request of its own.
+        ApiRequest::Batch(_) => (Right::Append, Target::Any),
         // The report names streams.
         ApiRequest::Cluster(ClusterPath::Erasure) => (Right::Operate, Target::Any),
         ApiRequest::Cluster(_) if method == Method::POST => (Right::Operate, Target::Any),

@@ -41,6 +41,7 @@ where
     B: Body<Data = Bytes>,
 {
     let is_keep_alive = request::is_keep_alive(&head.headers)?;
+    let is_claim = request::is_claim(&head.headers)?;
     let post = Post {
         cx,
         head,
@@ -51,6 +52,9 @@ where
     let (body, mut held) = cx.collect(body, cx.bodies.limits(&head.headers)).await?;
     if is_keep_alive {
         return Box::pin(post.keep_alive(stream, &body)).await;
+    }
+    if is_claim {
+        return Box::pin(post.claim(stream, append, &body, &mut held)).await;
     }
     let append = request::typed(append, &head.headers, body.len())?;
     if append.content_type.as_deref().is_some_and(has_json_suffix) {
@@ -112,6 +116,16 @@ impl Post<'_> {
         let mut command = Command::new(stream, Op::KeepAlive, Bytes::new());
         command.options.incarnation = self.incarnation;
         response::appended(write(self.cx, self.head, &[], command).await?, false)
+    }
+
+    async fn claim(self, stream: StreamName, append: Append, body: &Bytes, held: &mut Reservation) -> HttpResult {
+        if !body.is_empty() {
+            let message = "Stream-Claim cannot be combined with a body; an append needs only Stream-Seq";
+            return Err(ErrorCode::BadHeader.with_message(message));
+        }
+        debug_assert!(append.is_claim(0));
+        conditions::require_attempts(self.cx).await?;
+        self.attempt(stream, append, false, Bytes::new(), held).await
     }
 
     /// Appends a body that the caller keeps. A `+json` type is framed for the stream's mode as the local replica has it, which saves a

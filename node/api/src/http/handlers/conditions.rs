@@ -13,8 +13,8 @@ use crate::{
     },
     service::log_format,
     stream::{
-        Append, IncarnationToken, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE, LifecycleOptions, Offset,
-        StreamName, StreamPosition, StreamRow, same_content_type,
+        Append, IncarnationToken, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE,
+        LifecycleOptions, Offset, StreamName, StreamPosition, StreamRow, same_content_type,
     },
 };
 
@@ -29,6 +29,12 @@ pub(super) async fn require_upgrade(cx: &Context) -> Result<(), ApiError> {
 pub(super) async fn require_lifecycle(cx: &Context) -> Result<(), ApiError> {
     let negotiated = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_ENDINGS)).await;
     negotiated.map_err(refusal::lifecycle_unsupported)
+}
+
+/// Fails unless the cluster has negotiated [`LOG_FORMAT_ATTEMPTS`].
+pub(super) async fn require_attempts(cx: &Context) -> Result<(), ApiError> {
+    let negotiated = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_ATTEMPTS)).await;
+    negotiated.map_err(refusal::attempts_unsupported)
 }
 
 /// The [`LifecycleOptions`] of a write, if the cluster supports them.

@@ -46,6 +46,8 @@ pub(in crate::http) struct Context {
     pub(in crate::http) shared: Arc<Shared>,
     pub(in crate::http) client: ClientId,
     pub(in crate::http) from_operator: bool,
+    /// Whether the request is an item of `POST /v1/append`.
+    pub(in crate::http) is_item: bool,
     pub(in crate::http) deadline_ns: AtomicU64,
     pub(in crate::http) audit: Option<Box<AuditRecord>>,
 }
@@ -102,6 +104,17 @@ impl Context {
 
     pub(super) fn body_budget(&self) -> Share<'_> {
         self.bodies.budget.of(self.client)
+    }
+
+    /// How a write reaches a leader on another node. Browsers and most clients drop `Authorization` on a cross-origin redirect, so a
+    /// request with that header is always forwarded. So is an item, since those of one request have different leaders.
+    pub(super) fn routing(&self, head: &Parts) -> WriteRouting {
+        match self.node.config.http.write_routing {
+            WriteRouting::Redirect if !self.is_item && !head.headers.contains_key(header::AUTHORIZATION) => {
+                WriteRouting::Redirect
+            }
+            _ => WriteRouting::Forward,
+        }
     }
 }
 
@@ -177,14 +190,5 @@ impl Shared {
         has_history: bool,
     ) -> Option<StreamIdentity> {
         (has_history && self.node.config.http.identity_in_cursors).then(|| StreamIdentity::new(stream, token))
-    }
-
-    /// How a write reaches a leader on another node. Browsers and most clients drop `Authorization` on a cross-origin redirect, so a
-    /// request with that header is always forwarded.
-    pub(super) fn routing(&self, head: &Parts) -> WriteRouting {
-        match self.node.config.http.write_routing {
-            WriteRouting::Redirect if !head.headers.contains_key(header::AUTHORIZATION) => WriteRouting::Redirect,
-            _ => WriteRouting::Forward,
-        }
     }
 }

@@ -32,7 +32,8 @@ fn cost(cx: &Context, head: &Parts, response: &Response<ResponseBody>) -> usize 
     bytes + gzip::encoder_bytes(&head.headers, response.headers())
 }
 
-fn charged(response: Response<ResponseBody>, claim: Claim) -> Response<ResponseBody> {
+/// A response that holds this claim until it is sent, and ends if the claim is revoked.
+pub(super) fn charged(response: Response<ResponseBody>, claim: Claim) -> Response<ResponseBody> {
     if claim.amount() == 0 {
         return response;
     }

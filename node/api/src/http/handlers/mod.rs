@@ -13,11 +13,12 @@
 //! | `buckets`, `listing`, `quotas` | buckets; lists of buckets and streams; quota checks of writes |
 //! | `conditions` | preconditions of writes |
 //! | `read`, `write` | GET and HEAD; PUT and DELETE of a stream |
-//! | `append`, `retention` | POST; PATCH |
+//! | `append`, `retention`, `batch` | POST; PATCH; many writes in one request |
 //! | `live`, `follow`, `forks`, `snapshots` | long-poll and server-sent events; many streams in one response; PUT of a fork; snapshots and trimming |
 
 mod admin;
 mod append;
+mod batch;
 mod buckets;
 mod cluster;
 mod conditions;
@@ -42,6 +43,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
 
+pub(super) use batch::Pipeline;
 pub(super) use buckets::or_no_bucket;
 pub(super) use context::{Context, Shared};
 pub(super) use read::wants_qualified;
@@ -60,6 +62,7 @@ pub(super) async fn handle(
     context: &mut RequestContext,
     request: ApiRequest,
     body: impl Body<Data = Bytes>,
+    pipeline: impl FnOnce() -> Box<dyn Pipeline>,
 ) -> HttpResult {
     let quotas = &context.quotas;
     match request {
@@ -93,6 +96,7 @@ pub(super) async fn handle(
         ApiRequest::AppendOrCreate(stream, append) => {
             Box::pin(append::append_or_create(cx, head, quotas, stream, append, body)).await
         }
+        ApiRequest::Batch(options) => Box::pin(batch::batch(cx, head, options, body, pipeline())).await,
         ApiRequest::SetRetention(stream, request) => {
             Box::pin(retention::set_retention(cx, head, stream, request)).await
         }

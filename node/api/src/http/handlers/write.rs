@@ -141,7 +141,14 @@ pub(super) async fn delete(
     stream: StreamName,
     delete: Delete,
 ) -> HttpResult {
-    let mut command = Command::new(stream, Op::Delete(delete), Bytes::new());
+    let op = if request::is_discard(&head.headers)? {
+        conditions::require_attempts(cx).await?;
+        cx.audit("discard");
+        Op::Discard
+    } else {
+        Op::Delete(delete)
+    };
+    let mut command = Command::new(stream, op, Bytes::new());
     command.options.incarnation = conditions::incarnation(cx, head).await?;
     match write(cx, head, quotas, command).await? {
         // Releasing the source at once also deletes it, if it was retained only for this fork.

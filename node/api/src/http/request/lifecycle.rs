@@ -1,4 +1,4 @@
-//! Parser of the headers for idle timeouts, keep-alives, close reasons and transient producers.
+//! Parser of the headers for idle timeouts, keep-alives, claims, discards, close reasons and transient producers.
 
 use std::num::NonZeroU32;
 
@@ -9,9 +9,9 @@ use crate::{
     http::{
         errors::{ApiError, ErrorCode},
         headers::{
-            PRODUCER_ID, PRODUCER_RETRY_AGE, PRODUCER_TRANSIENT, STREAM_CLOSE_REASON, STREAM_CLOSED, STREAM_CREATE,
-            STREAM_IDLE_TIMEOUT, STREAM_KEEP_ALIVE, STREAM_SEQ, STREAM_SNAPSHOT_LOST, STREAM_START_OFFSET, flag,
-            plain_integer, single,
+            PRODUCER_ID, PRODUCER_RETRY_AGE, PRODUCER_TRANSIENT, STREAM_CLAIM, STREAM_CLOSE_REASON, STREAM_CLOSED,
+            STREAM_CREATE, STREAM_DISCARD, STREAM_IDLE_TIMEOUT, STREAM_INCARNATION, STREAM_KEEP_ALIVE, STREAM_SEQ,
+            STREAM_SNAPSHOT_LOST, STREAM_START_OFFSET, flag, plain_integer, single,
         },
     },
     stream::{CloseReason, LifecycleOptions},
@@ -34,6 +34,8 @@ pub(in crate::http) fn lifecycle(headers: &HeaderMap, may_create: bool) -> Resul
         "Stream-Idle-Timeout is set when a stream is created; send it with PUT, or with Stream-Create: true"
     } else if may_create && is_keep_alive(headers)? {
         "Stream-Keep-Alive requires POST"
+    } else if may_create && is_claim(headers)? {
+        "Stream-Claim requires an existing stream; send it with POST, and without Stream-Create"
     } else if options.is_transient && !headers.contains_key(PRODUCER_ID) {
         "Producer-Transient requires Producer-Id, Producer-Epoch and Producer-Seq"
     } else if options.retry_age_s.is_some() && !options.is_transient {
@@ -58,6 +60,27 @@ pub(in crate::http) fn is_keep_alive(headers: &HeaderMap) -> Result<bool, ApiErr
         }
         None => Ok(true),
     }
+}
+
+/// Whether a request has `Stream-Claim: true`.
+pub(in crate::http) fn is_claim(headers: &HeaderMap) -> Result<bool, ApiError> {
+    let is_claim = flag(headers, &STREAM_CLAIM, "Stream-Claim")?;
+    if is_claim && (!headers.contains_key(STREAM_SEQ) || closed(headers)?) {
+        let message = "Stream-Claim requires Stream-Seq, and cannot be combined with Stream-Closed";
+        return Err(ErrorCode::BadHeader.with_message(message));
+    }
+    Ok(is_claim)
+}
+
+/// Whether a DELETE has `Stream-Discard: true`.
+pub(in crate::http) fn is_discard(headers: &HeaderMap) -> Result<bool, ApiError> {
+    let is_discard = flag(headers, &STREAM_DISCARD, "Stream-Discard")?;
+    // Without the incarnation, a delayed or repeated request would delete the output of the next attempt.
+    if is_discard && (!headers.contains_key(STREAM_INCARNATION) || headers.contains_key(header::IF_MATCH)) {
+        let message = "Stream-Discard requires Stream-Incarnation, and cannot be combined with If-Match";
+        return Err(ErrorCode::BadHeader.with_message(message));
+    }
+    Ok(is_discard)
 }
 
 fn seconds(value: &HeaderValue) -> Option<u32> {
