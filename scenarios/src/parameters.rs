@@ -63,6 +63,9 @@ pub struct Parameters {
     /// Whether requests are sent in equivalent forms.
     #[serde(default, skip_serializing_if = "is_default")]
     pub varies_requests: bool,
+    /// Whether the writes of all clients share requests to `/v1/append`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub batches_writes: bool,
     /// Whether the costs of requests are measured.
     #[serde(default, skip_serializing_if = "is_default")]
     pub measures_costs: bool,
@@ -180,6 +183,7 @@ impl Parameters {
             subscribers: scenario.has_subscribers,
             aims: scenario.aims,
             varies_requests: scenario.varies_requests,
+            batches_writes: scenario.batches_writes,
             measures_costs: scenario.measures_costs,
             simulation: Some(SimulationSettings::of(net, engine)).filter(|settings| !is_default(settings)),
             settings,
@@ -208,6 +212,7 @@ impl Parameters {
             has_subscribers: self.subscribers,
             aims: self.aims,
             varies_requests: self.varies_requests,
+            batches_writes: self.batches_writes,
             measures_costs: self.measures_costs,
             shape: Shape {
                 config,
@@ -324,6 +329,7 @@ impl fmt::Display for Parameters {
             (self.subscribers, "subscribers"),
             (self.aims, "aiming at races"),
             (self.varies_requests, "varying the form of requests"),
+            (self.batches_writes, "batching writes"),
             (self.measures_costs, "measuring costs first"),
         ];
         let options = options

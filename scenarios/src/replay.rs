@@ -51,6 +51,7 @@ impl Replay {
             subscribers: false,
             aims: false,
             varies_requests: false,
+            batches_writes: false,
             measures_costs: false,
             simulation: None,
             settings: [].into(),
@@ -203,6 +204,13 @@ impl Replay {
         self
     }
 
+    /// Writes share requests.
+    #[must_use]
+    pub fn batching_writes(mut self) -> Self {
+        self.parameters.batches_writes = true;
+        self
+    }
+
     /// The costs of requests are measured.
     #[must_use]
     pub fn measuring_costs(mut self) -> Self {
@@ -298,6 +306,7 @@ pub fn source(failure: &Failure) -> Option<String> {
         (parameters.subscribers, "with_subscribers"),
         (parameters.aims, "aiming"),
         (parameters.varies_requests, "varying_requests"),
+        (parameters.batches_writes, "batching_writes"),
         (parameters.measures_costs, "measuring_costs"),
     ];
     for (_, method) in options.iter().filter(|(is_on, _)| *is_on) {

@@ -75,6 +75,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         checks_attempts: scenario.checks_attempts,
         cues,
         varies_requests: scenario.varies_requests,
+        batches_writes: scenario.batches_writes,
         measures_costs: scenario.measures_costs,
         record: record.clone(),
     };

@@ -57,6 +57,8 @@ pub struct Scenario {
     pub aims: bool,
     /// Whether requests are sent in equivalent forms: compressed, chunked, over HTTP/2, and with headers that change nothing.
     pub varies_requests: bool,
+    /// Whether the writes of all clients share requests to `/v1/append`.
+    pub batches_writes: bool,
     /// Whether the cost of each kind of request is measured before the clients start.
     pub measures_costs: bool,
     /// Settings of the simulated network.
@@ -118,6 +120,7 @@ impl Scenario {
             checks_attempts: false,
             aims: false,
             varies_requests: false,
+            batches_writes: false,
             measures_costs: false,
             net: NetOptions::default(),
             engine: engine::Options::default(),

@@ -3,11 +3,13 @@
 //! | file | contents |
 //! |---|---|
 //! | `variants`, `own_connection` | equivalent forms of a request |
+//! | `batches` | writes as items of `POST /v1/append` |
 //! | `aim` | cues for clients that aim at races |
 //! | `format`, `framing`, `without_right` | checks of every response, and of authorization |
 //! | `digest` | responses in the trace hash |
 
 mod aim;
+mod batches;
 mod digest;
 mod format;
 mod framing;
@@ -34,6 +36,7 @@ use net::serve::{self, CallError, CallErrorKind, Client};
 use sim::cluster::{Cluster, access::USER};
 use sim::environment::EngineHandle;
 
+pub(crate) use self::batches::{Batches, LINGER_MAX};
 use self::format::RESPONSE_FORMAT;
 use self::variants::{Framing, Variant};
 use crate::finding::{Excuse, Finding};
@@ -61,6 +64,7 @@ pub struct SimTransport {
     /// Whether requests get random options.
     varies: bool,
     cues: Option<Cues>,
+    batches: Option<Batches>,
     /// Whether server errors are reported, because no history has them.
     reports_errors: bool,
     findings: Findings,
@@ -105,6 +109,7 @@ impl SimTransport {
             rng: Mutex::new(cluster.random_stream("transport")),
             varies: false,
             cues: None,
+            batches: None,
             reports_errors: false,
             findings: Findings::default(),
         }
@@ -119,6 +124,11 @@ impl SimTransport {
             cues,
             ..self
         }
+    }
+
+    /// The same, whose writes join these batches.
+    pub(crate) fn batching(self, batches: Option<Batches>) -> Self {
+        Self { batches, ..self }
     }
 
     /// The same for a client whose requests are in no history: a server error that no fault explains is a violation.
@@ -314,6 +324,8 @@ impl Transport for SimTransport {
             let began_ns = self.now_ns();
             let until_ns = began_ns + u64::try_from(deadline.as_nanos()).unwrap_or(u64::MAX);
             let adds_token = self.adds_token(&request);
+            let batches = self.batches.as_ref().filter(|_| pause.is_zero());
+            let mut item = batches.and_then(|batches| batches.item(node, &request));
             let mut request = self.addressed(node, request)?;
             if adds_token {
                 self.try_without_right(&request, self.calls.load(Ordering::Relaxed))
@@ -322,7 +334,13 @@ impl Transport for SimTransport {
             let write = self.begin_write(&request);
             for hop in 0..REDIRECTS_MAX {
                 let left = Duration::from_nanos(until_ns.saturating_sub(self.now_ns()));
-                let response = self.exchange(request.clone(), pause, left).await;
+                let response = if let Some((batches, item)) = batches.zip(item.take())
+                    && let Some(outcome) = batches.call(node, item, left).await
+                {
+                    outcome
+                } else {
+                    self.exchange(request.clone(), pause, left).await
+                };
                 let response = response.map_err(|error| TransportError {
                     // The node that redirected it may have made the stream's bucket.
                     sent: error.sent || hop > 0,

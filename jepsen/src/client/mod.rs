@@ -14,6 +14,7 @@ use crate::history::{Answer, Append, BucketOp, Create, Ending, Fork, Live, Op, P
 use crate::record::{Content, Format, LEN_MIN, Parser, Tag};
 use crate::transport::{Transport, TransportError};
 
+pub mod batch;
 mod events;
 mod live;
 pub(crate) mod long_names;

@@ -13,6 +13,9 @@ const HTTP_BYTES: u64 = 700;
 const MESSAGE_BYTES: u64 = 60;
 const RECORD_BYTES: u64 = 280;
 
+/// The JSON around the body of an item, and its line in the response. In bytes.
+const ITEM_BYTES: u64 = 200;
+
 /// The steps of the engine for a request, for a message, and for an entry on one replica.
 const REQUEST_STEPS: u64 = 12;
 const MESSAGE_STEPS: u64 = 4;
@@ -43,6 +46,8 @@ pub(super) struct Kind {
     pub(super) headers: &'static [(&'static str, &'static str)],
     /// The bytes of its body.
     pub(super) body: usize,
+    /// If it is a batch: the streams among which its body is divided.
+    pub(super) items: &'static [&'static str],
     /// The bytes of stream data in its response.
     pub(super) data: usize,
     /// A request that precedes each attempt.
@@ -65,6 +70,7 @@ const NOTHING: Kind = Kind {
     line: "",
     headers: &[],
     body: 0,
+    items: &[],
     data: 0,
     after: None,
     entries: 0,
@@ -201,6 +207,14 @@ pub(super) const KINDS: &[Kind] = &[
         line: "GET /readyz/serving",
         ..NOTHING
     },
+    Kind {
+        line: "POST /v1/append",
+        items: &["cost-write", "cost-other"],
+        body: 2 * SMALL,
+        entries: 2,
+        stream: None,
+        ..APPEND
+    },
 ];
 
 /// How a request reaches its groups.
@@ -241,7 +255,9 @@ impl Kind {
         } else {
             self.entries
         };
-        let messages = 2 * (1 + calls + followers * (quorum_rounds + commits));
+        // Each line of a batch is sent when its result is known.
+        let items = self.items.len() as u64;
+        let messages = 2 * (1 + calls + followers * (quorum_rounds + commits)) + items;
         let round_trips = 1 + calls + followers.min(1) * quorum_rounds;
         let syncs = route.replicas * self.entries;
         let (body, data) = (self.body as u64, self.data as u64);
@@ -255,7 +271,7 @@ impl Kind {
             latency_ns: round_trips * 2 * HOP_NS + self.entries * SYNC_NS,
             work: Work {
                 messages,
-                network_bytes: copies + HTTP_BYTES + messages * MESSAGE_BYTES,
+                network_bytes: copies + HTTP_BYTES + items * ITEM_BYTES + messages * MESSAGE_BYTES,
                 syncs,
                 written_bytes: route.replicas * body + syncs * RECORD_BYTES,
                 read_bytes: if route.has_tail_cache { 0 } else { 3 * data },

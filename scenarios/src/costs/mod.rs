@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use http::Request;
+use http::{Request, Response};
+use jepsen::client::batch;
 use jepsen::transport::Transport;
 use net::serve::Client;
 use node::ids::GroupId;
 use node::stream::{StreamName, group_of};
 use rand::RngExt;
+use serde_json::{Value, json};
 use sim::cluster::Cluster;
 
 use self::budgets::{Cost, KINDS, Kind, PARTS, RECORDS, Route, SMALL, idle_budget};
@@ -36,6 +38,8 @@ const PAUSE: Duration = Duration::from_millis(61);
 const IDLE_HEARTBEATS: u32 = 4;
 
 const TIMEOUT: Duration = Duration::from_secs(4);
+
+const BYTES: &str = "application/octet-stream";
 
 struct Meter<'a> {
     cluster: &'a Cluster,
@@ -68,6 +72,23 @@ pub(crate) async fn measure(cluster: &Cluster, clock: &SimTransport) -> Result<(
     Ok(())
 }
 
+/// The content type and the body of a request.
+fn body_of(kind: &Kind) -> (&'static str, String) {
+    if kind.items.is_empty() {
+        return (BYTES, ".".repeat(kind.body));
+    }
+    let item = |stream| json!({ "stream": stream, "body": ".".repeat(kind.body / kind.items.len()) });
+    let items: Value = kind.items.iter().map(item).collect();
+    let batch = json!({ "headers": { "content-type": BYTES }, "items": items });
+    ("application/json", batch.to_string())
+}
+
+/// A batch has status 200 even if its items fail, which would be cheap.
+fn has_succeeded(response: &Response<Bytes>) -> bool {
+    let mut items = response.body().split(|byte| *byte == b'\n').filter_map(batch::result);
+    response.status().is_success() && items.all(|(_, item)| item.status().is_success())
+}
+
 /// The parts of a budget that no attempt has met.
 struct Excess(Vec<(usize, u64)>);
 
@@ -91,21 +112,29 @@ impl Excess {
 
 impl Meter<'_> {
     async fn send(&self, id: u32, line: &str, headers: &[(&str, &str)], body: usize) -> Result<(), Failure> {
+        self.send_body(id, line, headers, (BYTES, ".".repeat(body))).await
+    }
+
+    async fn send_body(
+        &self,
+        id: u32,
+        line: &str,
+        headers: &[(&str, &str)],
+        (content_type, body): (&str, String),
+    ) -> Result<(), Failure> {
         let numbered = |text: &str| text.replace('#', &format!("{:05}", self.count));
         let (method, target) = line.split_once(' ').expect("a method and a target");
         let uri = format!("http://{}{}", self.cluster.authority(id as usize - 1), numbered(target));
         let mut request = Request::builder().method(method).uri(uri);
-        if body > 0 {
-            request = request.header("Content-Type", "application/octet-stream");
+        if !body.is_empty() {
+            request = request.header("Content-Type", content_type);
         }
         for (name, value) in headers {
             request = request.header(*name, numbered(value));
         }
-        let request = request
-            .body(Bytes::from(vec![b'.'; body]).into())
-            .expect("a valid request");
+        let request = request.body(Bytes::from(body).into()).expect("a valid request");
         match self.client.call(request, TIMEOUT).await {
-            Ok(response) if response.status().is_success() => Ok(()),
+            Ok(response) if has_succeeded(&response) => Ok(()),
             failure => Err((
                 "availability-without-faults",
                 format!("`{line}` on n{id} ended with {failure:?}"),
@@ -115,6 +144,7 @@ impl Meter<'_> {
 
     async fn prepare(&self, id: u32) -> Result<(), Failure> {
         self.send(id, "PUT /v1/stream/cost-write", &[], 0).await?;
+        self.send(id, "PUT /v1/stream/cost-other", &[], 0).await?;
         self.send(id, "PUT /v1/stream/cost-lease", &[("Stream-TTL", "3600")], 0)
             .await?;
         self.send(id, "PUT /v1/stream/cost-read", &[], 0).await?;
@@ -157,7 +187,9 @@ impl Meter<'_> {
             self.send(id, kind.after.unwrap_or("GET /healthz"), &[], 0).await?;
             self.cluster.sleep(PAUSE).await;
             let route = self.route(kind, id);
-            let cost = self.cost_of(self.send(id, kind.line, kind.headers, kind.body)).await?;
+            let cost = self
+                .cost_of(self.send_body(id, kind.line, kind.headers, body_of(kind)))
+                .await?;
             match excess.after(cost, kind.budget(route)) {
                 Some(what) => exceeded = format!("{what}; {route:?}"),
                 None => return Ok(()),

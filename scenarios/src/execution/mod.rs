@@ -21,7 +21,7 @@ use crate::one_history::{self, OneHistory};
 use crate::revocations::{self, Revocations};
 use crate::scenario::Loss;
 use crate::tenants::{self, Tenants};
-use crate::transport::SimTransport;
+use crate::transport::{Batches, SimTransport};
 use crate::{audit, costs, erasure, subscribers};
 
 mod backup_history;
@@ -65,6 +65,8 @@ pub(crate) struct Record {
     pub(crate) subscribers: subscribers::Report,
     /// The transport of each client.
     pub(crate) transports: Vec<Arc<SimTransport>>,
+    /// What the transports share if they batch their writes.
+    batches: Option<Batches>,
     /// Clients that stop after a number of calls have a stop signal of their own.
     pub(crate) states: Vec<RunState>,
     /// The first failure that no call shows.
@@ -115,6 +117,7 @@ pub(crate) struct Execution {
     /// `None`: clients do not aim at races.
     pub(crate) cues: Option<Cues>,
     pub(crate) varies_requests: bool,
+    pub(crate) batches_writes: bool,
     pub(crate) measures_costs: bool,
     pub(crate) record: SharedRecord,
 }
@@ -131,6 +134,10 @@ impl Execution {
         self.cluster.start();
         let watched = self.cluster.clone();
         let watch = rt::spawn("watch", async move { watched.watch().await });
+        if self.batches_writes {
+            let batches = Batches::new(self.register(self.varied_transport()));
+            lock(&self.record).batches = Some(batches);
+        }
         let mut manager = self.client(0);
         if !self.start(&mut manager).await {
             return;
@@ -280,9 +287,10 @@ impl Execution {
 
     /// A transport with the variations of the scenario.
     fn varied_transport(&self) -> SimTransport {
-        let number = lock(&self.record).transports.len();
+        let record = lock(&self.record);
         self.plain_transport()
-            .varied(number, self.varies_requests, self.cues.clone())
+            .varied(record.transports.len(), self.varies_requests, self.cues.clone())
+            .batching(record.batches.clone())
     }
 
     /// The transport of a client that checks its own responses.

@@ -160,6 +160,7 @@ mod tests {
         }
         some("extended readers", &|parameters| parameters.extended_readers);
         some("subscribers", &|parameters| parameters.subscribers);
+        some("batches", &|parameters| parameters.batches_writes);
         some("tiering", &|parameters| parameters.tiering);
         some("simulation settings", &|parameters| parameters.simulation.is_some());
     }

@@ -6,6 +6,7 @@
 
 use jepsen::workload::{appenders, heads, model_clients, producers, readers};
 use net::rng::{RngSource, RngStream};
+use node::stream::LOG_FORMAT;
 use rand::RngExt;
 use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
@@ -13,7 +14,7 @@ use sim::fault::{Fault, Target};
 use crate::nemesis::{RollingRestart, Schedule, millis};
 use crate::scenario::Scenario;
 
-/// Makes a cluster begin as an earlier version: the first one, or one of the last seven. Returns its log format.
+/// Makes a cluster begin as an earlier version: the first one, or one with log format 4 or later. Returns its log format.
 pub(super) fn begin_old(shape: &mut Shape, rng: &mut RngStream) -> u64 {
     shape.begins_old = true;
     if rng.random_bool(0.6) {
@@ -21,6 +22,10 @@ pub(super) fn begin_old(shape: &mut Shape, rng: &mut RngStream) -> u64 {
         shape.config.raft.log_format = if rng.random_bool(0.25) { format + 3 } else { format };
     } else if rng.random_bool(0.4) {
         shape.config.raft.log_format = 10;
+    }
+    // Most real upgrades begin at the previous format. Drawn last, so that the other seeds keep their version.
+    if shape.earlier_log_format() > 1 && rng.random_bool(0.25) {
+        shape.config.raft.log_format = u64::from(LOG_FORMAT) - 1;
     }
     shape.earlier_log_format()
 }

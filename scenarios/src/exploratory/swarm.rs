@@ -21,7 +21,7 @@ use rand::RngExt;
 use sim::cluster::{Shape, access};
 
 use self::boundaries::boundaries;
-use self::clients::{clients, extended_readers, pipelined_producers, special_clients, subscribers};
+use self::clients::{batches, clients, extended_readers, pipelined_producers, special_clients, subscribers};
 use self::guards::guards;
 use self::holds::holds;
 use self::nemeses::{clocks, corrupt_records, disks, links, members, nemeses, procedures, upgrade, years};
@@ -127,6 +127,7 @@ fn sample(name: &'static str, source: &RngSource, is_spread: bool) -> Scenario {
     if source.stream("swarm: request deadline").random_bool(0.85) {
         scenario.shape.config.http.request_deadline = Duration::from_secs(3);
     }
+    batches(&mut scenario, source);
     let mut scenario = varied(scenario, source);
     scenario.measures_costs = budgets_apply_to(&scenario);
     if scenario.measures_costs {

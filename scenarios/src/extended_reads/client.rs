@@ -33,6 +33,7 @@ impl SharedObservations {
 }
 
 /// A request.
+#[derive(Clone)]
 pub(super) struct Call {
     /// What an invalid response violates.
     property: &'static str,
@@ -109,6 +110,14 @@ impl Reply {
         self.violation(format!("unexpected {}", self.describe())).into()
     }
 
+    /// Interrupts the check unless the request has succeeded. For requests whose failure other properties judge.
+    pub(super) fn successful(self) -> CheckResult<Self> {
+        match self.status.is_success() {
+            true => Ok(self),
+            false => Err(interrupted(&self.source, self.describe())),
+        }
+    }
+
     /// The `code` of an error response.
     pub(super) fn code(&self) -> String {
         let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
@@ -170,6 +179,17 @@ impl Client {
             observations,
             rng,
         }
+    }
+
+    /// Another client, for a concurrent part of a check. Its name selects its random numbers.
+    pub(super) fn companion(&self, name: &str) -> Self {
+        let rng = self.cluster.random_stream(name);
+        Self::new(
+            self.cluster.clone(),
+            self.transport.clone(),
+            self.observations.clone(),
+            rng,
+        )
     }
 
     pub(super) fn observations(&self) -> MutexGuard<'_, Observations> {

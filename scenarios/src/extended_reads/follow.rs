@@ -13,6 +13,7 @@ use super::client::{Call, Client, DEADLINE, EventStream};
 use super::records::{FORKS, LEN_MIN, PERMANENT, RECREATED, ROOMS};
 use super::subscription::{Selection, Start, Subscription};
 use super::violation::{CheckError, CheckResult, FOLLOW};
+use crate::liveness::may_delay_reads;
 
 /// How many of the streams that it has created exist at a time.
 const ROOMS_MAX: usize = 2;
@@ -118,6 +119,7 @@ impl Client {
     }
 
     async fn connect_and_create(&mut self, subscription: &mut Subscription, room: &str) -> CheckResult<EventStream> {
+        (subscription.is_compact, subscription.has_inline_errors) = self.cluster.random_stream(room).random();
         let call = match (subscription.connect(), &subscription.last_id) {
             ((target, Some(body)), _) => Call::new(FOLLOW, "POST", target).body("application/json", body.to_string()),
             ((target, None), Some(id)) if self.rng.random_bool(0.3) => {
@@ -175,6 +177,13 @@ impl Client {
             cluster.exempt_if(
                 cluster.shape().is_spread() && !cluster.is_healed(),
                 Exemption::MirrorDelay,
+            ) || cluster.exempt_if(
+                !cluster.is_healed()
+                    && cluster
+                        .injected_faults()
+                        .iter()
+                        .any(|(_, fault)| may_delay_reads(fault)),
+                Exemption::FollowedReadDelay,
             )
         };
         subscription.receive(&mut self.observations(), &response, block.id, &items, may_lag)?;

@@ -15,12 +15,20 @@
 //! | `stream-ending` | a stream with an idle timeout always ends, with the right reason, and is never abandoned early |
 //! | `create-close-at-most-once` | a repeat by the server neither revives a deleted stream nor closes a recreated one |
 //! | `import-fidelity` | a stream that is created at an offset behaves as a trimmed one, and a copy's appends are stored once |
+//! | `one-answer-per-response` | a rank has one owner, a fenced attempt neither begins nor closes, a closed or forked stream is never discarded, and an answer is that of one attempt |
+//! | `fork-start` | with `fork_start`, wakes list all of a fork's own data, and none that it inherits |
+//! | `fence-monotonicity` | the fences of a subscription increase, also across its recreation and a restore |
+//! | `batch-order` | the items of one stream in `POST /v1/append` run in order, and each has one result whatever `wait_ms` is |
 
+mod attempt_model;
+mod attempts;
+mod batch_order;
 mod client;
 mod creators;
 mod ending_model;
 mod endings;
 mod follow;
+mod fork_start;
 mod imports;
 mod observations;
 mod pages;
@@ -44,7 +52,8 @@ use self::client::{Client, SharedObservations};
 pub(crate) use self::observations::Counts;
 use self::records::{PERMANENT, is_json};
 use self::violation::{
-    CREATION, CheckError, CheckResult, ENDING, FOLLOW, IMPORT, PAGES, RESUMPTION, SINCE, STATE_OFFSETS, TIMES,
+    BATCH_ORDER, CREATION, CheckError, CheckResult, ENDING, FOLLOW, FORK_START, IMPORT, ONE_ANSWER, PAGES, RESUMPTION,
+    SINCE, STATE_OFFSETS, TIMES,
 };
 use crate::ledger::Failure;
 use crate::transport::SimTransport;
@@ -62,6 +71,9 @@ enum Role {
     StateEvents,
     Responder(Option<endings::Responder>),
     Importer(Vec<imports::Import>),
+    Attempts,
+    Brancher(fork_start::Brancher),
+    Batcher,
     /// With its rival.
     Repeater(Box<Client>),
 }
@@ -78,6 +90,9 @@ enum FinalCheck {
     StateOffsets,
     Endings,
     Import,
+    Attempts,
+    ForkStart,
+    BatchOrder,
 }
 
 /// See the [module](self).
@@ -113,6 +128,9 @@ impl ExtendedReaders {
             (Role::Responder(None), 50..500),
             (Role::Repeater(Box::new(self.client("rival"))), 20..400),
             (Role::Importer(Vec::new()), 100..900),
+            (Role::Attempts, 500..3000),
+            (Role::Brancher(fork_start::Brancher::default()), 500..3000),
+            (Role::Batcher, 1000..5000),
         ];
         let clients = roles.into_iter().enumerate();
         let turns = clients.map(|(number, (role, pause_ms))| self.take_turns(number, role, pause_ms, &state));
@@ -158,6 +176,9 @@ impl ExtendedReaders {
                 Role::StateEvents => client.check_state_events().boxed(),
                 Role::Responder(responder) => client.respond(responder).boxed(),
                 Role::Importer(imports) => client.import_any(imports).boxed(),
+                Role::Attempts => client.race_attempts().boxed(),
+                Role::Brancher(brancher) => client.branch(brancher).boxed(),
+                Role::Batcher => client.check_batch_order(true).boxed(),
                 Role::Repeater(rival) => client.race_with_repeats(rival).boxed(),
             };
             match turn.await {
@@ -183,6 +204,9 @@ impl ExtendedReaders {
             FinalCheck::StateOffsets,
             FinalCheck::Endings,
             FinalCheck::Import,
+            FinalCheck::Attempts,
+            FinalCheck::ForkStart,
+            FinalCheck::BatchOrder,
         ];
         let checks = checks.into_iter().chain(running.map(FinalCheck::Times));
         try_join_all(checks.map(|check| self.conclude(check))).await.map(drop)
@@ -199,6 +223,9 @@ impl ExtendedReaders {
             FinalCheck::StateOffsets => STATE_OFFSETS,
             FinalCheck::Endings => ENDING,
             FinalCheck::Import => IMPORT,
+            FinalCheck::Attempts => ONE_ANSWER,
+            FinalCheck::ForkStart => FORK_START,
+            FinalCheck::BatchOrder => BATCH_ORDER,
         };
         let mut client = self.client(property);
         let mut attempt = 1;
@@ -241,5 +268,8 @@ async fn final_check(client: &mut Client, check: FinalCheck) -> CheckResult {
         FinalCheck::StateOffsets => client.check_state_events().await,
         FinalCheck::Endings => client.check_all_end().await,
         FinalCheck::Import => client.import_conclusively().await,
+        FinalCheck::Attempts => client.race_attempts().await,
+        FinalCheck::ForkStart => client.branch_conclusively().await,
+        FinalCheck::BatchOrder => client.check_batch_order(false).await,
     }
 }

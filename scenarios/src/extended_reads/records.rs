@@ -1,6 +1,6 @@
 //! The streams of these clients, and the form of their records. The name of a stream tells its format, and whether it is ever trimmed.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(super) const JSON: &str = "reads/json";
 pub(super) const TRIMMED: &str = "reads/trimmed-json";
@@ -154,9 +154,30 @@ impl Position {
     }
 }
 
+/// The envelopes that a compact item of `/v1/follow` stands for; `None` if it is malformed.
+pub(super) fn envelopes(item: &Value, mut next: u64) -> Option<Value> {
+    let (values, sizes, times) = (
+        item["data"].as_array()?,
+        item["sizes"].as_array()?,
+        item["times"].as_array()?,
+    );
+    let (mut envelopes, mut unix_ms) = (Vec::new(), 0_u64);
+    for ((value, size), delta) in values.iter().zip(sizes).zip(times) {
+        let offset = next;
+        next += size.as_u64()?;
+        unix_ms = unix_ms.checked_add_signed(if delta.is_null() { 0 } else { delta.as_i64()? })?;
+        let time = (!delta.is_null()).then(|| format_time(unix_ms));
+        envelopes.push(json!({ "offset": offset.to_string(), "next": next.to_string(), "time": time, "value": value }));
+    }
+    (sizes.len() == values.len() && times.len() == values.len()).then(|| envelopes.into())
+}
+
 /// The true time at this moment of the run, as in an envelope.
 pub(super) fn true_time(run_ns: u64) -> String {
-    let ms = sim::clock::EPOCH_MS + run_ns / 1_000_000;
+    format_time(sim::clock::EPOCH_MS + run_ns / 1_000_000)
+}
+
+fn format_time(ms: u64) -> String {
     // The civil date, by 400-year eras and years that begin in March.
     let days = ms / 86_400_000 + 719_468;
     let (era, day) = (days / 146_097, days % 146_097);

@@ -6,7 +6,7 @@ use node::stream::{StreamName, group_of};
 use serde_json::{Value, json};
 
 use super::observations::{Observations, Source};
-use super::records::{Position, is_json, parse_offset};
+use super::records::{Position, envelopes, is_json, parse_offset};
 use crate::ledger::Failure;
 
 /// How often a stream with undelivered data may be overtaken on one connection, each time by a record of its group that was sent after
@@ -50,11 +50,16 @@ pub(super) struct Subscription {
     groups: u32,
     /// Whether it sends its positions, instead of the id of an event.
     pub(super) tracks_positions: bool,
+    /// Whether its next connection asks for `compact=true`, and for `errors=inline`.
+    pub(super) is_compact: bool,
+    pub(super) has_inline_errors: bool,
+    /// The streams whose last item on the current connection was `stream_unavailable`.
+    unavailable: BTreeSet<String>,
     /// The id of the last event.
     pub(super) last_id: Option<String>,
     /// Whether an event has arrived.
     has_started: bool,
-    /// The streams that were added to the list since the last event.
+    /// The streams that were added to the list since the last event, or have been unavailable since their start.
     added: BTreeSet<String>,
     /// By token.
     followed: BTreeMap<String, Followed>,
@@ -70,6 +75,9 @@ impl Subscription {
             envelope,
             groups,
             tracks_positions: false,
+            is_compact: false,
+            has_inline_errors: false,
+            unavailable: BTreeSet::new(),
             last_id: None,
             has_started: false,
             added: BTreeSet::new(),
@@ -81,6 +89,7 @@ impl Subscription {
     /// Begins a connection, and returns the target of its request, and the body if it is a `POST`.
     pub(super) fn connect(&mut self) -> (String, Option<Value>) {
         self.backlogs.clear();
+        self.unavailable.clear();
         let start = match self.start {
             // A stream without a position was created since.
             _ if self.tracks_positions && self.has_started && self.added.is_empty() => "-1".to_owned(),
@@ -88,7 +97,9 @@ impl Subscription {
             Start::Now => "now".to_owned(),
             Start::Tail(count) => format!("-1&tail={count}"),
         };
-        let target = format!("/v1/follow?offset={start}&envelope={}", self.envelope);
+        let mut target = format!("/v1/follow?offset={start}&envelope={}", self.envelope);
+        target.extend((self.envelope && self.is_compact).then_some("&compact=true"));
+        target.extend(self.has_inline_errors.then_some("&errors=inline"));
         match &self.selection {
             _ if self.tracks_positions => (target, Some(self.positions())),
             Selection::List(streams) => (format!("{target}&stream={}", streams.join("&stream=")), None),
@@ -187,6 +198,11 @@ impl Subscription {
                 ..response.clone()
             };
             self.backlogs.remove(&source.stream);
+            if item["error"] == "stream_unavailable" && self.has_inline_errors {
+                self.unavailable.insert(source.stream);
+                continue;
+            }
+            self.unavailable.remove(&source.stream);
             if item["error"] == "stream_deleted" {
                 if self.tracks_positions && item["stream"].as_str() != announced {
                     return Err(source.violation(format!("unexpected item {item}")));
@@ -200,8 +216,13 @@ impl Subscription {
                 *sent_ns = record.sent_ns.max(*sent_ns);
             }
         }
+        self.added = self
+            .unavailable
+            .iter()
+            .filter(|stream| self.is_new(stream))
+            .cloned()
+            .collect();
         (self.last_id, self.has_started) = (id, true);
-        self.added.clear();
         self.check_backlogs(observations, response, &newest, may_lag)
     }
 
@@ -238,7 +259,11 @@ impl Subscription {
             return observations.see_trim(source, next).map(|()| next);
         }
         let envelope = self.envelope && is_json(&source.stream);
-        let messages = position.consume_value(&source.stream, &item["data"], envelope);
+        let data = match envelope && self.is_compact {
+            true => &envelopes(item, offset).ok_or_else(|| source.violation(format!("malformed item {item}")))?,
+            false => &item["data"],
+        };
+        let messages = position.consume_value(&source.stream, data, envelope);
         let messages = messages.map_err(|reason| source.violation(reason))?;
         if next != position.next {
             return Err(source.violation(format!("an item has {offset}..{}, but says {next}", position.next)));
@@ -295,7 +320,7 @@ impl Subscription {
                 backlog.overtaken += 1;
             }
             if backlog.overtaken > OVERTAKEN_MAX {
-                if may_lag() {
+                if self.unavailable.contains(&stream) || may_lag() {
                     backlog.overtaken = 0;
                     continue;
                 }

@@ -11,6 +11,10 @@ pub(super) const STATE_OFFSETS: &str = "state-offsets";
 pub(super) const CREATION: &str = "create-on-append-idempotence";
 pub(super) const ENDING: &str = "stream-ending";
 pub(super) const IMPORT: &str = "import-fidelity";
+pub(super) const ONE_ANSWER: &str = "one-answer-per-response";
+pub(super) const FORK_START: &str = "fork-start";
+pub(super) const FENCES: &str = "fence-monotonicity";
+pub(super) const BATCH_ORDER: &str = "batch-order";
 pub(super) const AT_MOST_ONCE: &str = "create-close-at-most-once";
 
 /// Why a check did not pass.

@@ -35,6 +35,7 @@ use sim::fault::Fault;
 pub(crate) use self::causes::false_corruption_report;
 use self::impairments::{Impairments, Straggler, overlap};
 use self::outages::Outages;
+pub(crate) use self::scope::may_delay_reads;
 use self::timing::MS;
 pub(crate) use self::timing::Timing;
 use crate::finding::{Excuse, Finding};

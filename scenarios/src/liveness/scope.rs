@@ -50,6 +50,15 @@ pub(super) enum Scope<'a> {
     RestOfRun,
 }
 
+/// Whether a fault can delay the reads of one stream, but not those of another in its group.
+pub(crate) fn may_delay_reads(fault: &Fault) -> bool {
+    matches!(fault, Fault::SlowDisk { .. })
+        || matches!(
+            scope(fault),
+            Scope::ObjectStore | Scope::Records(_) | Scope::Nodes(_, Kind::Degraded)
+        )
+}
+
 pub(super) fn scope(fault: &Fault) -> Scope<'_> {
     // Without the nodes at either end of the faulty links, the rest is connected.
     fn fewer<'a>(from: &'a Target, to: &'a Target) -> &'a Target {

@@ -8,6 +8,7 @@ use super::scope::Kind;
 use crate::engine::EngineKind;
 use crate::finding::nanos;
 use crate::scenario::Scenario;
+use crate::transport::LINGER_MAX;
 
 pub(super) const MS: u64 = 1_000_000;
 
@@ -73,6 +74,7 @@ impl Timing {
             // Their timers have a resolution of 1 ms, and their links a latency of their own.
             message += Duration::from_millis(10);
         }
+        let linger = LINGER_MAX * u32::from(scenario.batches_writes);
         Self {
             raft: scenario.shape.config.raft.clone(),
             nodes: scenario.shape.nodes,
@@ -82,7 +84,7 @@ impl Timing {
                 && (scenario.shape.is_spread() || scenario.net.small_windows > 0.0),
             has_fast_links: (message + options.defer_max + options.hold_max) * 8
                 < scenario.shape.config.raft.heartbeat / 5,
-            slack: nanos(PROCESSING + message * MESSAGES + options.hold_max * HOLDS),
+            slack: nanos(PROCESSING + linger + message * MESSAGES + options.hold_max * HOLDS),
         }
     }
 

@@ -296,6 +296,7 @@ impl Search<'_> {
         any |= self.try_change("the subscribers", |parameters| parameters.subscribers = false);
         any |= self.try_change("the aiming", |parameters| parameters.aims = false);
         any |= self.try_change("the forms of requests", |parameters| parameters.varies_requests = false);
+        any |= self.try_change("the batches", |parameters| parameters.batches_writes = false);
         any |= self.try_change("the measurement of costs", |parameters| {
             parameters.measures_costs = false
         });

@@ -140,6 +140,8 @@ exemptions! {
         "A check of access control that a failure interrupts is abandoned. Each must succeed at the end of the run.",
     ReadCheckInterrupted "read-check-interrupted"
         "A check of the extended readers that a failure interrupts is abandoned. Each must succeed at the end of the run.",
+    FollowedReadDelay "followed-read-delay"
+        "While a disk or the object store has faults, `/v1/follow` may serve other streams before one whose read is slow.",
     ReadCheckDuringUpgrade "read-check-during-upgrade"
         "If an upgrade is unfinished at the end of a run, the checks that need a newer log format are skipped.",
     CommitTimeWithWrongClocks "commit-time-with-wrong-clocks"

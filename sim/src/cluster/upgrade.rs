@@ -21,6 +21,12 @@ impl Shape {
 }
 
 impl Cluster {
+    /// Whether the node with this id has yet to be upgraded.
+    #[must_use]
+    pub fn runs_earlier_version(&self, id: u32) -> bool {
+        self.machine(id).state().runs_old_version
+    }
+
     /// How many nodes were upgraded from a version whose index needs no migration.
     #[must_use]
     pub fn upgraded_in_place(&self) -> u64 {

@@ -106,7 +106,7 @@ pub(super) fn extended_readers(scenario: &mut Scenario, source: &RngSource) {
     // Each followed stream is a waiter. Tight limits must still suffice for all clients.
     if http.max_waiters < 1000 {
         http.max_waiters += 50;
-        http.max_connections += 70;
+        http.max_connections += 90;
     }
 }
 
@@ -120,6 +120,16 @@ pub(super) fn subscribers(scenario: &mut Scenario, source: &RngSource) {
     // Tight limits must still suffice for all clients.
     if http.max_waiters < 1000 {
         http.max_connections += 50;
+    }
+}
+
+/// In some runs the writes of all clients share requests. Call it when the limits are final.
+pub(super) fn batches(scenario: &mut Scenario, source: &RngSource) {
+    scenario.batches_writes = source.stream("swarm: batches").random_bool(0.3);
+    let http = &mut scenario.shape.config.http;
+    // The clients keep their own connections, too.
+    if scenario.batches_writes && http.max_connections < 1000 {
+        http.max_connections += 30;
     }
 }
 

@@ -1,0 +1,140 @@
+//! Sends the writes of all clients as items of `POST /v1/append`. An item is defined as its single request, so the clients
+//! and their checkers do not know of it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use jepsen::client::batch;
+use jepsen::transport::{Piece, Transport, TransportError};
+use net::rt;
+use rand::RngExt;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use super::SimTransport;
+use crate::execution::DEADLINE;
+
+/// How long the first item of a request waits for others at most.
+pub(crate) const LINGER_MAX: Duration = Duration::from_millis(80);
+
+/// These keep a request below the least `http.max_body` of the swarm, even if every byte is escaped.
+const ITEMS_MAX: usize = 8;
+const BODY_BYTES_MAX: usize = 2048;
+
+type Outcome = Result<Response<Bytes>, TransportError>;
+
+/// The items of the next request to each node, with the clients that wait for them.
+type Queues = BTreeMap<usize, Vec<(Value, oneshot::Sender<Outcome>)>>;
+
+/// The clients that still wait for a line of a response, by the index of their item.
+type Waiting = BTreeMap<usize, oneshot::Sender<Outcome>>;
+
+/// See the [module](self).
+#[derive(Clone)]
+pub(crate) struct Batches {
+    transport: Arc<SimTransport>,
+    queues: Arc<Mutex<Queues>>,
+}
+
+impl Batches {
+    pub(crate) fn new(transport: Arc<SimTransport>) -> Self {
+        Self {
+            transport,
+            queues: Arc::default(),
+        }
+    }
+
+    /// The item for a request to a node. `None`: it is sent alone.
+    pub(super) fn item(&self, node: usize, request: &Request<Bytes>) -> Option<Value> {
+        // The earlier version that a simulated node stands for lacks the route.
+        let has_route = !self.transport.cluster.runs_earlier_version(node as u32 + 1);
+        // Retries must also be recognized when they change between the two forms.
+        let is_chosen = self.transport.rng().random_bool(0.8);
+        (has_route && is_chosen && request.body().len() <= BODY_BYTES_MAX).then(|| batch::item(request))?
+    }
+
+    /// Adds an item to the next request, and waits for its result. `None`: it does not fit, and nothing was sent.
+    pub(super) async fn call(&self, node: usize, item: Value, deadline: Duration) -> Option<Outcome> {
+        let (sender, receiver) = oneshot::channel();
+        {
+            let mut queues = self.queues();
+            let queue = queues.entry(node).or_default();
+            // An item would wait for an earlier one of its stream, which the limits on latency do not allow for.
+            if queue.len() == ITEMS_MAX || queue.iter().any(|(other, _)| other["stream"] == item["stream"]) {
+                return None;
+            }
+            if queue.is_empty() {
+                drop(rt::spawn("batch", self.clone().send(node)));
+            }
+            queue.push((item, sender));
+        }
+        let outcome = rt::timeout(deadline, receiver).await.ok().and_then(Result::ok);
+        Some(outcome.unwrap_or_else(|| Err(unknown("no result before the deadline"))))
+    }
+
+    async fn send(self, node: usize) {
+        let linger = self.transport.rng().random_range(Duration::ZERO..LINGER_MAX);
+        self.transport.sleep(linger).await;
+        let (items, senders): (Vec<_>, Vec<_>) = self.queues().remove(&node).into_iter().flatten().unzip();
+        let target = match self.transport.rng().random() {
+            // A shorter wait would fail writes that are entitled to succeed.
+            true => format!(
+                "/v1/append?wait_ms={}",
+                DEADLINE.saturating_sub(LINGER_MAX * 2).as_millis()
+            ),
+            false => "/v1/append".to_owned(),
+        };
+        let request = Request::post(target).header("content-type", "application/json");
+        let request = request
+            .body(json!({ "items": items }).to_string().into())
+            .expect("a valid request");
+        let mut waiting = senders.into_iter().enumerate().collect();
+        let outcome = self.exchange(node, &request, &mut waiting).await;
+        for sender in waiting.into_values() {
+            // Fails if its client has timed out.
+            sender.send(outcome.clone()).ok();
+        }
+    }
+
+    /// Hands each line to its client when it arrives. Returns the outcome of the items that got none.
+    async fn exchange(&self, node: usize, request: &Request<Bytes>, waiting: &mut Waiting) -> Outcome {
+        let (head, mut pieces) = self.transport.open(node, request.clone(), DEADLINE).await?.into_parts();
+        let (status, mut unread) = (head.status, Vec::new());
+        let malformed = || {
+            self.transport
+                .report_format(request, status, "each item has exactly one valid line");
+            unknown("malformed response")
+        };
+        loop {
+            match pieces.next(DEADLINE).await {
+                Piece::Bytes(bytes) => unread.extend(bytes),
+                Piece::End if status == StatusCode::OK && !(waiting.is_empty() && unread.is_empty()) => {
+                    return Err(malformed());
+                }
+                Piece::End => return Ok(Response::from_parts(head, unread.into())),
+                Piece::Late => return Err(unknown("no result before the deadline")),
+                Piece::Broken(why) => return Err(unknown(&why)),
+            }
+            while status == StatusCode::OK
+                && let Some(end) = unread.iter().position(|byte| *byte == b'\n')
+            {
+                let (index, response) = batch::result(unread.drain(..=end).as_slice()).ok_or_else(malformed)?;
+                waiting.remove(&index).ok_or_else(malformed)?.send(Ok(response)).ok();
+            }
+        }
+    }
+
+    fn queues(&self) -> MutexGuard<'_, Queues> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn unknown(why: &str) -> TransportError {
+    TransportError {
+        sent: true,
+        why: why.to_owned(),
+    }
+}
