@@ -18,7 +18,7 @@ URLS = os.environ["TEST_SERVER_URLS"].split()
 WORDS = [f"{number} " for number in range(100)]
 
 
-async def model() -> AsyncIterator[str]:
+async def model(question: str = "") -> AsyncIterator[str]:
     for word in WORDS:
         await asyncio.sleep(0.2)
         yield word
@@ -49,7 +49,7 @@ async def main() -> None:
 
     given = {"saved": None, "show": show, "send_mail": send_mail, "shutdown": shutdown}
     pages = await asyncio.gather(
-        run("clients/python/README.md", model_output=model(), **given), run("README.md", model_output=model())
+        run("clients/python/README.md", call_model=model, **given), run("README.md", model_output=model())
     )
     assert shown == {"rooms/lobby": [{"text": "hello"}], "orders/1": orders[-20:]}, shown
     assert list(mails.values()) == orders

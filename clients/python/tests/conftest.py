@@ -57,6 +57,21 @@ def proxied(proxy):
 
 
 @pytest.fixture
+def old_client(proxy, proxied):
+    """A client of what looks like a node of 0.4.0, without claims and requests for many streams."""
+
+    def handle(request):
+        if request.is_batch:
+            return request.reject(404, "route_not_found")
+        del request.headers["stream-claim"]
+        request.path = request.path.replace("&compact=true", "").replace("&errors=inline", "")
+        request.forward()
+
+    proxy.handle = handle
+    return proxied
+
+
+@pytest.fixture
 def name():
     """An unused name for a bucket or a subscription."""
     return uuid.uuid4().hex
@@ -67,3 +82,11 @@ def stream(client, name):
     stream = client.stream(f"{name}/a")
     stream.create()
     return stream
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport():
+    report = yield
+    # pytest-xdist cannot transfer a lone surrogate, which a test logs on purpose.
+    report.sections = [(title, text.encode(errors="replace").decode()) for title, text in report.sections]
+    return report

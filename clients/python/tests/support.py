@@ -1,3 +1,4 @@
+import asyncio
 import base64
 import hmac
 import json
@@ -30,6 +31,32 @@ def until(condition):
     return result
 
 
+async def eventually(condition):
+    return await asyncio.to_thread(until, condition)
+
+
+def state(client, name):
+    """The text of a stream, and how it has ended."""
+    return "".join(client.stream(name).read()), client.stream(name).info().close_reason
+
+
+def subscribe(client, name, streams, **options):
+    """Creates streams with values, and a subscription to them."""
+    for suffix, values in streams.items():
+        client.respond(f"{name}/{suffix}", values, content_type="application/json")
+    subscription = client.subscription(name)
+    wake_stream = None if "webhook" in options else f"wake/{name}"
+    subscription.create(pattern=f"{name}/*", wake_stream=wake_stream, start="earliest", **options)
+    return subscription
+
+
+def when(condition):
+    """An event that is set once the condition holds."""
+    event = threading.Event()
+    threading.Thread(target=lambda: until(condition) and event.set(), daemon=True).start()
+    return event
+
+
 def take(updates, count):
     """The next values, and the types of the other updates among them."""
     seen = []
@@ -56,6 +83,14 @@ class Request(BaseHTTPRequestHandler):
             self.server.handle(self)
 
     do_POST = do_PUT = do_DELETE = do_GET
+
+    @property
+    def is_batch(self):
+        return self.path.startswith("/v1/append")
+
+    @property
+    def is_follow(self):
+        return self.path.startswith("/v1/follow")
 
     def log_message(self, *_):
         pass

@@ -6,26 +6,9 @@ import threading
 import time
 
 import pytest
-from support import Proxy, compact, sign, until
+from support import Proxy, compact, sign, subscribe, until, when
 
 from holdfast import Holdfast, InvalidWebhook, NotFound, Park, RetryLater
-
-
-def subscribe(client, name, streams, **options):
-    """Creates streams with values, and a subscription to them."""
-    for suffix, values in streams.items():
-        client.respond(f"{name}/{suffix}", values, content_type="application/json")
-    subscription = client.subscription(name)
-    wake_stream = None if "webhook" in options else f"wake/{name}"
-    subscription.create(pattern=f"{name}/*", wake_stream=wake_stream, start="earliest", **options)
-    return subscription
-
-
-def when(condition):
-    """An event that is set once the condition holds."""
-    event = threading.Event()
-    threading.Thread(target=lambda: until(condition) and event.set(), daemon=True).start()
-    return event
 
 
 async def test_handler_that_blocks_its_event_loop_keeps_the_lease(aclient, client, name):
@@ -185,3 +168,57 @@ def test_webhooks_are_verified_and_drain_a_backlog(client, name):
     }.items():
         with pytest.raises(InvalidWebhook, match=cause):
             client.verify_webhook(*arguments)
+
+
+def test_webhook_receiver_can_roll_back(proxy, proxied, name):
+    committed, failures = [], [RuntimeError("deadlock")]
+
+    def receive(request):
+        transaction = []
+
+        def handle(message, job):
+            if message.value == 3 and failures:
+                # Nor may a renewal of the lease acknowledge anything.
+                proxy.requests.clear()
+                until(lambda: any(sent.path.endswith("/callback") for sent in proxy.requests) or job.cancelled.is_set())
+                raise failures.pop()
+            transaction.append(message.value)
+
+        webhook = proxied.verify_webhook(name, request.headers["webhook-signature"], request.body)
+        if (result := proxied.handle_webhook(webhook, handle))["failed"]:
+            return request.reply(500)
+        committed.extend(transaction)
+        request.reply(200, json.dumps(result).encode(), [("content-type", "application/json")])
+
+    with Proxy(None) as receiver:
+        receiver.handle = receive
+        subscribe(proxied, name, {"a": range(5)}, webhook=receiver.url, lease=2)
+        until(lambda: 4 in committed)
+    assert set(committed) == set(range(5))
+
+
+def test_webhook_receiver_can_respond_first(client, name):
+    with Proxy(None) as receiver:
+        receiver.handle, seen = lambda request: request.reply(202), []
+        subscription = subscribe(client, name, {"a": [1]}, webhook=receiver.url, lease=600)
+        [request] = until(lambda: receiver.requests)
+        webhook = client.verify_webhook(name, request.headers["webhook-signature"], request.body)
+        client.handle_webhook(webhook, lambda message, _: seen.append(message.value), acknowledge=True)
+    assert (seen, subscription.status()["pending_streams"]) == ([1], 0)
+
+
+def test_fork_does_not_repeat_jobs(client, name):
+    subscription, seen = subscribe(client, name, {"a": [1]}, fork_start="fork_offset"), []
+    client.fork(f"{name}/a", f"{name}/b")
+    client.stream(f"{name}/b").append(2)
+    stop = when(lambda: {1, 2} <= set(seen) and not subscription.status()["pending_streams"])
+    client.work(name, lambda message, _: seen.append(message.value), stop=stop)
+    assert sorted(seen) == [1, 2]
+
+
+def test_idle_worker_outlasts_several_access_tokens(secured, name):
+    with Proxy(secured) as proxy, Holdfast(proxy.url, token=lambda: sign("worker", seconds=1)) as client:
+        subscribe(client, name, {})
+        stop = when(lambda: sum("long-poll" in request.path for request in proxy.requests) >= 3)
+        client.work(name, print, stop=stop)
+        assert stop.is_set()

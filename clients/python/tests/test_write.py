@@ -235,7 +235,8 @@ def test_only_one_of_two_responses_is_stored(client, name):
 
 @pytest.mark.parametrize("is_closed", [False, True])
 @pytest.mark.parametrize("chunks", [["b"], [], None])
-def test_a_faster_response_stays_intact(client, name, is_closed, chunks):
+def test_without_claims_a_faster_response_stays_intact(old_client, name, is_closed, chunks):
+    client = old_client
     has_lost, faster = threading.Event(), []
 
     def first():

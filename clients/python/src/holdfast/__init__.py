@@ -15,11 +15,11 @@ from ._errors import (
     StreamClosed,
     Unavailable,
 )
+from ._job import Job
 from ._loops import AsyncFollow, AsyncHistory, Follow, History
 from ._positions import Position, Update
 from ._stream import AsyncStream, StreamInfo
 from ._subscription import AsyncSubscription
-from ._wake import Job
 from ._webhook import Webhook
 from ._wire import Message
 from ._writer import AsyncWriter, Receipt

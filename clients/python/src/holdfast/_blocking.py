@@ -12,7 +12,7 @@ from ._runtime import Coro, T, run_blocking
 from ._stream import AsyncStream, StreamInfo
 from ._subscription import AsyncSubscription
 from ._transport import P, Transport
-from ._writer import MAX_BATCH_BYTES, MAX_BUFFER_BYTES, Pipeline, Receipt, should_flush
+from ._writer import MAX_BATCH_BYTES, MAX_BUFFER_BYTES, Pipeline, Receipt
 
 U = TypeVar("U")
 
@@ -56,7 +56,7 @@ class Writer:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        run_blocking(self._pipeline.close(should_flush(error)))
+        run_blocking(self._pipeline.leave(error))
 
 
 class Stream:
@@ -102,10 +102,16 @@ class Holdfast(Client):
 
     stream = _converted(AsyncHoldfast.stream, Stream)
     subscription = _converted(AsyncHoldfast.subscription, Subscription)
-    history = _converted(AsyncHoldfast.history, lambda history: History(history._reader, history.stream))
+    history = _converted(
+        AsyncHoldfast.history, lambda history: History(history._reader, history.stream, history._heartbeat)
+    )
     follow = _converted(AsyncHoldfast.follow, lambda follow: Follow(follow._reader))
     respond = _blocking(AsyncHoldfast.respond)
     cancel = _blocking(AsyncHoldfast.cancel)
+    read = _blocking(AsyncHoldfast.read)
+    fork = _blocking(AsyncHoldfast.fork)
+    snapshot = _blocking(AsyncHoldfast.snapshot)
+    request = _blocking(AsyncHoldfast.request)
     work = _blocking(AsyncHoldfast.work)
     verify_webhook = _blocking(AsyncHoldfast.verify_webhook)
     handle_webhook = _blocking(AsyncHoldfast.handle_webhook)

@@ -6,25 +6,36 @@ import threading
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from datetime import datetime
+from types import EllipsisType
 from typing import Any
 
+import httpx
 from typing_extensions import Self
 
-from ._errors import NotFound
-from ._loops import AsyncFollow, AsyncHistory
-from ._positions import Position
+from ._attempts import JobAttempt
+from ._call import Call
+from ._chunks import Chunks, Encode
+from ._errors import NotFound, require
+from ._job import Job, current_job
+from ._loops import AsyncFollow, AsyncHistory, read_all
+from ._positions import Position, Update
 from ._reader import Reader
-from ._respond import Source, respond
-from ._runtime import run_async
+from ._respond import Response, SingleAttempt
+from ._runtime import io_loop, run_async, running_loop, watch_shutdown
+from ._source import Copier, Source
 from ._stream import AsyncStream, StreamInfo
 from ._subscription import AsyncSubscription
 from ._tokens import TokenSource
-from ._transport import Call, Transport, operation
-from ._wake import CloseHandler, Handler, Handling, Wake
+from ._transport import Transport, operation
+from ._wake import DEFAULT_TURN, CloseHandler, Handler, Handling, Wake
 from ._webhook import Verifier, Webhook
-from ._wire import JSON, segment, stream_path, subscription_path
+from ._wire import JSON, QUALIFIED, Message, encode, is_json, segment, stream_path, subscription_path
 from ._work import Pool
 from ._writes import Ending, Target
+
+_IDLE_TIMEOUT = 60
+# A stream stays open between attempts. Its idle timeout only ends one whose job never comes back.
+_IDLE_TIMEOUT_WITH_JOB = 3600
 
 
 class Client:
@@ -42,9 +53,10 @@ class Client:
         poll: bool = False,
         headers: Mapping[str, str] | None = None,
         tls: ssl.SSLContext | None = None,
+        batch_interval: float = 0.02,
     ) -> None:
         self._transport = Transport(
-            urls, token, timeout, live_timeout, retry_time, wait_for_cluster, poll, headers, tls
+            urls, token, timeout, live_timeout, retry_time, wait_for_cluster, poll, headers, tls, batch_interval
         )
         self._verifier = Verifier(self._transport)
 
@@ -60,25 +72,126 @@ class AsyncHoldfast(Client):
         """A handle for a subscription, which need not exist."""
         return AsyncSubscription(self._transport, name)
 
-    @operation
     async def respond(
         self,
         stream: str,
         source: Source,
         *,
         content_type: str = "text/plain",
-        idle_timeout: int | None = 60,
+        idle_timeout: int | EllipsisType | None = ...,
         ttl: int | None = None,
         headers: Mapping[str, str] | None = None,
         on_created: Callable[[], object] | None = None,
+        encode: Encode | None = None,
+        job: Job | None = None,
+        max_attempts: int | None = None,
+        source_thread: bool = False,
     ) -> Ending:
-        """Creates a stream, stores the chunks of `source`, and closes both. Another client's close stops it."""
-        target = Target(self._transport, stream_path(stream), content_type)
-        return await respond(target, source, ttl, idle_timeout, headers, on_created)
+        """Creates a stream, stores the chunks of `source`, and closes both. Another client's close stops it.
 
-    async def cancel(self, stream: str) -> Ending:
-        """Closes a stream as `cancelled`, which stops its `respond()` in any process."""
-        return await self.stream(stream).close("cancelled")
+        A function as `source` is called only once this call owns the stream. `encode` converts each chunk. With `job`,
+        a failure leaves the stream open for the job's next attempt. `idle_timeout` is 60, or 3600 with `job`.
+        """
+        require(job is not None or max_attempts is None, "max_attempts needs job")
+        require(encode is None or callable(encode), f"encode must be a function, not {type(encode).__name__}")
+        if isinstance(idle_timeout, EllipsisType):
+            idle_timeout = _IDLE_TIMEOUT if job is None else _IDLE_TIMEOUT_WITH_JOB
+        copier = Copier(source, Chunks(is_json(content_type), encode), in_caller=not source_thread)
+        # What cancels a blocking call is a signal or a deadline, never a stop.
+        is_blocking, running = running_loop() is io_loop(), job or current_job.get()
+
+        def is_aborted_by_caller() -> bool:
+            has_job_ended = running is not None and running.cancelled.is_set()
+            return not (is_blocking or has_job_ended or is_shutting_down() or self._transport.is_closed)
+
+        target = Target(self._transport, stream, content_type)
+        response = Response(target, copier, ttl, idle_timeout, headers or {}, on_created, is_aborted_by_caller)
+        with watch_shutdown() as is_shutting_down:
+            return await self._respond(response, job, max_attempts)
+
+    @operation
+    async def _respond(self, response: Response, job: Job | None, max_attempts: int | None) -> Ending:
+        # The first call in a forked process has just reset the access token.
+        response.target.author = self._transport.author()
+        try:
+            return await (SingleAttempt(response) if job is None else JobAttempt(response, job, max_attempts)).run()
+        finally:
+            await response.release()
+
+    @operation
+    async def cancel(
+        self, stream: str, *, create: bool = False, content_type: str = "text/plain", ttl: int | None = None
+    ) -> Ending:
+        """Closes a stream as `cancelled`, which stops its `respond()` in any process.
+
+        With `create`, a missing stream is created closed, so that a response that has not begun never does.
+        """
+        target = Target(self._transport, stream, content_type)
+        return await (target.cancel_or_create(ttl) if create else target.close("cancelled"))
+
+    @operation
+    async def read(
+        self, stream: str, *, last: int | None = None, since: datetime | None = None, snapshot: bool = False
+    ) -> list[Message]:
+        """Returns the messages so far. It raises `NotFound` if the stream is missing, or if some were trimmed."""
+        return await read_all(Reader(self._transport, [stream], None, None, last, since, snapshot, live=False), stream)
+
+    @operation
+    async def fork(
+        self,
+        source: str,
+        target: str,
+        *,
+        offset: str | None = None,
+        ttl: int | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> str:
+        """Creates `target` with the data of `source` before `offset`, or its tail. Returns the fork's tail."""
+        # The tail may move before a retry, which would then conflict with the first attempt.
+        if offset is None:
+            tail = await self._transport.send(Call("GET", stream_path(source), {"offset": "now", **QUALIFIED}))
+            offset = tail.headers["stream-next-offset"]
+        fields = {"content-type": None, "stream-forked-from": stream_path(source), "stream-fork-offset": offset}
+        created = await Target(self._transport, target, JSON).create(ttl, None, {**fields, **(headers or {})})
+        return created.headers["stream-next-offset"]
+
+    @operation
+    async def snapshot(self, stream: str, offset: str, value: object, *, content_type: str = JSON) -> None:
+        """Publishes `value` as the state before `offset`. Readers get the elements of a list as separate messages."""
+        require(isinstance(offset, str), f"offset must be a str such as message.next, not {type(offset).__name__}")
+        path, body = stream_path(stream, "snapshot"), encode(value, is_json(content_type))
+        headers = {"content-type": content_type}
+        await self._transport.send(
+            Call("PUT", path, {"offset": offset}, headers, body, author=self._transport.author())
+        )
+
+    @operation
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        query: Mapping[str, object] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: bytes | str | dict[str, Any] = b"",
+        idempotent: bool | None = None,
+    ) -> httpx.Response:
+        """Sends any request of the HTTP API, with the access token and failover. It raises an error response.
+
+        `path` is percent-encoded, and a `dict` is sent as JSON. A request whose outcome is unknown is repeated only if
+        it is `idempotent`, which by default only reads are.
+        """
+        require(isinstance(path, str) and path.startswith("/"), f"path must begin with a slash, but is {path!r}")
+        is_read = method.upper() in ("GET", "HEAD", "OPTIONS")
+        parameters = {
+            name: str(value).lower() if isinstance(value, bool) else value for name, value in (query or {}).items()
+        }
+        content = body if isinstance(body, dict) else encode(body, as_json=False)
+        call = Call(method.upper(), path, parameters, dict(headers or {}), content, is_raw=True)
+        call.is_live = "live" in parameters or "live=" in path.partition("?")[2]
+        call.is_idempotent = is_read if idempotent is None else idempotent
+        call.author = None if is_read else self._transport.author()
+        return await self._transport.send(call)
 
     def history(
         self,
@@ -89,11 +202,19 @@ class AsyncHoldfast(Client):
         snapshot: bool = False,
         position: Position | None = None,
         live: bool = True,
+        heartbeat: float | None = None,
     ) -> AsyncHistory:
-        """Yields the updates of a stream until it is closed or, without `live`, up to its tail."""
+        """Yields the updates of a stream until it is closed or, without `live`, up to its tail.
+
+        After `heartbeat` seconds without an update, it yields one of the type `heartbeat`.
+        """
+        require(
+            heartbeat is None or 0.001 <= heartbeat <= 86_400,
+            f"heartbeat must be 0.001 to 86400 seconds, not {heartbeat}",
+        )
         saved = None if position is None else {stream: position}
         reader = Reader(self._transport, [stream], None, saved, last, since, snapshot, live, ends_at_close=True)
-        return AsyncHistory(reader, stream)
+        return AsyncHistory(reader, stream, (heartbeat, Update("heartbeat", stream)) if heartbeat else None)
 
     def follow(
         self,
@@ -117,7 +238,7 @@ class AsyncHoldfast(Client):
         concurrency: int = 1,
         stop: asyncio.Event | threading.Event | None = None,
         timeout: float | None = None,
-        turn: float = 2,
+        turn: float = DEFAULT_TURN,
         on_close: CloseHandler | None = None,
         worker: str | None = None,
     ) -> None:
@@ -138,11 +259,15 @@ class AsyncHoldfast(Client):
         handler: Handler,
         *,
         timeout: float | None = None,
-        turn: float = 2,
+        turn: float | None = None,
         on_close: CloseHandler | None = None,
+        acknowledge: bool = False,
     ) -> dict[str, Any]:
-        """Passes the messages of a webhook to `handler`, and returns the JSON body for the response."""
-        handling = Handling(handler, on_close, timeout, turn)
+        """Passes the messages of a webhook to `handler`, and returns the JSON body for the response.
+
+        Only that response acknowledges them, unless `acknowledge` is set.
+        """
+        handling = Handling(handler, on_close, timeout, turn, acknowledges=acknowledge)
         wake = Wake(self._transport, subscription_path(webhook.subscription), webhook.body, handling)
         await wake.run()
         return wake.response()

@@ -1,9 +1,10 @@
 """The exception hierarchy."""
 
+import copy
 from collections.abc import Mapping
 from typing import Any
 
-import httpx
+from typing_extensions import Self
 
 
 class HoldfastError(Exception):
@@ -19,6 +20,12 @@ class HoldfastError(Exception):
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}"
+
+    def copy(self) -> Self:
+        """The same error for another caller, which needs a traceback of its own."""
+        duplicate = copy.copy(self)
+        duplicate.__cause__ = self.__cause__
+        return duplicate
 
 
 class InvalidRequest(HoldfastError, ValueError):
@@ -83,19 +90,20 @@ _BY_STATUS = {401: AccessDenied, 403: AccessDenied, 404: NotFound, 409: Conflict
 _BY_CODE = {"stream_closed": StreamClosed, UNEXPECTED_RESPONSE: Unavailable}
 
 
-def error_of(response: httpx.Response, body: Any) -> HoldfastError:
+def error_of(url: str, status: int, headers: Mapping[str, str], body: Any) -> HoldfastError:
     """Converts an error response, or one that is not Holdfast's. `body` is its parsed JSON, if any."""
-    status = response.status_code
     match body:
         case {"error": {"code": str(code), "message": str(message)} as details}:
             pass
         case _:
             code, details = UNEXPECTED_RESPONSE, {}
-            content_type = response.headers.get("content-type", "no content type")
-            message = f"the response of {response.url} ({status}, {content_type}) is not Holdfast's; check the URL"
+            content_type = headers.get("content-type", "no content type")
+            message = f"the response of {url} ({status}, {content_type}) is not Holdfast's; check the URL"
+            if "location" in headers:
+                message += f", which redirects to {headers['location'].partition('?')[0]}"
     default = InvalidRequest if 400 <= status < 429 else Unavailable
     error = (_BY_CODE.get(code) or _BY_STATUS.get(status) or default)(code, message)
-    error.status, error.headers, error.details = status, dict(response.headers), details
+    error.status, error.headers, error.details = status, dict(headers), details
     return error
 
 

@@ -1,16 +1,24 @@
 """The iterators that `history()` and `follow()` return, for both APIs."""
 
+import asyncio
+import threading
+import time
 from collections.abc import AsyncIterator, Callable, Iterator
+from functools import partial
 
 from typing_extensions import Self
 
+from ._errors import NotFound
 from ._positions import Position, Update
 from ._reader import Reader
-from ._runtime import Coro, T, run_blocking
+from ._runtime import Coro, T, callback_loop, require_application_thread, run_blocking, wake
 from ._wire import Message
 
 
 class _Loop:
+    _heartbeat: tuple[float, Update] | None = None
+    """How long the loop may be silent, and what it yields then."""
+
     def __init__(self, reader: Reader) -> None:
         self._reader = reader
 
@@ -18,13 +26,29 @@ class _Loop:
         """Ends the loop without an error. Any thread or task may call it."""
         self._reader.close()
 
+    def _time_left(self, started_at: float) -> float | None:
+        return max(started_at + self._heartbeat[0] - time.monotonic(), 0) if self._heartbeat else None
+
 
 class _AsyncLoop(_Loop):
     async def __anext__(self) -> Update:
+        started_at = time.monotonic()
         while not (update := self._reader.take()):
             if self._reader.is_finished:
                 raise StopAsyncIteration
-            await self._reader.fill()
+            if self._heartbeat and not self._time_left(started_at):
+                return self._heartbeat[1]
+            ready: asyncio.Future[None] = asyncio.Future()
+            if self._reader.subscribe(waiter := partial(wake, ready), callback_loop()):
+                try:
+                    if self._heartbeat:
+                        await asyncio.wait([ready], timeout=self._time_left(started_at))
+                        self._reader.unsubscribe(waiter)
+                    else:
+                        await ready
+                except BaseException:
+                    self._reader.disconnect()
+                    raise
         return update
 
     async def __aiter__(self) -> AsyncIterator[Update]:
@@ -43,10 +67,21 @@ class _AsyncLoop(_Loop):
 
 class _BlockingLoop(_Loop):
     def __next__(self) -> Update:
+        require_application_thread()
+        started_at = time.monotonic()
         while not (update := self._reader.take()):
             if self._reader.is_finished:
                 raise StopIteration
-            self._run(self._reader.fill)
+            if self._heartbeat and not self._time_left(started_at):
+                return self._heartbeat[1]
+            ready = threading.Event()
+            if self._reader.subscribe(ready.set, None):
+                try:
+                    if not ready.wait(self._time_left(started_at)):
+                        self._reader.unsubscribe(ready.set)
+                except BaseException:
+                    self._reader.disconnect()
+                    raise
         return update
 
     def __iter__(self) -> Iterator[Update]:
@@ -67,8 +102,9 @@ class _BlockingLoop(_Loop):
 
 
 class _OneStream(_Loop):
-    def __init__(self, reader: Reader, stream: str) -> None:
+    def __init__(self, reader: Reader, stream: str, heartbeat: tuple[float, Update] | None = None) -> None:
         super().__init__(reader)
+        self._heartbeat = heartbeat
         self.stream = stream
 
     @property
@@ -121,3 +157,18 @@ class Follow(_ManyStreams, _BlockingLoop):
     def older(self, stream: str, count: int | None = None) -> list[Message]:
         """The messages of a JSON stream that precede the oldest one so far."""
         return self._run(lambda: AsyncFollow(self._reader).older(stream, count))
+
+
+async def read_all(reader: Reader, stream: str) -> list[Message]:
+    """The messages up to the tail. It raises rather than return a list with a gap."""
+    messages: list[Message] = []
+    async with AsyncHistory(reader, stream) as history:
+        async for update in history:
+            if update.type == "trimmed":
+                raise NotFound("offset_trimmed", f"{stream!r} was trimmed; history() reads what remains")
+            if update.type == "deleted":
+                raise NotFound("stream_not_found", f"{stream!r} was deleted while it was read")
+            if update.type == "snapshot":
+                messages.clear()
+            messages += update.messages
+    return messages

@@ -6,10 +6,14 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, TypedDict
 
 from ._errors import require
-from ._wire import Message, byte_offset, incarnation_of, messages_of, stream_path
+from ._wire import Message, byte_offset, compact_messages, incarnation_of, messages_of, stream_path
 
 # An item of an event of `POST /v1/follow`.
 Item = dict[str, Any]
+# The error of an item whose stream cannot be read now. The server keeps trying.
+UNAVAILABLE = "stream_unavailable"
+# The offset of a stream that is read from its beginning once it exists.
+BEGINNING = "-1"
 
 
 class Position(TypedDict, total=False):
@@ -22,7 +26,7 @@ class Position(TypedDict, total=False):
 
 @dataclass(frozen=True)
 class Update:
-    type: Literal["messages", "snapshot", "trimmed", "deleted", "forbidden"]
+    type: Literal["messages", "snapshot", "trimmed", "deleted", "forbidden", "heartbeat"]
     stream: str
     messages: list[Message] = field(default_factory=list)
     up_to_date: bool = False
@@ -33,10 +37,6 @@ class Update:
     @property
     def values(self) -> list[Any]:
         return [message.value for message in self.messages]
-
-
-# A stream that is read from its beginning once it exists.
-_BEGINNING: Position = {"next": "-1"}
 
 
 class Positions:
@@ -84,17 +84,40 @@ class Positions:
 
     def begin(self, items: list[Item]) -> None:
         """Records the start of every stream from the first event of a response, so that it is chosen only once."""
-        if self._skips_history and self.query():
-            for item in items:
-                if "error" not in item and not self.of.get(item["stream"]):
-                    offset = item["offset"]
-                    self.of[item["stream"]] = {"next": offset, "oldest": offset if byte_offset(offset) else None}
-        self.of |= {name: _BEGINNING for name, at in self.of.items() if not at and name not in self.forbidden}
+        unknown = self.forbidden | {item["stream"] for item in items if item.get("error") == UNAVAILABLE}
+        self.record_starts(items, is_first=True)
+        self.of |= {name: {"next": BEGINNING} for name, at in self.of.items() if not at and name not in unknown}
         self.has_started = True
+
+    def record_starts(self, items: list[Item], is_first: bool = False) -> None:
+        """A listed stream that was unavailable at first has its start in a later event."""
+        for item in items:
+            position = self.of.get(item["stream"])
+            if "error" in item or position or (position is None and not is_first):
+                continue
+            if self._skips_history and self.query():
+                offset = item["offset"]
+                self.of[item["stream"]] = {"next": offset, "oldest": offset if byte_offset(offset) else None}
+
+    def shareable(self, stream: str) -> str | None:
+        """The offset at which a request without start parameters can continue this stream, if there is one."""
+        offset = self.of[stream].get("next", None if self._start else BEGINNING)
+        # The stream `a` is also `_default/a`, and a response has only one of the two names.
+        is_special = self._start.get("offset") == "snapshot" or stream.startswith("_default/")
+        return offset if offset and not is_special and (offset == BEGINNING or incarnation_of(offset)) else None
+
+    def is_continued_by(self, item: Item) -> bool:
+        """Whether the data of an item starts exactly at the position, so that nothing is omitted or repeated."""
+        expected = self.of.get(item["stream"], {}).get("next", BEGINNING)
+        if "data" not in item or item["offset"] == expected or not expected[:1].isdecimal():
+            return True
+        is_same_stream = incarnation_of(expected) in ("", incarnation_of(item["offset"]))
+        return is_same_stream and byte_offset(expected) == byte_offset(item["offset"])
 
     def gap_before(self, item: Item) -> Update | None:
         """Reports that a stream which is read from its beginning no longer has it."""
-        if "data" in item and self.of.get(item["stream"], _BEGINNING) == _BEGINNING and byte_offset(item["offset"]):
+        expected = self.of.get(item["stream"], {}).get("next", BEGINNING)
+        if expected == BEGINNING and "data" in item and byte_offset(item["offset"]):
             self.of[item["stream"]] = {"next": item["offset"]}
             return Update("trimmed", item["stream"])
         return None
@@ -102,13 +125,15 @@ class Positions:
     def advance(self, item: Item) -> Update | None:
         """Moves past an item. Returns an update, unless the item has nothing new."""
         stream, error = item["stream"], item.get("error")
+        if error == UNAVAILABLE:
+            return None
         if error == "forbidden":
             self.forbidden.add(stream)
             return Update("forbidden", stream)
         if error == "stream_deleted":
             self.remove(stream)
             if self.prefix is None:
-                self.of[stream] = _BEGINNING
+                self.of[stream] = {"next": BEGINNING}
             return Update("deleted", stream)
         up_to_date, closed = item.get("upToDate", False), item.get("streamClosed", False)
         close_reason = item.get("closeReason", "complete") if closed else None
@@ -126,6 +151,8 @@ def _messages(item: Item) -> list[Message]:
     data, end = item.get("data") or [], item["streamNextOffset"]
     if "state" in item:
         return [Message(value, end, end) for value in item["state"]]
+    if "sizes" in item:
+        return compact_messages(item["offset"], data, item["sizes"], item["times"])
     if isinstance(data, list):
         return messages_of(data)
     return [Message(base64.b64decode(data) if item.get("encoding") == "base64" else data, item["offset"], end)]

@@ -1,29 +1,33 @@
-"""Follows streams over one connection (`POST /v1/follow`), as fast as the application takes the updates."""
+"""Follows streams (`POST /v1/follow`) as fast as the application takes the updates."""
 
 import asyncio
-import json
 import threading
 import time
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
+from functools import partial
+from typing import Any
 
-import httpx
+from . import _json
+from ._call import Call
+from ._errors import DELETED, UNEXPECTED_RESPONSE, AccessDenied, Conflict, HoldfastError, NotFound, Unavailable, require
+from ._events import Events
+from ._feeds import Dismissal, Member
+from ._positions import UNAVAILABLE, Item, Position, Positions, Update
+from ._runtime import Interrupted, Remote, io_loop, log, until
+from ._transport import Transport, operation
+from ._wire import AS_MESSAGES, QUALIFIED, Message, byte_offset, is_json, messages_of, present, stream_path
 
-from ._errors import DELETED, AccessDenied, Conflict, HoldfastError, InvalidRequest, NotFound, require
-from ._positions import Item, Position, Positions, Update
-from ._runtime import Interrupted, cancel, io_loop, spawn, until
-from ._transport import FOREVER, Call, Transport, backoff, operation
-from ._wire import AS_MESSAGES, QUALIFIED, EventParser, Message, is_json, messages_of, present, stream_path
-
-# The server sends the first event at once. If it takes longer, a proxy may be buffering the response.
-_FIRST_EVENT_TIMEOUT = 2
-# The client then polls for this long before it tries an event stream again.
-_POLL_PERIOD = 60
-# A response without updates that ends earlier than this has failed.
-_MIN_LIFETIME = 1
+# What a shared connection buffers for a loop that is not taking its updates.
+_MAX_BUFFERED_ITEMS = 64
+_MAX_BUFFERED_BYTES = 256 << 10
+# A loop that a shared connection could not serve uses its own for at least this long.
+_ALONE_PERIOD = 5
+# An item that does not continue its stream is requested again this often.
+_MAX_DISCONTINUITIES = 3
 
 
 @dataclass
@@ -31,11 +35,14 @@ class _Session:
     """The connections for one selection of streams, and the items that the application has not taken yet."""
 
     items: deque[Item] = field(default_factory=deque)
-    filled: asyncio.Event = field(default_factory=asyncio.Event)
-    drained: asyncio.Event = field(default_factory=asyncio.Event)
+    buffered_bytes: int = 0
+    waiters: set[Callable[[], None]] = field(default_factory=set)
+    drained: asyncio.Event | None = None
+    """Exists while the I/O thread waits until the application asks for more."""
     ended: asyncio.Event = field(default_factory=asyncio.Event)
-    task: asyncio.Task[None] | None = None
-    events: int = 0
+    loop: asyncio.AbstractEventLoop | None = None
+    """The I/O loop, once the session has started."""
+    error: Exception | None = None
     updates: int = 0
 
 
@@ -67,6 +74,8 @@ class Reader:
         self._lock = threading.RLock()
         self._session = _Session()
         self._token_resets = transport.tokens.resets
+        self._discontinuities = 0
+        self._alone_until = 0.0
 
     def positions(self) -> dict[str, Position] | None:
         with self._lock:
@@ -86,10 +95,11 @@ class Reader:
             self.disconnect()
 
     def disconnect(self) -> None:
-        """Drops the connection and its items. The next `fill` continues at the positions."""
+        """Drops the connection and its items. The next `subscribe` continues at the positions."""
         with self._lock:
             session, self._session = self._session, _Session()
-        io_loop().call_soon_threadsafe(session.ended.set)
+        if session.loop and session.loop is io_loop():
+            session.loop.call_soon_threadsafe(session.ended.set)
 
     def close(self) -> None:
         self.is_finished = True
@@ -99,34 +109,55 @@ class Reader:
         with self._lock:
             items = self._session.items
             while items:
+                if not self._positions.is_continued_by(items[0]):
+                    self._reject(items[0])
+                    break
                 if update := self._positions.gap_before(items[0]) or self._positions.advance(items.popleft()):
                     self._session.updates += 1
+                    self._discontinuities = 0
                     if (update.closed and self._ends_at_close) or (update.up_to_date and not self._is_live):
                         self.close()
                     return update
         return None
 
-    @operation
-    async def fill(self) -> None:
-        """Waits until `take` may have an update."""
-        session = self._session
-        if session.items or self.is_finished:
-            return
-        if not session.task:
-            session.task = spawn(until(self._run(session), session.ended))
-            self._transport.readers[session.task] = self.disconnect
-            session.task.add_done_callback(self._transport.readers.pop)
-            session.task.add_done_callback(lambda _: session.filled.set())
-        try:
-            if not session.task.done():
-                session.filled.clear()
-                session.drained.set()
-                await session.filled.wait()
-            if session.task.done() and session is self._session:
-                session.task.result()
-        except BaseException:
-            self.disconnect()
-            raise
+    def _reject(self, item: Item) -> None:
+        """Reads again from the position, where the server reports a trim or a deletion as such."""
+        expected = self._positions.of[item["stream"]]["next"]
+        problem = f"the response continues {item['stream']!r} at {item['offset']} instead of {expected}"
+        self.disconnect()
+        self._discontinuities += 1
+        if self._discontinuities > _MAX_DISCONTINUITIES:
+            raise Unavailable(UNEXPECTED_RESPONSE, f"{problem}; a proxy may be caching or altering it")
+        log.warning("%s; reconnecting", problem)
+
+    def subscribe(self, wake: Callable[[], None], application: asyncio.AbstractEventLoop | None) -> bool:
+        """Has the I/O thread call `wake` once `take` may have an update. Returns false if that is so already.
+
+        While a shared connection is running, this does not wake the I/O thread, which would cost more than an update.
+        """
+        with self._lock:
+            session = self._session
+            if session.items or self.is_finished:
+                return False
+            if session.error:
+                self.disconnect()
+                raise session.error
+            if not session.loop:
+                session.loop = io_loop()
+                Remote(session.loop, self._serve(session), application)
+            elif session.loop is not io_loop():
+                # The process has forked.
+                self.disconnect()
+                return False
+            elif session.drained:
+                session.loop.call_soon_threadsafe(session.drained.set)
+                session.drained = None
+            session.waiters.add(wake)
+            return True
+
+    def unsubscribe(self, wake: Callable[[], None]) -> None:
+        with self._lock:
+            self._session.waiters.discard(wake)
 
     @operation
     async def older(self, stream: str, count: int | None) -> tuple[list[Message], str | None, str | None]:
@@ -136,7 +167,7 @@ class Reader:
             try:
                 response = await self._transport.send(Call("GET", stream_path(stream), query))
                 start, earliest = response.headers["stream-offset"], response.headers["stream-earliest-offset"]
-                return messages_of(response.json()), before, None if start == earliest else start
+                return messages_of(_json.parse(response.content)), before, None if start == earliest else start
             except HoldfastError as error:
                 if error.code not in ("offset_trimmed", *DELETED):
                     raise
@@ -150,85 +181,88 @@ class Reader:
             self._positions.of[stream] = {**self._positions.of[stream], "oldest": oldest}
             return page
 
+    async def _serve(self, session: _Session) -> None:
+        transport, task = self._transport, asyncio.current_task()
+        assert task, "a coroutine runs in a task"
+        try:
+            transport.enter()
+            transport.readers[task] = self.disconnect
+            with suppress(Interrupted, asyncio.CancelledError):
+                await until(self._run(session), session.ended)
+            # Only the close of the client cancels this task, and then this raises.
+            transport.enter()
+        except Exception as error:  # noqa: BLE001
+            session.error = error
+        finally:
+            transport.readers.pop(task, None)
+            self._push(session, [])
+
     async def _run(self, session: _Session) -> None:
-        positions, failures, mode = self._positions, 0, "sse"
+        def request(is_long_poll: bool) -> tuple[dict[str, Any], dict[str, Any]]:
+            with self._lock:
+                session.items.clear()
+                return positions.query(), positions.body(is_long_poll)
+
+        transport, positions, progress_at = self._transport, self._positions, time.monotonic()
+        events = Events(transport, request, partial(self._receive, session), self._is_live)
         while True:
             with self._lock:
-                if self._token_resets != self._transport.tokens.resets:
-                    self._token_resets = self._transport.tokens.resets
+                if self._token_resets != transport.tokens.resets:
+                    self._token_resets = transport.tokens.resets
                     positions.forbidden.clear()
                 allowed = positions.of.keys() - positions.forbidden
+                # The consumer must not move the position once it has been requested.
+                session.items.clear()
+                shared = self._shareable()
             if not allowed and positions.prefix is None:
                 await asyncio.Event().wait()
-            started_at, updates = time.monotonic(), session.updates
-            # The first poll returns at once, and so tells whether the reader is up to date.
-            is_waiting = mode != "sse" and session.events and self._is_live
-            mode = "sse" if started_at >= self._transport.poll_until else "long-poll" if is_waiting else "false"
+            if shared:
+                await self._share(session, *shared)
+                continue
+            updates = session.updates
             try:
-                await self._connect(session, mode)
+                await events.read()
             except AccessDenied as error:
                 forbidden = allowed.intersection(error.details.get("streams", ()))
                 if not forbidden or forbidden == allowed:
                     raise
                 await self._deliver(session, [{"stream": name, "error": "forbidden"} for name in sorted(forbidden)])
-            except InvalidRequest as error:
-                if error.code != "bad_follow" or mode != "long-poll":
-                    raise
-                # A node of 0.3.0 cannot be polled.
-                self._transport.poll_until = 0
-            except (ValueError, RecursionError) as error:
-                raise HoldfastError("invalid_json", f"Python cannot parse a message: {error}") from error
-            if session.updates > updates or time.monotonic() - started_at >= _MIN_LIFETIME:
-                failures = 0
-            else:
-                await asyncio.sleep(backoff(failures))
-                failures += 1
+            if session.updates > updates:
+                progress_at = time.monotonic()
+            elif not self._is_live and time.monotonic() - progress_at > transport.timeout + transport.retry_time:
+                raise Unavailable(UNAVAILABLE, f"the node cannot read {min(allowed)!r}; see its log")
+            await events.pause(session.updates > updates)
 
-    async def _connect(self, session: _Session, mode: str) -> None:
-        """Delivers the events of one response, and of its repetitions after failures."""
-        is_streaming = False
+    def _shareable(self) -> tuple[str, str] | None:
+        """The stream and the offset, if this is a live `history()` that a shared connection can serve now."""
+        if not (self._ends_at_close and self._is_live) or time.monotonic() < self._alone_until:
+            return None
+        with self._lock:
+            [stream] = self._positions.of
+            offset = self._positions.shareable(stream)
+        return (stream, offset) if offset else None
 
-        def prepare(_: object) -> None:
-            with self._lock:
-                session.items.clear()
-                call.query = {**self._positions.query(), **AS_MESSAGES, "live": mode}
-                call.body = self._positions.body(mode == "long-poll")
+    async def _share(self, session: _Session, stream: str, offset: str) -> None:
+        def receive(item: Item) -> bool:
+            size = byte_offset(item["streamNextOffset"]) - byte_offset(item["offset"]) if "data" in item else 0
+            session.buffered_bytes = size + (session.buffered_bytes if session.items else 0)
+            self._push(session, [item])
+            return len(session.items) < _MAX_BUFFERED_ITEMS and session.buffered_bytes < _MAX_BUFFERED_BYTES
 
-        async def consume(response: httpx.Response) -> None:
-            nonlocal is_streaming
-            parser = EventParser()
-            async for chunk in response.aiter_bytes():
-                for kind, data in parser.feed(chunk):
-                    if kind == b"overflow":
-                        raise InvalidRequest("too_many_streams", f"the prefix has outgrown its limit: {data.decode()}")
-                    if kind == b"data":
-                        is_first, is_streaming = not is_streaming, True
-                        # If this response fails, `_run` begins anew, with a fresh backoff.
-                        stop.set()
-                        if not await self._receive(session, json.loads(data), is_first):
-                            return
-
-        stop = asyncio.Event()
-        call = Call("POST", "/v1/follow", is_live=mode != "false", prepare=prepare, consume=consume, stop=stop)
-        call.retry_time = FOREVER if self._is_live else None
-        request = spawn(self._transport.send(call))
-        try:
-            await asyncio.wait([request], timeout=_FIRST_EVENT_TIMEOUT)
-            if mode == "sse" and not is_streaming and not request.done():
-                self._transport.poll_until = time.monotonic() + _POLL_PERIOD
-            else:
-                with suppress(Interrupted):
-                    await request
-        finally:
-            await cancel(request)
+        with self._lock:
+            self._positions.begin([])
+        dismissal = await self._transport.feeds.serve(Member(stream, offset, receive))
+        await self._drain(session)
+        if dismissal is Dismissal.ALONE:
+            self._alone_until = time.monotonic() + _ALONE_PERIOD
 
     async def _receive(self, session: _Session, items: list[Item], is_first: bool) -> bool:
-        """Delivers an event. Returns whether the rest of the response is still valid."""
-        session.events += 1
+        """Delivers an event. Returns whether to read the rest of the response."""
+        error = items[-1].get("error") if items else None
         with self._lock:
-            if is_first and session is self._session:
-                self._positions.begin(items)
-            if not self._is_live and (items[-1].get("error") == "stream_deleted" if items else is_first):
+            if session is self._session:
+                (self._positions.begin if is_first else self._positions.record_starts)(items)
+            if not self._is_live and (error == "stream_deleted" if items else is_first):
                 raise NotFound("stream_not_found", f"the stream {next(iter(self._positions.of))!r} does not exist")
         start = 0
         for index, item in enumerate(items):
@@ -239,14 +273,31 @@ class Reader:
                     return False
                 start = index + 1
         await self._deliver(session, items[start:])
-        return True
+        if error == UNAVAILABLE:
+            # The server would try for ever.
+            return self._is_live
+        return not (all(item.get("upToDate") for item in items) and self._shareable())
+
+    def _push(self, session: _Session, items: list[Item]) -> None:
+        with self._lock:
+            session.items.extend(items)
+            waiters, session.waiters = session.waiters, set()
+        for wake in waiters:
+            wake()
+
+    async def _drain(self, session: _Session) -> None:
+        """Waits until the application has taken all items, and asks for more."""
+        with self._lock:
+            if session.waiters:
+                assert not session.items, "an item wakes all waiters"
+                return
+            drained = session.drained = asyncio.Event()
+        await drained.wait()
 
     async def _deliver(self, session: _Session, items: list[Item]) -> None:
         if items:
-            session.items.extend(items)
-            session.drained.clear()
-            session.filled.set()
-            await session.drained.wait()
+            self._push(session, items)
+            await self._drain(session)
 
     async def _load_snapshot(self, item: Item) -> Item | None:
         """Loads the newest snapshot, which may be newer than the item's, or gone."""
@@ -261,6 +312,6 @@ class Reader:
         state: object = response.text if content_type.startswith("text/") else response.content
         # The server does not validate a snapshot.
         with suppress(ValueError):
-            state = response.json() if is_json(content_type) else state
+            state = _json.parse(response.content) if is_json(content_type) else state
         values = state if isinstance(state, list) else [state]
         return {"stream": item["stream"], "streamNextOffset": response.headers["stream-next-offset"], "state": values}

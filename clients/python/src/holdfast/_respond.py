@@ -1,126 +1,199 @@
-"""Streams a response: creates its stream, copies a source into it, and closes it."""
+"""Streams a response: creates its stream, claims it, copies a source into it, and closes it."""
 
 import asyncio
-import inspect
-from collections.abc import AsyncIterable, Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 
-from ._errors import Conflict, HoldfastError, OutcomeUnknown, StreamClosed, require
-from ._runtime import Interrupted, application_loop, call_back, until
-from ._transport import FOREVER
-from ._wire import byte_offset, is_json
+from ._call import FOREVER, Call, Reply
+from ._errors import Conflict, HoldfastError, OutcomeUnknown, StreamClosed
+from ._runtime import Interrupted, application_loop, call_back, log, until
+from ._source import Copier
+from ._wire import byte_offset
 from ._writer import Pipeline
-from ._writes import Ending, Target
-
-Source = Iterable[object] | AsyncIterable[object]
+from ._writes import UNSUPPORTED, Ending, Target, ending_of
 
 # While the source is silent, only a keep-alive reveals a close.
 _KEEP_ALIVE_INTERVAL = 1
-# The Stream-Seq of the first append or close. Of two calls that both find the stream empty, it admits only one.
-_CLAIM = "0"
+# The Stream-Seq of the claim. Of two calls that both find the stream empty, it admits only one.
+_RANK = "0"
 
 
-async def respond(
-    target: Target,
-    source: Source,
-    ttl: int | None,
-    idle_timeout: int | None,
-    headers: Mapping[str, str] | None,
-    on_created: Callable[[], object] | None,
-) -> Ending:
-    require(isinstance(source, Iterable | AsyncIterable), f"source must be iterable, but is {type(source).__name__}")
-    exists = Conflict("stream_exists", f"{target.path} already holds a response")
-    try:
-        created = await target.create(ttl, idle_timeout, headers)
-        tail = byte_offset(created.headers["stream-next-offset"])
-        # A retry of this client's own request gets 200 too.
-        start = tail if created.status_code == 201 else _requested_start(headers or {})
-        if tail > start:
-            raise exists
-    except (HoldfastError, asyncio.CancelledError):
-        await call_back(_close, source)
-        raise
-    pipeline = Pipeline(target, application_loop.get(), max_silence=_KEEP_ALIVE_INTERVAL, first_seq=_CLAIM)
+@dataclass
+class Response:
+    """The arguments of `respond()`, and the steps that are the same with and without a job."""
 
-    async def end(intended: str) -> Ending:
+    target: Target
+    source: Copier
+    ttl: int | None
+    idle_timeout: int | None
+    headers: Mapping[str, str]
+    on_created: Callable[[], object] | None
+    is_aborted_by_caller: Callable[[], bool]
+    """Whether a cancellation is the caller's own, rather than a shutdown or the end of a job."""
+
+    def __post_init__(self) -> None:
+        self.pipeline: Pipeline | None = None
+        self._start: int | None = None
+
+    async def create(self, retry_time: float | None = None) -> Reply:
+        """Raises `StreamClosed` if the stream has ended."""
+        self.target.incarnation = self._start = None
+        try:
+            created = await self.target.create(self.ttl, self.idle_timeout, self.headers, retry_time)
+        except Conflict as error:
+            if error.code == "stream_exists":
+                # Unlike a read, this reveals the ending to a client that may only write.
+                await self.target.keep_alive(retry_time=retry_time)
+            raise
+        # A retry of this client's own request gets 200, as another client's request does.
+        if created.status == 201:
+            self._start = byte_offset(created.headers["stream-next-offset"])
+        return created
+
+    def has_data(self, tail: str) -> bool:
+        """Whether the stream has data of its own. A fork inherits the data before its offset."""
+        if self._start is not None:
+            return byte_offset(tail) > self._start
+        sent = {name.lower(): str(value) for name, value in self.headers.items() if value}
+        return byte_offset(tail) > byte_offset(sent.get("stream-fork-offset") or sent.get("stream-start-offset") or "0")
+
+    async def announce(self) -> None:
+        if self.on_created:
+            await call_back(self.on_created, in_caller=True)
+
+    async def copy(self, first_seq: str) -> None:
+        """Returns when the source has ended or the writer has failed. It raises only the application's exceptions."""
+        pipeline = Pipeline(self.target, application_loop.get(), max_silence=_KEEP_ALIVE_INTERVAL, first_seq=first_seq)
+        self.pipeline = pipeline
+        await self.announce()
+        try:
+            await until(self.source.copy(pipeline), pipeline.ended)
+        except Exception as error:
+            if error is not pipeline.error and not isinstance(error, Interrupted):
+                raise
+
+    async def flush(self) -> Exception | None:
+        """Returns the error of the writer."""
+        if not self.pipeline:
+            return None
         with suppress(HoldfastError):
-            await pipeline.flush()
-        claim = None if pipeline.has_stored or isinstance(pipeline.error, OutcomeUnknown) else _CLAIM
-        match pipeline.error:
+            await self.pipeline.flush()
+        return self.pipeline.error
+
+    async def release(self) -> None:
+        if self.pipeline:
+            await self.pipeline.close(flush=False)
+        await self.source.release()
+
+
+class SingleAttempt:
+    """A response without a job. The first call owns the stream, and closes it whatever happens."""
+
+    def __init__(self, response: Response) -> None:
+        self._response, self._target = response, response.target
+        self._exists = Conflict("stream_exists", f"{response.target.path} already holds a response")
+        self._seq: str | None = None
+        """The Stream-Seq of the first append or close, once this call may write."""
+
+    async def run(self) -> Ending:
+        try:
+            created = await self._response.create()
+            if self._response.has_data(created.headers["stream-next-offset"]):
+                raise self._exists
+        except StreamClosed as closed:
+            return await self._found_closed(closed)
+        claim = self._target.claim(_RANK)
+        try:
+            ending = await self._stream(claim)
+        except asyncio.CancelledError:
+            await self._abort(claim, "cancelled" if self._response.is_aborted_by_caller() else "abandoned")
+            raise
+        if ending.close_reason == "abandoned":
+            message = f"{self._target.path} was closed as abandoned before the response ended"
+            abandoned = StreamClosed("stream_closed", message)
+            abandoned.headers = {"stream-close-reason": ending.close_reason}
+            raise abandoned
+        return ending
+
+    async def _found_closed(self, closed: StreamClosed) -> Ending:
+        """A stop may precede the response."""
+        ending = ending_of(closed.headers)
+        if ending.close_reason != "cancelled" or self._response.has_data(ending.offset):
+            raise self._exists
+        await self._response.announce()
+        return ending
+
+    async def _stream(self, claim: Call) -> Ending:
+        try:
+            seq = await self._claim(claim)
+        except StreamClosed as closed:
+            return await self._found_closed(closed)
+        except Conflict:
+            # The stream exists, so whoever waits for that can read the other call's response.
+            await self._response.announce()
+            raise
+        except OutcomeUnknown:
+            await self._abort(claim, "failed")
+            raise
+        try:
+            await self._response.copy(seq)
+        except Exception:
+            # The exception may be the caller's deadline, such as Celery's time limit.
+            await self._abort(claim, "failed", self._target.transport.retry_time)
+            raise
+        return await self._end("complete")
+
+    async def _claim(self, claim: Call) -> str:
+        try:
+            claimed = await self._target.transport.write(claim)
+        except HoldfastError as error:
+            if error.code == "stream_seq_conflict":
+                raise self._exists from error
+            if error.code not in UNSUPPORTED:
+                raise
+            # An old cluster decides at the first append instead.
+            self._seq = _RANK
+        else:
+            if self._response.has_data(claimed.headers["stream-next-offset"]):
+                raise self._exists
+            self._seq = _RANK + "+"
+        return self._seq
+
+    async def _abort(self, claim: Call, reason: str, extra_time: float = 0) -> None:
+        """Closes the stream if it belongs to this call, in bounded time."""
+
+        async def close() -> None:
+            if not self._seq:
+                # Only a repetition tells whether the claim has succeeded.
+                await self._claim(claim)
+            await self._end(reason)
+
+        try:
+            with suppress(HoldfastError):
+                await until(close(), timeout=self._target.transport.timeout + extra_time)
+        except Interrupted:
+            log.warning("%s could not be closed as %s, and is left to its idle timeout", self._target.path, reason)
+
+    async def _end(self, intended: str) -> Ending:
+        failure, pipeline = await self._response.flush(), self._response.pipeline
+        seq = None if (pipeline and pipeline.has_stored) or isinstance(failure, OutcomeUnknown) else self._seq
+        match failure:
             case None:
                 try:
-                    ending = await target.close(intended, FOREVER, claim)
+                    ending = await self._target.close(intended, FOREVER, seq)
                 except Conflict as conflict:
                     if conflict.code == "stream_seq_conflict":
-                        raise exists from conflict
+                        raise self._exists from conflict
                     raise
             case StreamClosed(close_reason=reason, headers=fields):
                 ending = Ending(reason if reason == "abandoned" else "cancelled", fields["stream-next-offset"])
             case HoldfastError(code="stream_seq_conflict"):
-                raise exists
+                raise self._exists
             case error:
                 with suppress(HoldfastError):
-                    await target.close("failed", seq=claim)
+                    await self._target.close("failed", seq=seq)
                 raise error
-        if claim and byte_offset(ending.offset) > start:
-            raise exists
+        if seq and self._response.has_data(ending.offset):
+            raise self._exists
         return ending
-
-    try:
-        try:
-            if on_created:
-                await call_back(on_created)
-            # Model APIs yield empty deltas.
-            skipped = () if is_json(target.content_type) else ("", b"", None)
-            chunks = [source] if isinstance(source, str | bytes) else source
-            copy = _copy if isinstance(source, AsyncIterable) else _copy_blocking
-            await until(call_back(copy, chunks, skipped, pipeline, on_cancel=pipeline.seal), pipeline.ended)
-        except Exception as error:
-            if error is not pipeline.error and not isinstance(error, Interrupted):
-                with suppress(HoldfastError):
-                    await end("failed")
-                raise
-        ending = await end("complete")
-    except asyncio.CancelledError:
-        with suppress(HoldfastError, Interrupted):
-            await until(end("cancelled"), timeout=target.transport.timeout)
-        raise
-    finally:
-        await pipeline.close(flush=False)
-    if ending.close_reason == "abandoned":
-        abandoned = StreamClosed("stream_closed", f"{target.path} was closed as abandoned before the response ended")
-        abandoned.headers = {"stream-close-reason": ending.close_reason}
-        raise abandoned
-    return ending
-
-
-def _requested_start(headers: Mapping[str, str]) -> int:
-    """The offset at which the stream's own data begins. A fork inherits the data before it."""
-    sent = {name.lower(): str(value) for name, value in headers.items() if value}
-    return byte_offset(sent.get("stream-fork-offset") or sent.get("stream-start-offset") or "0")
-
-
-async def _copy(source: AsyncIterable[object], skipped: tuple[object, ...], pipeline: Pipeline) -> None:
-    try:
-        async for chunk in source:
-            if chunk not in skipped:
-                await pipeline.append(chunk)
-    finally:
-        if inspect.isawaitable(closing := _close(source)):
-            await closing
-
-
-def _copy_blocking(source: Iterable[object], skipped: tuple[object, ...], pipeline: Pipeline) -> None:
-    try:
-        for chunk in source:
-            if chunk not in skipped:
-                pipeline.append_blocking(chunk)
-            elif pipeline.error:
-                break
-    finally:
-        _close(source)
-
-
-def _close(source: Source) -> object:
-    close = getattr(source, "aclose", None) or getattr(source, "close", None)
-    return close and close()

@@ -6,15 +6,18 @@ run there, so they cannot delay a lease renewal or a keep-alive, even if they bl
 
 import asyncio
 import contextvars
+import functools
 import inspect
 import logging
 import os
 import queue
 import threading
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Any, Generic, TypeVar
+
+from . import _greenlets
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
@@ -24,6 +27,9 @@ log = logging.getLogger("holdfast")
 # How long a cancelled callback is awaited, so that its cleanup precedes the release of a lease.
 _GRACE = 1.0
 application_loop = contextvars.ContextVar[asyncio.AbstractEventLoop | None]("application_loop", default=None)
+_Task = tuple[Future[Any], Callable[[], Any]]
+# The callbacks for the thread that waits in `run_blocking`. `None` ends its wait.
+_caller = contextvars.ContextVar["queue.SimpleQueue[_Task | None] | None"]("caller", default=None)
 # An event loop has only weak references to its tasks.
 _tasks: set[asyncio.Task[Any]] = set()
 
@@ -33,7 +39,7 @@ class _DaemonThreads(ThreadPoolExecutor):
 
     def __init__(self) -> None:
         super().__init__()
-        self._calls = queue.SimpleQueue[tuple[Future[Any], Callable[[], Any]]]()
+        self._calls: queue.SimpleQueue[_Task] = queue.SimpleQueue()
         self._idle = threading.Semaphore(0)
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
@@ -72,10 +78,12 @@ _loops: dict[int, asyncio.AbstractEventLoop] = {}
 def io_loop() -> asyncio.AbstractEventLoop:
     """Starts the I/O thread on first use, and again in a forked process."""
     if (pid := os.getpid()) not in _loops:
-        loop = asyncio.new_event_loop()
+        green = _greenlets.new_loop()
+        loop = green or asyncio.new_event_loop()
         loop.set_default_executor(_DaemonThreads())
         if _loops.setdefault(pid, loop) is loop:
-            threading.Thread(target=loop.run_forever, name="holdfast-io", daemon=True).start()
+            run = functools.partial(_greenlets.run_hidden, loop) if green else loop.run_forever
+            threading.Thread(target=run, name="holdfast-io", daemon=True).start()
         else:
             loop.close()
     return _loops[pid]
@@ -85,6 +93,29 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
     with suppress(RuntimeError):
         return asyncio.get_running_loop()
     return None
+
+
+def callback_loop() -> asyncio.AbstractEventLoop | None:
+    """The event loop of the application on whose behalf the current task runs."""
+    loop = asyncio.get_running_loop()
+    return application_loop.get() if loop is io_loop() else loop
+
+
+def require_application_thread() -> None:
+    if running_loop() is io_loop():
+        raise RuntimeError("a log handler or finalizer has made a blocking call on the I/O thread")
+
+
+@contextmanager
+def watch_shutdown() -> Iterator[Callable[[], bool]]:
+    """Yields a function that tells whether the running loop is shutting down, for which it cancels all its tasks."""
+    sentinel: asyncio.Future[None] = asyncio.Future()
+    task = asyncio.create_task(_await(sentinel))
+    try:
+        yield sentinel.cancelled
+    finally:
+        if not (task.done() or sentinel.done()):
+            sentinel.set_result(None)
 
 
 class Remote(Generic[T]):
@@ -99,6 +130,7 @@ class Remote(Generic[T]):
 
     def _start(self, coroutine: Coro[T], application: asyncio.AbstractEventLoop | None) -> None:
         application_loop.set(application)
+        _caller.set(None)
         self._task = spawn(coroutine)
         self._task.add_done_callback(self.finished.set_result)
 
@@ -130,23 +162,68 @@ async def run_async(coroutine: Coro[T]) -> T:
 
 def run_blocking(coroutine: Coro[T]) -> T:
     """Runs a coroutine on the I/O thread. An exception from a signal handler cancels it, and waits for its cleanup."""
-    if running_loop() is io_loop():
-        coroutine.close()
-        raise RuntimeError("a log handler or finalizer has made a blocking call on the I/O thread")
-    remote = Remote(io_loop(), coroutine, None)
+    require_application_thread()
+    callbacks: queue.SimpleQueue[_Task | None] = queue.SimpleQueue()
+
+    async def run() -> T:
+        _caller.set(callbacks)
+        return await coroutine
+
+    remote = Remote(io_loop(), run(), None)
     try:
-        task = remote.finished.result()
+        remote.finished.add_done_callback(lambda _: callbacks.put(None))
+        while callback := callbacks.get():
+            future, function = callback
+            try:
+                future.set_result(function())
+            except Exception as error:  # noqa: BLE001
+                future.set_exception(_ordinary(error))
     except BaseException:
         remote.cancel()
         remote.finished.result()
         raise
-    return task.result()
+    return remote.finished.result().result()
 
 
-async def call_back(function: Callable[..., Any], *args: Any, on_cancel: Callable[[], None] = lambda: None) -> Any:
-    """Calls the application from the I/O thread: a coroutine function on its event loop, any other in a thread."""
+_wakeups: dict[tuple[asyncio.AbstractEventLoop, asyncio.AbstractEventLoop], list[asyncio.Future[None]]] = {}
+
+
+def wake(future: asyncio.Future[None]) -> None:
+    """Resolves a future of the application from the I/O thread. Those of one event loop share one system call."""
+    key = asyncio.get_running_loop(), future.get_loop()
+    if key not in _wakeups:
+        _wakeups[key] = []
+        key[0].call_soon(_send_wakeups, key)
+    _wakeups[key].append(future)
+
+
+def _send_wakeups(key: tuple[asyncio.AbstractEventLoop, asyncio.AbstractEventLoop]) -> None:
+    def resolve(futures: list[asyncio.Future[None]]) -> None:
+        for future in futures:
+            if not future.done():
+                future.set_result(None)
+
+    with suppress(RuntimeError):  # The loop is closed.
+        key[1].call_soon_threadsafe(resolve, _wakeups.pop(key))
+
+
+async def call_back(
+    function: Callable[..., Any], *args: Any, on_cancel: Callable[[], None] = lambda: None, in_caller: bool = False
+) -> Any:
+    """Calls the application from the I/O thread: a coroutine function on its event loop, any other in a thread.
+
+    With `in_caller`, that is the thread of the current blocking call, if there is one.
+    """
     if inspect.iscoroutinefunction(function):
         result = function(*args)
+    elif in_caller and (caller := _caller.get()) is not None:
+        caller.put((promise := Promise[Any](), lambda: function(*args)))
+        try:
+            result = await asyncio.wrap_future(promise)
+        except asyncio.CancelledError:
+            # It needs no grace period: the blocking call cannot return before the callback does.
+            on_cancel()
+            raise
     else:
         result = await _wait(spawn(asyncio.to_thread(function, *args)), on_cancel)
     if not inspect.isawaitable(result):

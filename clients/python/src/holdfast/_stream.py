@@ -1,18 +1,18 @@
 """The operations on one stream."""
 
-import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from ._errors import NotFound, close_reason_of
-from ._loops import AsyncHistory
+from ._call import Call
+from ._errors import close_reason_of
+from ._loops import read_all
 from ._reader import Reader
 from ._runtime import running_loop
-from ._transport import Call, Transport, operation
+from ._transport import Transport, operation
 from ._wire import QUALIFIED, byte_offset, encode, is_json, join, stream_path
 from ._writer import MAX_BATCH_BYTES, MAX_BUFFER_BYTES, AsyncWriter, Pipeline
-from ._writes import Append, Ending, Target
+from ._writes import Append, Ending, Target, producer_of
 
 
 @dataclass(frozen=True)
@@ -40,10 +40,13 @@ class AsyncStream:
         await self._target().create(ttl, idle_timeout, headers)
 
     @operation
-    async def append(self, value: object, *, seq: str | None = None) -> str:
-        """Stores one message exactly once, and returns the offset after it. `seq` must sort after the previous one."""
+    async def append(self, value: object, *, seq: str | None = None, key: str | None = None) -> str:
+        """Stores one message exactly once, and returns the offset after it.
+
+        Of several calls with the same `key`, only the first is stored. `seq` must sort after the previous one.
+        """
         as_json = is_json(self._content_type)
-        return await Append(self._target(), join([encode(value, as_json)], as_json), uuid.uuid4().hex, 0, seq).send()
+        return await Append(self._target(), join([encode(value, as_json)], as_json), producer_of(key), 0, seq).send()
 
     def writer(
         self, *, max_buffer_bytes: int = MAX_BUFFER_BYTES, max_batch_bytes: int = MAX_BATCH_BYTES
@@ -54,14 +57,8 @@ class AsyncStream:
     @operation
     async def read(self, *, last: int | None = None) -> list[Any]:
         """Returns all values, or the last ones. Use `history()` for a long or trimmed stream."""
-        values = []
-        async with AsyncHistory(Reader(self._transport, [self.name], None, None, last, live=False), self.name) as loop:
-            async for update in loop:
-                if update.type != "messages":
-                    code = "offset_trimmed" if update.type == "trimmed" else "stream_not_found"
-                    raise NotFound(code, f"{self.name!r} was {update.type}; history() reads what remains")
-                values += update.values
-        return values
+        reader = Reader(self._transport, [self.name], None, None, last, live=False)
+        return [message.value for message in await read_all(reader, self.name)]
 
     @operation
     async def info(self) -> StreamInfo:
@@ -84,4 +81,4 @@ class AsyncStream:
         await self._transport.send(Call("DELETE", self._path, author=self._transport.author(), is_idempotent=False))
 
     def _target(self) -> Target:
-        return Target(self._transport, self._path, self._content_type)
+        return Target(self._transport, self.name, self._content_type)

@@ -4,10 +4,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Literal
 
+from ._call import Call
 from ._errors import AccessDenied, Conflict, Unavailable, require
-from ._transport import Call, Transport, operation
-from ._wire import JSON, present, stream_path, subscription_path
+from ._transport import Transport, operation
+from ._wire import JSON, present, subscription_path
 from ._writes import Target
+
+# The fields that older nodes ignore, and the version that has introduced each.
+_SINCE = {"start": "0.4.0", "wake_on_close": "0.4.0", "fork_start": "0.5.0"}
 
 
 class AsyncSubscription:
@@ -29,6 +33,7 @@ class AsyncSubscription:
         max_streams: int | None = None,
         max_attempts: int | None = None,
         start: Literal["now", "earliest"] = "now",
+        fork_start: Literal["earliest", "fork_offset"] = "earliest",
         wake_on_close: bool = False,
         description: str | None = None,
     ) -> None:
@@ -37,8 +42,9 @@ class AsyncSubscription:
         if wake_stream:
             # Another client may have created it.
             with suppress(AccessDenied, Conflict):
-                await Target(self._transport, stream_path(wake_stream), JSON).create(None, None, None)
+                await Target(self._transport, wake_stream, JSON).create(None, None, None)
         recent = present({"start": None if start == "now" else start, "wake_on_close": wake_on_close or None})
+        recent |= {} if fork_start == "earliest" else {"fork_start": fork_start}
         fields = {
             "type": "webhook" if webhook else "pull-wake",
             "pattern": pattern,
@@ -52,7 +58,10 @@ class AsyncSubscription:
             "description": description,
         }
         if ignored := recent.keys() - await self._write("PUT", "", present(fields) | recent):
-            raise Unavailable("upgrade_unfinished", f"the node has ignored {min(ignored)}, which needs version 0.4.0")
+            field = min(ignored)
+            raise Unavailable(
+                "upgrade_unfinished", f"the node has ignored {field}, which needs version {_SINCE[field]}"
+            )
 
     @operation
     async def update(self, /, *, webhook: str | None = None, lease: float | None = None, **fields: object) -> None:

@@ -53,11 +53,15 @@ class Tokens:
             resets, token = self.resets, await self._current()
             if resets == self.resets:
                 break
-        if author:
-            if author.resets != resets and author.subject != token.subject:
-                raise AccessDenied("user_changed", "the access token belongs to another user than the write")
-            author.resets, author.subject = resets, token.subject
+        self.authorize(author, token)
         return token
+
+    def authorize(self, author: Author | None, token: Token) -> None:
+        """Checks that a write may be sent with the token that `get` has just returned."""
+        if author:
+            if author.resets != self.resets and author.subject != token.subject:
+                raise AccessDenied("user_changed", "the access token belongs to another user than the write")
+            author.resets, author.subject = self.resets, token.subject
 
     def reject(self, token: Token) -> bool:
         """Discards a token that the server has rejected. Returns whether the source can provide another."""

@@ -3,92 +3,58 @@
 import asyncio
 import functools
 import json
-import math
-import random
 import ssl
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, field
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast
 from urllib.parse import quote, urlencode
 
 import httpx
 
-from ._errors import UNEXPECTED_RESPONSE, HoldfastError, OutcomeUnknown, Unavailable, error_of, invalid, require
+from ._batcher import Batcher
+from ._call import (
+    FOREVER,
+    Call,
+    Reply,
+    backoff,
+    is_outage,
+    is_success,
+    is_temporary,
+    is_timeout,
+    may_be_executed,
+    suggests_wrong_url,
+    unknown_outcome,
+)
+from ._errors import UNEXPECTED_RESPONSE, HoldfastError, Unavailable, error_of, invalid, require
+from ._feeds import Feeds
 from ._node import Node
-from ._runtime import Coro, T, cancel, io_loop, log, run_async, running_loop, until
+from ._runtime import Coro, T, cancel, io_loop, log, run_async, running_loop, spawn, until
 from ._tokens import Author, Token, Tokens, TokenSource
-from ._wire import EVENT_STREAM, JSON, encode, is_json, media_type, present
+from ._wire import JSON, encode, media_type, present
 
-FOREVER = math.inf
 _MAX_ERROR_BYTES = 1 << 20
 _MAX_REDIRECTS = 3
-_NOT_CONNECTED = (httpx.ConnectError, httpx.ConnectTimeout)
+# The timeout applies to each piece of an upload.
+_PIECE_BYTES = 32 << 10
+# In bytes per second. It bounds the time for which a body may still be on its way after it has left this machine.
+_SLOWEST_LINK = 2000
+# The client leaves a node for which callers have waited this long in vain, even if no request has timed out.
+_MAX_SILENCE = 0.25
+# Retries are logged once they take longer than a failover, and each cause at most once per interval.
+_WARNING_DELAY = 3
+_WARNING_INTERVAL = 30
 
 
-@dataclass
-class Call:
-    """A request, and the state of its attempts. Parameters and headers that are `None` are omitted."""
-
-    method: str
-    path: str
-    query: dict[str, Any] = field(default_factory=dict)
-    headers: dict[str, Any] = field(default_factory=dict)
-    body: bytes | dict[str, Any] = b""
-    timeout: float | None = None
-    retry_time: float | None = None
-    max_backoff: float = 5.0
-    stop: asyncio.Event | None = None
-    """Ends the retries with `Interrupted`, but lets an attempt finish."""
-    is_idempotent: bool = True
-    is_anonymous: bool = False
-    uses_last_token: bool = False
-    """While the token function fails, it is sent with the last access token."""
-    is_live: bool = False
-    author: Author | None = None
-    """Marks a write whose outcome the application must learn."""
-    prepare: Callable[[Token], None] | None = None
-    """Updates the request before each attempt."""
-    consume: Callable[[httpx.Response], Coro[None]] | None = None
-    """Reads an event stream."""
-    sent_at: float = 0.0
-    may_be_executed: bool = False
+async def _pieces(body: bytes) -> AsyncIterator[bytes]:
+    for start in range(0, len(body), _PIECE_BYTES):
+        yield body[start : start + _PIECE_BYTES]
 
 
-def backoff(failures: int, limit: float = 5.0) -> float:
-    return min(0.1 * 2.0 ** min(failures, 10), limit) * random.uniform(0.5, 1)
-
-
-def is_temporary(error: HoldfastError) -> bool:
-    if error.code == UNEXPECTED_RESPONSE:
-        return error.status not in (401, 413, 431)
-    is_lasting = error.code in ("quota_exceeded", "disk_full", "not_implemented", "upgrade_unfinished")
-    return error.status == 408 or (isinstance(error, Unavailable) and not is_lasting)
-
-
-def _may_be_executed(error: HoldfastError) -> bool:
-    if error.code == "unreachable":
-        return not isinstance(error.__cause__, _NOT_CONNECTED)
-    return is_temporary(error) if error.code == UNEXPECTED_RESPONSE else error.status in (500, 502, 504)
-
-
-def _suggests_wrong_url(error: HoldfastError) -> bool:
-    if error.code == UNEXPECTED_RESPONSE:
-        return (error.status or 0) < 429 or error.status == 501
-    return error.code == "unreachable" and isinstance(error.__cause__, _NOT_CONNECTED)
-
-
-def _is_success(call: Call, response: httpx.Response) -> bool:
-    """A proxy's page with status 200 must not pass for an acknowledgement."""
-    content_type = media_type(response.headers.get("content-type", ""))
-    if not response.is_success:
-        return False
-    if call.consume:
-        return content_type == EVENT_STREAM
-    if "offsets" in call.query:
-        return "stream-next-offset" in response.headers
-    return response.status_code == 204 or is_json(content_type)
+def _has_outlived(call: Call, token: Token) -> bool:
+    """Whether a token was valid when it was obtained, so that its rejection says nothing about the next one."""
+    was_waiting = call.is_live and time.monotonic() - call.sent_at >= 1
+    return bool(token.value) and (was_waiting or token.expires_at <= time.time())
 
 
 async def _read_error(response: httpx.Response) -> HoldfastError:
@@ -98,9 +64,12 @@ async def _read_error(response: httpx.Response) -> HoldfastError:
             body += chunk
             if len(body) > _MAX_ERROR_BYTES:
                 break
+    parsed = None
     with suppress(ValueError, RecursionError):
-        return error_of(response, json.loads(body))
-    return error_of(response, None)
+        parsed = json.loads(body)
+    if response.request.method == "HEAD" and 400 <= response.status_code < 500:
+        parsed = {"error": {"code": "rejected", "message": f"HEAD {response.url.path} got {response.status_code}"}}
+    return error_of(str(response.url), response.status_code, response.headers, parsed)
 
 
 def _root_cause(error: BaseException) -> str:
@@ -126,28 +95,35 @@ class Transport:
         poll: bool,
         headers: Mapping[str, str] | None,
         tls: ssl.SSLContext | None,
+        batch_interval: float,
     ) -> None:
         require(urls, "urls is empty")
         require(timeout > 0 and live_timeout > 0, "timeout and live_timeout must be positive")
         require(retry_time >= 0, f"retry_time must not be negative, but is {retry_time}")
+        require(0 <= batch_interval <= 10, f"batch_interval must be 0 to 10 seconds, not {batch_interval}")
         self.timeout, self.live_timeout, self.retry_time = timeout, live_timeout, retry_time
         self.tokens = Tokens(token, timeout)
         self.poll_until = FOREVER if poll else 0.0
         self.ordinary_producers_until = 0.0
         self.is_closed = False
         self._urls = [urls] if isinstance(urls, str) else list(urls)
-        self._tls = tls
-        self._headers = {name.lower(): value for name, value in (headers or {}).items()}
-        self._are_urls_confirmed = wait_for_cluster
+        self._tls, self._batch_interval = tls, batch_interval
+        self._warned_at: dict[str, float] = {}
+        self.headers = {name.lower(): value for name, value in (headers or {}).items()}
+        self.are_urls_confirmed = wait_for_cluster
         self._loop: asyncio.AbstractEventLoop | None = None
         self._reset()
 
     def _reset(self) -> None:
         self._nodes = [Node(url, self._tls) for url in self._urls]
-        self._current = 0
+        self._current = self._nodes[0]
+        self._detour: Node | None = None
+        """Where delayed writes go. They search for a node by themselves, because the others may have no problem."""
+        self.batcher = Batcher(self, self._batch_interval)
+        self.feeds = Feeds(self)
         self._operations: set[asyncio.Task[Any]] = set()
         self.readers: dict[asyncio.Task[None], Callable[[], None]] = {}
-        """Each live connection, and a function that makes it reconnect."""
+        """The task of each loop, and a function that makes it reconnect."""
         self.writers: set[Callable[[], Coro[None]]] = set()
         """For each open writer, a function that flushes and closes it."""
 
@@ -192,10 +168,26 @@ class Transport:
     def author(self) -> Author:
         return Author(self.tokens.resets)
 
+    def warn(self, cause: str, message: str) -> None:
+        """Logs a lasting problem. A thousand calls that have the same one are reported once."""
+        if (now := time.monotonic()) >= self._warned_at.get(cause, -FOREVER) + _WARNING_INTERVAL:
+            self._warned_at[cause] = now
+            log.warning("%s", message)
+
     async def send(self, call: Call) -> httpx.Response:
         """Returns a successful response, and raises any other."""
+        return await self._complete(call, self.attempt, None)
+
+    async def write(self, call: Call, failure: Exception | None = None) -> Reply:
+        """Like `send`, over the connections that writes share. `failure` is that of an attempt by the caller."""
+        return await self._complete(call, self.batcher.attempt, failure)
+
+    async def _complete(self, call: Call, attempt: Callable[[Call], Coro[T]], failure: Exception | None) -> T:
         try:
-            return await self._retry(call)
+            return await self._retry(call, attempt, failure)
+        except asyncio.CancelledError:
+            self.record_abort(call)
+            raise
         except HoldfastError as error:
             # These rejections also apply to every earlier attempt.
             is_definite = error.status in (400, 409, 413) and error.code != UNEXPECTED_RESPONSE
@@ -203,99 +195,164 @@ class Transport:
                 raise unknown_outcome(call.path, error) from error
             raise
 
-    async def _retry(self, call: Call) -> httpx.Response:
-        deadline, failures, is_token_renewed = FOREVER, 0, False
+    def record_abort(self, call: Call) -> None:
+        """Callers whose deadlines are shorter than `timeout` would otherwise stay at a frozen node for ever."""
+        node, is_long_poll = call.node, call.query.get("live") == "long-poll"
+        if node and not call.error and not is_long_poll and node.responded_at < call.sent_at:
+            node.silence += time.monotonic() - call.sent_at
+            if node.silence >= _MAX_SILENCE:
+                self._leave(node, call)
+
+    async def _retry(self, call: Call, attempt: Callable[[Call], Coro[T]], failure: Exception | None) -> T:
+        deadline, failures, started_at = FOREVER, 0, call.sent_at or time.monotonic()
+        rejected: Token | None = None
         suspect_urls: set[str] = set()
         while True:
-            token, node = None, None
             try:
-                token = Token(None) if call.is_anonymous else await self.tokens.get(call.author)
-                node = self._nodes[self._current]
-                return await self._attempt(node, call, token)
+                if failure:
+                    raise failure
+                call.error = None
+                result = await attempt(call)
+                if call.is_delayed and call.node and call.node is self._detour:
+                    # This node can write what the current one could not.
+                    self._use(call.node)
+                return result
             except HoldfastError as error:
-                if error.code == "token_unavailable" and call.uses_last_token and self.tokens.last:
-                    with suppress(HoldfastError):
-                        return await self._attempt(self._nodes[self._current], call, self.tokens.last)
-                is_denied = error.status in (401, 403) and not is_temporary(error)
-                if is_denied and token and not is_token_renewed and self.tokens.reject(token):
-                    is_token_renewed = True
-                    continue
+                node, token, call.error, failure = call.node, call.token, error, None
+                if error.status in (401, 403) and not is_temporary(error) and token:
+                    may_renew = not rejected or (token.value != rejected.value and _has_outlived(call, token))
+                    if may_renew and self.tokens.reject(token):
+                        rejected = token
+                        continue
                 # The new token may expire in turn during a long outage.
-                is_token_renewed = False
+                rejected = None
                 if not is_temporary(error):
                     raise
-                if node and not self._are_urls_confirmed and _suggests_wrong_url(error):
+                if node and not self.are_urls_confirmed and suggests_wrong_url(error):
                     suspect_urls.add(node.url)
                     if suspect_urls == {node.url for node in self._nodes}:
                         raise
                 else:
-                    call.may_be_executed |= _may_be_executed(error)
+                    call.may_be_executed |= may_be_executed(error)
+                if call.stream and error.status in (503, 504) and not is_outage(error) and not call.is_delayed:
+                    call.is_delayed = True
+                    if error.details.get("pending"):
+                        # Nothing has failed yet: the write continues to wait, apart from the others.
+                        continue
                 failures += 1
-                retry_after = error.headers.get("retry-after", "")
-                delay = backoff(failures // len(self._nodes) - 1, call.max_backoff)
-                delay = max(delay, float(retry_after) if retry_after.isdecimal() else 0)
-                if node and error.status != 429:
-                    self._leave(node, isinstance(error.__cause__, httpx.TimeoutException))
-                    delay = 0 if failures % len(self._nodes) else min(delay, call.max_backoff)
-                now = time.monotonic()
+                delay, now = self._fail_over(call, error, failures), time.monotonic()
                 deadline = min(deadline, now + (self.retry_time if call.retry_time is None else call.retry_time))
                 if now + delay >= deadline or (call.may_be_executed and not call.is_idempotent):
                     raise
-                # An outage is reported once per request, and a failover not at all.
-                report = log.warning if failures == 6 * len(self._nodes) else log.debug
-                report("retrying %s %s: %s", call.method, call.path, error)
+                if call.is_live and failures == 1 and not is_timeout(error):
+                    started_at = now
+                log.debug("retrying %s %s: %s", call.method, call.path, error)
+                if now + delay - started_at >= _WARNING_DELAY:
+                    self.warn(error.code, f"retrying {call.method} {call.path}: {error}")
             await until(asyncio.sleep(delay), *filter(None, [call.stop]))
 
-    def _leave(self, node: Node, is_unresponsive: bool) -> None:
-        """Concurrent requests that fail at one node advance by only one node."""
-        if self._nodes[self._current] is node:
-            self._current = (self._current + 1) % len(self._nodes)
-        if is_unresponsive and len(self._nodes) > 1:
-            node.end_live_reads()
+    def _fail_over(self, call: Call, error: HoldfastError, failures: int) -> float:
+        """Chooses the node for the next attempt, and returns the delay before it."""
+        retry_after = error.headers.get("retry-after", "")
+        delay = backoff(failures // len(self._nodes) - 1, call.max_backoff)
+        delay = max(delay, float(retry_after) if retry_after.isdecimal() else 0)
+        if not (node := call.node) or error.status == 429:
+            return delay
+        if is_timeout(error):
+            call.timeouts += 1
+            if node.responded_at > call.sent_at + (call.timeout or self.timeout) / 2:
+                # The node responds to other requests, so the cause is probably the stream.
+                call.is_delayed |= bool(call.stream)
+            if len(self._nodes) > 1 and not call.is_delayed:
+                node.interrupt()
+        self._leave(node, call)
+        return 0 if failures % len(self._nodes) else min(delay, call.max_backoff)
 
-    async def _attempt(self, node: Node, call: Call, token: Token) -> httpx.Response:
+    def _node_for(self, call: Call) -> Node:
+        return self._detour if call.is_delayed and self._detour else self._current
+
+    def _leave(self, node: Node, call: Call) -> None:
+        """Concurrent requests that fail at one node advance by only one node."""
+        if self._node_for(call) is node:
+            following = self._nodes[(self._nodes.index(node) + 1) % len(self._nodes)]
+            if call.is_delayed:
+                self._detour = following
+            else:
+                self._use(following)
+
+    def _use(self, node: Node) -> None:
+        if node is not self._current:
+            spawn(self._current.close())
+        self._current, self._detour = node, None
+
+    async def attempt(self, call: Call) -> httpx.Response:
+        """Sends a request once."""
+        call.node = call.token = None
+        try:
+            token = Token(None) if call.is_anonymous else await self.tokens.get(call.author)
+        except Unavailable:
+            if call.uses_last_token and self.tokens.last:
+                with suppress(HoldfastError):
+                    return await self._attempt_with(call, self.tokens.last)
+                call.node = None
+            raise
+        return await self._attempt_with(call, token)
+
+    async def _attempt_with(self, call: Call, token: Token) -> httpx.Response:
+        node = self._node_for(call)
+        call.node, call.token, call.sent_at = node, token, time.monotonic()
         if call.prepare:
             call.prepare(token)
-        call.sent_at = time.monotonic()
+        # These would hold their shared connections for a whole timeout after the client has left a frozen node.
+        is_interruptible = call.is_live or bool(call.stream or call.consume)
         try:
-            result = await node.run(self._exchange(node, call, token), call.is_live)
+            result = await node.run(self._exchange(node, call, token), is_interruptible)
         except (httpx.LocalProtocolError, httpx.InvalidURL, UnicodeEncodeError) as error:
             raise invalid(f"a header or the path of the request is invalid: {error}") from error
         except (httpx.RequestError, OSError) as error:
-            raise Unavailable("unreachable", f"{node.url} is unreachable: {_root_cause(error)}") from error
+            message = f"{node.url} is unreachable: {_root_cause(error)}{node.proxy_hint}"
+            raise Unavailable("unreachable", message) from error
         if isinstance(result, HoldfastError):
-            self._are_urls_confirmed |= result.code != UNEXPECTED_RESPONSE
+            if result.code == UNEXPECTED_RESPONSE:
+                result.message += node.proxy_hint
+            else:
+                self.are_urls_confirmed = True
             raise result
         return result
 
     async def _exchange(self, node: Node, call: Call, token: Token) -> httpx.Response | HoldfastError:
         """Returns an error response instead of raising it, so that its connection is reused."""
-        headers = self._headers | ({"authorization": f"Bearer {token.value}"} if token.value else {})
+        headers = self.headers | ({"authorization": f"Bearer {token.value}"} if token.value else {})
         headers |= {name.lower(): str(value) for name, value in present(call.headers).items()}
         if isinstance(body := call.body, dict):
             headers["content-type"], body = JSON, encode(body, as_json=True)
-        url = f"{node.url}{call.path}?{urlencode(present(call.query), quote_via=quote)}".removesuffix("?")
+        url = node.url + call.path
+        if query := urlencode(present(call.query), doseq=True, quote_via=quote):
+            url += ("&" if "?" in call.path else "?") + query
         limit = call.timeout or self.timeout
+        # The progress of an upload through a proxy's buffers is invisible, so each timeout doubles the next one.
+        limit = min(limit * 2 ** min(call.timeouts, 20), limit + len(body) / _SLOWEST_LINK)
         timeout = httpx.Timeout(limit, read=self.live_timeout if call.is_live else limit)
+        if is_long := len(body) > _PIECE_BYTES:
+            headers["content-length"] = str(len(body))
         async with node.connection() as client:
             for _ in range(_MAX_REDIRECTS):
-                request = client.build_request(call.method, url, headers=headers, content=body, timeout=timeout)
+                content = _pieces(body) if is_long else body
+                request = client.build_request(call.method, url, headers=headers, content=content, timeout=timeout)
                 async with aclosing(await client.send(request, stream=True)) as response:
-                    if _is_success(call, response):
-                        self._are_urls_confirmed = True
+                    node.record_response()
+                    if is_success(call, response):
+                        self.are_urls_confirmed = True
                         await (call.consume(response) if call.consume else response.aread())
                         return response
                     error = await _read_error(response)
-                if error.code != "not_leader" or not response.next_request:
+                is_followed = error.code == "not_leader" or "stream-snapshot-offset" in response.headers
+                if not is_followed or not response.next_request:
                     break
                 url = str(response.next_request.url)
                 if not any(url.startswith(f"{known.url}/") for known in self._nodes):
-                    headers = {name: headers[name] for name in headers.keys() - {"authorization", *self._headers}}
+                    headers = {name: headers[name] for name in headers.keys() - {"authorization", *self.headers}}
             return error
-
-
-def unknown_outcome(path: str, cause: object) -> OutcomeUnknown:
-    return OutcomeUnknown("outcome_unknown", f"a write to {path} may or may not have been executed ({cause})")
 
 
 class _Handle(Protocol):

@@ -2,37 +2,33 @@
 
 import asyncio
 import inspect
-import threading
+import itertools
+import json
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
+from . import _json
+from ._call import FOREVER, Call
 from ._errors import DELETED, HoldfastError, InvalidRequest, Park, RetryLater, close_reason_of, require
+from ._job import Job, JobState, current_job
 from ._runtime import Interrupted, call_back, cancel, log, spawn, until
 from ._tokens import Token
-from ._transport import FOREVER, Call, Transport
+from ._transport import Transport
 from ._wire import AS_MESSAGES, QUALIFIED, Message, byte_offset, messages_of, stream_path
 
+DEFAULT_TURN = 2
 _PAGE_BYTES = 256 << 10
 # The server keeps no more of an error message.
 _ERROR_BYTES = 256
+# The server reads at most 64 KiB of a webhook's response.
+_MAX_RESPONSE_BYTES = 56 << 10
+# So many entries fit even with the longest names and errors.
+_FEW_STREAMS = 16
 # Leaves time to try another node when one does not respond.
 _RENEWALS_PER_LEASE = 3
-
-
-@dataclass(frozen=True)
-class Job:
-    """The context of one call of a handler."""
-
-    stream: str
-    generation: int
-    """Higher in each later wake: a fencing token for the handler's effects on this stream."""
-    attempt: int
-    """1, plus the failures of this message."""
-    cancelled: threading.Event = field(default_factory=threading.Event)
-    """Is set when the handler must stop, because another worker may get the message."""
 
 
 Handler = Callable[[Message, Job], object]
@@ -44,8 +40,11 @@ class Handling:
     handler: Handler
     on_close: CloseHandler | None
     timeout: float | None
-    turn: float
+    turn: float | None
+    """`None` is the default of a webhook, which depends on the server."""
     is_stopping: Callable[[], bool] = lambda: False
+    acknowledges: bool = True
+    """Whether requests save the progress. Otherwise only the response to the webhook does."""
 
     def __post_init__(self) -> None:
         is_generator = inspect.isgeneratorfunction(self.handler) or inspect.isasyncgenfunction(self.handler)
@@ -63,10 +62,15 @@ class Wake:
         self._unfinished = {stream["path"]: stream for stream in wake["streams"] if stream["has_pending"]}
         # A cluster that is not fully upgraded rejects `access_token`, `park` and `interrupted`.
         self._is_upgraded = any("attempt" in stream for stream in wake["streams"])
+        self._has_response_acks = bool(wake.get("response_acks"))
+        # Before 0.5.0, the response to a webhook cannot acknowledge a part of a stream.
+        default_turn = DEFAULT_TURN if self._has_response_acks or handling.acknowledges else FOREVER
+        self._turn = default_turn if handling.turn is None else handling.turn
         self._progress: dict[str, str] = {}
         self._acknowledged: dict[str, str] = {}
         self._failures: dict[str, dict[str, Any]] = {}
         self._lost = asyncio.Event()
+        self._responses = itertools.count()
 
     async def run(self) -> None:
         """Ends the wake also if it is cancelled."""
@@ -84,15 +88,31 @@ class Wake:
             renewal.cancel()
 
     def response(self) -> dict[str, Any]:
-        """For a webhook. If the last callback did not arrive, `done` acknowledges every stream that is not listed."""
-        return {"done": True, "failed": [self._failure(name) for name in self._unfinished]}
+        """For a webhook. `done` acknowledges every stream that is in neither list."""
+        # A receiver may roll back if `failed` has an entry, so the end of a turn is none.
+        failed = [name for name in self._unfinished if not (self._has_response_acks and self._has_had_its_turn(name))]
+        response = {"done": True, "failed": [self._failure(name) for name in failed]}
+        acks = [{"stream": name, "offset": at} for name, at in self._progress.items() if name in self._unfinished]
+        if acks and self._has_response_acks:
+            response["acks"] = acks
+        if len(json.dumps(response)) > _MAX_RESPONSE_BYTES:
+            # An entry without a stream stands for all others, whose messages are then repeated.
+            listed = [*self._failures.values()][:_FEW_STREAMS]
+            response = {"done": True, "failed": [*listed, {"delay_ms": 0, **self._flag("interrupted")}]}
+            response["acks"] = [{"stream": name, "offset": at} for name, at in self._progress.items()][:_FEW_STREAMS]
+        return response
+
+    def _has_had_its_turn(self, name: str) -> bool:
+        # At the tail, only the close is left, which `done` would acknowledge.
+        tail = self._unfinished[name]["tail_offset"]
+        return name not in self._failures and byte_offset(self._progress.get(name, tail)) < byte_offset(tail)
 
     async def _handle_streams(self) -> None:
         streams = list(self._unfinished.values())
         for stream in streams:
             name = stream["path"]
             try:
-                if await self._handle(stream, self._handling.turn / len(streams)):
+                if await self._handle(stream, self._turn / len(streams)):
                     del self._unfinished[name]
             except HoldfastError as error:
                 if error.code in DELETED:
@@ -102,8 +122,8 @@ class Wake:
                     self._fail(name, error)
                 else:
                     self._fail(name, error, **self._flag("interrupted"))
-            except (ValueError, RecursionError) as error:
-                # Valid JSON can exceed the limits of Python's parser.
+            except ValueError as error:
+                # A proxy has altered the page.
                 self._fail(name, error)
 
     async def _handle(self, stream: dict[str, Any], share: float) -> bool:
@@ -123,7 +143,7 @@ class Wake:
                 log.warning("messages of %r were trimmed before they were handled", name)
                 offset = self._progress[name] = error.headers["stream-earliest-offset"]
                 continue
-            for message in messages_of(page.json()):
+            for message in messages_of(_json.parse(page.content)):
                 is_turn_over = name in self._progress and time.monotonic() >= deadline
                 if is_turn_over or not await self._call(self._handling.handler, message, name, attempt):
                     return False
@@ -137,9 +157,17 @@ class Wake:
     async def _call(self, handler: Callable[[Any, Job], object], argument: object, stream: str, attempt: int) -> bool:
         if self._handling.is_stopping():
             return False
-        job, timeout = Job(stream, self._wake["generation"], attempt), self._handling.timeout
+        wake, timeout, state = self._wake, self._handling.timeout, JobState(self._responses)
+        job = Job(
+            stream,
+            wake["generation"],
+            attempt,
+            fence=wake.get("fence"),
+            max_attempts=wake.get("max_attempts"),
+            _state=state,
+        )
         try:
-            await until(call_back(handler, argument, job, on_cancel=job.cancelled.set), timeout=timeout)
+            await self._run_job(handler, argument, job)
         except Interrupted:
             self._fail(stream, HoldfastError("job_timeout", f"the handler did not return within {timeout} s"))
         except RetryLater as error:
@@ -149,6 +177,23 @@ class Wake:
         except Exception as error:  # noqa: BLE001
             self._fail(stream, error)
         return stream not in self._failures
+
+    async def _run_job(self, handler: Callable[[Any, Job], object], argument: object, job: Job) -> None:
+        """Raises `Interrupted` at the time limit."""
+        current_job.set(job)
+        task = spawn(call_back(handler, argument, job, on_cancel=job._interrupt))
+        try:
+            await asyncio.wait([task], timeout=self._handling.timeout)
+            job._state.has_timed_out = not task.done()
+            if job._state.has_timed_out and job._state.last_attempts:
+                # The response closes its stream as failed and returns, so the job can still be acknowledged.
+                job._interrupt()
+                await asyncio.wait([task], timeout=self._transport.timeout)
+            if not task.done():
+                raise Interrupted
+            task.result()
+        finally:
+            await cancel(task)
 
     def _flag(self, name: str) -> dict[str, bool]:
         return {name: True} if self._is_upgraded else {}
@@ -170,18 +215,18 @@ class Wake:
                 await asyncio.sleep(renewed_at + self._lease / _RENEWALS_PER_LEASE - time.monotonic())
                 call, progress = self._acknowledgement({}, FOREVER), dict(self._progress)
                 await until(self._transport.send(call), timeout=renewed_at + self._lease - time.monotonic())
-                renewed_at, self._acknowledged = call.sent_at, progress
+                renewed_at, self._acknowledged = call.sent_at, progress if self._handling.acknowledges else {}
         except (HoldfastError, Interrupted) as error:
             log.warning("wake %d has lost its lease: %s", self._wake["generation"], str(error) or "it has expired")
             self._lost.set()
 
     async def _end(self) -> None:
-        def has_had_its_turn(name: str) -> bool:
-            # At the tail, only the close is left, which `done` would acknowledge.
-            tail = self._unfinished[name]["tail_offset"]
-            return byte_offset(self._progress.get(name, tail)) < byte_offset(tail)
-
-        interrupted = [name for name in self._unfinished if self._is_upgraded and not has_had_its_turn(name)]
+        # Only its response acknowledges a webhook, because the receiver may still roll back. The exception is an old
+        # server, with which a receiver that has asked for turns would never advance.
+        saves_turn = not self._has_response_acks and self._turn != FOREVER and self._unfinished and not self._failures
+        if not self._handling.acknowledges and not saves_turn:
+            return
+        interrupted = [name for name in self._unfinished if self._is_upgraded and not self._has_had_its_turn(name)]
         failed = [self._failure(name) for name in {*self._failures, *interrupted}]
         # A lease that has expired by the local clock may have been renewed by a request whose response was lost.
         call = self._acknowledgement({"done": True, "failed": failed}, self._lease)
@@ -193,6 +238,8 @@ class Wake:
 
     def _acknowledgement(self, fields: dict[str, Any], retry_time: float) -> Call:
         acks = [{"stream": name, "offset": at} for name, at in self._progress.items() - self._acknowledged.items()]
+        if not self._handling.acknowledges and not fields:
+            acks = []
         body = {"wake_id": self._wake["wake_id"], "generation": self._wake["generation"], "acks": acks, **fields}
 
         def prepare(token: Token) -> None:

@@ -11,9 +11,10 @@ from typing import Any
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
+from ._call import Call
 from ._errors import InvalidWebhook, require
 from ._runtime import spawn
-from ._transport import Call, Transport
+from ._transport import Transport
 from ._wire import from_base64url
 
 _SIGNATURE = re.compile(r"t=(\d{1,15}),kid=([^,]+),ed25519=([\w-]{86})", re.ASCII)

@@ -4,7 +4,7 @@ import base64
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta, timezone
 from typing import Any
 from urllib.parse import quote
 
@@ -15,6 +15,7 @@ EVENT_STREAM = "text/event-stream"
 QUALIFIED = {"offsets": "qualified"}
 AS_MESSAGES = {"envelope": "true", **QUALIFIED}
 
+_EPOCH = datetime.fromtimestamp(0, timezone.utc)
 _encode_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
@@ -38,6 +39,18 @@ def messages_of(envelopes: list[dict[str, Any]]) -> list[Message]:
     ]
 
 
+def compact_messages(offset: str, values: list[Any], sizes: list[int], times: list[int | None]) -> list[Message]:
+    """The messages of a compact item. Each time is in milliseconds since the previous one."""
+    messages, position, incarnation, time = [], byte_offset(offset), incarnation_of(offset), _EPOCH
+    for value, size, elapsed in zip(values, sizes, times, strict=True):
+        position += size
+        if elapsed:
+            time += timedelta(milliseconds=elapsed)
+        start, offset = offset, f"{position:020}~{incarnation}"
+        messages.append(Message(value, start, offset, None if elapsed is None else time))
+    return messages
+
+
 def media_type(content_type: str) -> str:
     return content_type.partition(";")[0].strip().lower()
 
@@ -46,10 +59,10 @@ def is_json(content_type: str) -> bool:
     return media_type(content_type) == JSON or media_type(content_type).endswith("+json")
 
 
-def encode(value: object, as_json: bool) -> bytes:
+def encode(value: object, as_json: bool, errors: str = "strict") -> bytes:
     try:
         if as_json:
-            return _encode_json(value).encode()
+            return _encode_json(value).encode(errors=errors)
         if isinstance(value, str):
             return value.encode()
     except (TypeError, ValueError, RecursionError) as error:
@@ -69,10 +82,10 @@ def segment(text: str) -> str:
     return quote(encode(text, as_json=False), safe="")
 
 
-def stream_path(name: str) -> str:
+def stream_path(name: str, route: str = "stream") -> str:
     is_valid = isinstance(name, str) and "" not in name.split("/") and not name.startswith("__ds/")
     require(is_valid, f"{name!r} is not a stream name such as 'rooms/lobby'")
-    return "/v1/stream/" + "/".join(map(segment, name.split("/")))
+    return f"/v1/{route}/" + "/".join(map(segment, name.split("/")))
 
 
 def subscription_path(name: str) -> str:

@@ -8,9 +8,10 @@ from typing import Any
 
 import httpx
 
+from ._call import FOREVER, Call
 from ._errors import DELETED, HoldfastError, StreamClosed, require
 from ._runtime import Interrupted, cancel, spawn, until
-from ._transport import FOREVER, Call, Transport
+from ._transport import Transport
 from ._wake import Handling, Wake
 from ._wire import QUALIFIED, stream_path
 

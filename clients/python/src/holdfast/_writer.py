@@ -2,21 +2,23 @@
 
 import asyncio
 import atexit
+import contextvars
 import threading
 import time
 import uuid
 import weakref
 from collections import deque
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from typing_extensions import Self
 
+from ._batcher import Outcome, Write
+from ._call import FOREVER, Reply, may_be_executed, unknown_outcome
 from ._errors import Conflict, HoldfastError, NotFound, require
 from ._runtime import Interrupted, Promise, Remote, cancel, io_loop, log, spawn, until
-from ._transport import FOREVER, unknown_outcome
 from ._wire import byte_offset, encode, incarnation_of, is_json, join
 from ._writes import Append, Target
 
@@ -32,49 +34,71 @@ _FIRST_KEEP_ALIVE = 0.3
 _APPENDS_PER_YIELD = 256
 
 
-@dataclass
+@dataclass(slots=True)
 class _Batch:
-    stored: Promise[tuple[str, bool]] = field(default_factory=Promise)
-    """The offset that the server has returned, and whether it is exactly the end of the batch."""
-    values: list[bytes] = field(default_factory=list)
+    values: list[bytes]
     stream_bytes: int = 0
     memory_bytes: int = 0
+    outcome: str | Exception | None = None
+    """The offset that the server has returned, or the error."""
+    has_exact_offset: bool = False
+    settled: Promise[None] | None = None
+    """Exists only if someone waits, because a future costs more than the rest of an append."""
 
 
 class Receipt:
     """The outcome of an append: the qualified offset after its message. Await it, or call `result()`."""
 
-    __slots__ = ("_batch", "_end")
+    __slots__ = ("_batch", "_end", "_pipeline")
 
-    def __init__(self, batch: _Batch) -> None:
-        self._batch, self._end = batch, batch.stream_bytes
+    def __init__(self, pipeline: "Pipeline", batch: _Batch) -> None:
+        self._pipeline, self._batch, self._end = pipeline, batch, batch.stream_bytes
 
     def done(self) -> bool:
-        return self._batch.stored.done()
+        return self._batch.outcome is not None
 
     def result(self, timeout: float | None = None) -> str:
         """Blocks, as `concurrent.futures.Future.result` does."""
-        offset, is_exact = self._batch.stored.result(timeout)
-        following = self._batch.stream_bytes - self._end if is_exact else 0
+        if settled := self._pipeline.expedite(self._batch):
+            settled.result(timeout)
+        if isinstance(offset := self._batch.outcome, Exception):
+            raise offset
+        assert offset, "the batch is settled"
+        following = self._batch.stream_bytes - self._end if self._batch.has_exact_offset else 0
         return f"{byte_offset(offset) - following:020}~{incarnation_of(offset)}"
 
     def __await__(self) -> Generator[Any, None, str]:
-        if not self.done():
-            yield from asyncio.wrap_future(self._batch.stored).__await__()
+        if settled := self._pipeline.expedite(self._batch):
+            yield from asyncio.wrap_future(settled).__await__()
         return self.result()
 
 
-@dataclass
 class _Flight:
-    batch: _Batch
-    append: Append
-    task: asyncio.Task[str]
-    is_pipelined: bool
-    """It was sent before its predecessor was acknowledged. It has one attempt, and its failure is not final."""
+    """A batch that is being sent. Its first attempt needs no task, which would cost more than the append itself."""
+
+    __slots__ = ("_on_done", "append", "batch", "is_pipelined", "outcome", "write")
+
+    def __init__(
+        self,
+        batch: _Batch,
+        append: Append,
+        is_pipelined: bool,
+        context: contextvars.Context,
+        on_done: Callable[[], None],
+    ) -> None:
+        self.batch, self.append, self._on_done = batch, append, on_done
+        self.is_pipelined = is_pipelined
+        """It was sent before its predecessor was acknowledged, so its failure is not final."""
+        self.outcome: Outcome | None = None
+        self.write = Write(append.call, self._settle, context)
+
+    def _settle(self, outcome: Outcome) -> None:
+        self.outcome = outcome
+        self._on_done()
 
 
 class Pipeline:
-    """A buffer that any thread fills, and a task on the I/O thread that stores it in order."""
+    """A buffer that any thread fills, and that the I/O thread stores in order."""
 
     def __init__(
         self,
@@ -99,39 +123,57 @@ class Pipeline:
         self._is_sealed = False
         self._space: Promise[None] | None = None
         self._flights: deque[_Flight] = deque()
-        self._changed = asyncio.Event()
+        self._producer, self._number = uuid.uuid4().hex, 0
+        self._oldest_has_failed = asyncio.Event()
+        self._context: contextvars.Context | None = None
+        """Is set once the writer runs on the I/O thread."""
         self._acknowledged_at = time.monotonic()
         self._loop = io_loop()
         self._finished = Remote(self._loop, self._run(max_silence), application).finished
         _pipelines.add(self)
 
     async def append(self, value: object) -> Receipt:
-        while not isinstance(result := self._offer(value), Receipt):
-            await asyncio.wrap_future(result)
+        receipt = await self.put(self._encode(value))
         if self._appends % _APPENDS_PER_YIELD == 0:
             await asyncio.sleep(0)
-        return result
+        return receipt
 
     def append_blocking(self, value: object) -> Receipt:
-        while not isinstance(result := self._offer(value), Receipt):
-            result.result()
-        return result
+        return self.put_blocking(self._encode(value))
 
-    def _offer(self, value: object) -> Receipt | Promise[None]:
-        """Buffers a value, or returns a future that resolves when the buffer has space."""
+    def _encode(self, value: object) -> bytes:
         require(self._loop is io_loop(), "a writer cannot be used after a fork")
         data = encode(value, self._is_json)
         require(data, "an append must not be empty")
+        return data
+
+    async def put(self, data: bytes) -> Receipt:
+        while not isinstance(result := self._offer(data), Receipt):
+            await asyncio.wrap_future(result)
+        return result
+
+    def put_blocking(self, data: bytes) -> Receipt:
+        while not isinstance(result := self._offer(data), Receipt):
+            result.result()
+        return result
+
+    def check(self) -> None:
+        """Raises if the writer takes no more values."""
+        if self.error or self._is_sealed:
+            raise (self.error or _closed()).with_traceback(None)
+
+    def _offer(self, data: bytes) -> Receipt | Promise[None]:
+        """Buffers a value, or returns a future that resolves when the buffer has space."""
         size = len(data) + _VALUE_OVERHEAD
         with self._lock:
-            if self.error or self._is_sealed:
-                raise (self.error or _closed()).with_traceback(None)
+            self.check()
             if self._buffered >= self._max_buffer_bytes:
                 self._space = self._space or Promise()
+                self._notify()
                 return self._space
             if not self._queued or self._queued[-1].memory_bytes + size > self._max_batch_bytes:
-                self._queued.append(_Batch())
-                self._loop.call_soon_threadsafe(self._changed.set)
+                self._queued.append(_Batch([]))
+                self._notify()
             batch = self._queued[-1]
             batch.values.append(data)
             batch.memory_bytes += size
@@ -139,8 +181,18 @@ class Pipeline:
             batch.stream_bytes += len(data) + self._is_json
             self._buffered += size
             self._appends += 1
-            self.last = Receipt(batch)
+            self.last = Receipt(self, batch)
             return self.last
+
+    def expedite(self, batch: _Batch) -> Promise[None] | None:
+        """Sends a batch without waiting for the interval. Returns a future for its outcome, unless that is known."""
+        with self._lock:
+            if batch.outcome is not None:
+                return None
+            if not batch.settled:
+                batch.settled = Promise()
+                self._notify()
+            return batch.settled
 
     async def flush(self) -> None:
         if self.last:
@@ -161,6 +213,18 @@ class Pipeline:
             self._finished.add_done_callback(lambda _: self._target.transport.writers.discard(self._close_with_client))
             await asyncio.wrap_future(self._finished)
 
+    async def leave(self, error: BaseException | None) -> None:
+        """Ends a `with` block. An exception may be the caller's deadline, so it does not wait through an outage."""
+        if error is None:
+            await self.close()
+        elif isinstance(error, asyncio.CancelledError | KeyboardInterrupt):
+            await self.close(flush=False)
+        else:
+            try:
+                await until(self.close(), timeout=self._target.transport.timeout)
+            except Interrupted:
+                log.error("appends to %s may be lost: the writer was left with %r", self._target.path, error)
+
     async def _close_with_client(self) -> None:
         transport = self._target.transport
         with suppress(Interrupted):
@@ -174,70 +238,107 @@ class Pipeline:
             transport.enter()
             transport.writers.add(self._close_with_client)
             self._target.author = transport.author()
-            await until(self._store(), self.ended)
+            with self._lock:
+                self._context = contextvars.copy_context()
+                self._notify()
+            await until(self._retry(), self.ended)
         except Interrupted:
             error = self.error or _closed()
             self._fail(unknown_outcome(self._target.path, error) if self._flights else error)
         except Exception as error:  # noqa: BLE001
             self._fail(error)
-        await cancel(keeper, *(flight.task for flight in self._flights))
+        await cancel(keeper)
 
-    async def _store(self) -> None:
-        """Only the oldest append is retried, and only its result counts. Stored appends are therefore a prefix."""
-        flights, producer, number = self._flights, uuid.uuid4().hex, 0
-        while True:
-            self._changed.clear()
-            while self._queued and len(flights) < (_MAX_IN_FLIGHT if self._target.incarnation else 1):
-                with self._lock:
-                    batch = self._queued.popleft()
-                append = Append(self._target, join(batch.values, self._is_json), producer, number, self._first_seq)
-                flights.append(self._launch(batch, append, is_pipelined=bool(flights)))
-                number, self._first_seq = number + 1, None
-            if not flights or not flights[0].task.done():
-                await self._changed.wait()
-                continue
-            oldest = flights[0]
-            try:
-                offset = oldest.task.result()
-            except HoldfastError as error:
-                if oldest.is_pipelined:
-                    flights[0] = self._launch(oldest.batch, oldest.append, is_pipelined=False)
-                elif error.headers.get("producer-expected-seq") == "0":
-                    # The stream has forgotten this producer while it was idle, and has stored none of these.
-                    await cancel(*(flight.task for flight in flights))
-                    with self._lock:
-                        self._queued.extendleft(flight.batch for flight in reversed(flights))
-                    flights.clear()
-                    producer, number = uuid.uuid4().hex, 0
-                else:
-                    raise
-            else:
-                self.has_stored = True
-                self._acknowledged_at = time.monotonic()
-                self._free(flights.popleft().batch.memory_bytes)
-                oldest.batch.values.clear()
-                oldest.batch.stored.set_result((offset, oldest.append.has_exact_offset))
+    def _can_send(self) -> bool:
+        if not self._flights:
+            return bool(self._queued)
+        # Only a full batch is pipelined. Any other grows until its predecessor is acknowledged.
+        return len(self._queued) > 1 and len(self._flights) < _MAX_IN_FLIGHT and self.has_stored
 
-    def _launch(self, batch: _Batch, append: Append, is_pipelined: bool) -> _Flight:
-        task = spawn(append.send(0 if is_pipelined else FOREVER))
-        task.add_done_callback(lambda _: self._changed.set())
-        return _Flight(batch, append, task, is_pipelined)
+    def _notify(self) -> None:
+        """Asks for a turn in the batcher's next round. The caller holds the lock."""
+        if self._context is not None and self._can_send():
+            is_urgent = not self.has_stored or len(self._queued) > 1 or self._queued[0].settled or self._space
+            self._target.transport.batcher.notify(self._submit, bool(is_urgent))
 
-    def _free(self, size: int) -> None:
+    def _submit(self) -> None:
+        assert self._context is not None, "the writer is running"
         with self._lock:
-            self._buffered -= size
+            while self._can_send():
+                batch = self._queued.popleft()
+                body = join(batch.values, self._is_json)
+                append = Append(self._target, body, self._producer, self._number, self._first_seq)
+                self._number, self._first_seq = self._number + 1, None
+                self._flights.append(
+                    flight := _Flight(batch, append, bool(self._flights), self._context, self._advance)
+                )
+                self._target.transport.batcher.submit(flight.write)
+
+    def _advance(self) -> None:
+        """Only the result of the oldest append counts. Stored appends are therefore a prefix."""
+        while self._flights and (outcome := self._flights[0].outcome):
+            if not isinstance(outcome, Reply):
+                return self._oldest_has_failed.set()
+            self._acknowledge(self._flights[0].append.accept(outcome))
+
+    def _acknowledge(self, offset: str) -> None:
+        self.has_stored, self._acknowledged_at = True, time.monotonic()
+        with self._lock:
+            flight = self._flights.popleft()
+            batch = flight.batch
+            batch.values.clear()
+            batch.has_exact_offset, batch.outcome = flight.append.has_exact_offset, offset
+            self._buffered -= batch.memory_bytes
+            self._notify()
             space, self._space = self._space, None
         if space:
             space.set_result(None)
+        if batch.settled:
+            batch.settled.set_result(None)
+
+    async def _retry(self) -> None:
+        """Repeats the oldest append whenever its first attempt has failed."""
+        while True:
+            await self._oldest_has_failed.wait()
+            oldest = self._flights[0]
+            failure = oldest.outcome
+            assert isinstance(failure, Exception), "only this task removes a failed append"
+            if oldest.is_pipelined and isinstance(failure, HoldfastError):
+                oldest.append.call.may_be_executed |= may_be_executed(failure)
+            try:
+                self._acknowledge(await oldest.append.send(FOREVER, None if oldest.is_pipelined else failure))
+            except HoldfastError as error:
+                if error.headers.get("producer-expected-seq") != "0":
+                    raise
+                # The stream has forgotten this producer while it was idle, and has stored none of these.
+                self._producer, self._number = uuid.uuid4().hex, 0
+                with self._lock:
+                    self._recall()
+                    self._notify()
+            self._oldest_has_failed.clear()
+            self._advance()
+
+    def _recall(self) -> None:
+        """Returns the batches in flight to the queue. The caller holds the lock."""
+        while self._flights:
+            flight = self._flights.pop()
+            if not flight.outcome:
+                self._target.transport.record_abort(flight.append.call)
+            flight.write.withdraw()
+            self._queued.appendleft(flight.batch)
 
     def _fail(self, error: Exception) -> None:
         with self._lock:
             self.error = error
-        for batch in [*(flight.batch for flight in self._flights), *self._queued]:
-            batch.values.clear()
-            batch.stored.set_exception(error)
-        self._queued.clear()
-        self._free(self._buffered)
+            self._recall()
+            for batch in self._queued:
+                batch.values.clear()
+                batch.outcome = error
+            waiting = [self._space, *(batch.settled for batch in self._queued)]
+            self._queued.clear()
+            self._space = None
+        for future in filter(None, waiting):
+            future.set_result(None)
         self.ended.set()
 
     async def _keep_alive(self, max_silence: float) -> None:
@@ -250,12 +351,13 @@ class Pipeline:
                 await asyncio.sleep(remaining)
                 continue
             try:
-                timeout = min(target.idle_timeout / 3, target.transport.timeout)
-                await target.keep_alive(retry_time=FOREVER, timeout=timeout, max_backoff=timeout / 2)
+                await target.keep_alive(retry_time=FOREVER, timeout=target.timeout, max_backoff=target.timeout / 2)
             except HoldfastError as error:
                 # An append in flight may have been stored before the close, so its own response decides.
                 if not self._flights and (isinstance(error, Conflict | NotFound) or not target.incarnation):
                     return self._fail(error)
+                if not isinstance(error, Conflict | NotFound):
+                    target.transport.warn(error.code, f"cannot keep {target.path} alive: {error}")
             self._acknowledged_at = time.monotonic()
 
 
@@ -271,11 +373,6 @@ def _report_unflushed() -> None:
     for pipeline in _pipelines:
         if pipeline.last and not pipeline.last.done():
             log.error("appends to %s may be lost: the writer was not closed before the exit", pipeline._target.path)
-
-
-def should_flush(error: BaseException | None) -> bool:
-    """Whether a `with` block that ends with this exception waits for its appends. A cancellation does not."""
-    return not isinstance(error, asyncio.CancelledError | KeyboardInterrupt)
 
 
 class AsyncWriter:
@@ -300,4 +397,4 @@ class AsyncWriter:
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        await self._pipeline.close(should_flush(error))
+        await self._pipeline.leave(error)

@@ -1,18 +1,23 @@
-"""The requests that create a stream, append to it, keep it alive and close it."""
+"""The requests that write to a stream."""
 
 import math
 import time
+import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
+from urllib.parse import quote
 
-import httpx
-
-from ._errors import HoldfastError, StreamClosed, Unavailable, close_reason_of
+from ._batch import is_item_header
+from ._call import FOREVER, Call, Reply, rejection_code, unknown_outcome
+from ._errors import DELETED, HoldfastError, StreamClosed, Unavailable, close_reason_of, require
 from ._tokens import Token
-from ._transport import Call, Transport, unknown_outcome
-from ._wire import JSON, QUALIFIED, is_json, media_type
+from ._transport import Transport
+from ._wire import JSON, QUALIFIED, encode, is_json, media_type, stream_path
 
+# The codes with which a cluster rejects a keep-alive or a claim that it does not support yet.
+UNSUPPORTED = ("empty_body", "upgrade_unfinished")
+_MAX_PRODUCER_ID_BYTES = 256
 # How long a cluster that is not fully upgraded is assumed to stay so.
 _UPGRADE_INTERVAL = 60
 
@@ -26,91 +31,166 @@ class Ending:
     offset: str
 
 
+def ending_of(headers: Mapping[str, str]) -> Ending:
+    return Ending(close_reason_of(headers), headers["stream-next-offset"])
+
+
+def producer_of(key: str | None) -> str:
+    """The producer id of a single append. The TypeScript client derives the same from a key."""
+    if key is None:
+        return uuid.uuid4().hex
+    require(isinstance(key, str) and key, f"key must be a non-empty str, not {key!r}")
+    producer = "key:" + quote(encode(key, as_json=False), safe="!'()*")
+    limit = _MAX_PRODUCER_ID_BYTES - len("key:")
+    require(len(producer) <= _MAX_PRODUCER_ID_BYTES, f"key exceeds {limit} bytes when percent-encoded; use its hash")
+    return producer
+
+
 @dataclass
 class Target:
     """A stream to write to. Once `incarnation` is set, no request affects a recreated stream."""
 
     transport: Transport
-    path: str
+    name: str
     content_type: str
     incarnation: str | None = None
     idle_timeout: float = math.inf
 
     def __post_init__(self) -> None:
+        self.path = stream_path(self.name)
         self.author = self.transport.author()
+        self.timeout = self.transport.timeout
+        """Leaves time to try another node before the stream's idle timeout."""
 
-    def observe(self, response: httpx.Response) -> None:
-        self.incarnation = self.incarnation or response.headers.get("stream-incarnation")
-        self.idle_timeout = float(response.headers.get("stream-idle-timeout", self.idle_timeout))
+    def observe(self, reply: Reply) -> None:
+        self.incarnation = self.incarnation or reply.headers.get("stream-incarnation")
+        if self.idle_timeout == FOREVER and "stream-idle-timeout" in reply.headers:
+            self.idle_timeout = float(reply.headers["stream-idle-timeout"])
+            self.timeout = min(self.idle_timeout / 3, self.timeout)
 
-    def post(self, headers: dict[str, Any], **options: Any) -> Call:
-        return Call("POST", self.path, QUALIFIED, {"stream-incarnation": self.incarnation, **headers}, **options)
+    def _call(self, method: str, fields: dict[str, Any], **options: Any) -> Call:
+        fields = {"stream-incarnation": self.incarnation, **fields}
+        headers = {name.lower(): str(value) for name, value in fields.items() if value is not None}
+        # A value that cannot be encoded would fail the other items of its request.
+        is_item = all(is_item_header(name) and (name + value).isascii() for name, value in headers.items())
+        query = {} if method == "DELETE" else QUALIFIED
+        return Call(method, self.path, query, headers, stream=self.name if is_item else None, **options)
 
     async def create(
-        self, ttl: int | None, idle_timeout: int | None, headers: Mapping[str, str] | None
-    ) -> httpx.Response:
+        self,
+        ttl: int | None,
+        idle_timeout: int | None,
+        headers: Mapping[str, str | None] | None,
+        retry_time: float | None = None,
+    ) -> Reply:
         needs_mode = is_json(self.content_type) and media_type(self.content_type) != JSON
         fields: dict[str, Any] = {"content-type": self.content_type, "stream-mode": "json" if needs_mode else None}
         fields |= {"stream-ttl": ttl, "stream-idle-timeout": idle_timeout, **(headers or {})}
         is_idempotent = not any(name.lower().startswith("if-") for name in fields)
-        call = Call("PUT", self.path, QUALIFIED, fields, author=self.author, is_idempotent=is_idempotent)
-        response = await self.transport.send(call)
-        if idle_timeout and "stream-idle-timeout" not in response.headers:
+        call = self._call("PUT", fields, author=self.author, is_idempotent=is_idempotent, retry_time=retry_time)
+        reply = await self.transport.write(call)
+        if idle_timeout and "stream-idle-timeout" not in reply.headers:
             raise Unavailable("upgrade_unfinished", "the node has ignored idle_timeout, which needs version 0.4.0")
-        self.observe(response)
-        return response
+        self.observe(reply)
+        return reply
+
+    def claim(self, rank: str, retry_time: float | None = None) -> Call:
+        """An append of no data, which fails unless `rank` exceeds the last `Stream-Seq`. It is safe to repeat."""
+        producer = {
+            "producer-id": uuid.uuid4().hex,
+            "producer-epoch": 0,
+            "producer-seq": 0,
+            "producer-transient": "true",
+        }
+        fields = {"stream-claim": "true", "stream-seq": rank, "content-type": self.content_type, **producer}
+        return self._call("POST", fields, author=self.author, retry_time=retry_time, timeout=self.timeout)
+
+    async def discard(self) -> None:
+        """Deletes the stream unless it is closed. A claim must have succeeded: an old server would always delete it."""
+        assert self.incarnation, "a repetition must not delete the next incarnation"
+        call = self._call("DELETE", {"stream-discard": "true"}, author=self.author, retry_time=FOREVER)
+        await self.transport.write(call)
 
     async def keep_alive(self, **options: Any) -> None:
         try:
-            self.observe(await self.transport.send(self.post({"stream-keep-alive": "true"}, **options)))
+            self.observe(await self.transport.write(self._call("POST", {"stream-keep-alive": "true"}, **options)))
         except HoldfastError as error:
             # A cluster without keep-alives has no idle timeouts either.
-            if error.code not in ("empty_body", "upgrade_unfinished"):
+            if error.code not in UNSUPPORTED:
                 raise
 
     async def close(self, reason: str, retry_time: float | None = None, seq: str | None = None) -> Ending:
         """The first close wins, so the result may have another reason."""
         fields = {"stream-closed": "true", "stream-close-reason": None if reason == "complete" else reason}
         fields["stream-seq"] = seq
-        headers: Mapping[str, str]
         try:
             if not self.incarnation:
                 # Unlike a read, this reveals the incarnation to a client that may only append.
                 await self.keep_alive(retry_time=retry_time)
-            headers = (await self.transport.send(self.post(fields, author=self.author, retry_time=retry_time))).headers
+            call = self._call("POST", fields, author=self.author, retry_time=retry_time)
+            return ending_of((await self.transport.write(call)).headers)
         except StreamClosed as error:
-            headers = error.headers
-        return Ending(close_reason_of(headers), headers["stream-next-offset"])
+            return ending_of(error.headers)
+
+    async def cancel_or_create(self, ttl: int | None) -> Ending:
+        """Leaves a closed stream under this name, although attempts may create and discard it meanwhile."""
+        while True:
+            try:
+                return await self.close("cancelled")
+            except HoldfastError as error:
+                if rejection_code(error) not in DELETED:
+                    raise
+            self.incarnation = None
+            try:
+                reply = await self.create(ttl, None, {"stream-closed": "true", "stream-close-reason": "cancelled"})
+                return ending_of(reply.headers)
+            except HoldfastError as error:
+                if error.code != "stream_exists":
+                    raise
 
 
 class Append:
     """An append of a transient producer, which is stored once however often it is sent."""
 
+    __slots__ = ("_first_sent_at", "_target", "call", "has_exact_offset")
+
     def __init__(self, target: Target, body: bytes, producer: str, number: int, seq: str | None) -> None:
-        headers = {"producer-id": producer, "producer-epoch": 0, "producer-seq": number, "stream-seq": seq}
-        headers["content-type"] = target.content_type
-        self._target = target
-        self._call = target.post(headers, body=body, author=target.author, prepare=self._prepare)
-        self._first_sent_at: float | None = None
-        self._is_transient = True
+        headers = {
+            "content-type": target.content_type,
+            "producer-id": producer,
+            "producer-epoch": "0",
+            "producer-seq": str(number),
+            "producer-transient": "true",
+        }
+        if target.incarnation:
+            headers["stream-incarnation"] = target.incarnation
+        if seq is not None:
+            headers["stream-seq"] = seq = str(seq)
+        stream = target.name if target.content_type.isascii() and (seq or "").isascii() else None
+        self.call = Call(
+            "POST", target.path, QUALIFIED, headers, body, stream, target.author, self._prepare, target.timeout
+        )
         self.has_exact_offset = False
+        self._target = target
+        self._first_sent_at = 0.0
 
     def _prepare(self, _: Token) -> None:
-        now = time.monotonic()
+        headers, now = self.call.headers, self.call.sent_at
+        if now < self._target.transport.ordinary_producers_until:
+            headers.pop("producer-transient", None)
+            headers.pop("producer-retry-age", None)
+        elif self._first_sent_at and "producer-transient" in headers:
+            headers["producer-retry-age"] = str(math.ceil(now - self._first_sent_at))
         self._first_sent_at = self._first_sent_at or now
-        self._is_transient &= now >= self._target.transport.ordinary_producers_until
-        age = math.ceil(now - self._first_sent_at) or None
-        self._call.headers["producer-transient"] = "true" if self._is_transient else None
-        self._call.headers["producer-retry-age"] = age if self._is_transient else None
 
-    async def send(self, retry_time: float | None = None) -> str:
-        """Returns the offset after the append."""
-        target, call = self._target, self._call
+    async def send(self, retry_time: float | None = None, failure: Exception | None = None) -> str:
+        """Returns the offset after the append. `failure` is that of a first attempt, if the caller has made it."""
+        target, call = self._target, self.call
         call.retry_time = retry_time
         try:
-            response = await target.transport.send(call)
+            return self.accept(await target.transport.write(call, failure))
         except HoldfastError as error:
-            if error.code == "upgrade_unfinished" and self._is_transient:
+            if error.code == "upgrade_unfinished" and "producer-transient" in call.headers:
                 target.transport.ordinary_producers_until = time.monotonic() + _UPGRADE_INTERVAL
                 return await self.send(retry_time)
             # A closed stream acknowledges the duplicates of transient producers only.
@@ -118,7 +198,12 @@ class Append:
             if (may_be_duplicate and call.may_be_executed) or error.code == "producer_forgotten":
                 raise unknown_outcome(target.path, error) from error
             raise
-        target.observe(response)
+
+    def accept(self, reply: Reply) -> str:
+        """Returns the offset after the append."""
+        # Breaks a reference cycle, which would keep the body until the next garbage collection.
+        self.call.prepare = None
+        self._target.observe(reply)
         # The duplicate of an ordinary producer gets the current tail.
-        self.has_exact_offset = response.status_code == 200 or "producer-transient" in response.headers
-        return response.headers["stream-next-offset"]
+        self.has_exact_offset = reply.status == 200 or "producer-transient" in reply.headers
+        return reply.headers["stream-next-offset"]

@@ -1,0 +1,178 @@
+"""One of several attempts at a response, each of which belongs to a job.
+
+An attempt has a rank, which exceeds that of every earlier attempt. It takes these steps:
+
+1. Create the stream. If it is closed, the question has its ending, and the source is not touched.
+2. Claim it, with the rank as `Stream-Seq`.
+3. If it has data, discard it and start over. Readers get the update `deleted`.
+4. Copy the source, and close the stream.
+
+An earlier attempt cannot interfere. Its first append and its close carry its rank, so they fail after our claim. If
+it has appended before our claim, its other appends name the incarnation that we discard. A stop is final, because a
+closed stream cannot be discarded.
+"""
+
+import asyncio
+import time
+from contextlib import suppress
+
+from ._call import FOREVER, Call, backoff, rejection_code
+from ._errors import DELETED, AccessDenied, Conflict, HoldfastError, NotFound, Park, StreamClosed, Unavailable, require
+from ._job import Job
+from ._respond import Response
+from ._runtime import Interrupted, log, until
+from ._wire import QUALIFIED
+from ._writes import UNSUPPORTED, Ending, ending_of
+
+DEFAULT_MAX_ATTEMPTS = 5
+# The codes with which a write fails once a later attempt has the stream.
+_SUPERSEDED = ("stream_seq_conflict", *DELETED)
+_MAX_POLL_INTERVAL = 1
+
+
+def _unsupported() -> Unavailable:
+    return Unavailable("upgrade_unfinished", "respond() with a job needs version 0.5.0 on all nodes")
+
+
+class JobAttempt:
+    def __init__(self, response: Response, job: Job, max_attempts: int | None) -> None:
+        require(isinstance(job, Job), f"job must be the second argument of the handler, not {type(job).__name__}")
+        limit = DEFAULT_MAX_ATTEMPTS if max_attempts is None else max_attempts
+        require(isinstance(limit, int) and limit > 0, f"max_attempts must be a positive integer, not {limit!r}")
+        if not job.fence:
+            raise _unsupported()
+        self._response, self._target, self._job = response, response.target, job
+        self._max_attempts = min(limit, job.max_attempts or limit)
+        self._is_last = job.attempt >= self._max_attempts
+        self._rank = f"{job.fence}.{next(job._state.responses):06}"
+
+    async def run(self) -> Ending:
+        state = self._job._state
+        state.last_attempts += self._is_last
+        try:
+            return await until(self._attempt(), state.interrupted)
+        except Interrupted:
+            if state.has_timed_out and (ending := await self._abort("the job has timed out")):
+                return ending
+            raise HoldfastError("job_interrupted", "the job has timed out, lost its lease or been cancelled") from None
+        except asyncio.CancelledError:
+            # The handler's own deadline counts as a failure, so no attempt may follow. A shutdown does not count.
+            if self._response.is_aborted_by_caller():
+                await self._abort("the handler has cancelled the response")
+            raise
+        finally:
+            state.last_attempts -= self._is_last
+
+    async def _attempt(self) -> Ending:
+        failure: Exception | None = None
+        try:
+            if obstacle := await self._acquire():
+                return await self._give_up(obstacle)
+            try:
+                await self._response.copy(self._rank + "+")
+            except Exception as error:  # noqa: BLE001
+                failure = error
+            else:
+                if not (failure := await self._response.flush()):
+                    return await self._close("complete")
+                if rejection_code(failure) in ("stream_closed", *_SUPERSEDED):
+                    raise failure
+            if isinstance(failure, Park):
+                await self._close("failed")
+            elif self._is_last:
+                return await self._give_up(failure)
+        except StreamClosed as closed:
+            return ending_of(closed.headers)
+        except HoldfastError as error:
+            if rejection_code(error) not in _SUPERSEDED:
+                raise
+            await self._response.release()
+            return await self._await_ending()
+        # Outside the handlers above: a source may raise a HoldfastError that concerns another stream.
+        raise failure
+
+    async def _acquire(self) -> HoldfastError | None:
+        """Claims an empty stream. Returns the reason if it has claimed one in which there can be no further attempt."""
+        while True:
+            try:
+                is_usable = await self._create()
+                claimed = await self._target.transport.write(self._target.claim(self._rank, FOREVER))
+                if self._job.attempt > self._max_attempts:
+                    return HoldfastError("attempts_exhausted", f"all {self._max_attempts} attempts have failed")
+                if is_usable and not self._response.has_data(claimed.headers["stream-next-offset"]):
+                    return None
+                if obstacle := await self._discard():
+                    return obstacle
+            except HoldfastError as error:
+                if error.code in UNSUPPORTED:
+                    raise _unsupported() from error
+                # Another attempt has discarded the stream. The errors of a creation, which has no incarnation, last.
+                is_discarded = self._target.incarnation or error.code == "stream_not_found"
+                if rejection_code(error) not in DELETED or not is_discarded:
+                    raise
+
+    async def _create(self) -> bool:
+        """Returns whether the stream has the requested configuration, which a deployment may have changed."""
+        try:
+            await self._response.create(FOREVER)
+        except Conflict as error:
+            if error.code != "stream_exists" or not self._target.incarnation:
+                raise
+            return False
+        return True
+
+    async def _discard(self) -> HoldfastError | None:
+        try:
+            await self._target.discard()
+        except HoldfastError as error:
+            if (code := rejection_code(error)) != "stream_has_forks" and code != "forbidden":
+                raise
+            return HoldfastError(code, f"the output of an earlier attempt cannot be discarded: {error.message}")
+        return None
+
+    async def _close(self, reason: str) -> Ending:
+        await self._response.flush()
+        return await self._target.close(reason, FOREVER, self._rank + "-")
+
+    async def _give_up(self, cause: Exception) -> Ending:
+        """Returns instead of raising, so that the job is acknowledged."""
+        ending = await self._close("failed")
+        log.error("the response %r has failed, and is not retried: %s", self._target.name, cause, exc_info=cause)
+        return ending
+
+    async def _abort(self, cause: str) -> Ending | None:
+        """Closes the stream of the last attempt, in bounded time. The rank protects that of a later attempt."""
+        if self._is_last and self._target.incarnation:
+            with suppress(HoldfastError, Interrupted):
+                failure = HoldfastError("job_timeout", cause)
+                return await until(self._give_up(failure), timeout=self._target.transport.timeout)
+        return None
+
+    async def _await_ending(self) -> Ending:
+        """Waits for the later attempt. Failing would preempt it in turn, and returning could lose the question."""
+        target, polls, found_at = self._target, 0, time.monotonic()
+        log.warning("another attempt has taken over %r; waiting for its ending", target.name)
+        while True:
+            try:
+                if ending := await self._poll():
+                    return ending
+                found_at = time.monotonic()
+            except NotFound:
+                # An attempt recreates the stream at once, so someone else has deleted it.
+                if time.monotonic() - found_at > target.transport.timeout:
+                    raise
+            await asyncio.sleep(backoff(polls := polls + 1, _MAX_POLL_INTERVAL))
+
+    async def _poll(self) -> Ending | None:
+        target = self._target
+        with suppress(AccessDenied):
+            call = Call("GET", target.path, {"offset": "now", **QUALIFIED}, retry_time=FOREVER)
+            headers = (await target.transport.send(call)).headers
+            return ending_of(headers) if "stream-closed" in headers else None
+        # A keep-alive needs no permission to read. It is the second choice, because it postpones the idle timeout.
+        target.incarnation = None
+        try:
+            await target.keep_alive(retry_time=FOREVER)
+        except StreamClosed as closed:
+            return ending_of(closed.headers)
+        return None

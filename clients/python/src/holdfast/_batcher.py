@@ -1,0 +1,271 @@
+"""Sends the writes of all streams over a few connections.
+
+Writes leave in rounds, at most one round per `batch_interval` unless someone waits for them. While the connections
+are busy, writes wait and writers keep their values, so overload makes requests larger instead of more numerous.
+
+The batcher makes one attempt of a write. Retries are the same as for any other request: see `Transport.write`.
+"""
+
+import asyncio
+import contextvars
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+import httpx
+
+from . import _batch
+from ._call import FOREVER, Call, Reply, may_be_executed
+from ._errors import HoldfastError, Unavailable
+from ._runtime import io_loop, spawn
+from ._tokens import Token
+from ._wire import JSON, QUALIFIED
+
+if TYPE_CHECKING:
+    from ._transport import Transport
+
+# The I/O thread shares the GIL with the application. Rounds are spaced so that it takes about this share of a core,
+_CPU_SHARE = 0.25
+# but by at most this many intervals.
+_MAX_STRETCH = 8
+
+Outcome = Reply | Exception
+
+
+@dataclass(slots=True, eq=False)
+class Write:
+    """One attempt of a call."""
+
+    call: Call
+    on_done: Callable[[Outcome], None] | None
+    """`None` once the write is settled or withdrawn."""
+    context: contextvars.Context
+    """That of its caller, in which the token function runs."""
+    request: "_Request | None" = None
+
+    def settle(self, outcome: Outcome) -> None:
+        on_done, self.on_done, self.request = self.on_done, None, None
+        if on_done:
+            on_done(outcome)
+
+    def withdraw(self) -> None:
+        """Frees the connection if no other write waits for its response."""
+        request, self.on_done, self.request = self.request, None, None
+        if request and not any(write.on_done for write in request.writes):
+            request.task.cancel()
+
+
+@dataclass
+class _Request:
+    writes: list[Write]
+    task: asyncio.Task[None]
+
+
+@dataclass
+class _Lane:
+    connections: int
+    wait: float | None
+    """After this time, the server reports the unfinished items as pending. `None`: every write goes alone."""
+    queue: deque[Write] = field(default_factory=deque)
+    in_flight: int = 0
+    started_at: float = 0.0
+
+
+class Batcher:
+    def __init__(self, transport: "Transport", interval: float) -> None:
+        self._transport, self._interval = transport, interval
+        self._support = _batch.Support()
+        # Streams without a quorum, and large bodies, have connections of their own so that they delay no token.
+        self._prompt, self._delayed, self._large = _Lane(4, 0.5), _Lane(2, FOREVER), _Lane(2, None)
+        self._writers: deque[Callable[[], None]] = deque()
+        self._is_notified = self._is_urgent = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._round_at = self._cpu_time = 0.0
+
+    def notify(self, submit: Callable[[], None], is_urgent: bool) -> None:
+        """Calls `submit` in the next round, so that a writer's append includes its latest values. Thread-safe."""
+        self._writers.append(submit)
+        # Waking the I/O thread costs more than a token does, so only the first writer of a round does it.
+        if not self._is_notified or (is_urgent and not self._is_urgent):
+            self._is_notified = True
+            io_loop().call_soon_threadsafe(self._schedule, is_urgent)
+
+    def submit(self, write: Write) -> None:
+        """Adds a write to the current round."""
+        call = write.call
+        call.node = call.token = None
+        is_large = len(call.body) > _batch.MAX_ITEM_BYTES or not call.stream
+        (self._delayed if call.is_delayed else self._large if is_large else self._prompt).queue.append(write)
+
+    async def attempt(self, call: Call) -> Reply:
+        loop = asyncio.get_running_loop()
+        future: asyncio.Future[Outcome] = loop.create_future()
+
+        def on_done(outcome: Outcome) -> None:
+            if not future.done():
+                future.set_result(outcome)
+
+        def expire() -> None:
+            if not write.request and call.retry_time != FOREVER:
+                write.settle(Unavailable("client_overloaded", f"no connection has become free within {patience} s"))
+
+        self.submit(write := Write(call, on_done, contextvars.copy_context()))
+        # It joins a round that is due anyway. Nobody waits for a periodic keep-alive.
+        is_periodic = call.retry_time == FOREVER and "stream-keep-alive" in call.headers
+        self._schedule(is_urgent=not (self._writers or is_periodic))
+        expiry = loop.call_later(patience := self._transport.timeout + self._transport.retry_time, expire)
+        try:
+            if isinstance(outcome := await future, Exception):
+                raise outcome
+            return outcome
+        finally:
+            expiry.cancel()
+            write.withdraw()
+
+    def _schedule(self, is_urgent: bool = False) -> None:
+        self._is_urgent |= is_urgent
+        lanes = [lane for lane in (self._delayed, self._large) if lane.queue]
+        if self._prompt.queue or self._writers or self._is_notified:
+            lanes.append(self._prompt)
+        if self._timer:
+            self._timer.cancel()
+        if (due := min(map(self._due, lanes), default=FOREVER)) < FOREVER:
+            self._timer = asyncio.get_running_loop().call_later(max(due - time.monotonic(), 0), self._dispatch)
+
+    def _due(self, lane: _Lane) -> float:
+        """When the lane may start a request."""
+        if lane.in_flight >= lane.connections:
+            return FOREVER
+        due = 0.0
+        if lane is self._prompt and not self._is_urgent:
+            busy = (time.thread_time() - self._cpu_time) / _CPU_SHARE
+            due = self._round_at + min(max(self._interval, busy), self._interval * _MAX_STRETCH)
+        if lane.wait and lane.in_flight >= lane.connections // 2 and not self._support.is_rejected:
+            # Otherwise a few rounds with a stuck item each would take all connections for a whole `wait`.
+            due = max(due, lane.started_at + min(lane.wait, self._transport.timeout / 2) / lane.connections)
+        return due
+
+    def _dispatch(self) -> None:
+        now = time.monotonic()
+        if self._due(self._prompt) <= now:
+            # Cleared first: a writer that arrives during the loop then announces the next round.
+            self._is_notified = self._is_urgent = False
+            self._round_at, self._cpu_time = now, time.thread_time()
+            for _ in range(len(self._writers)):
+                self._writers.popleft()()
+            self._start(self._prompt)
+            # What did not fit has had its wait.
+            self._is_urgent = bool(self._prompt.queue)
+        for lane in self._delayed, self._large:
+            if self._due(lane) <= now:
+                self._start(lane)
+        self._schedule()
+
+    def _start(self, lane: _Lane) -> None:
+        """Starts a request with the oldest writes of a lane."""
+        support, queue = self._support, lane.queue
+        is_single = not lane.wait or support.is_rejected or support.needs_control
+        writes: list[Write] = []
+        size = 0
+        while queue and len(writes) < (1 if is_single else _batch.MAX_ITEMS):
+            call = queue[0].call
+            grown = size + len(call.body) + _batch.ITEM_OVERHEAD
+            if writes and (grown > support.max_bytes or not call.stream):
+                break
+            if (write := queue.popleft()).on_done:
+                writes.append(write)
+                size, is_single = grown, is_single or grown > support.max_bytes or not call.stream
+        if not writes:
+            return
+        support.needs_control = False
+        # A plain request has no `wait`, so only one may hold a connection of the lane.
+        is_single |= len(writes) == 1 and not lane.in_flight
+        sending = self._send_single(writes[0]) if is_single else self._send_batch(lane, writes, size)
+        request = _Request(writes, writes[0].context.copy().run(spawn, sending))
+        for write in writes:
+            write.request = request
+        lane.in_flight += 1
+        lane.started_at = time.monotonic()
+        request.task.add_done_callback(lambda _: self._finish(lane, request))
+
+    def _finish(self, lane: _Lane, request: _Request) -> None:
+        lane.in_flight -= 1
+        # Such as an exception of an instrumented httpx. No caller may be left waiting.
+        if not request.task.cancelled() and isinstance(error := request.task.exception(), Exception):
+            for write in request.writes:
+                write.settle(error)
+        self._schedule()
+
+    async def _send_single(self, write: Write) -> None:
+        result: Reply | HoldfastError
+        try:
+            response = await self._transport.attempt(write.call)
+            result = Reply(response.status_code, response.headers)
+        except HoldfastError as error:
+            result = error
+        self._support.record_single(result)
+        write.settle(result)
+
+    async def _send_batch(self, lane: _Lane, writes: list[Write], size: int) -> None:
+        transport = self._transport
+        sent: list[Write] = []
+        redirect: HoldfastError | None = None
+
+        def prepare(token: Token) -> None:
+            for write in writes:
+                call = write.call
+                try:
+                    transport.tokens.authorize(call.author, token)
+                except HoldfastError as error:
+                    write.settle(error)
+                if write.on_done:
+                    call.node, call.token, call.sent_at = batch.node, token, batch.sent_at
+                    if call.prepare:
+                        call.prepare(token)
+                    sent.append(write)
+            if not sent:
+                raise asyncio.CancelledError
+            batch.body = _batch.request_body([write.call for write in sent], transport.headers)
+
+        async def consume(response: httpx.Response) -> None:
+            nonlocal redirect
+            rest = b""
+            async for chunk in response.aiter_bytes():
+                lines, _, rest = (rest + chunk).rpartition(b"\n")
+                try:
+                    results = [(sent[index], result) for index, result in _batch.parse_results(lines)]
+                except (ValueError, LookupError, TypeError) as error:
+                    raise httpx.DecodingError(f"a result is malformed: {error!r}") from None
+                for write, result in results:
+                    if isinstance(result, HoldfastError) and result.code == "not_leader":
+                        redirect = result
+                    else:
+                        write.settle(result)
+            if not redirect and any(write.on_done for write in sent):
+                raise httpx.ReadError("the response has ended before its last result")
+
+        assert lane.wait, "only a lane with a wait has batches"
+        timeout = min(write.call.timeout or transport.timeout for write in writes)
+        query = {"wait_ms": max(round(min(lane.wait, timeout / 2) * 1000), 1), **QUALIFIED}
+        batch = Call("POST", _batch.PATH, query, {"content-type": JSON}, prepare=prepare, timeout=timeout)
+        batch.consume, batch.streamed_type = consume, _batch.NDJSON
+        batch.is_delayed, batch.timeouts = lane is self._delayed, max(write.call.timeouts for write in writes)
+        try:
+            await transport.attempt(batch)
+            if redirect:
+                # Only a single request can follow a redirect to its leader.
+                raise redirect
+            self._support.record_batch_success()
+        except HoldfastError as error:
+            is_resent = self._support.record_batch_failure(error, size)
+            for write in reversed(writes) if is_resent else writes:
+                if not is_resent:
+                    write.settle(error.copy())
+                elif write.on_done:
+                    # A proxy may have replaced the response, instead of rejecting the request.
+                    write.call.may_be_executed |= transport.are_urls_confirmed and may_be_executed(error)
+                    write.request = write.call.node = None
+                    lane.queue.appendleft(write)
+                    self._is_urgent = True

@@ -1,0 +1,66 @@
+"""Converts the chunks of a source to the data of a stream. No I/O."""
+
+import re
+from collections.abc import Callable
+from typing import Any
+
+from ._errors import HoldfastError, InvalidRequest, invalid
+from ._wire import encode
+
+Encode = Callable[[Any], object]
+
+# The events with which SDKs report a failure instead of raising it, by type. One of the fields must be present, which
+# distinguishes them from an application's own events. They are those of OpenAI's Responses API, of the AI SDK's
+# protocol, and of AG-UI.
+_FAILURES = {
+    "response.failed": ("response",),
+    "error": ("sequence_number", "errorText", "error_text"),
+    "RUN_ERROR": ("message",),
+}
+_FAILURE_AS_SSE = re.compile(r'data: ?\{"type": ?"(error", ?"errorText"|RUN_ERROR")')
+
+
+def _is_failure(chunk: object) -> bool:
+    if isinstance(chunk, str):
+        return chunk.startswith("data:") and bool(_FAILURE_AS_SSE.match(chunk))
+    fields = chunk if isinstance(chunk, dict) else getattr(chunk, "__dict__", {})
+    kind = fields.get("type")
+    return isinstance(kind, str) and any(name in fields for name in _FAILURES.get(getattr(kind, "value", kind), ()))
+
+
+class Chunks:
+    def __init__(self, as_json: bool, convert: Encode | None) -> None:
+        self.failure: HoldfastError | None = None
+        """The first failure that a chunk has reported."""
+        self._as_json, self._convert = as_json, convert
+        self._high_surrogate = ""
+
+    def data_of(self, chunk: object) -> bytes:
+        """The result is empty if there is nothing to store."""
+        if not self.failure and _is_failure(chunk):
+            self.failure = HoldfastError("source_failed", f"the source has reported an error: {chunk!r:.500}")
+        if self._convert and chunk is not None and (chunk := self._convert(chunk)) is None:
+            return b""
+        if isinstance(chunk, str) and not self._as_json:
+            return self._text(chunk)
+        if chunk is None and not self._as_json:
+            return b""
+        try:
+            # In JSON, the replacement of a lone surrogate is its escape.
+            return self.rest() + encode(chunk, self._as_json, errors="backslashreplace")
+        except InvalidRequest as error:
+            raise invalid(f"{error.message}; pass encode= to convert the chunks") from error
+
+    def rest(self) -> bytes:
+        """What remains to be stored if no more text follows."""
+        held, self._high_surrogate = self._high_surrogate, ""
+        return "\ufffd".encode() if held else b""
+
+    def _text(self, chunk: str) -> bytes:
+        text = self._high_surrogate + chunk
+        try:
+            return text.encode()
+        except UnicodeEncodeError:
+            # A provider that counts in UTF-16 can split a character between two chunks.
+            text, self._high_surrogate = (text[:-1], text[-1]) if "\ud800" <= text[-1] < "\udc00" else (text, "")
+            return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace").encode()

@@ -1,0 +1,135 @@
+"""One request of `POST /v1/follow`, and the choice between an event stream and polls."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+import httpx
+
+from . import _json
+from ._call import FOREVER, Call, backoff, is_outage
+from ._errors import InvalidRequest
+from ._positions import UNAVAILABLE, Item
+from ._runtime import Coro, Interrupted, cancel, spawn
+from ._wire import AS_MESSAGES, EventParser
+
+if TYPE_CHECKING:
+    from ._transport import Transport
+
+# The server sends the first event at once. If nothing arrives for this long, a proxy may be buffering the response.
+STALL_TIMEOUT = 2
+# The client then polls for this long before it tries an event stream again.
+_POLL_PERIOD = 60
+# A response without progress that ends earlier than this has failed.
+_MIN_LIFETIME = 1
+_FAILURES_BEFORE_WARNING = 5
+# An old server ignores `compact` and `errors`.
+_QUERY = {**AS_MESSAGES, "compact": "true", "errors": "inline"}
+
+
+class Stalled(Exception):
+    """An event that is due does not arrive, and one of the streams may be the cause."""
+
+
+class Events:
+    """The successive responses for a selection of streams.
+
+    `request` returns the query and the body, given whether they are for a long-poll. `receive` gets the items of an
+    event and whether it is the first of its response, and returns whether to read on.
+    """
+
+    def __init__(
+        self,
+        transport: "Transport",
+        request: Callable[[bool], tuple[dict[str, Any], dict[str, Any]]],
+        receive: Callable[[list[Item], bool], Coro[bool]],
+        is_live: bool = True,
+    ) -> None:
+        self.has_started = False
+        self._transport, self._request, self._receive, self._is_live = transport, request, receive, is_live
+        self._mode = "sse"
+        self._failures = 0
+        self._started_at = 0.0
+
+    async def read(self, is_behind: Callable[[], bool] | None = None) -> None:
+        """Delivers one response. With `is_behind`, it raises `Stalled` instead of waiting for a stream."""
+        self._started_at = progress_at = time.monotonic()
+        # The first poll returns at once, and so tells whether the reader is up to date.
+        is_waiting = self._mode != "sse" and self.has_started and self._is_live
+        mode = "sse" if progress_at >= self._transport.poll_until else "long-poll" if is_waiting else "false"
+        self._mode, is_streaming = mode, False
+
+        def prepare(_: object) -> None:
+            nonlocal progress_at
+            progress_at = call.sent_at
+            query, call.body = self._request(mode == "long-poll")
+            call.query = {**query, **_QUERY, "live": mode}
+
+        async def consume(response: httpx.Response) -> None:
+            nonlocal is_streaming, progress_at
+            parser = EventParser()
+            async for chunk in response.aiter_bytes():
+                progress_at = time.monotonic()
+                for kind, data in parser.feed(chunk):
+                    if kind == b"overflow":
+                        raise InvalidRequest("too_many_streams", f"the prefix has outgrown its limit: {data.decode()}")
+                    if kind == b"data":
+                        items = self._parse(data)
+                        is_first, is_streaming, self.has_started = not is_streaming, True, True
+                        # If this response fails, the caller begins anew, with a fresh backoff.
+                        stop.set()
+                        if not await self._receive(items, is_first):
+                            return
+
+        stop = asyncio.Event()
+        call = Call("POST", "/v1/follow", is_live=mode != "false", prepare=prepare, consume=consume, stop=stop)
+        call.retry_time = FOREVER if self._is_live else None
+        request = spawn(self._transport.send(call))
+        try:
+            while not request.done():
+                is_watched = is_behind or not is_streaming
+                await asyncio.wait([request], timeout=STALL_TIMEOUT / 4 if is_watched else None)
+                if request.done() or not call.node or is_outage(call.error):
+                    continue
+                now = time.monotonic()
+                is_silent = not call.error and mode != "long-poll" and now - progress_at >= STALL_TIMEOUT
+                is_rejected = call.error and now - self._started_at >= STALL_TIMEOUT
+                if is_buffered := is_silent and mode == "sse" and not is_streaming:
+                    self._transport.poll_until = now + _POLL_PERIOD
+                if is_behind and (is_silent or is_rejected) and (not is_streaming or is_behind()):
+                    raise Stalled
+                if is_buffered:
+                    return
+            with suppress(Interrupted):
+                request.result()
+            if is_behind and not is_streaming:
+                raise Stalled
+        except InvalidRequest as error:
+            if error.code != "bad_follow" or mode != "long-poll":
+                raise
+            # A node of 0.3.0 cannot be polled.
+            self._transport.poll_until = 0
+        finally:
+            await cancel(request)
+
+    async def pause(self, has_progress: bool) -> None:
+        """Backs off if responses keep ending at once."""
+        if has_progress or time.monotonic() - self._started_at >= _MIN_LIFETIME:
+            self._failures = 0
+            return
+        if self._failures >= _FAILURES_BEFORE_WARNING:
+            self._transport.warn("follow", "responses of /v1/follow keep ending early; see the logs of node and proxy")
+        await asyncio.sleep(backoff(self._failures))
+        self._failures += 1
+
+    def _parse(self, data: bytes) -> list[Item]:
+        try:
+            items: list[Item] = _json.parse(data)
+        except ValueError as error:
+            raise httpx.DecodingError(f"an event is not JSON: {error}") from None
+        for item in items:
+            if item.get("error") == UNAVAILABLE:
+                self._transport.warn(UNAVAILABLE, f"waiting for {item['stream']!r}: {item.get('message')}")
+        return items

@@ -1,0 +1,106 @@
+"""Opens the source of a response, copies it into a writer, and closes it, in the application's thread or task."""
+
+import asyncio
+import inspect
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack
+
+from ._chunks import Chunks
+from ._errors import invalid, require
+from ._runtime import Coro, call_back, log
+from ._writer import Pipeline
+
+_Chunked = Iterable[object] | AsyncIterable[object]
+_Opened = _Chunked | AbstractContextManager[_Chunked] | AbstractAsyncContextManager[_Chunked]
+Source = _Chunked | Callable[[], _Opened | Awaitable[_Opened]]
+
+# A source that never waits lets other tasks run, and itself be cancelled, this often.
+_CHUNKS_PER_YIELD = 256
+
+
+def _is_iterable(source: object) -> bool:
+    return isinstance(source, Iterable | AsyncIterable)
+
+
+def _close(source: object) -> object:
+    close = getattr(source, "aclose", None) or getattr(source, "close", None)
+    return close and close()
+
+
+async def _close_async(source: object) -> None:
+    if inspect.isawaitable(closing := _close(source)):
+        await closing
+
+
+class Copier:
+    def __init__(self, source: Source, chunks: Chunks, in_caller: bool) -> None:
+        kind = type(source).__name__
+        require(_is_iterable(source) or callable(source), f"source must be iterable or a function, but is {kind}")
+        self._source, self._chunks, self._in_caller = source, chunks, in_caller
+        self._is_used = False
+
+    async def copy(self, pipeline: Pipeline) -> None:
+        source = self._source
+        is_async = inspect.iscoroutinefunction(source) or inspect.isasyncgenfunction(source)
+        start = self._start_async if is_async or isinstance(source, AsyncIterable) else self._start
+        self._is_used = True
+        await call_back(start, pipeline, on_cancel=pipeline.seal, in_caller=self._in_caller)
+        if rest := self._chunks.rest():
+            await pipeline.put(rest)
+        if self._chunks.failure:
+            raise self._chunks.failure
+
+    async def release(self) -> None:
+        """Closes a source that was never read, because it may hold a connection to the model."""
+        if not self._is_used and _is_iterable(self._source):
+            self._is_used = True
+            close = _close_async if isinstance(self._source, AsyncIterable) else _close
+            try:
+                await call_back(close, self._source, in_caller=self._in_caller)
+            except Exception:  # noqa: BLE001
+                log.exception("an unused source could not be closed")
+
+    def _open(self) -> object:
+        return self._source() if callable(self._source) and not _is_iterable(self._source) else self._source
+
+    async def _start_async(self, pipeline: Pipeline) -> None:
+        await self._copy_async(self._open(), pipeline)
+
+    def _start(self, pipeline: Pipeline) -> Coro[None] | None:
+        """A plain function may turn out to return something asynchronous. The result then continues with it."""
+        source = self._open()
+        if isinstance(source, AsyncIterable | Awaitable | AbstractAsyncContextManager):
+            return self._copy_async(source, pipeline)
+        self._copy_blocking(source, pipeline)
+        return None
+
+    async def _copy_async(self, source: object, pipeline: Pipeline) -> None:
+        if inspect.isawaitable(source) and not isinstance(source, AsyncIterable):
+            source = await source
+        async with AsyncExitStack() as stack:
+            if isinstance(source, AbstractAsyncContextManager) and not _is_iterable(source):
+                source = await stack.enter_async_context(source)
+            if not isinstance(source, AsyncIterable):
+                return await asyncio.to_thread(self._copy_blocking, source, pipeline)
+            stack.push_async_callback(_close_async, source)
+            count = 0
+            async for chunk in source:
+                if data := self._chunks.data_of(chunk):
+                    await pipeline.put(data)
+                else:
+                    pipeline.check()
+                if (count := count + 1) % _CHUNKS_PER_YIELD == 0:
+                    await asyncio.sleep(0)
+
+    def _copy_blocking(self, source: object, pipeline: Pipeline) -> None:
+        with ExitStack() as stack:
+            if isinstance(source, AbstractContextManager) and not _is_iterable(source):
+                source = stack.enter_context(source)
+            if not isinstance(source, Iterable):
+                raise invalid(f"the source function must return an iterable, not {type(source).__name__}")
+            stack.callback(_close, source)
+            for chunk in [source] if isinstance(source, str | bytes | bytearray) else source:
+                if data := self._chunks.data_of(chunk):
+                    pipeline.put_blocking(data)
+                else:
+                    pipeline.check()
