@@ -85,6 +85,8 @@ export class Transport {
   readonly #resetListeners = new Set<() => void>();
   #session: Session;
   #warnAt = 0;
+  /** After a 307 or 308, Node.js 20 can send a `Blob` again, but not bytes. Blobs are slower, so it must fail once. */
+  #needsBlobs = false;
 
   constructor(options: HoldfastOptions) {
     this.#nodes = new Nodes(options.urls);
@@ -198,7 +200,7 @@ export class Transport {
         if (!mayBeExecuted || error.code === "outcome_unknown") return result;
         return { error: unknownOutcome(`${method} ${path}`, error) };
       }
-      this.reportRetry(error, performance.now() + delayMs - Math.min(startedAt, failedAt));
+      this.reportRetry(error, performance.now() + delayMs - (wasAccepted ? failedAt : Math.min(startedAt, failedAt)));
       call.onRetry?.(error);
       await sleep(delayMs, retrySignal);
       throwIfAborted(retrySignal);
@@ -249,9 +251,14 @@ export class Transport {
     const attempt: Attempt = new Attempt(signal, () => nodes.interruptible.delete(attempt));
     if (call.interruptible || isLongPoll(path)) nodes.interruptible.set(attempt, node);
     const startedAt = performance.now();
+    const { body } = request;
+    const hasBytes = body instanceof ArrayBuffer || body instanceof Uint8Array;
+    const isBlob = hasBytes && this.#needsBlobs;
+    if (isBlob) request.body = new Blob([body as BlobPart]);
     try {
       const waitMs = isLongPoll(path) ? liveTimeoutMs : timeoutMs;
-      const upload = { body: request.body, timeoutMs: waitMs, isOnlyAttempt };
+      // The duration of a long-poll says nothing about the link.
+      const upload = { body: isLongPoll(path) ? undefined : body, timeoutMs: waitMs, isOnlyAttempt };
       const head = await this.#uplink.wait(attempt, fetch(url, { ...request, signal: attempt.signal }), upload);
       if (onLine && head.ok && head.headers.get("content-type")?.startsWith("application/x-ndjson")) {
         nodes.hasReachedCluster = true;
@@ -276,6 +283,10 @@ export class Transport {
     } catch (cause) {
       if (signal?.aborted && !isLongPoll(path)) nodes.recordAbort(node, startedAt);
       throwIfAborted(signal);
+      if (hasBytes && !isBlob && reasonOf(cause).includes("detached ArrayBuffer")) {
+        this.#needsBlobs = true;
+        return this.attempt(path, init, call);
+      }
       return { node, error: unreachable(this.urls[node]!, path, cause) };
     }
   }

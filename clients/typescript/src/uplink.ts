@@ -26,8 +26,8 @@ export class Uplink {
     } finally {
       this.#bytesInFlight -= bytes;
       const now = performance.now();
-      if (isLarge && (attempt.signal.aborted || now - startedAt > timeoutMs / 2)) this.#slowUntil = now + SLOW_FOR_MS;
-      else if (isLarge && this.#bytesInFlight === 0) this.#slowUntil = 0;
+      if (isLarge && now - startedAt > timeoutMs / 2) this.#slowUntil = now + SLOW_FOR_MS;
+      else if (isLarge && !attempt.signal.aborted && this.#bytesInFlight === 0) this.#slowUntil = 0;
     }
   }
 }
