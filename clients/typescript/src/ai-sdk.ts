@@ -18,7 +18,7 @@ interface Part {
 }
 
 /** The server-sent events of the parts that matter here. */
-const EVENT = /^data: (\{"type":"(?:start|error|abort|finish)".*\})\n\n/gm;
+const EVENT = /^data: (\{"type":"(?:start|start-step|error|abort|finish)".*\})\n\n/gm;
 const EVENT_START = 'data: {"type":"';
 
 function failureOf(part: Part): unknown {
@@ -42,7 +42,8 @@ export async function* textOf({ fullStream }: TextResult): AsyncGenerator<string
 /** Finds a failure in the parts of `fullStream`, of a UI message stream, or of the server-sent events of that. */
 export class PartWatcher {
   failure: unknown;
-  #hasStarted = false;
+  #followsStart = false;
+  #hasStep = false;
 
   observe(chunk: unknown): void {
     if (typeof chunk === "string") {
@@ -51,10 +52,10 @@ export class PartWatcher {
       if (chunk[0] === EVENT_START.charCodeAt(0)) this.observe(new TextDecoder().decode(chunk));
     } else if (chunk) {
       const part = chunk as Part;
-      this.#hasStarted ||= part.type === "start";
-      // The application's own events may have a `type` too.
-      const isOfSdk = part.errorText !== undefined || (this.#hasStarted && (part.type !== "error" || "error" in part));
-      if (isOfSdk) this.failure ??= failureOf(part);
+      // The application's own events may have a `type` too. The SDK's `start` is followed by a step, or by the failure.
+      if (part.errorText !== undefined || this.#hasStep || this.#followsStart) this.failure ??= failureOf(part);
+      this.#followsStart = part.type === "start";
+      this.#hasStep ||= part.type === "start-step";
     }
   }
 }
