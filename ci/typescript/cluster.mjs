@@ -37,6 +37,13 @@ export const close = (stream, messages) => send("POST", `stream/${encoded(stream
 export const remove = (stream) => send("DELETE", `stream/${encoded(stream)}`);
 export const read = async (stream) => (await send("GET", `stream/${encoded(stream)}`)).json();
 
+/** Waits for the end of a response. Returns its text, and how it has ended. */
+export const ending = (stream) => until(async () => {
+  const response = await fetch(`${urls[0]}/v1/stream/${encoded(stream)}`);
+  const [text, { headers }] = [await response.text(), response];
+  return headers.has("stream-closed") && [text, headers.get("stream-close-reason") ?? "complete"];
+});
+
 /** Trims all that a stream holds. */
 export async function trim(stream, snapshot = {}) {
   const offset = (await send("HEAD", `stream/${encoded(stream)}`)).headers.get("stream-next-offset");

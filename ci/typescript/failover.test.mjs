@@ -7,8 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { IdempotentProducer } from "@durable-streams/client";
 import { Holdfast } from "@holdfast/client";
-import { chromium } from "playwright-core";
 
+import { newPage } from "./browser.mjs";
 import { Server } from "./client.mjs";
 import { collect, create, during, range, read, status, subscribe, until, urls } from "./cluster.mjs";
 import { serve } from "./servers.mjs";
@@ -25,10 +25,7 @@ async function openPage(test, errors) {
     if (!/\.m?js$/.test(url)) return response.writeHead(200, { "content-type": "text/html" }).end(html);
     response.writeHead(200, { "content-type": "text/javascript" }).end(await readFile(new URL(`.${url}`, import.meta.url)));
   });
-  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--disable-background-networking", "--disable-component-update"] });
-  test.after(() => browser.close());
-  const page = await browser.newPage();
-  page.on("pageerror", (error) => errors.push(error));
+  const page = await newPage(test, errors);
   await page.goto(`${origin}/?${new URLSearchParams(urls.map((url) => ["url", url]))}`);
   return page;
 }

@@ -73,3 +73,9 @@ export function cutInside(texts) {
 /** What a proxy sends in place of the cluster's response. */
 export const page = (status) =>
   new Response("<h1>no origin</h1>", { status, headers: { "content-type": "text/html" } });
+
+/** An error response of the cluster. */
+export const rejection = (status, code, headers) => Response.json({ error: { code, message: "scripted" } }, { status, headers });
+
+/** The result of a request that hangs, or of a model that is silent. */
+export const never = () => new Promise(() => {});

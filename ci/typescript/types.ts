@@ -1,7 +1,9 @@
 // Compiled, but not run: the declarations of the packed package accept correct programs, and reject these mistakes.
 import { IdempotentProducer } from "@durable-streams/client";
-import { Holdfast, HoldfastError, type Message, type Position, type Positions } from "@holdfast/client";
+import { Holdfast, HoldfastError, type Handler, type Message, type Position, type Positions } from "@holdfast/client";
+import { useHistory } from "@holdfast/client/react";
 import { createResumableStreamContext } from "@holdfast/client/resumable-stream";
+import { streamText } from "ai";
 import type { ResumableStreamContext } from "resumable-stream";
 
 interface Chat {
@@ -31,6 +33,16 @@ export async function receive(request: Request): Promise<Response> {
 
 export const context: ResumableStreamContext = createResumableStreamContext({ holdfast, waitUntil: null });
 await holdfast.respond("a", async (signal) => (await fetch("/model", { signal })).body!);
+
+await holdfast.work<Chat>("id", ({ value }, job) =>
+  holdfast.respond("a", (abortSignal) => streamText({ model: "model", prompt: value.text, abortSignal }), { job }));
+await (await holdfast.stream("a").create()).append("1", { key: "1" });
+export const texts: string[] = useHistory<Chat>(holdfast, "a").messages.map(({ value }) => value.text);
+
+// A handler of 0.4.0 uses `attempt`, and a test of 0.3.0 omits it.
+const handler: Handler<number> = (_, { attempt }) => attempt + 1;
+handler({ value: 1, offset: "0", next: "2", time: null }, { stream: "a", generation: 1, signal: AbortSignal.abort() });
+await holdfast.work("id", handler);
 
 // @ts-expect-error A writer takes values, not JSON text.
 await holdfast.writer<Chat>("a").append("{}");

@@ -34,6 +34,32 @@ async function receiver(test, keys) {
   return state;
 }
 
+describe("webhook progress", TOGETHER, () => {
+  for (const [id, { failsAt, delayMs = 0, rejectsFirst, options }] of Object.entries({
+    "hook-rolled-back": { failsAt: 2, rejectsFirst: true },
+    "hook-renewed": { delayMs: 400, rejectsFirst: true },
+    "hook-turns": { delayMs: 5, rejectsFirst: true, options: { turnMs: 1 } },
+    "hook-accepted": { failsAt: 2, rejectsFirst: false },
+  })) {
+    it(`is saved only by a successful response (${id})`, async (test) => {
+      const [holdfast, committed] = [new Holdfast({ urls }), []];
+      let wakes = 0;
+      const url = await serve(test, async (request, response) => {
+        const [isFirst, transaction] = [wakes++ === 0, []];
+        const handler = ({ value }) => (assert(!isFirst || value !== failsAt), transaction.push(value), sleep(isFirst ? delayMs : 0));
+        const result = await holdfast.handleWebhook(JSON.parse(await buffer(request)), handler, { ...options, onError() {} });
+        if (rejectsFirst && (isFirst || result.failed.length > 0)) return response.writeHead(500).end();
+        committed.push(...transaction);
+        response.end(JSON.stringify(result));
+      });
+      await holdfast.subscription(id).create({ pattern: `${id}/*`, webhook: { url }, lease_ttl_ms: id === "hook-renewed" ? 3000 : 60_000 });
+      await create(`${id}/a`, range(0, 4));
+      await until(() => committed.includes(3));
+      assert.deepEqual(committed.slice(0, 4), range(0, 4));
+    });
+  }
+});
+
 describe("webhooks", { ...TOGETHER, concurrency: false }, () => {
   it("verifies and handles the cluster's webhooks, and fails only the stream whose handler throws", async (test) => {
     const holdfast = new Holdfast({ urls });

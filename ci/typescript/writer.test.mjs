@@ -8,8 +8,8 @@ import { createResumableStreamContext } from "@holdfast/client/resumable-stream"
 import { DefaultChatTransport, readUIMessageStream, streamText, UI_MESSAGE_STREAM_HEADERS } from "ai";
 import { MockLanguageModelV3 } from "ai/test";
 
-import { close, create, gate, range, read, remove, toArray, TOGETHER, until, urls, values } from "./cluster.mjs";
-import { page } from "./servers.mjs";
+import { close, create, ending, gate, range, read, remove, toArray, TOGETHER, until, urls, values } from "./cluster.mjs";
+import { page, rejection } from "./servers.mjs";
 
 const holdfast = new Holdfast({ urls });
 const codes = (appends) =>
@@ -29,12 +29,6 @@ function faulty(fault) {
     urls,
     fetch: (url, init) => (init.body ? fault(() => fetch(url, init), count++, init) : fetch(url, init)),
   });
-}
-
-/** The text of a response, and how it has ended. */
-async function ending(stream) {
-  const updates = await toArray(holdfast.history(stream));
-  return [updates.flatMap(({ messages }) => values(messages)).join(""), updates.at(-1).closeReason];
 }
 
 describe("writer", TOGETHER, () => {
@@ -174,6 +168,8 @@ describe("respond", TOGETHER, () => {
     assert.deepEqual(await ending("respond/once"), ["a😀b", "complete"]);
   });
 
+  // Only without claims, as in 0.4.0, can another writer overtake a response whose source has started.
+  const withoutClaims = async (url, init) => (init.headers.has("stream-claim") ? rejection(400, "empty_body") : fetch(url, init));
   for (const [name, source, code, states = ["open", "closed"]] of [
     ["has a chunk", () => ["b"], "stream_exists"],
     ["is empty", () => [], "stream_exists"],
@@ -192,7 +188,8 @@ describe("respond", TOGETHER, () => {
           if (state === "closed") await faster.close();
           return source(controller);
         };
-        const [outcome] = await codes([holdfast.respond(stream, overtaken, { signal: controller.signal })]);
+        const client = new Holdfast({ urls, fetch: withoutClaims });
+        const [outcome] = await codes([client.respond(stream, overtaken, { signal: controller.signal })]);
         // A keep-alive may report the close before the source throws.
         if (state === "open" || outcome !== "stream_exists") assert.equal(outcome, code);
         if (state === "open") {

@@ -77,10 +77,33 @@ export const SECTIONS = {
       assert.deepEqual(await context.cluster.read("answers/42"), { values: [...model.text], outcome: "complete" });
     },
 
+    async Attempts(context, block) {
+      const { cluster, holdfast } = context;
+      await holdfast.subscription("assistant").create({ pattern: "prompts/*", wake_stream: "wake/assistant" });
+      await cluster.send("PUT", "prompts/1", { id: 1, prompt: "" });
+      const shutdown = new AbortController();
+      let model;
+      async function* generate() {
+        const isFirst = !model;
+        model = scriptedModel(context, context.ready);
+        if (!isFirst) return yield* model.output;
+        yield "partial";
+        throw new Error("a scripted error of the model");
+      }
+      const ended = block({ holdfast, generate, shutdown });
+      let shown = "";
+      for await (const { type, messages } of holdfast.history("replies/1")) {
+        shown = type === "deleted" ? "" : shown + values(messages).join("");
+      }
+      shutdown.abort();
+      await ended;
+      assert.deepEqual([shown, (await cluster.read("replies/1")).outcome], [model.text, "complete"]);
+    },
+
     async "AI SDK"(context, block) {
       const model = scriptedModel(context);
       const scope = { holdfast: context.holdfast, streamId: "1", sseStream: ReadableStream.from(model.output) };
-      const resumed = await block(scope, "resumed");
+      const resumed = await block({ ...scope, stopModel: new AbortController() }, "resumed");
       context.ready();
       assert.equal(await text(resumed), model.text);
     },
@@ -94,6 +117,21 @@ export const SECTIONS = {
         ready();
       }
       assert.deepEqual((await cluster.read("orders/1")).values.map(({ status }) => status), runs.flat());
+    },
+
+    /** Each request is repeated, as by a user who has not seen its response. */
+    async "Keys, reads, forks and snapshots"({ cluster, holdfast, ticks, ready }, block) {
+      await cluster.send("PUT", "chats/1");
+      const sent = [];
+      for await (const tick of ticks()) {
+        const scope = { holdfast, text: `${tick}`, requestId: `request-${tick}`, summary: tick };
+        await block(scope);
+        await block(scope);
+        sent.push({ text: scope.text });
+        ready();
+      }
+      assert.deepEqual((await cluster.read("chats/1")).values, sent);
+      assert.deepEqual((await cluster.read(`edits/request-${sent.length - 1}`)).values, sent.slice(0, -1));
     },
 
     /** Reads the stream of the first section. */
