@@ -82,7 +82,7 @@ class Request(BaseHTTPRequestHandler):
         with suppress(OSError):
             self.server.handle(self)
 
-    do_POST = do_PUT = do_DELETE = do_GET
+    do_POST = do_PUT = do_DELETE = do_HEAD = do_GET
 
     @property
     def is_batch(self):

@@ -149,3 +149,11 @@ def test_signal_in_a_blocking_source_is_not_a_stop(client, name):
 
     pytest.raises(KeyboardInterrupt, client.respond, name, source)
     assert state(client, name) == ("a", "abandoned")
+
+
+def test_signal_before_the_source_is_read_closes_it(client, name):
+    def interrupt():
+        raise KeyboardInterrupt
+
+    pytest.raises(KeyboardInterrupt, client.respond, name, unused := chunks(), on_created=interrupt)
+    assert (list(unused), state(client, name)) == ([], ("", "abandoned"))

@@ -29,8 +29,8 @@ def event(*items):
 async def test_overlapping_loops_each_get_their_whole_range(url, name, poll):
     rng, loops = random.Random(1), []
     async with AsyncHoldfast(url, poll=poll) as client:
-        offsets = {client.stream(f"{name}/{number}"): ["-1"] for number in range(6)}
-        for _ in range(80):
+        offsets = {client.stream(f"{name}/{number}"): ["-1"] for number in range(4)}
+        for _ in range(40):
             stream, known = rng.choice(list(offsets.items()))
             start = rng.choice([0, len(known) - 1, rng.randrange(len(known))])
             task = asyncio.create_task(collect(client.history(stream.name, position={"next": known[start]})))

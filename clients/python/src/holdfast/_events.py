@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 # The server sends the first event at once. If nothing arrives for this long, a proxy may be buffering the response.
 STALL_TIMEOUT = 2
+# That time is counted in ticks, so that a pause of this process is not taken for a stall.
+_TICKS = 4
 # The client then polls for this long before it tries an event stream again.
 _POLL_PERIOD = 60
 # A response without progress that ends earlier than this has failed.
@@ -55,23 +57,23 @@ class Events:
 
     async def read(self, is_behind: Callable[[], bool] | None = None) -> None:
         """Delivers one response. With `is_behind`, it raises `Stalled` instead of waiting for a stream."""
-        self._started_at = progress_at = time.monotonic()
+        self._started_at, silent_ticks, rejected_ticks = time.monotonic(), 0, 0
         # The first poll returns at once, and so tells whether the reader is up to date.
         is_waiting = self._mode != "sse" and self.has_started and self._is_live
-        mode = "sse" if progress_at >= self._transport.poll_until else "long-poll" if is_waiting else "false"
+        mode = "sse" if self._started_at >= self._transport.poll_until else "long-poll" if is_waiting else "false"
         self._mode, is_streaming = mode, False
 
         def prepare(_: object) -> None:
-            nonlocal progress_at
-            progress_at = call.sent_at
+            nonlocal silent_ticks
+            silent_ticks = 0
             query, call.body = self._request(mode == "long-poll")
             call.query = {**query, **_QUERY, "live": mode}
 
         async def consume(response: httpx.Response) -> None:
-            nonlocal is_streaming, progress_at
+            nonlocal is_streaming, silent_ticks
             parser = EventParser()
             async for chunk in response.aiter_bytes():
-                progress_at = time.monotonic()
+                silent_ticks = 0
                 for kind, data in parser.feed(chunk):
                     if kind == b"overflow":
                         raise InvalidRequest("too_many_streams", f"the prefix has outgrown its limit: {data.decode()}")
@@ -90,14 +92,14 @@ class Events:
         try:
             while not request.done():
                 is_watched = is_behind or not is_streaming
-                await asyncio.wait([request], timeout=STALL_TIMEOUT / 4 if is_watched else None)
+                await asyncio.wait([request], timeout=STALL_TIMEOUT / _TICKS if is_watched else None)
                 if request.done() or not call.node or is_outage(call.error):
                     continue
-                now = time.monotonic()
-                is_silent = not call.error and mode != "long-poll" and now - progress_at >= STALL_TIMEOUT
-                is_rejected = call.error and now - self._started_at >= STALL_TIMEOUT
+                silent_ticks += not call.error and mode != "long-poll"
+                rejected_ticks += bool(call.error)
+                is_silent, is_rejected = silent_ticks >= _TICKS, call.error and rejected_ticks >= _TICKS
                 if is_buffered := is_silent and mode == "sse" and not is_streaming:
-                    self._transport.poll_until = now + _POLL_PERIOD
+                    self._transport.poll_until = time.monotonic() + _POLL_PERIOD
                 if is_behind and (is_silent or is_rejected) and (not is_streaming or is_behind()):
                     raise Stalled
                 if is_buffered:

@@ -169,18 +169,22 @@ def run_blocking(coroutine: Coro[T]) -> T:
         _caller.set(callbacks)
         return await coroutine
 
-    remote = Remote(io_loop(), run(), None)
-    try:
-        remote.finished.add_done_callback(lambda _: callbacks.put(None))
-        while callback := callbacks.get():
+    def serve() -> None:
+        while not remote.finished.done() and (callback := callbacks.get()):
             future, function = callback
             try:
                 future.set_result(function())
             except Exception as error:  # noqa: BLE001
                 future.set_exception(_ordinary(error))
+
+    remote = Remote(io_loop(), run(), None)
+    remote.finished.add_done_callback(lambda _: callbacks.put(None))
+    try:
+        serve()
     except BaseException:
         remote.cancel()
-        remote.finished.result()
+        # The cleanup may need this thread, to close a source.
+        serve()
         raise
     return remote.finished.result().result()
 

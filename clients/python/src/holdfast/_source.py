@@ -60,15 +60,19 @@ class Copier:
             except Exception:  # noqa: BLE001
                 log.exception("an unused source could not be closed")
 
-    def _open(self) -> object:
-        return self._source() if callable(self._source) and not _is_iterable(self._source) else self._source
+    def _open(self, pipeline: Pipeline) -> object:
+        if _is_iterable(self._source) or not callable(self._source):
+            return self._source
+        # The response may have ended while this call was waiting for its thread.
+        pipeline.check()
+        return self._source()
 
     async def _start_async(self, pipeline: Pipeline) -> None:
-        await self._copy_async(self._open(), pipeline)
+        await self._copy_async(self._open(pipeline), pipeline)
 
     def _start(self, pipeline: Pipeline) -> Coro[None] | None:
         """A plain function may turn out to return something asynchronous. The result then continues with it."""
-        source = self._open()
+        source = self._open(pipeline)
         if isinstance(source, AsyncIterable | Awaitable | AbstractAsyncContextManager):
             return self._copy_async(source, pipeline)
         self._copy_blocking(source, pipeline)

@@ -2,13 +2,11 @@
 
 import asyncio
 import functools
-import json
 import ssl
 import time
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import aclosing, suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast
-from urllib.parse import quote, urlencode
 
 import httpx
 
@@ -19,26 +17,19 @@ from ._call import (
     Reply,
     backoff,
     is_outage,
-    is_success,
     is_temporary,
     is_timeout,
     may_be_executed,
     suggests_wrong_url,
     unknown_outcome,
 )
-from ._errors import UNEXPECTED_RESPONSE, HoldfastError, Unavailable, error_of, invalid, require
+from ._errors import UNEXPECTED_RESPONSE, HoldfastError, Unavailable, invalid, require
+from ._exchange import PIECE_BYTES, exchange, root_cause
 from ._feeds import Feeds
 from ._node import Node
 from ._runtime import Coro, T, cancel, io_loop, log, run_async, running_loop, spawn, until
 from ._tokens import Author, Token, Tokens, TokenSource
-from ._wire import JSON, encode, media_type, present
 
-_MAX_ERROR_BYTES = 1 << 20
-_MAX_REDIRECTS = 3
-# The timeout applies to each piece of an upload.
-_PIECE_BYTES = 32 << 10
-# In bytes per second. It bounds the time for which a body may still be on its way after it has left this machine.
-_SLOWEST_LINK = 2000
 # The client leaves a node for which callers have waited this long in vain, even if no request has timed out.
 _MAX_SILENCE = 0.25
 # Retries are logged once they take longer than a failover, and each cause at most once per interval.
@@ -46,39 +37,10 @@ _WARNING_DELAY = 3
 _WARNING_INTERVAL = 30
 
 
-async def _pieces(body: bytes) -> AsyncIterator[bytes]:
-    for start in range(0, len(body), _PIECE_BYTES):
-        yield body[start : start + _PIECE_BYTES]
-
-
 def _has_outlived(call: Call, token: Token) -> bool:
     """Whether a token was valid when it was obtained, so that its rejection says nothing about the next one."""
     was_waiting = call.is_live and time.monotonic() - call.sent_at >= 1
     return bool(token.value) and (was_waiting or token.expires_at <= time.time())
-
-
-async def _read_error(response: httpx.Response) -> HoldfastError:
-    body = bytearray()
-    if media_type(response.headers.get("content-type", "")) == JSON:
-        async for chunk in response.aiter_bytes():
-            body += chunk
-            if len(body) > _MAX_ERROR_BYTES:
-                break
-    parsed = None
-    with suppress(ValueError, RecursionError):
-        parsed = json.loads(body)
-    if response.request.method == "HEAD" and 400 <= response.status_code < 500:
-        parsed = {"error": {"code": "rejected", "message": f"HEAD {response.url.path} got {response.status_code}"}}
-    return error_of(str(response.url), response.status_code, response.headers, parsed)
-
-
-def _root_cause(error: BaseException) -> str:
-    """httpx reports only "All connection attempts failed", and a timeout without any text."""
-    while not isinstance(error, httpx.TimeoutException | ssl.SSLError) and (
-        cause := error.__cause__ or error.__context__
-    ):
-        error = getattr(cause, "exceptions", [cause])[0]
-    return f"{type(error).__name__} {error}".strip()
 
 
 class Transport:
@@ -115,8 +77,8 @@ class Transport:
         self._reset()
 
     def _reset(self) -> None:
-        self._nodes = [Node(url, self._tls) for url in self._urls]
-        self._current = self._nodes[0]
+        self.nodes = [Node(url, self._tls) for url in self._urls]
+        self._current = self.nodes[0]
         self._detour: Node | None = None
         """Where delayed writes go. They search for a node by themselves, because the others may have no problem."""
         self.batcher = Batcher(self, self._batch_interval)
@@ -162,7 +124,7 @@ class Transport:
                 if error:
                     raise error
         finally:
-            for node in self._nodes:
+            for node in self.nodes:
                 await node.close()
 
     def author(self) -> Author:
@@ -230,7 +192,7 @@ class Transport:
                     raise
                 if node and not self.are_urls_confirmed and suggests_wrong_url(error):
                     suspect_urls.add(node.url)
-                    if suspect_urls == {node.url for node in self._nodes}:
+                    if suspect_urls == {node.url for node in self.nodes}:
                         raise
                 else:
                     call.may_be_executed |= may_be_executed(error)
@@ -254,7 +216,7 @@ class Transport:
     def _fail_over(self, call: Call, error: HoldfastError, failures: int) -> float:
         """Chooses the node for the next attempt, and returns the delay before it."""
         retry_after = error.headers.get("retry-after", "")
-        delay = backoff(failures // len(self._nodes) - 1, call.max_backoff)
+        delay = backoff(failures // len(self.nodes) - 1, call.max_backoff)
         delay = max(delay, float(retry_after) if retry_after.isdecimal() else 0)
         if not (node := call.node) or error.status == 429:
             return delay
@@ -263,10 +225,10 @@ class Transport:
             if node.responded_at > call.sent_at + (call.timeout or self.timeout) / 2:
                 # The node responds to other requests, so the cause is probably the stream.
                 call.is_delayed |= bool(call.stream)
-            if len(self._nodes) > 1 and not call.is_delayed:
+            if len(self.nodes) > 1 and not call.is_delayed:
                 node.interrupt()
         self._leave(node, call)
-        return 0 if failures % len(self._nodes) else min(delay, call.max_backoff)
+        return 0 if failures % len(self.nodes) else min(delay, call.max_backoff)
 
     def _node_for(self, call: Call) -> Node:
         return self._detour if call.is_delayed and self._detour else self._current
@@ -274,7 +236,7 @@ class Transport:
     def _leave(self, node: Node, call: Call) -> None:
         """Concurrent requests that fail at one node advance by only one node."""
         if self._node_for(call) is node:
-            following = self._nodes[(self._nodes.index(node) + 1) % len(self._nodes)]
+            following = self.nodes[(self.nodes.index(node) + 1) % len(self.nodes)]
             if call.is_delayed:
                 self._detour = following
             else:
@@ -304,13 +266,14 @@ class Transport:
         if call.prepare:
             call.prepare(token)
         # These would hold their shared connections for a whole timeout after the client has left a frozen node.
-        is_interruptible = call.is_live or bool(call.stream or call.consume)
+        # A long upload continues, because on a slow link it may be why the other request has timed out.
+        is_interruptible = call.is_live or (bool(call.stream or call.consume) and len(call.body) <= PIECE_BYTES)
         try:
-            result = await node.run(self._exchange(node, call, token), is_interruptible)
+            result = await node.run(exchange(self, node, call, token), is_interruptible)
         except (httpx.LocalProtocolError, httpx.InvalidURL, UnicodeEncodeError) as error:
             raise invalid(f"a header or the path of the request is invalid: {error}") from error
         except (httpx.RequestError, OSError) as error:
-            message = f"{node.url} is unreachable: {_root_cause(error)}{node.proxy_hint}"
+            message = f"{node.url} is unreachable: {root_cause(error)}{node.proxy_hint}"
             raise Unavailable("unreachable", message) from error
         if isinstance(result, HoldfastError):
             if result.code == UNEXPECTED_RESPONSE:
@@ -319,40 +282,6 @@ class Transport:
                 self.are_urls_confirmed = True
             raise result
         return result
-
-    async def _exchange(self, node: Node, call: Call, token: Token) -> httpx.Response | HoldfastError:
-        """Returns an error response instead of raising it, so that its connection is reused."""
-        headers = self.headers | ({"authorization": f"Bearer {token.value}"} if token.value else {})
-        headers |= {name.lower(): str(value) for name, value in present(call.headers).items()}
-        if isinstance(body := call.body, dict):
-            headers["content-type"], body = JSON, encode(body, as_json=True)
-        url = node.url + call.path
-        if query := urlencode(present(call.query), doseq=True, quote_via=quote):
-            url += ("&" if "?" in call.path else "?") + query
-        limit = call.timeout or self.timeout
-        # The progress of an upload through a proxy's buffers is invisible, so each timeout doubles the next one.
-        limit = min(limit * 2 ** min(call.timeouts, 20), limit + len(body) / _SLOWEST_LINK)
-        timeout = httpx.Timeout(limit, read=self.live_timeout if call.is_live else limit)
-        if is_long := len(body) > _PIECE_BYTES:
-            headers["content-length"] = str(len(body))
-        async with node.connection() as client:
-            for _ in range(_MAX_REDIRECTS):
-                content = _pieces(body) if is_long else body
-                request = client.build_request(call.method, url, headers=headers, content=content, timeout=timeout)
-                async with aclosing(await client.send(request, stream=True)) as response:
-                    node.record_response()
-                    if is_success(call, response):
-                        self.are_urls_confirmed = True
-                        await (call.consume(response) if call.consume else response.aread())
-                        return response
-                    error = await _read_error(response)
-                is_followed = error.code == "not_leader" or "stream-snapshot-offset" in response.headers
-                if not is_followed or not response.next_request:
-                    break
-                url = str(response.next_request.url)
-                if not any(url.startswith(f"{known.url}/") for known in self._nodes):
-                    headers = {name: headers[name] for name in headers.keys() - {"authorization", *self.headers}}
-            return error
 
 
 class _Handle(Protocol):

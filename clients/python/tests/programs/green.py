@@ -31,7 +31,7 @@ def main() -> None:
 
     def relay(stream: str) -> None:
         responder = gevent.spawn(client.respond, stream, map(query, "abc"))
-        assert "".join(query("".join(update.values)) for update in client.history(stream, heartbeat=0.01)) == "abc"
+        assert "".join(query("".join(update.values)) for update in client.history(stream, heartbeat=0.2)) == "abc"
         assert responder.get().close_reason == "complete"
 
     gevent.joinall([gevent.spawn(relay, f"{name}/{number}") for number in range(20)], raise_error=True)

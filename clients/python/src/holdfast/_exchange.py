@@ -1,0 +1,90 @@
+"""One HTTP request to one node, and its response."""
+
+import json
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import aclosing, suppress
+from typing import TYPE_CHECKING
+from urllib.parse import quote, urlencode
+
+import httpx
+
+from ._call import Call, is_success
+from ._errors import HoldfastError, error_of
+from ._node import Node
+from ._tokens import Token
+from ._wire import JSON, encode, media_type, present
+
+if TYPE_CHECKING:
+    from ._transport import Transport
+
+_MAX_ERROR_BYTES = 1 << 20
+_MAX_REDIRECTS = 3
+# The timeout applies to each piece of an upload.
+PIECE_BYTES = 32 << 10
+# In bytes per second. It bounds the time for which a body may still be on its way after it has left this machine.
+_SLOWEST_LINK = 2000
+
+
+async def _pieces(body: bytes) -> AsyncIterator[bytes]:
+    for start in range(0, len(body), PIECE_BYTES):
+        yield body[start : start + PIECE_BYTES]
+
+
+async def _read_error(response: httpx.Response) -> HoldfastError:
+    body = bytearray()
+    if media_type(response.headers.get("content-type", "")) == JSON:
+        async for chunk in response.aiter_bytes():
+            body += chunk
+            if len(body) > _MAX_ERROR_BYTES:
+                break
+    parsed = None
+    with suppress(ValueError, RecursionError):
+        parsed = json.loads(body)
+    if response.request.method == "HEAD" and 400 <= response.status_code < 500:
+        parsed = {"error": {"code": "rejected", "message": f"HEAD {response.url.path} got {response.status_code}"}}
+    return error_of(str(response.url), response.status_code, response.headers, parsed)
+
+
+def root_cause(error: BaseException) -> str:
+    """httpx reports only "All connection attempts failed", and a timeout without any text."""
+    while not isinstance(error, httpx.TimeoutException | ssl.SSLError) and (
+        cause := error.__cause__ or error.__context__
+    ):
+        error = getattr(cause, "exceptions", [cause])[0]
+    return f"{type(error).__name__} {error}".strip()
+
+
+async def exchange(transport: "Transport", node: Node, call: Call, token: Token) -> httpx.Response | HoldfastError:
+    """Returns an error response instead of raising it, so that its connection is reused."""
+    headers = transport.headers | ({"authorization": f"Bearer {token.value}"} if token.value else {})
+    headers |= {name.lower(): str(value) for name, value in present(call.headers).items()}
+    if isinstance(body := call.body, dict):
+        headers["content-type"], body = JSON, encode(body, as_json=True)
+    url = node.url + call.path
+    if query := urlencode(present(call.query), doseq=True, quote_via=quote):
+        url += ("&" if "?" in call.path else "?") + query
+    limit = call.timeout or transport.timeout
+    # The progress of an upload through a proxy's buffers is invisible, so each timeout doubles the next one.
+    limit = min(limit * 2 ** min(call.timeouts, 20), limit + len(body) / _SLOWEST_LINK)
+    timeout = httpx.Timeout(limit, read=transport.live_timeout if call.is_live else limit)
+    if is_long := len(body) > PIECE_BYTES:
+        headers["content-length"] = str(len(body))
+    async with node.connection() as client:
+        for _ in range(_MAX_REDIRECTS):
+            content = _pieces(body) if is_long else body
+            request = client.build_request(call.method, url, headers=headers, content=content, timeout=timeout)
+            async with aclosing(await client.send(request, stream=True)) as response:
+                node.record_response()
+                if is_success(call, response):
+                    transport.are_urls_confirmed = True
+                    await (call.consume(response) if call.consume else response.aread())
+                    return response
+                error = await _read_error(response)
+            is_followed = error.code == "not_leader" or "stream-snapshot-offset" in response.headers
+            if not is_followed or not response.next_request:
+                break
+            url = str(response.next_request.url)
+            if not any(url.startswith(f"{known.url}/") for known in transport.nodes):
+                headers = {name: headers[name] for name in headers.keys() - {"authorization", *transport.headers}}
+        return error
