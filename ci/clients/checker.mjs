@@ -7,7 +7,7 @@ const show = JSON.stringify;
 const position = (streams, { stream, value }) => streams[stream].values.findIndex(({ id }) => id === value.id);
 
 /** Each item with the previous one that has the same key. */
-function* successive(items, key) {
+export function* successive(items, key) {
   const last = new Map();
   for (const item of items) {
     if (last.has(key(item))) yield [last.get(key(item)), item];
@@ -124,6 +124,8 @@ export const PROPERTIES = {
 };
 
 /** The first violations of each property. */
-export const check = (history) =>
-  Object.entries(PROPERTIES).flatMap(([name, property]) =>
+export const violationsOf = (properties, history) =>
+  Object.entries(properties).flatMap(([name, property]) =>
     [...property(history)].slice(0, 5).map((violation) => `${name}: ${violation}`));
+
+export const check = (history) => violationsOf(PROPERTIES, history);

@@ -7,9 +7,9 @@ import { until } from "./wait.mjs";
 const SECRET = randomUUID();
 export const TOKEN_MS = 8000;
 
-export function accessToken(lifetimeMs = TOKEN_MS) {
+export function accessToken(lifetimeMs = TOKEN_MS, sub = "suite") {
   const iat = Math.floor(Date.now() / 1000);
-  const claims = { sub: "suite", scope: "read append create delete subscribe", iat, exp: iat + lifetimeMs / 1000 };
+  const claims = { sub, scope: "read append create delete subscribe", iat, exp: iat + lifetimeMs / 1000 };
   const encode = (part) => Buffer.from(JSON.stringify(part)).toString("base64url");
   const signed = `${encode({ alg: "HS256", typ: "JWT" })}.${encode(claims)}`;
   return `${signed}.${createHmac("sha256", SECRET).update(signed).digest("base64url")}`;
@@ -37,13 +37,13 @@ export async function startCluster() {
   }
 
   /** Repeats an idempotent request below `/v1/stream/` until a node has executed it. */
-  async function send(method, path, body, extra) {
+  async function request(method, path, body, extra) {
     const headers = { authorization: AUTHORIZATION, "content-type": "application/json", ...extra };
-    const result = await until(`${method} ${path}`, async () => {
+    return until(`${method} ${path}`, async () => {
       const [asked, sentAt] = [node, performance.now()];
-      const request = { method, headers, body: JSON.stringify(body), signal: AbortSignal.timeout(5000) };
+      const init = { method, headers, body: JSON.stringify(body), signal: AbortSignal.timeout(5000) };
       try {
-        const response = await fetch(`${server.urls[asked]}/v1/stream/${path}`, request);
+        const response = await fetch(`${server.urls[asked]}/v1/stream/${path}`, init);
         const text = await response.text();
         latencies.push(performance.now() - sentAt);
         if (response.status < 500) return { ok: response.ok, headers: response.headers, text };
@@ -52,6 +52,11 @@ export async function startCluster() {
       }
       node = (asked + 1) % 3;
     });
+  }
+
+  /** The same for a request that must succeed. */
+  async function send(method, path, body, extra) {
+    const result = await request(method, path, body, extra);
     if (!result.ok) throw new Error(`${method} ${path}: ${result.text}`);
     return result;
   }
@@ -68,5 +73,5 @@ export async function startCluster() {
   const close = (stream, reason = "complete") =>
     send("POST", stream, undefined, { "stream-closed": "true", "stream-close-reason": reason });
   const status = async (id) => JSON.parse((await send("GET", `__ds/subscriptions/${id}/status`)).text);
-  return { ...server, paceMs, send, read, append, close, status };
+  return { ...server, paceMs, request, send, read, append, close, status };
 }

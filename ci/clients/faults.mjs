@@ -12,7 +12,7 @@ export const each = (subjects, method, ...rest) => Promise.all(subjects.map((sub
 
 /** The subjects must make progress while one node is unavailable. */
 async function nodeFault({ cluster, subjects, random }, begin, end) {
-  const node = cluster.nodes[random.pick(subjects).proxy.inUse];
+  const node = cluster.nodes[random.pick(subjects)?.proxy.inUse ?? random.below(cluster.nodes.length)];
   await begin(node);
   await sleep(FAULT_MS);
   await each(subjects, "progress");
@@ -34,7 +34,7 @@ async function proxyFault({ subjects }, fault, requests, meanwhile) {
 
 const signal = (name) => (node) => process.kill(node.pid, name);
 
-export const FAULTS = {
+export const NODE_FAULTS = {
   "killed-node": (run) => nodeFault(run, (node) => node.kill(), (node) => node.restart()),
   "frozen-node": (run) => nodeFault(run, signal("SIGSTOP"), signal("SIGCONT")),
   async "cluster-outage"({ cluster }) {
@@ -42,9 +42,20 @@ export const FAULTS = {
     await sleep(FAULT_MS);
     await each(cluster.nodes, "restart");
   },
+};
+
+const FAULTS = {
+  ...NODE_FAULTS,
   "lost-responses": (run) => proxyFault(run, "lost-responses", 20),
   "error-pages": (run) => proxyFault(run, "error-pages", 20),
   buffering: (run) => proxyFault(run, "buffering", 1, (subject) => subject.progress?.()),
   "application-restart": ({ subjects }) => each(subjects, "restart"),
   "expired-tokens": ({ subjects }) => each(subjects, "withholdTokens", TOKEN_MS + 500),
 };
+
+/** All faults by name, in a seeded order. Batches are rejected last, because clients then send none for a while. */
+export const scheduleOf = (random) => [
+  ...random.shuffled(Object.entries(FAULTS)),
+  // A package need not send batches at all, so the fault does not wait for one.
+  ["rejected-batches", (run) => proxyFault(run, "rejected-batches", 0, (subject) => subject.progress?.())],
+];

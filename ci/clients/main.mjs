@@ -7,11 +7,16 @@ import { parseArgs } from "node:util";
 
 import { commandLauncher, startProcess } from "./application.mjs";
 import { AUTHORIZATION, startCluster } from "./cluster.mjs";
-import { each, FAULTS } from "./faults.mjs";
+import { each, NODE_FAULTS, scheduleOf } from "./faults.mjs";
+import { generate, parseSeeds } from "./programs/generator.mjs";
+import { Sweep } from "./programs/sweep.mjs";
 import { FaultProxy } from "./proxy.mjs";
 import { seeded } from "./random.mjs";
 import { within } from "./wait.mjs";
 import { Workload } from "./workload.mjs";
+
+/** The generated programs that run beside the other subjects. */
+const GATE_SEEDS = "1-6";
 
 const groups = [[]];
 for (const word of process.argv.slice(2)) {
@@ -20,14 +25,16 @@ for (const word of process.argv.slice(2)) {
 }
 const [args, ...commands] = groups;
 const string = { type: "string" };
-const options = { root: string, keep: string, seed: string, exec: { type: "boolean" } };
+const options = { root: string, keep: string, seed: string, programs: string, exec: { type: "boolean" } };
 const { values, positionals: names } = parseArgs({ args, options, allowPositionals: true });
 const { root, keep, seed = "1", exec } = values;
 assert(commands.every((command) => command.length), "a command must follow `--`");
 assert(!exec || commands.length === 1, "--exec needs one command");
+const programs = parseSeeds(values.programs ?? GATE_SEEDS).map(generate);
 
 const cluster = await startCluster();
 const subjects = [];
+const sweeps = [];
 const log = (text) => console.log(`${(performance.now() / 1000).toFixed(1).padStart(6)} s  ${text}`);
 
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => assert.fail(`stopped by ${signal}`));
@@ -35,18 +42,20 @@ process.on("uncaughtException", (error) => {
   mkdirSync(keep, { recursive: true });
   const directory = mkdtempSync(`${keep}/failure-`);
   cluster.nodes.forEach((node, index) => writeFileSync(`${directory}/node${index + 1}.log`, node.log()));
-  for (const { name, history = {} } of subjects) writeFileSync(`${directory}/${name}.json`, JSON.stringify(history));
+  for (const { name, history = {} } of [...subjects, ...sweeps.flatMap(({ suspects }) => [...suspects])]) {
+    writeFileSync(`${directory}/${name}.json`, JSON.stringify(history));
+  }
   console.error(error, `\nFAILED with --seed ${seed}. The histories and logs are in ${directory}`);
   process.exit(1);
 });
 
 async function surroundings(name, headers) {
-  const proxy = await FaultProxy.start(cluster.urls, seeded(seed, `proxy of ${name}`), headers);
+  const proxy = await FaultProxy.start(cluster.urls, seeded(seed, `proxy of ${name}`), { headers });
   return { name, cluster, proxy, random: seeded(seed, name) };
 }
 
 async function injectFaults(random) {
-  for (const [name, inject] of random.shuffled(Object.entries(FAULTS))) {
+  for (const [name, inject] of scheduleOf(random)) {
     log(name);
     await inject({ cluster, subjects, random });
     await each(subjects, "progress");
@@ -63,33 +72,61 @@ async function runCommand(command, random) {
   assert(code === 0, `${command.join(" ")} has failed`);
 }
 
+/** Imported on demand, like `Readmes`: they need the TypeScript package, which is not installed for other drivers. */
+const runtime = async (name) => (await import("./javascript/runtimes.mjs")).RUNTIMES[name]();
+
+async function* drivers() {
+  for (const name of names) if (name !== "readme" && name !== "programs") yield [name, await runtime(name)];
+  for (const [index, command] of commands.entries()) yield [`driver${index + 1}`, commandLauncher(command)];
+}
+
+function conclude(violations) {
+  for (const sweep of sweeps) {
+    log(sweep.summary());
+    violations.push(...sweep.failures);
+  }
+  if (!cluster.nodes.every(({ pid }) => pid)) violations.push("a node has exited");
+  if (violations.length) throw new Error(violations.join("\n"));
+}
+
+/** All programs share the cluster, so those with node faults run after the others. */
+async function runPrograms(random) {
+  for await (const [name, launcher] of drivers()) sweeps.push(await Sweep.start({ name, launcher, cluster, log }));
+  assert(sweeps.length > 0, "--programs needs a runtime or a driver");
+  await each(sweeps, "run", programs.filter(({ faults }) => faults !== "nodes"));
+  const remaining = programs.filter(({ faults }) => faults === "nodes");
+  const finished = each(sweeps, "run", remaining).then(() => true);
+  // The pauses let the programs finish on a slow machine.
+  for (let pauseMs = 1000; !(await Promise.race([finished, sleep(pauseMs)])); pauseMs = 30 * cluster.paceMs()) {
+    const [name, inject] = random.pick(Object.entries(NODE_FAULTS));
+    log(name);
+    await inject({ cluster, subjects, random });
+  }
+  conclude([]);
+}
+
 async function runSubjects(random) {
-  // These modules need the TypeScript package, which is not installed for other drivers.
-  for (const name of names) {
-    if (name === "readme") {
-      const { Readmes } = await import("./javascript/readmes.mjs");
-      subjects.push(new Readmes({ ...(await surroundings(name, { authorization: AUTHORIZATION })), root }));
-    } else {
-      const { RUNTIMES } = await import("./javascript/runtimes.mjs");
-      subjects.push(new Workload({ ...(await surroundings(name)), launcher: await RUNTIMES[name]() }));
-    }
+  for await (const [name, launcher] of drivers()) subjects.push(new Workload({ ...(await surroundings(name)), launcher }));
+  if (names.includes("readme")) {
+    const { Readmes } = await import("./javascript/readmes.mjs");
+    subjects.push(new Readmes({ ...(await surroundings("readme", { authorization: AUTHORIZATION })), root }));
   }
-  for (const [index, command] of commands.entries()) {
-    subjects.push(new Workload({ ...(await surroundings(`driver${index + 1}`)), launcher: commandLauncher(command) }));
-  }
+  if (names.includes("programs")) sweeps.push(await Sweep.start({ name: "node", launcher: await runtime("node"), cluster, log }));
   await within("the drivers to start", each(subjects, "start"));
   await each(subjects, "progress");
+  const swept = each(sweeps, "run", programs.map((program) => ({ ...program, faults: "nodes" })));
   await injectFaults(random);
   log("recovery");
   const violations = (await each(subjects, "finish")).flat();
   for (const subject of subjects) {
     log(`${subject.name}: ${subject.summary()}; ${JSON.stringify(subject.proxy.injected)}`);
   }
-  if (!cluster.nodes.every(({ pid }) => pid)) violations.push("a node has exited");
-  if (violations.length) throw new Error(violations.join("\n"));
+  await swept;
+  conclude(violations);
 }
 
 const random = seeded(seed, "faults");
-await (exec ? runCommand(commands[0], random) : runSubjects(random));
+if (exec) await runCommand(commands[0], random);
+else await (values.programs ? runPrograms(random) : runSubjects(random));
 log(`passed with --seed ${seed}`);
 process.exit(0);

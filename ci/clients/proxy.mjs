@@ -3,33 +3,48 @@ import { once } from "node:events";
 import { Agent, createServer, request as forward } from "node:http";
 import { pipeline } from "node:stream";
 import { buffer } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { FirstWrites } from "./first-writes.mjs";
+
+export const PROXY_FAULTS = ["lost-responses", "error-pages", "buffering", "rejected-batches", "late-requests", "partition"];
+/** What proxies respond to a route that they do not know. 200 is the page of a single-page application. */
+const REJECTIONS = [200, 302, 403, 404, 405, 501, 502];
+const LATE_MAX_MS = 2000;
 
 const ignore = () => {};
 
 export class FaultProxy {
   urls = [];
   /** How many requests each fault has affected. */
-  injected = { "lost-responses": 0, "error-pages": 0, buffering: 0 };
+  injected = Object.fromEntries(PROXY_FAULTS.map((fault) => [fault, 0]));
   /** The index of the node that got the last write. */
   inUse = 0;
   #fault;
   #random;
   #headers;
   #eventStreams = new Set();
-  #written = new Set();
+  #latencyMs;
+  #firstWrites;
+  #rejection;
+  #servers = [];
   #agent = new Agent({ keepAlive: true });
 
-  /** `headers` are added to requests that lack them. */
-  static async start(nodes, random, headers = {}) {
+  /** `headers` are added to requests that lack them. Each request is delayed by up to `latencyMs`. */
+  static async start(nodes, random, { headers = {}, latencyMs = 0, losesFirstWrites = true } = {}) {
     const proxy = new FaultProxy();
     proxy.#random = random;
     proxy.#headers = headers;
+    proxy.#latencyMs = latencyMs;
+    proxy.#firstWrites = losesFirstWrites ? new FirstWrites() : undefined;
+    proxy.#rejection = random.pick(REJECTIONS);
     for (const [index, node] of nodes.entries()) {
       const server = createServer({ keepAliveTimeout: 75_000 }, (request, response) => {
         if (request.method === "POST") proxy.inUse = index;
         proxy.#handle(node, request, response).catch(() => response.destroy());
       });
       await once(server.listen(0, "127.0.0.1").unref(), "listening");
+      proxy.#servers.push(server);
       proxy.urls.push(`http://127.0.0.1:${server.address().port}`);
     }
     return proxy;
@@ -41,39 +56,54 @@ export class FaultProxy {
     if (fault) for (const response of this.#eventStreams) response.destroy();
   }
 
+  close() {
+    for (const server of this.#servers) server.close().closeAllConnections();
+    this.#agent.destroy();
+  }
+
   #strikes(fault, probability) {
     const strikes = this.#fault === fault && this.#random.chance(probability);
     if (strikes) this.injected[fault]++;
     return strikes;
   }
 
-  /** A create, a first append and a close are too rare for random faults, so the first of each loses its response. */
-  #isFirstWrite({ method, url, headers }) {
-    const key = `${method} ${url} ${headers["stream-closed"]}`;
-    const isWrite = method === "PUT" || (method === "POST" && /^\/v1\/stream\/(?!__ds)/.test(url));
-    return isWrite && !this.#written.has(key) && Boolean(this.#written.add(key));
-  }
-
   #errorPage(response, statuses) {
     const cors = this.#random.chance(0.5) ? { "access-control-allow-origin": "*" } : {};
-    response.writeHead(this.#random.pick(statuses), { "content-type": "text/html", ...cors });
+    const status = this.#random.pick(statuses);
+    response.writeHead(status, { "content-type": "text/html", ...cors, ...(status === 302 && { location: "/" }) });
     response.end("<html><body><h1>The proxy has failed</h1></body></html>");
   }
 
   async #handle(node, request, response) {
     const body = await buffer(request);
+    const isBatch = request.url.split("?")[0] === "/v1/append";
+    if (this.#latencyMs) await sleep(this.#random.below(this.#latencyMs));
+    if (response.destroyed) return;
+    // A partition either resets a connection or leaves it silent.
+    if (this.#strikes("partition", 1)) return this.#random.chance(0.8) && response.destroy();
+    if (isBatch && this.#strikes("rejected-batches", 1)) return this.#errorPage(response, [this.#rejection]);
     if (this.#strikes("error-pages", 0.3)) return this.#errorPage(response, [403, 404, 429, 502, 503]);
 
     const headers = { ...this.#headers, ...request.headers };
-    const outgoing = forward(node, { path: request.url, method: request.method, headers, agent: this.#agent });
+    // The proxy reads the results of a batch.
+    if (isBatch) delete headers["accept-encoding"];
+    const open = () => forward(node, { path: request.url, method: request.method, headers, agent: this.#agent });
+    const isRead = request.method === "GET" || request.url.startsWith("/v1/follow");
+    if (!isRead && this.#strikes("late-requests", 0.3)) {
+      // The node gets this request after its retry, and perhaps after those of a later attempt.
+      response.destroy();
+      await sleep(this.#random.below(LATE_MAX_MS));
+      return open().on("error", ignore).on("response", (incoming) => incoming.resume()).end(body);
+    }
+    const outgoing = open();
     response.once("close", () => {
       this.#eventStreams.delete(response);
       if (!response.writableFinished) outgoing.destroy();
     });
     const [incoming] = await once(outgoing.on("error", ignore).end(body), "response");
 
-    // From here on, the node has executed the request.
-    if ((incoming.statusCode < 300 && this.#isFirstWrite(request)) || this.#strikes("lost-responses", 0.3)) {
+    // From here on, the node has executed the request, or is executing the items of a batch.
+    if (this.#firstWrites?.addRequest(request, incoming.statusCode) || this.#strikes("lost-responses", 0.3)) {
       return response.destroy();
     }
     if (this.#strikes("error-pages", 0.3)) {
@@ -87,7 +117,11 @@ export class FaultProxy {
       if (this.#random.chance(0.5)) response.flushHeaders();
       return response.end(await buffer(incoming));
     }
-    pipeline(incoming, (chunks) => this.#truncate(chunks, response), response, ignore);
+    const stages = [(chunks) => this.#truncate(chunks, response)];
+    if (this.#firstWrites && isBatch && request.method === "POST" && incoming.statusCode === 200) {
+      stages.unshift((chunks) => this.#firstWrites.interrupt(JSON.parse(body), chunks));
+    }
+    pipeline(incoming, ...stages, response, ignore);
   }
 
   async *#truncate(chunks, response) {

@@ -30,3 +30,10 @@ export async function growth(owner, counters) {
     return until(`progress of ${owner}: ${name}`, () => count() > before);
   }));
 }
+
+/** A promise with the method `resolve`. */
+export function latch() {
+  let resolve;
+  const promise = new Promise((settle) => { resolve = settle; });
+  return Object.assign(promise, { resolve });
+}

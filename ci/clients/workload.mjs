@@ -8,7 +8,7 @@ import { check } from "./checker.mjs";
 import { accessToken, TOKEN_MS } from "./cluster.mjs";
 import { DEADLINE_MS, growth, until, within } from "./wait.mjs";
 
-const TEXTS = ["word ", " ", "grüße", "日本語", "🙂", "\n", "\n\ndata: x\n", '"\\', "\u2028"];
+export const TEXTS = ["word ", " ", "grüße", "日本語", "🙂", "\n", "\n\ndata: x\n", '"\\', "\u2028"];
 const ENDINGS = ["complete", "failed", "cancelled"];
 
 export class Workload {

@@ -1,13 +1,28 @@
 // The driver of the TypeScript package, for every runtime.
 import { Holdfast } from "@holdfast/client";
 
-let holdfast;
+const clients = new Map();
+/** The controllers of the running commands, by label. */
+const running = new Map();
 
 const describe = (error) => ({ code: error.json?.error?.code ?? error.code ?? null, message: String(error) });
-const handle = (stream) => holdfast.stream(stream, { warnOnHttp: false });
+const handle = (holdfast, stream) => holdfast.stream(stream, { warnOnHttp: false });
 
-async function* pull(call) {
-  for (let item; (item = await call("next")) !== null; ) yield item;
+async function* pull(call, argument) {
+  for (let item; (item = await call("next", argument)) !== null; ) yield item;
+}
+
+async function* model(call, label) {
+  try {
+    yield* pull(call, label);
+  } finally {
+    if (label) void call("released", label);
+  }
+}
+
+async function respond({ holdfast, stream, label, idleMs, signal, job, maxAttempts }, call) {
+  const options = maxAttempts ? { job, maxAttempts } : { idleTimeoutSeconds: idleMs / 1000, signal };
+  return (await holdfast.respond(stream, model(call, label), options)).closeReason;
 }
 
 async function read(updates, position, call) {
@@ -18,12 +33,22 @@ async function read(updates, position, call) {
 }
 
 const COMMANDS = {
-  connect: (options, call) => (holdfast = new Holdfast({ ...options, token: () => call("token") })),
-  create: ({ stream }) => handle(stream).create(),
-  close: ({ stream }) => handle(stream).close(),
-  append: ({ stream, value }) => handle(stream).append(JSON.stringify(value)),
-  async write({ stream }, call) {
-    const writer = holdfast.writer(stream);
+  connect({ client, urls, timeoutMs, liveTimeoutMs, retryMs }, call) {
+    clients.set(client, new Holdfast({ urls, timeoutMs, liveTimeoutMs, retryMs, token: () => call("token"), onRetry() {} }));
+  },
+  disconnect: ({ client }) => void clients.delete(client),
+  reset: ({ holdfast }) => holdfast.resetToken(),
+  abort({ target }) {
+    running.get(target)?.abort();
+    return true;
+  },
+  create: async ({ holdfast, stream }) => void (await handle(holdfast, stream).create()),
+  close: async ({ holdfast, stream }) => void (await handle(holdfast, stream).close()),
+  cancel: async ({ holdfast, stream, create }) => (await holdfast.cancel(stream, { create })).closeReason,
+  append: ({ holdfast, stream, value, key, signal }) => handle(holdfast, stream).append(JSON.stringify(value), { key, signal }),
+  read: async ({ holdfast, stream, last, signal }) => (await holdfast.read(stream, { last, signal })).map(({ value }) => value),
+  async write({ holdfast, stream, signal }, call) {
+    const writer = holdfast.writer(stream, { signal });
     const append = (value) => writer.append(value).then(
       (offset) => call("settled", { value, offset }),
       (error) => call("settled", { value, error: describe(error) }),
@@ -33,20 +58,41 @@ const COMMANDS = {
     await Promise.all(reports);
     await writer.release();
   },
-  respond: ({ stream, idleMs }, call) => holdfast.respond(stream, pull(call), { idleTimeoutSeconds: idleMs / 1000 }),
-  history: ({ stream, from }, call) => read(holdfast.history(stream, { from: from ?? undefined }), "position", call),
-  follow: ({ streams, from }, call) => read(holdfast.follow({ streams, from: from ?? undefined }), "positions", call),
-  subscribe: ({ subscription, pattern, wakeStream, leaseMs, concurrency, maxAttempts }) =>
-    holdfast.subscription(subscription).create({
+  respond,
+  history: ({ holdfast, stream, from, last, signal }, call) =>
+    read(holdfast.history(stream, { from: from ?? undefined, last, signal }), "position", call),
+  follow: ({ holdfast, streams, from, last, signal }, call) =>
+    read(holdfast.follow({ streams, from: from ?? undefined, last, signal }), "positions", call),
+  async subscribe({ holdfast, subscription, pattern, wakeStream, leaseMs, concurrency, maxAttempts }) {
+    await holdfast.subscription(subscription).create({
       pattern, wake_stream: wakeStream, lease_ttl_ms: leaseMs, concurrency, max_attempts: maxAttempts,
-    }),
-  work({ subscription, concurrency }, call) {
+    });
+  },
+  work({ holdfast, subscription, concurrency, timeoutMs, signal }, call) {
     const shutdown = new AbortController();
     void call("stopped").then(() => shutdown.abort());
-    const handler = ({ value }, { stream, generation, attempt }) => call("job", { stream, value, generation, attempt });
-    return holdfast.work(subscription, handler, { concurrency, signal: shutdown.signal, onError() {} });
+    signal?.addEventListener("abort", () => shutdown.abort());
+    async function handler({ value }, job) {
+      const { stream, generation, attempt } = job;
+      const response = await call("job", { stream, value, generation, attempt });
+      if (!response) return;
+      const { label } = response;
+      try {
+        void call("responded", { label, result: await respond({ ...response, holdfast, job, signal: job.signal }, call) });
+      } catch (error) {
+        void call("responded", { label, error: describe(error) });
+        if (response.maxAttempts) throw error;
+      }
+    }
+    return holdfast.work(subscription, handler, { concurrency, timeoutMs, signal: shutdown.signal, onError() {} });
   },
 };
+
+function signalOf({ label, deadlineMs }) {
+  if (deadlineMs !== undefined) return AbortSignal.timeout(deadlineMs);
+  if (label) running.set(label, new AbortController());
+  return running.get(label)?.signal;
+}
 
 /** Takes the function that sends a line, and returns the one that receives a line. */
 export function drive(sendLine) {
@@ -61,10 +107,12 @@ export function drive(sendLine) {
       return result;
     }
     try {
-      await COMMANDS[op](fields, call);
-      send({ id, result: null });
+      const result = await COMMANDS[op]({ ...fields, holdfast: clients.get(fields.client), signal: signalOf(fields) }, call);
+      send({ id, result: result ?? null });
     } catch (error) {
       send({ id, error: describe(error) });
+    } finally {
+      running.delete(fields.label);
     }
   };
 }

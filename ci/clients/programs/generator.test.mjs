@@ -1,0 +1,34 @@
+// Programs are reproducible, can end, and vary.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { PROXY_FAULTS } from "../proxy.mjs";
+import { generate, parseSeeds } from "./generator.mjs";
+
+const programs = parseSeeds("1-50").map(generate);
+
+test("a seed fixes its program", () => {
+  assert.deepEqual(generate(1), programs[0]);
+  assert.notDeepEqual(programs[0].steps, programs[5].steps);
+});
+
+test("seeds are a number or a range", () => {
+  assert.deepEqual([parseSeeds("7"), parseSeeds("9-11")], [[7], [9, 10, 11]]);
+  for (const text of ["", "x", "3-1", "1-"]) assert.throws(() => parseSeeds(text), /needs a seed or a range/);
+});
+
+test("a model that never ends is stopped or times out", () => {
+  for (const { questions, steps, jobTimeoutMs } of programs) {
+    for (const { stream, models, maxAttempts } of questions) {
+      const isEnded = (maxAttempts && jobTimeoutMs) || steps.some((step) => step.op === "stop" && step.stream === stream);
+      assert(isEnded || models.every(({ ending }) => ending === "complete" || ending === "error"));
+    }
+  }
+});
+
+test("every fault occurs, but none in a program without faults", () => {
+  const faultsAt = (level) =>
+    new Set(programs.filter(({ faults }) => faults === level).flatMap(({ steps }) => steps.flatMap(({ fault }) => fault ?? [])));
+  assert.deepEqual(faultsAt("proxy"), new Set(PROXY_FAULTS));
+  assert.deepEqual(faultsAt("none"), new Set());
+});
