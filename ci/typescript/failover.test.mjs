@@ -22,7 +22,8 @@ async function openPage(test, errors) {
   const imports = Object.fromEntries(["@durable-streams/client", "@holdfast/client"].map((name) => [name, `/node_modules/${name}/dist/index.js`]));
   const html = `<script type="importmap">${JSON.stringify({ imports })}</script><script type="module" src="/page.mjs"></script>`;
   const origin = await serve(test, async ({ url }, response) => {
-    if (!/\.m?js$/.test(url)) return response.writeHead(200, { "content-type": "text/html" }).end(html);
+    // As the servers of released examples do, this serves no module with a hyphen in its name.
+    if (!/\/\w+\.m?js$/.test(url)) return response.writeHead(200, { "content-type": "text/html" }).end(html);
     response.writeHead(200, { "content-type": "text/javascript" }).end(await readFile(new URL(`.${url}`, import.meta.url)));
   });
   const page = await newPage(test, errors);

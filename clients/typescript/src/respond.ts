@@ -1,7 +1,7 @@
 // Writes the output of a source, such as a language model, to a stream that always ends.
+import { JobResponse } from "./answer.js";
 import { hasCode, unknownOutcome } from "./error.js";
 import { isStop } from "./interruption.js";
-import { JobResponse } from "./job-response.js";
 import type { HandlerContext } from "./job.js";
 import { requestTimeoutMs } from "./keepalive.js";
 import { type CreateOptions, type Ending, endingOf, Lifecycle } from "./lifecycle.js";

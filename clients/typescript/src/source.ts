@@ -1,5 +1,5 @@
 // Copies the output of a source, such as a language model, to a writer.
-import { PartWatcher, textOf, type TextResult } from "./ai-sdk.js";
+import { PartWatcher, textOf, type TextResult } from "./parts.js";
 import { abortable, onAbort, throwIfAborted } from "./waiting.js";
 import type { Writer } from "./writer.js";
 
