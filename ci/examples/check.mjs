@@ -10,6 +10,7 @@ import { chat } from "./chat.mjs";
 import { Server } from "./client.mjs";
 import { perUserStreams } from "./per-user-streams.mjs";
 import { blocks, freePort, killAll, Program, until } from "./programs.mjs";
+import { responses } from "./responses.mjs";
 import { chatWorkers, webhookReceiver } from "./subscriptions.mjs";
 
 const [docs, ...modes] = process.argv.slice(2);
@@ -347,6 +348,7 @@ try {
       run({ "ai-answer": aiAnswer, ...(mode === "open" && { "docs/quickstart.md": quickstart }) }).then(runDue),
       run({ "shared-document": sharedDocument, "job-progress": jobProgress, chat: () => chat({ node, folder: example("chat"), open }) }),
       run({ "producer-consumer in Python": python, "producer-consumer in Rust": rust }),
+      run({ "docs/responses.md": () => responses({ node, guide: join(docs, "responses.md"), open, shows }) }),
       clients(node),
     ]);
     await killAll();

@@ -1,17 +1,20 @@
-// Loaded into the server of the example `ai-answer` (node --import). After the first words of an answer, it delays further appends until the
+// Loaded into the server of the example `ai-answer` (node --import). After the first words of an answer, it prolongs the model's pauses until the
 // file $RESUME_FILE exists, so that the check can reload the page in the middle of the answer on a machine of any speed.
 import { existsSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
+import { syncBuiltinESMExports } from "node:module";
+import timers from "node:timers/promises";
 
-const BYTES_BEFORE_STALL = 80;
+const WORDS_BEFORE_STALL = 15;
 
-const send = globalThis.fetch;
-let appended = 0;
+const sleep = timers.setTimeout;
+let words = 0;
 
-globalThis.fetch = async (url, options) => {
-  if (options?.method === "POST" && options.body) {
-    while (appended >= BYTES_BEFORE_STALL && !existsSync(process.env.RESUME_FILE)) await sleep(20);
-    appended += Buffer.byteLength(options.body);
-  }
-  return send(url, options);
-};
+// npm, which starts the server, loads this file too.
+if (process.argv[1].endsWith("server.mjs")) {
+  timers.setTimeout = async (...pause) => {
+    do await sleep(...pause);
+    while (words >= WORDS_BEFORE_STALL && !existsSync(process.env.RESUME_FILE));
+    words++;
+  };
+  syncBuiltinESMExports();
+}

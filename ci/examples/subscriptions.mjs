@@ -39,24 +39,28 @@ export async function chatWorkers({ folder, env: inherited }) {
   const run = (command, node = nodes[0]) => new Program(`set -e\n${command}`, folder, { ...env, HOLDFAST_URL: node.url });
   await run(setup).succeeds(90);
   await writeTrimmed(nodes[0].url, "support/trimmed", [{ question: "Is this lost?" }, { question: "Is this kept?" }]);
-  await run(`holdfast stream create support/broken -t json; echo '{"question":""}' | holdfast stream append support/broken`).succeeds();
+  await run(`holdfast stream create support/broken -t json; echo '[{"question":""},{"question":"flaky"}]' | holdfast stream append support/broken`).succeeds();
   const workers = start.split("\n").map((command) => run(command));
 
   /** Waits until every question has an answer, checks that none has two, and returns the answers. */
-  async function answered(node, count) {
+  async function answered(node, count, name = "ann") {
     const room = await until(async () => {
-      const response = await fetch(`${node.url}/v1/stream/support/ann?envelope=true&offsets=qualified`);
+      const response = await fetch(`${node.url}/v1/stream/support/${name}?envelope=true&offsets=qualified`);
       const room = response.ok ? await response.json() : [];
-      return room.filter(({ value }) => value.answer).length >= count && room;
+      return room.filter(({ value }) => value.to).length >= count && room;
     }, TIMEOUT_S).catch(() => assert.fail(`fewer than ${count} answers:\n${workers.map((worker) => worker.output).join("")}`));
-    const answers = room.map(({ value }) => value).filter((message) => message.answer);
-    assert.deepEqual(answers.map(({ to }) => to), room.filter(({ value }) => value.question).map(({ offset }) => offset));
+    const answers = room.map(({ value }) => value).filter((message) => message.to);
+    // The inherited replies of a fork name the incarnation of its source.
+    const plain = (offset) => offset.split("~")[0];
+    const expected = room.filter(({ value }) => !value.to).map(({ offset, value: { question } }) => {
+      return question ? [plain(offset), `You asked: ${question}`, "complete"] : [plain(offset), "", "failed"];
+    });
+    assert.deepEqual(answers.map(({ to, answer, closeReason }) => [plain(to), answer, closeReason]), expected);
     return answers;
   }
 
   // A trimmed cursor and a failing room hold up no other room.
   await until(async () => (await (await fetch(`${nodes[0].url}/v1/stream/support/trimmed`)).text()).includes("You asked: Is this kept?"), TIMEOUT_S);
-  await until(async () => /support\/broken +(delayed|parked).*empty question/.test(await run("holdfast subscription status support-bot").succeeds()), TIMEOUT_S);
 
   // The lease holder is lost in the middle of a wake.
   const asking = run(ask);
@@ -77,7 +81,16 @@ export async function chatWorkers({ folder, env: inherited }) {
     await node.start();
     await node.ready();
   }
-  await run("holdfast subscription skip support-bot support/broken").succeeds();
+
+  // The model fails in every attempt at the first question, and once at the second, which has attempts of its own.
+  await answered(nodes[0], 2, "broken");
+
+  await until(async () => {
+    const headers = { "stream-forked-from": "/v1/stream/support/ann" };
+    return (await fetch(`${nodes[0].url}/v1/stream/support/fork`, { method: "PUT", headers })).ok;
+  }, TIMEOUT_S);
+  await run(`echo '{"question":"Is only this new?"}' | holdfast stream append support/fork`).succeeds();
+  await answered(nodes[0], 9, "fork");
   await until(async () => {
     const response = await fetch(`${nodes[0].url}/cluster/subscriptions`);
     return response.ok && (await response.json()).subscriptions[0].pending_streams === 0;

@@ -9,7 +9,7 @@ import { Holdfast } from "@holdfast/client";
 
 const { HOLDFAST_URL = "http://127.0.0.1:4437", HOLDFAST_TOKEN, PAGE_TOKEN, PORT = 8080 } = process.env;
 /** The modules of the page's two packages. */
-const SCRIPT = /^\/node_modules\/@[\w-]+\/client\/dist\/\w+\.js$/;
+const SCRIPT = /^\/node_modules\/@[\w-]+\/client\/dist\/[\w-]+\.js$/;
 const STOP = /^\/(answers\/[\w-]+)\/stop$/;
 
 const holdfast = new Holdfast({ urls: HOLDFAST_URL, token: HOLDFAST_TOKEN });

@@ -8,25 +8,30 @@ const [name = `worker-${process.pid}`] = process.argv.slice(2);
 
 const holdfast = new Holdfast({ urls: NODES.split(","), token: HOLDFAST_TOKEN, onRetry: (error) => console.error(error.message) });
 
-/** Stands for a call to a language model. */
-async function think(question, signal) {
+/** Stands for a language model. It always fails on an empty question, and in the first attempt at one with "flaky". */
+async function* model(question, attempt, signal) {
+  yield "You asked: ";
   await sleep(500, undefined, { signal });
   if (question.trim() === "") throw new Error("the model rejects an empty question");
-  return `You asked: ${question}`;
+  if (question.includes("flaky") && attempt === 1) throw new Error("the model is overloaded");
+  yield question;
 }
 
 /** @type {import("@holdfast/client").Handler<{ question?: string }>} */
-async function answer({ value, offset }, { stream, signal }) {
-  // Answers are appended to the same stream, and wake the pool too.
+async function answer({ value, offset }, job) {
+  // Replies are appended to the same stream, and wake the pool too.
   if (typeof value?.question !== "string") return;
-  console.log(`${name} is answering "${value.question}" in ${stream}`);
-  const reply = { answer: await think(value.question, signal), to: offset, by: name };
-  // The answer must not go to a room that was recreated meanwhile.
-  const room = holdfast.stream(stream, { headers: { "stream-incarnation": offset.split("~")[1] } });
-  // Delivery is at least once. Stream-Seq must increase, so the server rejects a second answer to this offset.
-  await room.append(JSON.stringify(reply), { seq: offset, signal }).catch((error) => {
-    if (error.json?.error?.code !== "stream_seq_conflict") throw error;
-  });
+  console.log(`${name} is answering "${value.question}" in ${job.stream}`);
+  // A repeated job finds the same response. It replaces a partial one, and does not call the model for a finished one.
+  const response = `${job.stream.replace("support/", "answers/")}/${offset}`;
+  const source = (signal) => model(value.question, job.attempt, signal);
+  const { closeReason } = await holdfast.respond(response, source, { job, ttlSeconds: 86400 });
+
+  const chunks = closeReason === "complete" ? await holdfast.read(response, { signal: job.signal }) : [];
+  const reply = { answer: chunks.map((chunk) => chunk.value).join(""), closeReason, to: offset, by: name };
+  // The reply must not go to a room that was recreated meanwhile.
+  const room = holdfast.stream(job.stream, { headers: { "stream-incarnation": offset.split("~")[1] } });
+  await room.append(JSON.stringify(reply), { key: offset, signal: job.signal });
 }
 
 const shutdown = new AbortController();

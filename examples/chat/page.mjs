@@ -63,9 +63,14 @@ const rooms = new Map(names.map((name) => [name, new Room(name)]));
 let current = rooms.get(names[0]);
 current.open();
 
+// The key lasts until the text changes, so sending a message again after a failure cannot store it twice.
+let key;
+for (const type of ["input", "reset"]) form.addEventListener(type, () => { key = undefined; });
+
 form.addEventListener("submit", (event) => {
   event.preventDefault();
-  holdfast.stream(current.name).append(JSON.stringify({ text: form.text.value })).then(() => form.reset(), report);
+  key ??= crypto.randomUUID();
+  holdfast.stream(current.name).append(JSON.stringify({ text: form.text.value }), { key }).then(() => form.reset(), report);
 });
 
 document.getElementById("clear").addEventListener("click", async () => {

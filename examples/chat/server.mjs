@@ -8,7 +8,7 @@ const { HOLDFAST_URL = "http://127.0.0.1:4437", HOLDFAST_TOKEN, PAGE_TOKEN, PORT
 const ORIGIN = `http://127.0.0.1:${PORT}`;
 const ROOMS = ["rooms/lobby", "rooms/support", "rooms/random"];
 /** The page's script, and the modules of its two packages. */
-const SCRIPT = /^\/(page\.mjs|node_modules\/@[\w-]+\/client\/dist\/\w+\.js)$/;
+const SCRIPT = /^\/(page\.mjs|node_modules\/@[\w-]+\/client\/dist\/[\w-]+\.js)$/;
 
 const holdfast = new Holdfast({ urls: HOLDFAST_URL, token: HOLDFAST_TOKEN, onRetry: (error) => console.error(error.message) });
 const file = (path) => readFile(new URL(`.${path}`, import.meta.url));

@@ -4,7 +4,7 @@ import asyncio
 import json
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Annotated
 from uuid import UUID, uuid4
@@ -12,7 +12,10 @@ from uuid import UUID, uuid4
 from fastapi import Body, FastAPI, Header, Request
 from fastapi.responses import FileResponse, PlainTextResponse, StreamingResponse
 
-from holdfast import AsyncHoldfast, Conflict, HoldfastError, Job, Message, NotFound
+from holdfast import AsyncHoldfast, HoldfastError, Job, Message, NotFound, Position
+
+TTL = 86400
+HEARTBEAT = 15
 
 urls = os.environ.get("HOLDFAST_URL", "http://127.0.0.1:4437").split(",")
 holdfast = AsyncHoldfast(urls, token=os.environ.get("HOLDFAST_TOKEN"))
@@ -26,15 +29,17 @@ async def model(question: str) -> AsyncIterator[str]:
 
 
 async def answer(question: Message, job: Job) -> None:
-    # After a crash, the job is repeated. An answer that was begun stays as it is, and closes as abandoned.
-    with suppress(Conflict):
-        await holdfast.respond(job.stream.replace("questions/", "answers/"), model(question.value), ttl=86400)
+    # With `job`, a model error or a crash leads to another attempt, which replaces the partial answer.
+    stream = job.stream.replace("questions/", "answers/")
+    await holdfast.respond(stream, lambda: model(question.value), job=job, ttl=TTL)
 
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with holdfast:
-        await holdfast.subscription("chat").create(pattern="questions/*", wake_stream="wake/chat", concurrency=64)
+        await holdfast.subscription("chat").create(
+            pattern="questions/*", wake_stream="wake/chat", concurrency=64, lease=5, fork_start="fork_offset"
+        )
         shutdown = asyncio.Event()
         worker = asyncio.create_task(holdfast.work("chat", answer, concurrency=16, stop=shutdown))
         worker.add_done_callback(asyncio.Task.result)  # Logs a failure at once.
@@ -48,10 +53,12 @@ app.get("/")(lambda: FileResponse(Path(__file__).with_name("index.html")))
 
 
 @app.post("/answers")
-async def ask(question: Annotated[str, Body(embed=True, max_length=4000)]) -> UUID:
-    stream = holdfast.stream(f"questions/{(id := uuid4())}")
-    await stream.create(ttl=86400)
-    await stream.append(question)
+async def ask(question: Annotated[str, Body(max_length=4000)], id: Annotated[UUID | None, Body()] = None) -> UUID:
+    """A request that is repeated with the same `id` stores its question once."""
+    id = id or uuid4()
+    stream = holdfast.stream(f"questions/{id}")
+    await stream.create(ttl=TTL)
+    await stream.append(question, key=str(id))
     return id
 
 
@@ -60,17 +67,25 @@ async def read(id: UUID, last_event_id: Annotated[str | None, Header()] = None) 
     await holdfast.stream(f"questions/{id}").info()
 
     async def events() -> AsyncIterator[str]:
-        history = holdfast.history(f"answers/{id}", position={"next": last_event_id} if last_event_id else None)
+        position: Position | None = {"next": last_event_id} if last_event_id else None
+        history = holdfast.history(f"answers/{id}", position=position, heartbeat=HEARTBEAT)
         async for update in history:
-            data = json.dumps({"text": "".join(update.values), "closeReason": update.close_reason})
-            yield f"data: {data}\nid: {history.position and history.position['next']}\n\n"
+            if update.type == "heartbeat":
+                # A write reveals a page that is gone, and keeps proxies from closing a silent connection.
+                yield ":\n\n"
+                continue
+            text, discard = "".join(update.values), update.type == "deleted"
+            data = json.dumps({"text": text, "discard": discard, "closeReason": update.close_reason})
+            yield f"data: {data}\nid: {history.position['next'] if history.position else ''}\n\n"
 
     return StreamingResponse(events(), media_type="text/event-stream", headers={"Cache-Control": "no-transform"})
 
 
 @app.post("/answers/{id}/stop")
 async def stop(id: UUID) -> None:
-    await holdfast.cancel(f"answers/{id}")
+    await holdfast.stream(f"questions/{id}").info()
+    # `create` also stops a question that still waits for a worker.
+    await holdfast.cancel(f"answers/{id}", create=True, ttl=TTL)
 
 
 @app.exception_handler(HoldfastError)

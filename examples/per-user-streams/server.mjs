@@ -10,7 +10,7 @@ const TOKEN_SECONDS = Number(process.env.TOKEN_SECONDS ?? 60);
 const ORIGIN = `http://127.0.0.1:${PORT}`;
 const USERS = ["ann", "anna", "bob"];
 /** The page's script, and the modules of its two packages. */
-const SCRIPT = /^\/(page\.mjs|node_modules\/@[\w-]+\/client\/dist\/\w+\.js)$/;
+const SCRIPT = /^\/(page\.mjs|node_modules\/@[\w-]+\/client\/dist\/[\w-]+\.js)$/;
 
 /** The user of each session id. */
 const sessions = new Map();
