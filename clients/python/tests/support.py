@@ -7,7 +7,7 @@ import re
 import threading
 import time
 from contextlib import closing, suppress
-from http.client import HTTPConnection
+from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
@@ -79,7 +79,7 @@ class Request(BaseHTTPRequestHandler):
     def do_GET(self):
         self.body = self.rfile.read(int(self.headers.get("content-length", 0)))
         self.server.requests.append(self)
-        with suppress(OSError):
+        with suppress(OSError, HTTPException):
             self.server.handle(self)
 
     do_POST = do_PUT = do_DELETE = do_HEAD = do_GET

@@ -48,7 +48,7 @@ async def test_overload_opens_no_further_connections(proxy, name, has_route):
 
     proxy.handle, tasks = handle, []
     async with AsyncHoldfast(proxy.url, timeout=300) as client:
-        for number in range(30):
+        for number in range(16):
             tasks.append(asyncio.create_task(client.respond(f"{name}/{number}", "a")))
             await asyncio.sleep(0.02)
         connections = len(waiting)

@@ -77,6 +77,7 @@ class Response:
         """Returns the error of the writer."""
         if not self.pipeline:
             return None
+        self.pipeline.seal()
         with suppress(HoldfastError):
             await self.pipeline.flush()
         return self.pipeline.error

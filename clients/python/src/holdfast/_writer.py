@@ -350,6 +350,11 @@ class Pipeline:
             if (remaining := self._acknowledged_at + interval - time.monotonic()) > 0:
                 await asyncio.sleep(remaining)
                 continue
+            is_writing = self._flights or self._queued or self._is_sealed
+            if is_writing and target.incarnation and time.monotonic() < self._acknowledged_at + target.idle_timeout / 3:
+                # The pending write reveals a close too. Under overload, a keep-alive would only delay it.
+                await asyncio.sleep(interval)
+                continue
             try:
                 await target.keep_alive(retry_time=FOREVER, timeout=target.timeout, max_backoff=target.timeout / 2)
             except HoldfastError as error:
