@@ -8,7 +8,9 @@ import { type HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import { query } from "./paths.js";
 import { outcomeOf } from "./retry.js";
 import { AppendRoute } from "./route.js";
+import { whenConnectionIsFree } from "./runtime.js";
 import type { Call, Origin, Result, Transport } from "./transport.js";
+import { onAllAborted } from "./waiting.js";
 import { attemptAlone, canBeItem, errorOfLine, itemOf, type Line, type Reply, type Send, type Target, type Write } from "./write.js";
 
 interface Entry {
@@ -39,8 +41,7 @@ class Lane {
 }
 
 export const BATCH_INTERVAL_MS = 20;
-/** Node.js may open one more connection, because it frees one only some time after its response. */
-const REQUESTS_MAX = 7;
+const CONNECTIONS_MAX = 7;
 const ITEMS_MAX = 1024;
 /** A larger append gains nothing from sharing a request. */
 const ITEM_BYTES_MAX = 64 << 10;
@@ -61,6 +62,8 @@ export class Outbox {
   readonly #shared = new Lane(4, 500);
   readonly #slow = new Lane(2, 5000);
   #requests = 0;
+  /** Those of the requests, and those that the runtime cannot reuse yet. */
+  #connections = 0;
   #lastTarget: Target | undefined;
   #sharingUntil = 0;
   /** When the bucket of early requests is full again. */
@@ -116,7 +119,7 @@ export class Outbox {
     let nextMs = Infinity;
     // The direct lane is last, because the shared one may pass entries to it.
     for (const lane of [this.#shared, this.#slow, this.#direct]) {
-      while (lane.queue.length > 0 && lane.requests < lane.maxRequests && this.#requests < REQUESTS_MAX) {
+      while (lane.queue.length > 0 && lane.requests < lane.maxRequests && this.#connections < CONNECTIONS_MAX) {
         if (lane.queue[0]!.isSingle || !this.#route.isUsable) {
           const entry = lane.queue.shift()!;
           this.#start(lane, [entry], this.#sendAlone(entry));
@@ -184,10 +187,14 @@ export class Outbox {
   #start(lane: Lane, entries: Entry[], request: Promise<void>): void {
     lane.requests++;
     this.#requests++;
+    this.#connections++;
     const release = () => {
       lane.requests--;
       this.#requests--;
-      this.#dispatch();
+      whenConnectionIsFree(() => {
+        this.#connections--;
+        this.#dispatch();
+      });
     };
     request.then(release, (reason: unknown) => {
       for (const { reject } of entries) reject(reason);
@@ -218,7 +225,9 @@ export class Outbox {
     };
     const init = { method: "POST", headers: { "content-type": "application/json" }, body: `{"items":[${items}]}` };
     const call = { persistent: true, interruptible: true, session: entries[0]!.call.session, timeoutMs, onLine };
-    const { node, token, error } = await this.#transport.attempt(path, init, call);
+    const unwanted = new AbortController();
+    const unlink = onAllAborted(entries.map(({ call }) => call.signal), () => unsettled.some(Boolean) && unwanted.abort());
+    const { node, token, error } = await this.#transport.attempt(path, init, { ...call, signal: unwanted.signal }).finally(unlink);
     const rest = unsettled.filter((entry) => entry !== undefined);
     if (rest.length === 0) return this.#route.recordSuccess();
     const failure = error ?? unreachable(urls[node!]!, path, new Error("the response is incomplete"));

@@ -56,12 +56,16 @@ export async function respond(client: Writing, name: string, source: Source<unkn
   const settings = settingsOf(options);
   const pump = new Pump(source, isJson(settings.contentType));
   const [aborted, givenUp] = [new AbortController(), new AbortController()];
+  let isGivenUp = false;
   const unlinks = [
     onAbort(options.signal, (reason) => aborted.abort(reason)),
     onAbort(job?.signal, (reason) => aborted.abort(reason)),
     onAbort(aborted.signal, (reason) => pump.stop(reason)),
     // The close outlasts the call, so that a stop during a failover still reaches the readers.
-    afterAbort(aborted.signal, GRACE_MS + transport.retryMs, (reason) => givenUp.abort(reason)),
+    afterAbort(aborted.signal, GRACE_MS + transport.retryMs, (reason) => {
+      isGivenUp = true;
+      givenUp.abort(reason);
+    }),
   ];
   const timeoutMs = requestTimeoutMs(transport, (settings.create.idleTimeoutSeconds ?? Infinity) * 1000);
   const call = { interruptible: true, session: transport.session, signal: givenUp.signal, timeoutMs };
@@ -74,7 +78,7 @@ export async function respond(client: Writing, name: string, source: Source<unkn
   });
   return withGrace(aborted.signal, (late) => abortable(ended, late).catch((error: unknown) => {
     // An interrupted attempt leaves its stream open, so it has no close whose outcome could be unknown.
-    throw late.aborted && (!job || isStop(options.signal)) ? unknownOutcome(`the close of ${name}`, error) : error;
+    throw (late.aborted || isGivenUp) && (!job || isStop(options.signal)) ? unknownOutcome(`the close of ${name}`, error) : error;
   }));
 }
 

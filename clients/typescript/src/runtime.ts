@@ -18,3 +18,7 @@ export function onResume(listener: () => void): () => void {
     document?.removeEventListener?.("visibilitychange", onVisibility);
   };
 }
+
+/** Node.js reuses a connection only one turn of the event loop after its response. An earlier request opens another. */
+export const whenConnectionIsFree: (task: () => void) => void =
+  (globalThis as { setImmediate?: (task: () => void) => void }).setImmediate ?? ((task) => task());

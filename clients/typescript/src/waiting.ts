@@ -21,6 +21,18 @@ export function onAbort(signal: AbortSignal | null | undefined, listener: (reaso
   };
 }
 
+/** The same for when all signals have aborted. It listens to only one at a time, so many cost no more than one. */
+export function onAllAborted(signals: (AbortSignal | null | undefined)[], listener: () => void): () => void {
+  let unlink: (() => void) | undefined;
+  const check = () => {
+    const index = signals.findIndex((signal) => !signal?.aborted);
+    if (index < 0) listener();
+    else unlink = onAbort(signals[index], check);
+  };
+  check();
+  return () => unlink?.();
+}
+
 /** Settles as the promise does, or rejects when the signal aborts. */
 export async function abortable<T>(promise: Promise<T>, signal: AbortSignal | null | undefined): Promise<T> {
   let unlink: (() => void) | undefined;
