@@ -25,8 +25,6 @@ _PAGE_BYTES = 256 << 10
 _ERROR_BYTES = 256
 # The server reads at most 64 KiB of a webhook's response.
 _MAX_RESPONSE_BYTES = 56 << 10
-# So many entries fit even with the longest names and errors.
-_FEW_STREAMS = 16
 # Leaves time to try another node when one does not respond.
 _RENEWALS_PER_LEASE = 3
 
@@ -96,10 +94,9 @@ class Wake:
         if acks and self._has_response_acks:
             response["acks"] = acks
         if len(json.dumps(response)) > _MAX_RESPONSE_BYTES:
-            # An entry without a stream stands for all others, whose messages are then repeated.
-            listed = [*self._failures.values()][:_FEW_STREAMS]
-            response = {"done": True, "failed": [*listed, {"delay_ms": 0, **self._flag("interrupted")}]}
-            response["acks"] = [{"stream": name, "offset": at} for name, at in self._progress.items()][:_FEW_STREAMS]
+            # The errors are in the log. If it is still too long, the wake fails, and the next has fewer streams.
+            for failure in self._failures.values():
+                failure.pop("error", None)
         return response
 
     def _has_had_its_turn(self, name: str) -> bool:
