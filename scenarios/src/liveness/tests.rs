@@ -160,6 +160,34 @@ fn a_fault_of_a_follower_excuses_only_its_own_requests_until_it_has_settled() {
 }
 
 #[test]
+fn a_local_read_on_an_isolated_node_must_succeed_only_from_the_beginning() {
+    let run = liveness(&[(10_000, "isolate n3")], None);
+    for (from, expected) in [("-1", true), ("5", false)] {
+        let op = Op::Read(Read {
+            local: true,
+            from: from.into(),
+            ..Read::default()
+        });
+        assert_eq!(
+            run.guarantee(&Event {
+                op,
+                ..head(3, 11_000, 10)
+            })
+            .is_ok(),
+            expected,
+            "{from}"
+        );
+    }
+}
+
+#[test]
+fn a_leader_that_was_frozen_is_not_stable_although_it_keeps_its_term() {
+    let run = liveness(&[(10_000, "freeze n1"), (10_900, "thaw n1")], None);
+    assert!(run.has_stable_leader(&head(2, 9000, 10)));
+    assert!(!run.has_stable_leader(&head(2, 11_000, 10)));
+}
+
+#[test]
 fn a_follower_must_not_depose_the_leader() {
     assert!(must_succeed(
         &liveness(&[(10_000, "isolate n3")], Some(13_000)),

@@ -160,6 +160,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_failed_readiness_probe_is_not_an_error() {
+        let unready = Response::builder()
+            .status(503)
+            .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+            .header(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*");
+        let unready = unready.body(Bytes::new()).unwrap();
+        for (uri, is_valid) in [("/readyz", true), ("/readyz/serving", true), ("/b/s", false)] {
+            let request = Request::get(uri).body(Bytes::new()).unwrap();
+            assert_eq!(broken_rule(&request, &unready, false).is_none(), is_valid, "{uri}");
+        }
+    }
+
+    #[test]
     fn only_the_response_to_an_access_token_must_be_private() {
         let public = Response::builder()
             .header(header::CACHE_CONTROL, "public, no-cache")
