@@ -16,6 +16,7 @@ from processes import JSON, LANGUAGES, SYSTEMS, TEXT, Server, Task, application,
 
 TABLES = ["write", "relay", "replay"]
 WARM_UP_SECONDS = 1.5
+BACKLOG_MS = 300
 # With a reader for every response, the readers' process would take the CPU that the backend needs.
 SAMPLED_READERS = 10
 RELAYED_RESPONSES = 200
@@ -71,7 +72,10 @@ def measure(live: Live, role: str, seconds: float) -> list[str]:
         return ["0", "", "", str(peak), "", ""]
     tokens = len(delays) * live.responses / live.readers
     quantiles = [f"{delays[int(len(delays) * quantile)]:,} ms" for quantile in (0.5, 0.99)]
-    return [f"{tokens / elapsed:,.0f}", *quantiles, str(peak), *(f"{cpu / tokens * 1e6:.1f} µs" for cpu in used)]
+    # With a backlog, the tokens that arrive during the measurement are not those whose cost it includes.
+    mark = "~" if statistics.median(delays) > BACKLOG_MS else ""
+    costs = [f"{mark}{cpu / tokens * 1e6:.1f} µs" for cpu in used]
+    return [f"{mark}{tokens / elapsed:,.0f}", *quantiles, str(peak), *costs]
 
 
 def print_write(counts: list[int], seconds: float) -> None:
@@ -144,6 +148,7 @@ def main() -> None:
             print_relay(options.seconds)
         if replayed:
             print_replay(replayed, options.length)
+    print(f"\n~ marks an estimate: the median delay exceeds {BACKLOG_MS} ms, so the system has not kept up.")
 
 
 main()
