@@ -8,6 +8,7 @@ const CHARACTERS_MAX = 512 << 10;
 
 export class AppendRoute {
   #isInDoubt = false;
+  #hasWorked = false;
   #strikes = 0;
   #blockedUntil = 0;
   #reduced = { characters: CHARACTERS_MAX, until: 0 };
@@ -23,6 +24,7 @@ export class AppendRoute {
 
   recordSuccess(): void {
     this.#isInDoubt = false;
+    this.#hasWorked = true;
     this.#strikes = 0;
   }
 
@@ -39,6 +41,8 @@ export class AppendRoute {
     if (!this.#isInDoubt) return;
     this.#isInDoubt = false;
     this.#strikes++;
-    this.#blockedUntil = performance.now() + RETRY_AFTER_MS;
+    // A route that has worked has probably met intermittent faults, and single requests carry far fewer writes.
+    const blockedMs = this.#hasWorked ? 250 * 2 ** (this.#strikes - STRIKES_MAX) : Infinity;
+    this.#blockedUntil = performance.now() + Math.min(blockedMs, RETRY_AFTER_MS);
   }
 }
