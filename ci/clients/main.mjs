@@ -37,14 +37,21 @@ const subjects = [];
 const sweeps = [];
 const log = (text) => console.log(`${(performance.now() / 1000).toFixed(1).padStart(6)} s  ${text}`);
 
+let directory;
+/** Keeps a file for the diagnosis of a failure, and returns its path. */
+function save(name, content) {
+  mkdirSync(keep, { recursive: true });
+  directory ??= mkdtempSync(`${keep}/failure-`);
+  writeFileSync(`${directory}/${name}`, content);
+  return `${directory}/${name}`;
+}
+const saveHistory = ({ name, history = {} }) => save(`${name}.json`, JSON.stringify(history));
+const startSweep = async (name, launcher) => sweeps.push(await Sweep.start({ name, launcher, cluster, log, saveHistory }));
+
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => assert.fail(`stopped by ${signal}`));
 process.on("uncaughtException", (error) => {
-  mkdirSync(keep, { recursive: true });
-  const directory = mkdtempSync(`${keep}/failure-`);
-  cluster.nodes.forEach((node, index) => writeFileSync(`${directory}/node${index + 1}.log`, node.log()));
-  for (const { name, history = {} } of [...subjects, ...sweeps.flatMap(({ suspects }) => [...suspects])]) {
-    writeFileSync(`${directory}/${name}.json`, JSON.stringify(history));
-  }
+  cluster.nodes.forEach((node, index) => save(`node${index + 1}.log`, node.log()));
+  [...subjects, ...sweeps.flatMap(({ unfinished }) => [...unfinished])].forEach(saveHistory);
   console.error(error, `\nFAILED with --seed ${seed}. The histories and logs are in ${directory}`);
   process.exit(1);
 });
@@ -91,7 +98,7 @@ function conclude(violations) {
 
 /** All programs share the cluster, so those with node faults run after the others. */
 async function runPrograms(random) {
-  for await (const [name, launcher] of drivers()) sweeps.push(await Sweep.start({ name, launcher, cluster, log }));
+  for await (const [name, launcher] of drivers()) await startSweep(name, launcher);
   assert(sweeps.length > 0, "--programs needs a runtime or a driver");
   await each(sweeps, "run", programs.filter(({ faults }) => faults !== "nodes"));
   const remaining = programs.filter(({ faults }) => faults === "nodes");
@@ -111,7 +118,7 @@ async function runSubjects(random) {
     const { Readmes } = await import("./javascript/readmes.mjs");
     subjects.push(new Readmes({ ...(await surroundings("readme", { authorization: AUTHORIZATION })), root }));
   }
-  if (names.includes("programs")) sweeps.push(await Sweep.start({ name: "node", launcher: await runtime("node"), cluster, log }));
+  if (names.includes("programs")) await startSweep("node", await runtime("node"));
   await within("the drivers to start", each(subjects, "start"));
   await each(subjects, "progress");
   const swept = each(sweeps, "run", programs.map((program) => ({ ...program, faults: "nodes" })));

@@ -5,19 +5,22 @@ import { IDLE_MS } from "./question.mjs";
 
 /** Shorter than the longest partition, which is then a crash as far as the cluster can tell. */
 const LEASE_MS = 4000;
-/** A machine that needs this long for a program may be too slow to renew such a lease, so the lease then grows. */
+/** When a program has run for this long, its lease and its job timeout grow by this factor. */
 const SLOW_MS = 30_000;
+const SLOW_FACTOR = 4;
 
 export class Pools {
   #execution;
   #subscription;
   #pools = [];
   #slowTimer;
+  #timeoutMs;
   /** For each job, a promise that resolves when it needs no further delivery. */
   #handled = [];
 
   constructor(execution) {
     this.#execution = execution;
+    this.#timeoutMs = execution.program.jobTimeoutMs;
     this.#subscription = `__ds/subscriptions/${execution.name}`;
   }
 
@@ -27,7 +30,7 @@ export class Pools {
     await Promise.all(streams.map((stream) => cluster.send("PUT", stream)));
     const limits = { lease_ttl_ms: LEASE_MS, concurrency: QUEUES.length };
     await cluster.send("PUT", this.#subscription, { type: "pull-wake", streams, wake_stream: path("wakes"), start: "earliest", ...limits });
-    this.#slowTimer = setTimeout(() => cluster.request("PATCH", this.#subscription, { lease_ttl_ms: 4 * LEASE_MS }), SLOW_MS);
+    this.#slowTimer = setTimeout(() => this.#relaxLimits(), SLOW_MS);
   }
 
   /** Enqueues a job, and waits until it has been handled. */
@@ -39,10 +42,10 @@ export class Pools {
 
   /** Starts a pool, and shuts down the previous one of this client. */
   async deploy(client, { isAbrupt }) {
-    const { name: subscription, program } = this.#execution;
+    const { name: subscription } = this.#execution;
     const previous = this.#pools.findLast(({ call }) => call.client === client.name);
     const pool = { stopped: latch() };
-    const fields = { subscription, concurrency: QUEUES.length, timeoutMs: program.jobTimeoutMs };
+    const fields = { subscription, concurrency: QUEUES.length, timeoutMs: this.#timeoutMs };
     const callbacks = { ...this.#handler(client), stopped: () => pool.stopped };
     pool.returned = client.call("work", fields, callbacks, (call) => { pool.call = call; });
     this.#pools.push(pool);
@@ -60,6 +63,16 @@ export class Pools {
     for (const { stopped } of this.#pools) stopped.resolve();
     await Promise.all(this.#pools.map(({ returned }) => returned));
     await this.#execution.cluster.request("DELETE", this.#subscription);
+  }
+
+  /** On a slow machine, every delivery could otherwise exceed a limit, and its job would back off for minutes. */
+  async #relaxLimits() {
+    const { cluster, clients } = this.#execution;
+    if (this.#timeoutMs) {
+      this.#timeoutMs *= SLOW_FACTOR;
+      await Promise.all(Object.values(clients).map((client) => this.deploy(client, { isAbrupt: false })));
+    }
+    await cluster.request("PATCH", this.#subscription, { lease_ttl_ms: SLOW_FACTOR * LEASE_MS });
   }
 
   #handler(client) {

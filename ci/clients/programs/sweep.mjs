@@ -9,23 +9,24 @@ import { TIMEOUTS } from "./client.mjs";
 import { coverageOf } from "./coverage.mjs";
 import { Execution } from "./execution.mjs";
 
-const CONCURRENCY_MIN = 3;
+const CONCURRENCY_MIN = 6;
 const CONCURRENCY_MAX = 32;
 /** Beyond the minimum, a program starts only after several calls in a row were this quick. */
-const PROBE_LATENCY_MS = 100;
+const PROBE_LATENCY_MS = 200;
 const PROBES = 3;
 const PROBE_INTERVAL_MS = 70;
+const PROGRESS_STEP = 50;
 
 export class Sweep {
   failures = [];
-  /** The executions that have failed or still run, whose histories a failed run keeps. */
-  suspects = new Set();
+  /** The executions that still run, whose histories a failed run keeps. */
+  unfinished = new Set();
   #counts = {};
 
-  static async start({ name, launcher, cluster, log }) {
+  static async start({ name, launcher, cluster, log, saveHistory }) {
     const application = await Application.start(name, launcher);
     await within(`${name} to start`, application.run("connect", { urls: cluster.urls, ...TIMEOUTS }, { token: () => accessToken() }));
-    return Object.assign(new Sweep(), { name, cluster, log, application });
+    return Object.assign(new Sweep(), { name, cluster, log, saveHistory, application });
   }
 
   /** Programs mostly wait, so they overlap. A fixed number of them would drive a slow machine into endless timeouts. */
@@ -56,7 +57,7 @@ export class Sweep {
     const { application, cluster } = this;
     const execution = new Execution({ name: `${this.name}-${program.seed}`, application, cluster, program });
     const { name, history } = execution;
-    this.suspects.add(execution);
+    this.unfinished.add(execution);
     const violations = await within(`program ${name}`, execution.run()).then(
       () => check(history),
       // Without the final contents of the streams, only the calls can be judged.
@@ -64,10 +65,12 @@ export class Sweep {
     );
     const proxies = Object.values(execution.clients).flatMap(({ proxy }) => proxy ?? []);
     for (const [what, count] of Object.entries(coverageOf(history, proxies))) this.#counts[what] = (this.#counts[what] ?? 0) + count;
+    if (this.#counts.programs % PROGRESS_STEP === 0) this.log(`${this.name}: ${this.#counts.programs} programs have run`);
     // The clients of a program that hangs still send requests, which must not reach the next owner of a port.
     if (history.calls.every(({ endedAt }) => endedAt)) for (const proxy of proxies) proxy.close();
-    if (violations.length === 0) return void this.suspects.delete(execution);
-    this.log(`program ${name} (faults: ${program.faults}) has failed:\n  ${violations.join("\n  ")}`);
+    this.unfinished.delete(execution);
+    if (violations.length === 0) return;
+    this.log(`program ${name} (faults: ${program.faults}) has failed; see ${this.saveHistory(execution)}\n  ${violations.join("\n  ")}`);
     this.failures.push(`${this.name} fails --programs ${program.seed}`);
   }
 }
