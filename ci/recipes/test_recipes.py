@@ -2,6 +2,7 @@
 
 import ast
 import asyncio
+import gc
 import json
 import os
 import re
@@ -27,6 +28,14 @@ ANSWER = "".join(WORDS)
 GIVEN = {"prompt": "Why?", "MODEL": "mock"}
 # Only ends a test that hangs.
 TIMEOUT = 300
+
+
+@pytest.fixture(scope="module", autouse=True)
+def without_garbage_collection():
+    """A finalizer must not close a connection that a recipe has leaked. The SDKs also load and exit faster."""
+    gc.disable()
+    yield
+    gc.freeze()
 
 
 @pytest.fixture(scope="module")
