@@ -158,6 +158,8 @@ mod tests {
             window: Window::default(),
             local: false,
             envelope: false,
+            compact: false,
+            inline_errors: false,
             qualified: false,
             from_snapshot: false,
             mode: FollowMode::Sse,
