@@ -129,6 +129,10 @@ const DEFECTS = {
     "a truncated answer": (h) => h.streams.plain.values.pop(),
     "a model error that ends as complete": (h) => (h.calls.owner.model.ending = "error"),
     "a failure before the last attempt": (h) => (h.streams.retried.outcome = "failed"),
+    "a superseded last attempt that closes the stream": (h) => {
+      h.calls.first.attempt = 3;
+      h.streams.retried.outcome = "failed";
+    },
     "an abandoned attempt": (h) => (h.streams.retried.outcome = "abandoned"),
     "an acknowledged job without an answer": (h) => h.leftOpen.push("retried"),
     "an abort that closes nothing": (h) => leaveOpen(h, "none"),

@@ -18,13 +18,17 @@ function questionsOf({ program, streams, calls }) {
 /** Without attempts, only the owner may end a response. If no model was called, any of the calls may have been it. */
 const ownersOf = ({ authors, responses }) => (authors.length > 0 ? authors : responses);
 
+/** An attempt that has taken the stream from this one, which can then neither write nor close it. */
+const successorOf = ({ authors }, earlier) =>
+  earlier?.model && authors.find(({ generation, model }) => generation > earlier.generation && model.startedAt > earlier.model.startedAt);
+
 const hasWritten = ({ authors, text }, ending) => authors.some(({ model }) => model.ending === ending && model.text === text);
 
 /** Whether the program has given a question a cause for each ending. */
 const CAUSES = {
   complete: (question) => hasWritten(question, "complete"),
   failed: (question, history) => (question.maxAttempts
-    ? question.responses.some(({ attempt }) => attempt >= question.maxAttempts)
+    ? question.responses.some((call) => call.attempt >= question.maxAttempts && !successorOf(question, call))
     : hasWritten(question, "error") || ownersOf(question).some((call) => call.error && overlapsReset(history, call))),
   cancelled: (question) => question.stops.length > 0 || ownersOf(question).some(({ abortedAt }) => abortedAt),
   abandoned: (question, history) =>
@@ -72,7 +76,7 @@ export const ANSWER_PROPERTIES = {
       if (!maxAttempts && authors.length > 1) yield `${authors.map(describe).join(" and ")} have each called the model`;
       if (text === "") continue;
       const author = authors.find(({ model }) => model.text.startsWith(text));
-      const successor = author && authors.find(({ generation, model }) => generation > author.generation && model.startedAt > author.model.startedAt);
+      const successor = successorOf({ authors }, author);
       if (!author) yield `${stream} has ${show(text)}, which no single model call has produced`;
       if (successor) yield `${stream} has the text of ${author.label}, which ${successor.label} has superseded`;
     }
