@@ -103,9 +103,11 @@ async function runPrograms(random) {
   await each(sweeps, "run", programs.filter(({ faults }) => faults !== "nodes"));
   const remaining = programs.filter(({ faults }) => faults === "nodes");
   const finished = each(sweeps, "run", remaining).then(() => true);
+  const faults = random.shuffled(Object.entries(NODE_FAULTS));
   // The pauses let the programs finish on a slow machine.
   for (let pauseMs = 1000; !(await Promise.race([finished, sleep(pauseMs)])); pauseMs = 30 * cluster.paceMs()) {
-    const [name, inject] = random.pick(Object.entries(NODE_FAULTS));
+    const [name, inject] = faults.shift();
+    faults.push([name, inject]);
     log(name);
     await inject({ cluster, subjects, random });
   }
