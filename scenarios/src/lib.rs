@@ -39,6 +39,7 @@ pub mod exemptions;
 pub mod exploratory;
 pub mod explore;
 mod extended_reads;
+mod fault_scope;
 mod finding;
 mod ledger;
 mod liveness;

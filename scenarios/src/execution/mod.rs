@@ -135,7 +135,7 @@ impl Execution {
         let watched = self.cluster.clone();
         let watch = rt::spawn("watch", async move { watched.watch().await });
         if self.batches_writes {
-            let batches = Batches::new(self.register(self.varied_transport()));
+            let batches = Batches::new(self.register(self.varied_transport()), DEADLINE);
             lock(&self.record).batches = Some(batches);
         }
         let mut manager = self.client(0);

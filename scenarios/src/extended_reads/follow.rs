@@ -13,7 +13,7 @@ use super::client::{Call, Client, DEADLINE, EventStream};
 use super::records::{FORKS, LEN_MIN, PERMANENT, RECREATED, ROOMS};
 use super::subscription::{Selection, Start, Subscription};
 use super::violation::{CheckError, CheckResult, FOLLOW};
-use crate::liveness::may_delay_reads;
+use crate::fault_scope::may_delay_reads;
 
 /// How many of the streams that it has created exist at a time.
 const ROOMS_MAX: usize = 2;

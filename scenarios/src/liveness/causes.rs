@@ -7,8 +7,8 @@ use sim::fault::Fault;
 use sim::log_capture::LogEvent;
 
 use super::Liveness;
-use super::scope::{Kind, Scope, scope};
 use super::timing::MS;
+use crate::fault_scope::{Kind, Scope, scope};
 
 impl Liveness {
     /// The first change of voters since `from_ns`, if nothing explains it. Later ones may follow from the first.

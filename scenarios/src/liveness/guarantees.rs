@@ -15,9 +15,9 @@ use sim::cluster::Exemption;
 use super::Liveness;
 use super::impairments::{any_overlaps, overlap};
 use super::outages::Outages;
-use super::scope::Kind;
 use super::timing::MS;
 use crate::execution::DEADLINE;
+use crate::fault_scope::Kind;
 use crate::finding::nanos;
 
 /// How long an interrupted fork or deletion of a bucket can block other requests.

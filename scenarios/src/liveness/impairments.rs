@@ -10,8 +10,8 @@ use std::ops::Range;
 use sim::cluster::{Condition, Exemption, Exit, Health, NodeState, Shape};
 use sim::fault::Fault;
 
-use super::scope::{Kind, Scope, healed_ns, scope};
 use super::timing::{MS, OBSERVATION, Timing};
+use crate::fault_scope::{Kind, Scope, healed_ns, scope};
 
 /// The settling time after a fault of the clocks, the object store or the index.
 const SETTLING: u64 = 5000 * MS;

@@ -5,7 +5,6 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `scope` | what each fault can affect |
 //! | `impairments` | which nodes are impaired, and for how long |
 //! | `outages` | when a group has no healthy leader |
 //! | `guarantees` | what a request is entitled to |
@@ -16,7 +15,6 @@ mod causes;
 mod guarantees;
 mod impairments;
 mod outages;
-mod scope;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -35,7 +33,6 @@ use sim::fault::Fault;
 pub(crate) use self::causes::false_corruption_report;
 use self::impairments::{Impairments, Straggler, overlap};
 use self::outages::Outages;
-pub(crate) use self::scope::may_delay_reads;
 use self::timing::MS;
 pub(crate) use self::timing::Timing;
 use crate::finding::{Excuse, Finding};

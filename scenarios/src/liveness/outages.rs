@@ -7,8 +7,8 @@ use std::ops::Range;
 use sim::cluster::{Health, Shape};
 
 use super::impairments::{Impairment, Impairments, overlap};
-use super::scope::Kind;
 use super::timing::{MS, Timing};
+use crate::fault_scope::Kind;
 
 /// The replacement of a leader that failed in an otherwise healthy cluster.
 #[derive(Debug)]

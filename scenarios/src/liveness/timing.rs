@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use node::config::Raft;
 
-use super::scope::Kind;
 use crate::engine::EngineKind;
+use crate::fault_scope::Kind;
 use crate::finding::nanos;
 use crate::scenario::Scenario;
 use crate::transport::LINGER_MAX;

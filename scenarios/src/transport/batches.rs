@@ -15,7 +15,6 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::SimTransport;
-use crate::execution::DEADLINE;
 
 /// How long the first item of a request waits for others at most.
 pub(crate) const LINGER_MAX: Duration = Duration::from_millis(80);
@@ -36,13 +35,16 @@ type Waiting = BTreeMap<usize, oneshot::Sender<Outcome>>;
 #[derive(Clone)]
 pub(crate) struct Batches {
     transport: Arc<SimTransport>,
+    /// That of a client's request.
+    deadline: Duration,
     queues: Arc<Mutex<Queues>>,
 }
 
 impl Batches {
-    pub(crate) fn new(transport: Arc<SimTransport>) -> Self {
+    pub(crate) fn new(transport: Arc<SimTransport>, deadline: Duration) -> Self {
         Self {
             transport,
+            deadline,
             queues: Arc::default(),
         }
     }
@@ -83,7 +85,7 @@ impl Batches {
             // A shorter wait would fail writes that are entitled to succeed.
             true => format!(
                 "/v1/append?wait_ms={}",
-                DEADLINE.saturating_sub(LINGER_MAX * 2).as_millis()
+                self.deadline.saturating_sub(LINGER_MAX * 2).as_millis()
             ),
             false => "/v1/append".to_owned(),
         };
@@ -101,7 +103,11 @@ impl Batches {
 
     /// Hands each line to its client when it arrives. Returns the outcome of the items that got none.
     async fn exchange(&self, node: usize, request: &Request<Bytes>, waiting: &mut Waiting) -> Outcome {
-        let (head, mut pieces) = self.transport.open(node, request.clone(), DEADLINE).await?.into_parts();
+        let (head, mut pieces) = self
+            .transport
+            .open(node, request.clone(), self.deadline)
+            .await?
+            .into_parts();
         let (status, mut unread) = (head.status, Vec::new());
         let malformed = || {
             self.transport
@@ -109,7 +115,7 @@ impl Batches {
             unknown("malformed response")
         };
         loop {
-            match pieces.next(DEADLINE).await {
+            match pieces.next(self.deadline).await {
                 Piece::Bytes(bytes) => unread.extend(bytes),
                 Piece::End if status == StatusCode::OK && !(waiting.is_empty() && unread.is_empty()) => {
                     return Err(malformed());

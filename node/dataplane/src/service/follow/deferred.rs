@@ -8,25 +8,8 @@ use std::sync::Arc;
 use net::rt::{self, Instant};
 use tokio::sync::Semaphore;
 
-use super::{
-    Background, Follower, Key, Start, Update,
-    resolve::{CONCURRENCY, Resolved},
-    retry_pause,
-};
-use crate::{
-    service::error::ReadError,
-    stream::{IncarnationToken, StreamName},
-};
-
-pub(super) struct Deferred {
-    pub(super) stream: StreamName,
-    /// The incarnation that the client has.
-    expected: Option<IncarnationToken>,
-    /// Why it is deferred, until that is reported.
-    cause: Option<ReadError>,
-    /// Yields the current incarnation and the start in it, or why the client's position is invalid.
-    resolving: Background<Result<(Option<IncarnationToken>, Resolved), ReadError>>,
-}
+use super::{Deferred, Follower, Key, Resolved, Start, Update, resolve::CONCURRENCY, retry_pause};
+use crate::{service::error::ReadError, stream::StreamName};
 
 /// Whether an error is about the state of the cluster, and not about the request.
 pub(super) fn is_outage(error: &ReadError) -> bool {

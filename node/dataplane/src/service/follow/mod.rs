@@ -2,6 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `query` | the streams and starts that a client asks for |
 //! | `start`, `resolve` | resolves start offsets, a checkpoint or positions; the same for one stream |
 //! | `barriers`, `deferred` | groups without a quorum; streams whose start is not known yet |
 //! | `planned`, `background` | the next read of a stream; work that must not delay other streams |
@@ -21,6 +22,7 @@ mod deferred;
 mod discovery;
 mod planned;
 mod prefix;
+mod query;
 mod ready;
 mod resolve;
 mod start;
@@ -38,8 +40,8 @@ pub use background::{Background, retry_pause};
 pub use checkpoint::{Checkpoint, Progress};
 pub use discovery::{POSITIONS_BYTES_MAX, position_bytes};
 pub use planned::PlannedRead;
+pub use query::{FollowQuery, Positions, Start, StartOffset, Tracked};
 pub use ready::Key;
-pub use start::{FollowQuery, Positions, Start, StartOffset, Tracked};
 
 use super::{
     error::ReadError,
@@ -53,7 +55,6 @@ use crate::{
     ids::GroupId,
     stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow, group_of},
 };
-use deferred::Deferred;
 use discovery::Discovery;
 use ready::ReadyQueue;
 
@@ -175,6 +176,26 @@ struct Position {
     /// Whether the client asked for the beginning, and has no item yet.
     is_at_beginning: bool,
     _keep_alive: Option<Arc<KeepAlive>>,
+}
+
+/// Where a follower starts in a stream.
+#[derive(Default)]
+struct Resolved {
+    /// A row that reaches the position. `None`: the stream is looked up again.
+    row: Option<Arc<StreamRow>>,
+    /// `None`: the stream is read from its beginning.
+    position: Option<Position>,
+}
+
+/// A stream whose start is being resolved in the background.
+struct Deferred {
+    stream: StreamName,
+    /// The incarnation that the client has.
+    expected: Option<IncarnationToken>,
+    /// Why it is deferred, until that is reported.
+    cause: Option<ReadError>,
+    /// Yields the current incarnation and the start in it, or why the client's position is invalid.
+    resolving: Background<Result<(Option<IncarnationToken>, Resolved), ReadError>>,
 }
 
 /// The result of a lookup.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use net::rt::{Instant, Quantum};
 
-use super::{Position, Progress, Start, StartOffset};
+use super::{Position, Progress, Resolved, Start, StartOffset};
 use crate::{
     service::{
         error::{Bound, ReadError, ReadFailure},
@@ -28,15 +28,6 @@ pub(super) struct Selected {
     pub(super) window: Window,
     /// What the client has already been told.
     pub(super) reported: Option<Progress>,
-}
-
-/// Where a follower starts in a stream.
-#[derive(Default)]
-pub(super) struct Resolved {
-    /// A row that reaches the position. `None`: the stream is looked up again.
-    pub(super) row: Option<Arc<StreamRow>>,
-    /// `None`: the stream is read from its beginning.
-    pub(super) position: Option<Position>,
 }
 
 impl Selected {

@@ -6,7 +6,7 @@ use net::rt::{self, Either, Instant};
 
 use super::{
     Subscriptions, disruptions::Disruptions, error::SubscriptionError, payload, response::Completion,
-    wakes::CHECK_EVERY,
+    undelivered::Undelivered, wakes::CHECK_EVERY,
 };
 use crate::{
     service::quotas::{Admission, NoRoom},
@@ -16,62 +16,11 @@ use crate::{
             Action, Cause, Delivery, Lease, PoolAction, Subscription, SubscriptionId, WakeClaims, WakeView,
         },
     },
-    webhook::{DeliveryError, Reply, WebhookUrl},
+    webhook::{Reply, WebhookUrl},
 };
 
 /// `None` if the receiver will call back.
 type Finished = Option<Completion>;
-
-/// A failed delivery.
-pub(super) struct Undelivered {
-    /// For operators.
-    error: String,
-    cause: Cause,
-}
-
-impl Undelivered {
-    /// The receiver was not asked.
-    fn unsent(error: impl ToString) -> Self {
-        Self {
-            error: error.to_string(),
-            cause: Cause::Unavailable { retry_after_ms: 0 },
-        }
-    }
-
-    /// The cluster could not process the receiver's response.
-    pub(super) fn of_cluster(error: impl std::fmt::Display, has_endings: bool) -> Self {
-        Self {
-            error: format!("failed to check `acks` in the response: {error}"),
-            cause: if has_endings { Cause::Cluster } else { Cause::Handler },
-        }
-    }
-
-    pub(super) fn of_handler(error: &str) -> Self {
-        Self {
-            error: error.to_owned(),
-            cause: Cause::Handler,
-        }
-    }
-
-    fn of_request(error: &DeliveryError, now_ms: u64) -> Self {
-        let cause = match error {
-            DeliveryError::Status {
-                retry_after: Some(after),
-                ..
-            } => Cause::Unavailable {
-                retry_after_ms: after.delay_ms(now_ms),
-            },
-            _ if error.is_unavailable() => Cause::Unavailable { retry_after_ms: 0 },
-            _ if error.is_too_large() => Cause::TooLarge,
-            _ if error.may_be_outage() => Cause::Gateway,
-            _ => Cause::Handler,
-        };
-        Self {
-            error: error.to_string(),
-            cause,
-        }
-    }
-}
 
 impl Subscriptions {
     /// The caller holds a slot for a webhook. `leased` is given for the webhook of an upgraded subscription.

@@ -12,7 +12,7 @@
 //! | `unsent` | which webhooks this node may send |
 //! | `disruptions` | whether a failover or an outage may have broken a wake |
 //! | `delivery`, `payload`, `base_url` | delivering wakes; their JSON; the URL for callbacks |
-//! | `response` | what the response to a webhook acknowledges |
+//! | `response`, `undelivered` | what the response to a webhook acknowledges; why a delivery has failed |
 //! | `keys` | the keys that sign webhooks |
 //! | `router`, `queries` | reads and writes in any group; the reads themselves |
 //! | `figures`, `error` | metrics; why a request fails |
@@ -38,6 +38,7 @@ mod router;
 mod scheduler;
 mod timers;
 mod turns;
+mod undelivered;
 mod unsent;
 mod wakes;
 mod watches;

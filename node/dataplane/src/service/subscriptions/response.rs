@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{FailedStream, Subscriptions, delivery::Undelivered};
+use super::{FailedStream, Subscriptions, undelivered::Undelivered};
 use crate::{
     service::{Query, ReadError, read::MESSAGE_END},
     stream::{

@@ -1,3 +1,5 @@
+//! Tests of the parser of `POST /v1/append`.
+
 use proptest::prelude::*;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ const SLOWDOWN_MAX: Duration = Duration::from_millis(300);
 
 /// How a node is impaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// It shuts down cleanly.
     Stopped,
     /// Its process has ended, and its host closes its connections.
@@ -31,7 +31,7 @@ pub(super) enum Kind {
 }
 
 /// What a fault can affect.
-pub(super) enum Scope<'a> {
+pub(crate) enum Scope<'a> {
     Nothing,
     /// The nodes that it stops or takes out of the cluster, when it does. [`Health`](sim::cluster::Health) records that.
     Downtime,
@@ -59,7 +59,7 @@ pub(crate) fn may_delay_reads(fault: &Fault) -> bool {
         )
 }
 
-pub(super) fn scope(fault: &Fault) -> Scope<'_> {
+pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
     // Without the nodes at either end of the faulty links, the rest is connected.
     fn fewer<'a>(from: &'a Target, to: &'a Target) -> &'a Target {
         if from.ids().len() < to.ids().len() { from } else { to }
@@ -172,7 +172,7 @@ pub(super) fn scope(fault: &Fault) -> Scope<'_> {
 }
 
 /// When a fault is healed, on this node or on all. `later` are the faults that follow it.
-pub(super) fn healed_ns(fault: &Fault, at_ns: u64, node: Option<u32>, later: &[(u64, Fault)]) -> u64 {
+pub(crate) fn healed_ns(fault: &Fault, at_ns: u64, node: Option<u32>, later: &[(u64, Fault)]) -> u64 {
     let Some(repair) = fault.healed_by().first() else {
         return at_ns;
     };
