@@ -94,6 +94,24 @@ describe("webhooks", { ...TOGETHER, concurrency: false }, () => {
     assert.deepEqual([handled, generations.size > 1], [range(0, 20), true]);
   });
 
+  for (const rollsBack of [false, true]) {
+    it(`loses nothing after a turn if the receiver ${rollsBack ? "rolls back" : "omits acks"}`, async (test) => {
+      const [id, committed] = [`hook-own-${rollsBack}`, new Set()];
+      const url = await serve(test, async (request, response) => {
+        const transaction = [];
+        const handler = ({ value }) => (transaction.push(value), sleep(10));
+        const { failed } = await new Holdfast({ urls }).handleWebhook(JSON.parse(await buffer(request)), handler, { turnMs: 1 });
+        if (rollsBack && failed.length > 0) return response.writeHead(500).end();
+        for (const value of transaction) committed.add(value);
+        response.end(JSON.stringify({ done: true, failed }));
+      });
+      await new Holdfast({ urls }).subscription(id).create({ pattern: `${id}/*`, webhook: { url } });
+      await create(`${id}/a`, range(0, 5));
+      await until(async () => committed.size > 0 && (await status(id)).pending_streams === 0);
+      assert.deepEqual([...committed], range(0, 5));
+    });
+  }
+
   it("repeats a short wake, with its close, that the receiver rejects after handling it", async (test) => {
     const holdfast = new Holdfast({ urls });
     const handled = [];

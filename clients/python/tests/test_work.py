@@ -197,6 +197,26 @@ def test_webhook_receiver_can_roll_back(proxy, proxied, name):
     assert set(committed) == set(range(5))
 
 
+@pytest.mark.parametrize("rolls_back", [False, True])
+def test_webhook_receiver_that_builds_its_own_response_loses_nothing(client, name, rolls_back):
+    committed = set()
+
+    def receive(request):
+        transaction = []
+        webhook = client.verify_webhook(name, request.headers["webhook-signature"], request.body)
+        failed = client.handle_webhook(webhook, lambda message, _: transaction.append(message.value), turn=0)["failed"]
+        if failed and rolls_back:
+            return request.reply(500)
+        committed.update(transaction)
+        request.reply(200, json.dumps({"done": True, "failed": failed}).encode())
+
+    with Proxy(None) as receiver:
+        receiver.handle = receive
+        subscription = subscribe(client, name, {"a": range(5)}, webhook=receiver.url)
+        until(lambda: committed and not subscription.status()["pending_streams"])
+    assert committed == set(range(5))
+
+
 def test_webhook_receiver_can_respond_first(client, name):
     with Proxy(None) as receiver:
         receiver.handle, seen = lambda request: request.reply(202), []

@@ -6,6 +6,7 @@ import type { SigningKeys } from "./keys.js";
 import { type Ack, Lease } from "./lease.js";
 import { subscriptionPath } from "./paths.js";
 import type { Transport } from "./transport.js";
+import { recordUnfinished, takeRepeated } from "./turns.js";
 import { handleWake, type HandlingOptions, type JobHandler, logError, validateHandling, type Wake } from "./wake.js";
 import { onAbort, throwIfAborted } from "./waiting.js";
 
@@ -72,7 +73,8 @@ export async function handleWebhook<T>(transport: Transport, webhook: Webhook, h
   try {
     // Only the response acknowledges, because the receiver may still roll back. For an older node it cannot express a
     // part of a backlog, so the wake is handled to its end.
-    const turnMs = options.turnMs ?? (webhook.response_acks ? undefined : Infinity);
+    const isRepeated = takeRepeated(webhook.subscription_id, webhook.streams);
+    const turnMs = isRepeated ? Infinity : (options.turnMs ?? (webhook.response_acks ? undefined : Infinity));
     const { failed, unfinished } = await handleWake(transport, webhook, { ...options, turnMs, handler, lease });
     throwIfAborted(signal);
     // If the wake is still in flight, the response acknowledges every stream that it does not list.
@@ -82,9 +84,13 @@ export async function handleWebhook<T>(transport: Transport, webhook: Webhook, h
       failed.push(...unfinished);
     };
     if (lease.signal.aborted) giveUp(lease.signal.reason);
-    else if (!webhook.response_acks && unfinished.length > 0) await lease.end(failed, signal).catch(giveUp);
-    // A stream whose turn has ended is not in `failed`, which a receiver may take as its reason to roll back.
-    const partial = new Set([...failed, ...unfinished].map(({ stream }) => stream));
+    else if (webhook.response_acks) {
+      // With `acks` alone, a receiver that builds its own response would acknowledge the unhandled messages.
+      failed.push(...unfinished);
+      const names = new Set(unfinished.map(({ stream }) => stream));
+      recordUnfinished(webhook.subscription_id, webhook.streams.filter(({ path }) => names.has(path)));
+    } else if (unfinished.length > 0) await lease.end(failed, signal).catch(giveUp);
+    const partial = new Set(failed.map(({ stream }) => stream));
     const acks = webhook.response_acks ? lease.progress.filter(({ stream }) => partial.has(stream)) : [];
     return withinLimit({ done: true, failed, ...(acks.length > 0 && { acks }) });
   } finally {

@@ -17,6 +17,7 @@ from ._job import Job, JobState, current_job
 from ._runtime import Interrupted, call_back, cancel, log, spawn, until
 from ._tokens import Token
 from ._transport import Transport
+from ._turns import record_unfinished, take_repeated
 from ._wire import AS_MESSAGES, QUALIFIED, Message, byte_offset, messages_of, stream_path
 
 DEFAULT_TURN = 2
@@ -64,6 +65,8 @@ class Wake:
         # Before 0.5.0, the response to a webhook cannot acknowledge a part of a stream.
         default_turn = DEFAULT_TURN if self._has_response_acks or handling.acknowledges else FOREVER
         self._turn = default_turn if handling.turn is None else handling.turn
+        if take_repeated(self._path, self._unfinished.values()):
+            self._turn = FOREVER
         self._progress: dict[str, str] = {}
         self._acknowledged: dict[str, str] = {}
         self._failures: dict[str, dict[str, Any]] = {}
@@ -77,6 +80,9 @@ class Wake:
             with suppress(Interrupted):
                 await until(self._handle_streams(), self._lost)
             await cancel(renewal)
+            if not self._handling.acknowledges:
+                interrupted = (stream for name, stream in self._unfinished.items() if name not in self._failures)
+                record_unfinished(self._path, interrupted)
             await self._end()
         except asyncio.CancelledError:
             with suppress(Interrupted):
@@ -86,10 +92,9 @@ class Wake:
             renewal.cancel()
 
     def response(self) -> dict[str, Any]:
-        """For a webhook. `done` acknowledges every stream that is in neither list."""
-        # A receiver may roll back if `failed` has an entry, so the end of a turn is none.
-        failed = [name for name in self._unfinished if not (self._has_response_acks and self._has_had_its_turn(name))]
-        response = {"done": True, "failed": [self._failure(name) for name in failed]}
+        """For a webhook. `done` acknowledges every stream that is not in `failed`."""
+        # With `acks` alone, a receiver that builds its own response would acknowledge the unhandled messages.
+        response = {"done": True, "failed": [self._failure(name) for name in self._unfinished]}
         acks = [{"stream": name, "offset": at} for name, at in self._progress.items() if name in self._unfinished]
         if acks and self._has_response_acks:
             response["acks"] = acks
