@@ -87,6 +87,8 @@ describe("answers", TOGETHER, () => {
 
     for (const [id, source, options, calls] of [
       ["exhausted", () => Promise.reject(new Error("429")), { respond: { maxAttempts: 2 } }, 2],
+      ["unannounced", assert.fail, { respond: { maxAttempts: 2, onCreated: () => assert.fail() } }, 2],
+      ["uncreated", assert.fail, { respond: { maxAttempts: 2, headers: { "Stream-Forked-From": "/v1/stream/no/source" } } }, 2],
       ["limited", () => holdfast.read("no/such-stream"), { settings: { max_attempts: 1 } }, 1],
       ["timed-out", never, { settings: { max_attempts: 1 }, work: { timeoutMs: 1000 } }, 1],
     ]) {
@@ -117,7 +119,7 @@ describe("answers", TOGETHER, () => {
     for (const [before, after] of [["", ""], ["", "late"], ["early", ""], ["early", "late"]]) {
       it(`fences an attempt that has written "${before}", and then ends with "${after}"`, async (test) => {
         const [id, superseded, rejected] = [`fenced-${before}-${after}`, gate(), gate()];
-        const client = new Holdfast({ urls, onRetry: ({ code }) => code === "stream_seq_conflict" && rejected.open() });
+        const client = new Holdfast({ urls, onRetry: ({ code }) => ["stream_exists", "incarnation_mismatch", "stream_not_found"].includes(code) && rejected.open() });
         const { answer, endings } = await ask(test, id, async function* ({ stream }) {
           if (stream.endsWith("duplicate")) return yield (superseded.open(), rejected.opened.then(() => "whole"));
           yield before;
@@ -130,11 +132,18 @@ describe("answers", TOGETHER, () => {
       });
     }
 
+    it("does not discard data that no attempt has written", async (test) => {
+      await create("answers/foreign", ["kept"]);
+      const { answer, errors } = await ask(test, "foreign", assert.fail);
+      await until(() => errors.length > 0);
+      assert.deepEqual([errors[0].code, values(await holdfast.read(answer))], ["stream_exists", ["kept"]]);
+    });
+
     it("leaves the stream open at a shutdown, which costs no attempt", async (test) => {
       const shutdown = new AbortController();
       const { signal } = shutdown;
-      const options = { settings: { max_attempts: 1 }, respond: { signal }, work: { signal } };
-      const { answer, done } = await ask(test, "deployed", () => (shutdown.abort(), never()), options);
+      const options = { settings: { max_attempts: 1 }, respond: { signal: AbortSignal.any([signal]) }, work: { signal } };
+      const { answer, done } = await ask(test, "deployed", () => (shutdown.abort("SIGTERM"), never()), options);
       await done;
       void holdfast.work("deployed", (_, job) => holdfast.respond(answer, ["whole"], { job, ttlSeconds: 600 }), { signal: during(test) });
       assert.deepEqual(await ending(answer), ["whole", "complete"]);
@@ -184,16 +193,19 @@ describe("answers", TOGETHER, () => {
       it(`ends its ${name} as complete only if the provider has succeeded`, async () => {
         const respond = (stream, last) => holdfast.respond(stream, () => sourceOf(generate(last)), { contentType });
         assert.equal((await respond(`sdk/${name}`, finish("stop"))).closeReason, "complete");
+        await assert.rejects(respond(`sdk/truncated ${name}`, finish("other")), { code: "response_incomplete" });
         await assert.rejects(respond(`sdk/failed ${name}`, failure));
         const [text, closeReason] = await ending(`sdk/failed ${name}`);
         assert.deepEqual([text.includes("word"), closeReason], [true, "failed"]);
       });
     }
 
-    it("fails a truncated result, but not an application's own error event", async () => {
-      await assert.rejects(holdfast.respond("sdk/truncated", generate(finish("other"))), { code: "response_incomplete" });
+    it("tells the error events of SDKs from an application's own", async () => {
       const own = [{ type: "start" }, { type: "tool" }, { type: "error", error: "a tool has failed" }];
       await holdfast.respond("sdk/own", own, { contentType: "application/json" });
+      await holdfast.respond("sdk/own-first", [own[0], own[2]], { contentType: "application/json" });
+      const failed = holdfast.respond("sdk/openai", [{ type: "response.failed", response: {} }], { contentType: "application/json" });
+      await assert.rejects(failed, { code: "response_incomplete" });
     });
 
     it("passes errors and cancellations through a resumable stream", async () => {

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from support import sign, state, subscribe, take, until, when
 
-from holdfast import Holdfast, Job, NotFound, Park, Unavailable
+from holdfast import Conflict, Holdfast, Job, NotFound, Park, Unavailable
 
 
 def job(attempt, **fields):
@@ -160,3 +160,27 @@ def test_old_server_is_named(old_client, name):
     for unsupported in job(1), Job("questions/1", 1, 1):
         with pytest.raises(Unavailable, match="needs version 0.5.0"):
             old_client.respond(name, untouched, job=unsupported)
+
+
+@pytest.mark.parametrize("content_type", ["text/plain", "application/json"])
+@pytest.mark.parametrize("seq", [None, "1"])
+def test_data_of_the_application_is_not_discarded(client, name, content_type, seq):
+    client.stream(name).create()
+    client.stream(name).append("kept", seq=seq)
+    with pytest.raises(Conflict, match="no attempt has written"):
+        client.respond(name, untouched, job=job(1), content_type=content_type, idle_timeout=None)
+    client.stream(name).append("unfenced", seq="2")
+    assert client.stream(name).read() == ["kept", "unfenced"]
+
+
+def test_response_that_cannot_be_created_ends_as_failed(client, name):
+    options = {"headers": {"Stream-Forked-From": f"/v1/stream/{name}-missing"}, "max_attempts": 2}
+    pytest.raises(NotFound, client.respond, name, untouched, job=job(1), **options)
+    assert client.respond(name, untouched, job=job(2), **options).close_reason == "failed"
+    assert state(client, name) == ("", "failed")
+
+
+@pytest.mark.parametrize("encode", [str, str.encode])
+def test_error_event_fails_the_last_attempt(client, name, encode):
+    event = encode('data: {"type":"error","errorText":"busy"}\n\n')
+    assert client.respond(name, [event], job=job(5)).close_reason == "failed"

@@ -56,7 +56,8 @@ export class Lifecycle implements Target {
     if (headers[IDLE_TIMEOUT]) this.idleTimeoutMs = Number(headers[IDLE_TIMEOUT]) * 1000;
   }
 
-  async create(contentType: string, options: CreateOptions, call: Call): Promise<void> {
+  /** Returns the tail. */
+  async create(contentType: string, options: CreateOptions, call: Call): Promise<string> {
     const { idleTimeoutSeconds, ttlSeconds, exclusive } = options;
     const given = Object.entries(options.headers ?? {}).filter(([, value]) => value !== undefined && value !== null);
     const sent: Fields = {
@@ -71,9 +72,10 @@ export class Lifecycle implements Target {
     const tail = headers["stream-next-offset"]!;
     // A retry of this client's own request gets 200 too.
     if (status === 201) this.#start = tail;
-    if (!exclusive) return;
+    if (!exclusive) return tail;
     this.firstSeq = "0";
     if (this.#hasForeignData(tail)) throw this.taken();
+    return tail;
   }
 
   /** Returns whether the cluster supports keep-alives. */

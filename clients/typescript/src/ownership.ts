@@ -24,6 +24,19 @@ export async function claim(stream: Lifecycle, rank: string, call: Call): Promis
   }
 }
 
+/** The `Stream-Seq` of an attempt begins with the fence of its wake. */
+const OF_ATTEMPT = /^f[0-9a-f]{40}\./;
+
+/** Whether the last `Stream-Seq` is that of an attempt. Nothing is stored: the conflict that names it precedes `If-Match`, which always fails. */
+export async function belongsToAttempt(stream: Lifecycle, call: Call): Promise<boolean> {
+  const probe = { "stream-claim": "true", "stream-seq": PLAIN_RANK, "if-match": '"none"' };
+  return stream.request("POST", probe, call).then(() => false, (error: unknown) => {
+    const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
+    if (!hasCode(cause, "stream_seq_conflict", "precondition_failed")) throw error;
+    return OF_ATTEMPT.test((cause.json as { error: { last?: string } }).error.last ?? "");
+  });
+}
+
 /** Creates and claims the stream of a response without attempts. Returns its ending if it was stopped beforehand. */
 export async function own(stream: Lifecycle, contentType: string, create: CreateOptions, call: Call): Promise<Ending | undefined> {
   try {

@@ -18,8 +18,10 @@ interface Part {
 }
 
 /** The server-sent events of the parts that matter here. */
-const EVENT = /^data: (\{"type":"(?:start|start-step|error|abort|finish)".*\})\n\n/gm;
+const EVENT = /^data: (\{"type":"(?:start|start-step|error|abort|finish|RUN_ERROR)".*\})\n\n/gm;
 const EVENT_START = 'data: {"type":"';
+/** The failures of OpenAI's Responses API and of AG-UI: a type, and a field that tells it from an application's event. */
+const OTHER_FAILURES = [["response.failed", "response"], ["error", "sequence_number"], ["RUN_ERROR", "message"]] as const;
 
 function failureOf(part: Part): unknown {
   const incomplete = (message: string) => new HoldfastError("response_incomplete", message);
@@ -27,7 +29,8 @@ function failureOf(part: Part): unknown {
   if (part.type === "abort") return incomplete("the model was aborted");
   if (part.type !== "finish") return undefined;
   // The provider has named no reason: its response has ended before the last event.
-  const isTruncated = part.finishReason === "other" && "rawFinishReason" in part && part.rawFinishReason === undefined;
+  // A UI message stream never has the raw reason, so there every `other` counts.
+  const isTruncated = part.finishReason === "other" && part.rawFinishReason === undefined;
   return part.finishReason === "error" || isTruncated ? incomplete("the model has not finished") : undefined;
 }
 
@@ -53,7 +56,11 @@ export class PartWatcher {
     } else if (chunk) {
       const part = chunk as Part;
       // The application's own events may have a `type` too. The SDK's `start` is followed by a step, or by the failure.
-      if (part.errorText !== undefined || this.#hasStep || this.#followsStart) this.failure ??= failureOf(part);
+      const isOfSdk = this.#hasStep || (this.#followsStart && (part.type !== "error" || part.error instanceof Error));
+      if (part.errorText !== undefined || isOfSdk) this.failure ??= failureOf(part);
+      else if (OTHER_FAILURES.some(([type, field]) => part.type === type && field in part)) {
+        this.failure ??= new HoldfastError("response_incomplete", `the source has reported ${part.type}`);
+      }
       this.#followsStart = part.type === "start";
       this.#hasStep ||= part.type === "start-step";
     }

@@ -13,6 +13,7 @@ closed stream cannot be discarded.
 """
 
 import asyncio
+import re
 import time
 from contextlib import suppress
 
@@ -28,6 +29,10 @@ DEFAULT_MAX_ATTEMPTS = 5
 # The codes with which a write fails once a later attempt has the stream.
 _SUPERSEDED = ("stream_seq_conflict", *DELETED)
 _MAX_POLL_INTERVAL = 1
+# The Stream-Seq of an attempt begins with the fence of its wake.
+_OF_ATTEMPT = re.compile(r"f[0-9a-f]{40}\.")
+# The statuses for invalid options, or a fork of missing data.
+_INVALID_CREATION = (400, 404, 409, 410, 412)
 
 
 def _unsupported() -> Unavailable:
@@ -114,20 +119,40 @@ class JobAttempt:
     async def _create(self) -> bool:
         """Returns whether the stream has the requested configuration, which a deployment may have changed."""
         try:
-            await self._response.create(FOREVER)
-        except Conflict as error:
+            headers, is_usable = (await self._response.create(FOREVER)).headers, True
+        except HoldfastError as error:
             if error.code != "stream_exists" or not self._target.incarnation:
+                await self._create_as_failed(error)
                 raise
-            return False
-        return True
+            headers, is_usable = error.headers, False
+        # Without its offset, the data that a fork inherits cannot be told from its own.
+        sent = {name.lower() for name in self._response.headers}
+        is_open_ended_fork = is_usable and "stream-forked-from" in sent and "stream-fork-offset" not in sent
+        has_data = self._response.has_data(headers["stream-next-offset"]) and not is_open_ended_fork
+        # A wrong name must not delete the application's data. A stream that was replaced meanwhile is an attempt's.
+        is_same = headers.get("stream-incarnation") == self._target.incarnation
+        if has_data and is_same and not _OF_ATTEMPT.match(await self._target.last_seq()):
+            raise Conflict("stream_exists", f"{self._target.path} has data that no attempt has written")
+        return is_usable
+
+    async def _create_as_failed(self, cause: HoldfastError) -> None:
+        """Readers need an ending, although the requested stream cannot exist. Raises `StreamClosed` with it."""
+        is_invalid = cause.status in _INVALID_CREATION and cause.code not in ("stream_closed", *DELETED)
+        if self._is_last and is_invalid:
+            fields = {"stream-closed": "true", "stream-close-reason": "failed"}
+            await self._target.create(self._response.ttl, None, fields, FOREVER)
+            log.error("the response %r cannot be created, and is not retried: %s", self._target.name, cause)
+            await self._target.keep_alive(retry_time=FOREVER)
 
     async def _discard(self) -> HoldfastError | None:
         try:
             await self._target.discard()
         except HoldfastError as error:
-            if (code := rejection_code(error)) != "stream_has_forks" and code != "forbidden":
+            # A client without an access token gets 401 for a missing permission.
+            is_anonymous = error.status == 401 and "invalid_token" not in error.headers.get("www-authenticate", "")
+            if (code := rejection_code(error)) != "stream_has_forks" and code != "forbidden" and not is_anonymous:
                 raise
-            return HoldfastError(code, f"the output of an earlier attempt cannot be discarded: {error.message}")
+            return HoldfastError(str(code), f"the output of an earlier attempt cannot be discarded: {error.message}")
         return None
 
     async def _close(self, reason: str) -> Ending:

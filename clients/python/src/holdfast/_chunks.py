@@ -21,6 +21,8 @@ _FAILURE_AS_SSE = re.compile(r'data: ?\{"type": ?"(error", ?"errorText"|RUN_ERRO
 
 
 def _is_failure(chunk: object) -> bool:
+    if isinstance(chunk, bytes | bytearray):
+        chunk = chunk[:64].decode(errors="replace")
     if isinstance(chunk, str):
         return chunk.startswith("data:") and bool(_FAILURE_AS_SSE.match(chunk))
     fields = chunk if isinstance(chunk, dict) else getattr(chunk, "__dict__", {})

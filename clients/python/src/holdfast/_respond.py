@@ -99,16 +99,16 @@ class SingleAttempt:
 
     async def run(self) -> Ending:
         try:
-            created = await self._response.create()
-            if self._response.has_data(created.headers["stream-next-offset"]):
-                raise self._exists
+            claim = await self._create()
         except StreamClosed as closed:
             return await self._found_closed(closed)
-        claim = self._target.claim(_RANK)
+        except asyncio.CancelledError:
+            await self._abort(None, self._reason_of_cancellation())
+            raise
         try:
             ending = await self._stream(claim)
         except asyncio.CancelledError:
-            await self._abort(claim, "cancelled" if self._response.is_aborted_by_caller() else "abandoned")
+            await self._abort(claim, self._reason_of_cancellation())
             raise
         if ending.close_reason == "abandoned":
             message = f"{self._target.path} was closed as abandoned before the response ended"
@@ -116,6 +116,16 @@ class SingleAttempt:
             abandoned.headers = {"stream-close-reason": ending.close_reason}
             raise abandoned
         return ending
+
+    async def _create(self) -> Call:
+        """Returns the request that claims the stream."""
+        created = await self._response.create()
+        if self._response.has_data(created.headers["stream-next-offset"]):
+            raise self._exists
+        return self._target.claim(_RANK)
+
+    def _reason_of_cancellation(self) -> str:
+        return "cancelled" if self._response.is_aborted_by_caller() else "abandoned"
 
     async def _found_closed(self, closed: StreamClosed) -> Ending:
         """A stop may precede the response."""
@@ -161,13 +171,13 @@ class SingleAttempt:
             self._seq = _RANK + "+"
         return self._seq
 
-    async def _abort(self, claim: Call, reason: str, extra_time: float = 0) -> None:
+    async def _abort(self, claim: Call | None, reason: str, extra_time: float = 0) -> None:
         """Closes the stream if it belongs to this call, in bounded time."""
 
         async def close() -> None:
             if not self._seq:
-                # Only a repetition tells whether the claim has succeeded.
-                await self._claim(claim)
+                # Only a repetition tells whether the creation and the claim have succeeded.
+                await self._claim(claim or await self._create())
             await self._end(reason)
 
         try:

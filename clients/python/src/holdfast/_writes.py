@@ -105,6 +105,17 @@ class Target:
         fields = {"stream-claim": "true", "stream-seq": rank, "content-type": self.content_type, **producer}
         return self._call("POST", fields, author=self.author, retry_time=retry_time, timeout=self.timeout)
 
+    async def last_seq(self) -> str:
+        """The last `Stream-Seq`. Nothing is stored: the conflict that names it precedes `If-Match`, which fails."""
+        fields = {"stream-claim": "true", "stream-seq": "0", "if-match": '"none"'}
+        try:
+            await self.transport.write(self._call("POST", fields, retry_time=FOREVER))
+        except HoldfastError as error:
+            if error.code not in ("stream_seq_conflict", "precondition_failed"):
+                raise
+            return str(error.details.get("last", ""))
+        raise AssertionError("the condition matches no stream")
+
     async def discard(self) -> None:
         """Deletes the stream unless it is closed. A claim must have succeeded: an old server would always delete it."""
         assert self.incarnation, "a repetition must not delete the next incarnation"
