@@ -132,6 +132,14 @@ describe("answers", TOGETHER, () => {
       });
     }
 
+    it("calls the model although the job has spent its attempts before respond()", async (test) => {
+      await subscribe("late");
+      await create("late/1", ["question"]);
+      const handler = (_, job) => (assert.ok(job.attempt > 1), holdfast.respond("answers/late", ["whole"], { job, maxAttempts: 1 }));
+      void holdfast.work("late", handler, { signal: during(test), onError() {} });
+      assert.deepEqual(await ending("answers/late"), ["whole", "complete"]);
+    });
+
     it("does not discard data that no attempt has written", async (test) => {
       await create("answers/foreign", ["kept"]);
       const { answer, errors } = await ask(test, "foreign", assert.fail);

@@ -38,7 +38,12 @@ async def answer(question: Message, job: Job) -> None:
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with holdfast:
         await holdfast.subscription("chat").create(
-            pattern="questions/*", wake_stream="wake/chat", concurrency=64, lease=5, fork_start="fork_offset"
+            pattern="questions/*",
+            wake_stream="wake/chat",
+            concurrency=64,
+            lease=5,
+            max_attempts=10,
+            fork_start="fork_offset",
         )
         shutdown = asyncio.Event()
         worker = asyncio.create_task(holdfast.work("chat", answer, concurrency=16, stop=shutdown))

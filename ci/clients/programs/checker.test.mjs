@@ -154,7 +154,7 @@ const DEFECTS = {
   },
   "no-needless-model-call": {
     "a call after a stop": (h) => (h.calls.queued.model = model("")),
-    "a call beyond the last attempt": (h) => (h.calls.second.attempt = 4),
+    "a call beyond the last attempt": (h) => ([h.calls.first.attempt, h.calls.second.attempt] = [3, 4]),
   },
   "answer-reads": {
     "output that is not discarded": (h) => h.readers.answer.updates.splice(1, 1),

@@ -89,6 +89,11 @@ def test_last_attempt_fails_for_good(client, name, last, source, cause, caplog):
     assert cause in caplog.text
 
 
+def test_model_is_called_although_the_job_has_spent_its_attempts(client, name):
+    client.respond(name, "answer", job=job(6))
+    assert state(client, name) == ("answer", "complete")
+
+
 def test_park_fails_for_good(client, name):
     def source():
         raise Park

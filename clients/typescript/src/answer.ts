@@ -89,10 +89,12 @@ export class JobResponse {
       const isOpenEndedFork = isSuitable && sent.has("stream-forked-from") && !sent.has("stream-fork-offset");
       // A wrong name must not delete the application's data.
       if (stream.hasData(tail) && !isOpenEndedFork && !(await belongsToAttempt(stream, call))) throw stream.taken();
+      // The job may have spent its attempts before this call, for example during an upgrade. The model then gets one.
+      const isExhausted = this.#attemptsLeft < 0 && (await belongsToAttempt(stream, call));
       const headers = (await claim(stream, rank, call))?.headers;
       if (!headers) throw unsupported("the option job", "0.5.0");
       if ("stream-closed" in headers) return endingOf(headers);
-      if (this.#attemptsLeft < 0) {
+      if (isExhausted) {
         return await this.#fail(stream, new HoldfastError("response_incomplete", `the last attempt of ${name} has not finished`));
       }
       if (isSuitable && !stream.hasData(headers["stream-next-offset"]!)) return stream;
@@ -140,7 +142,7 @@ export class JobResponse {
       const isOfWriter = isCopied || error === writer.signal.reason;
       const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
       if (isOfWriter && hasCode(cause, ...LOST)) return this.#awaitEnding(cause);
-      const isFinal = this.#aborted.aborted ? this.#hasFinalTimeout() : this.#attemptsLeft === 0 || error instanceof Park;
+      const isFinal = this.#aborted.aborted ? this.#hasFinalTimeout() : this.#attemptsLeft <= 0 || error instanceof Park;
       // Readers keep the output of a response that ends here.
       if (isFinal || isStop(options.signal)) await writer.release().catch(() => {});
       if (!isFinal) throw error;

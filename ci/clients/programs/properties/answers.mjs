@@ -87,7 +87,9 @@ export const ANSWER_PROPERTIES = {
       for (const author of authors) {
         const final = [...stops, ...responses].find(({ result, endedAt }) => result && endedAt < author.beganAt);
         if (final) yield `${describe(author)} has called the model after ${describe(final)} returned ${final.result}`;
-        if (author.attempt > maxAttempts) yield `${describe(author)} has called the model in attempt ${author.attempt} of ${maxAttempts}`;
+        // A job whose last attempt has not reached the model may call it once more.
+        const hasHadLast = authors.some(({ job, attempt }) => job === author.job && attempt >= maxAttempts && attempt < author.attempt);
+        if (hasHadLast) yield `${describe(author)} has called the model in attempt ${author.attempt} of ${maxAttempts}`;
       }
     }
   },

@@ -101,8 +101,10 @@ class JobAttempt:
         while True:
             try:
                 is_usable = await self._create()
+                # The job may have spent its attempts before this call, as during an upgrade. The model then gets one.
+                is_exhausted = self._job.attempt > self._max_attempts and await self._belongs_to_attempt()
                 claimed = await self._target.transport.write(self._target.claim(self._rank, FOREVER))
-                if self._job.attempt > self._max_attempts:
+                if is_exhausted:
                     return HoldfastError("attempts_exhausted", f"all {self._max_attempts} attempts have failed")
                 if is_usable and not self._response.has_data(claimed.headers["stream-next-offset"]):
                     return None
@@ -131,9 +133,12 @@ class JobAttempt:
         has_data = self._response.has_data(headers["stream-next-offset"]) and not is_open_ended_fork
         # A wrong name must not delete the application's data. A stream that was replaced meanwhile is an attempt's.
         is_same = headers.get("stream-incarnation") == self._target.incarnation
-        if has_data and is_same and not _OF_ATTEMPT.match(await self._target.last_seq()):
+        if has_data and is_same and not await self._belongs_to_attempt():
             raise Conflict("stream_exists", f"{self._target.path} has data that no attempt has written")
         return is_usable
+
+    async def _belongs_to_attempt(self) -> bool:
+        return bool(_OF_ATTEMPT.match(await self._target.last_seq()))
 
     async def _create_as_failed(self, cause: HoldfastError) -> None:
         """Readers need an ending, although the requested stream cannot exist. Raises `StreamClosed` with it."""
