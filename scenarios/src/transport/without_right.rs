@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, header::AUTHORIZATION};
+use jepsen::client::batch;
 use sim::cluster::{Exemption, access::OTHERS};
 
 use super::SimTransport;
@@ -29,15 +30,28 @@ impl SimTransport {
         }
         let asked = super::describe(&request);
         if let Ok(response) = self.exchange(request, Duration::ZERO, DEADLINE).await
-            && ![StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status())
-            && !self
-                .cluster
-                .exempt_if(failed_early(&response), Exemption::UnauthorizedRequestFailed)
+            && let Some(response) = results(response).into_iter().find(|result| !self.is_denied(result))
         {
             let status = response.status().as_u16();
             self.granted_without_right(format!("{asked} with the token {token:?} returned {status}"));
         }
     }
+
+    fn is_denied(&self, response: &Response<Bytes>) -> bool {
+        [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status())
+            || self
+                .cluster
+                .exempt_if(failed_early(response), Exemption::UnauthorizedRequestFailed)
+    }
+}
+
+/// The results of the items, if this is a response to `POST /v1/append`, which authorizes each. Otherwise the response itself.
+fn results(response: Response<Bytes>) -> Vec<Response<Bytes>> {
+    let lines = response.body().split_inclusive(|byte| *byte == b'\n');
+    let items: Option<Vec<_>> = lines.map(|line| Some(batch::result(line)?.1)).collect();
+    items
+        .filter(|items| !items.is_empty())
+        .unwrap_or_else(|| vec![response])
 }
 
 /// Whether a request may have failed before it was authorized.

@@ -195,7 +195,8 @@ impl Cluster {
             let groups = node.groups();
             // A node that leads is a member, unlike one that waits to join or was removed.
             let leads = || groups.ids().any(|group| groups.leading_term(group).is_some());
-            let is_old_member = machine.state().runs_old_version && leads();
+            let lacks_compression = self.0.shape.earlier_log_format() < node::stream::LOG_FORMAT_STORAGE.into();
+            let is_old_member = lacks_compression && machine.state().runs_old_version && leads();
             compression_deferral::check(self.0.cold.compressed_puts(), is_old_member.then_some(machine.id))?;
             for group in 0..groups.count() {
                 // The applied entry first: references may be newer, never older.

@@ -392,6 +392,7 @@ fn reason(refusal: &Refusal) -> String {
         Refusal::IncarnationMismatch { .. } => "other incarnation".to_owned(),
         Refusal::StaleRetention => "stale".to_owned(),
         Refusal::DeletedMeanwhile { .. } => "deleted meanwhile".to_owned(),
+        Refusal::HasForks => "has forks".to_owned(),
     }
 }
 

@@ -99,7 +99,9 @@ proptest! {
             let matches = naive(segments, &path);
             prop_assert_eq!(pattern.matches(&stream), matches, "{}", pattern);
             expected.extend(matches.then_some(number));
-            let watch = Watch {reports_closes: false,
+            let watch = Watch {
+                reports_closes: false,
+                triggers: Default::default(),
                 subscription: reference(number),
                 target: Target::Pattern(pattern.clone()),
                 version: 1,
