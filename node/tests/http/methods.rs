@@ -574,8 +574,8 @@ fn headers_of(api: &serde_json::Value, asked: &mut BTreeSet<String>, answered: &
     if api["in"] == "header" {
         asked.extend(api["name"].as_str().map(str::to_lowercase));
     }
-    // The keys below `components` are no header names.
-    if api.get("schemas").is_none()
+    // Only a response has both. In `components` and in schemas, the keys of `headers` are no header names.
+    if api["description"].is_string()
         && let Some(headers) = api["headers"].as_object()
     {
         answered.extend(headers.keys().map(|name| name.to_lowercase()));
