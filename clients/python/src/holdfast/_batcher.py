@@ -109,13 +109,13 @@ class Batcher:
 
         def expire() -> None:
             if not write.request and call.retry_time != FOREVER:
-                write.settle(Unavailable("client_overloaded", f"no connection has become free within {patience} s"))
+                write.settle(Unavailable("client_overloaded", f"no connection has become free within {limit} s"))
 
         self.submit(write := Write(call, on_done, contextvars.copy_context()))
         # It joins a round that is due anyway. Nobody waits for a periodic keep-alive.
         is_periodic = call.retry_time == FOREVER and "stream-keep-alive" in call.headers
         self._schedule(is_urgent=not (self._writers or is_periodic))
-        expiry = loop.call_later(patience := self._transport.timeout + self._transport.retry_time, expire)
+        expiry = loop.call_later(limit := self._transport.timeout + self._transport.retry_time, expire)
         try:
             if isinstance(outcome := await future, Exception):
                 raise outcome
