@@ -200,6 +200,22 @@ impl BackupFiles {
         states.find(|state| state.generation == generation && Some(state.name.index) > chain.end())
     }
 
+    /// Whether a restore from one of these states, or from the newest of any group, reads one of these files.
+    pub(super) fn needs_any(&self, kept: &BTreeMap<GroupId, &StoredState>, keys: &[String]) -> bool {
+        let earliest = kept
+            .iter()
+            .map(|(group, state)| self.chain_from(*group, state, u64::MAX));
+        let mut chains = earliest.chain(self.states.keys().map(|group| self.chain(*group)));
+        !keys.is_empty()
+            && chains.any(|chain| {
+                chain
+                    .state
+                    .iter()
+                    .chain(&chain.log)
+                    .any(|piece| keys.contains(&piece.key))
+            })
+    }
+
     /// The files that the latest backup does not need: all groups in them have a newer state.
     pub fn obsolete(&self) -> impl Iterator<Item = &String> {
         self.before(BTreeMap::new())

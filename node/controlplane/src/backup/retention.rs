@@ -126,6 +126,11 @@ impl GroupRetention<'_> {
                 .get(object)
                 .is_none_or(|since_ms| *since_ms > start_ms)
         };
+        debug_assert!(
+            garbage.keys().all(|object| is_needed(object)
+                || old.unreferenced.get(object).map_or(now_ms, |since_ms| *since_ms) <= start_ms),
+            "an object expires that was referenced within the restorable period"
+        );
         Ok(garbage.into_keys().filter(is_needed).collect())
     }
 

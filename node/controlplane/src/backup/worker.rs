@@ -447,7 +447,11 @@ impl GroupProgress {
     /// Notes that a section of the group is stored.
     fn add_stored(&mut self, section: &Section) {
         match section.holds {
-            SectionContent::Log { to, .. } => {
+            SectionContent::Log { from, to } => {
+                debug_assert!(
+                    Some(from) <= self.next,
+                    "entries from {from} on count as backed up after a gap"
+                );
                 self.next = Some(to + 1);
                 self.log_bytes += section.len;
                 self.log_rounds = self.log_rounds.max(1);

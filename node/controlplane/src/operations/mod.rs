@@ -219,8 +219,15 @@ impl Operations {
                 return;
             }
             let members = self.service.views.of(group).until(deadline).members().await;
-            if !members.is_ok_and(|(voters, all)| wanted.are_met_by(&voters, &all)) {
+            let Some((voters, _)) = members.ok().filter(|(voters, all)| wanted.are_met_by(voters, all)) else {
                 return;
+            };
+            debug_assert_eq!(voters.len(), 1, "an operation ends during a change of voters");
+            if let AdminRequest::Drain { node } | AdminRequest::Remove { node, .. } = operation.order {
+                debug_assert!(
+                    voters.iter().flatten().all(|voter| voter.node() != node),
+                    "node {node} counts as drained, but votes in group {group}"
+                );
             }
         }
         let order = &operation.order;

@@ -60,6 +60,11 @@ impl GroupRound<'_> {
                 .map_err(io::Error::other)?;
             let live = chunk.suffix((end.0 - stream.earliest.0) as u32);
             let bytes = bytes.slice((chunk.len - live.len) as usize..);
+            debug_assert_eq!(
+                end.0 - bytes.len() as u64,
+                stream.earliest.0,
+                "a rewritten run must begin at the trim"
+            );
             builder.add(stream.incarnation, &[(end, live)], bytes);
         }
         self.upload(builder).await

@@ -148,6 +148,10 @@ impl GarbageCollector {
             .map(|(object, _)| *object)
             .filter(|object| !retained.contains(object))
             .collect();
+        debug_assert!(
+            self.due.iter().all(|object| object.term <= term),
+            "group {group} would delete the upload of a later leader"
+        );
     }
 
     fn publish_purge(
@@ -193,6 +197,14 @@ impl GarbageCollector {
         }
         let began = Instant::now();
         while !self.due.is_empty() && began.elapsed() < turn {
+            debug_assert!(
+                !self
+                    .due
+                    .iter()
+                    .take(AT_ONCE.get())
+                    .any(|object| service.groups.view(group).visibly_refers_to(*object)),
+                "group {group} deletes an object that it refers to"
+            );
             let objects = self.due.drain(..self.due.len().min(AT_ONCE.get()));
             let deleting = objects.map(|object| async move { (object, store.delete(group, object).await) });
             for (object, deleted) in join_all(deleting).await {

@@ -174,6 +174,12 @@ impl GroupRound<'_> {
                 }
             }
         };
+        // The rest would count as garbage, which compaction and erasure would rewrite for ever.
+        debug_assert_eq!(
+            run_lists.iter().flatten().map(|run| u64::from(run.len)).sum::<u64>(),
+            bytes,
+            "the runs of an object must cover its bytes"
+        );
         for runs in run_lists {
             let moved = Tiered {
                 object: name.object,

@@ -188,6 +188,10 @@ impl Revocations {
     pub async fn revoke(&self, token: Digest, deadline: Instant) -> Result<Vec<NodeId>, RevocationError> {
         log_format::wait_for(&self.membership, LOG_FORMAT_STORAGE).await?;
         self.store(Some(token), deadline).await?;
+        debug_assert!(
+            self.access.revoked().contains(&token),
+            "a token counts as revoked, but this node accepts it"
+        );
         let is_persisted = self.persist().await.is_ok();
         let own = (self.membership.member_id().node(), is_persisted);
         let nodes = self.exchange().await.into_iter().chain([own]);
@@ -207,6 +211,10 @@ impl Revocations {
         if !self.access.is_open() {
             self.access.revoke(&theirs);
             let has_file = self.persist().await.map_err(|error| NotExecuted(error.to_string()))?;
+            debug_assert!(
+                theirs.is_subset(&self.access.revoked()) && (has_file || theirs.is_empty()),
+                "this node confirms revocations that it has not applied and stored"
+            );
             if !has_file && self.may_postdate_revocations() {
                 return Err(NotExecuted("this node has not read the revocations yet".into()));
             }
@@ -297,6 +305,10 @@ impl Revocations {
             if sha256 == stored.sha256 {
                 return Ok(());
             }
+            debug_assert!(
+                sha256.is_superset(&stored.sha256),
+                "the register would lose a revocation"
+            );
             let next = Stored {
                 version: stored.version + 1,
                 sha256,
@@ -351,6 +363,11 @@ impl Revocations {
     async fn persist(&self) -> io::Result<bool> {
         let mut persisted = self.persisted.clone().lock_owned().await;
         let (revoked, membership) = (self.access.revoked(), self.membership.clone());
+        // Sizes identify versions only because the set never shrinks.
+        debug_assert!(
+            *persisted <= Some(revoked.len()),
+            "this node has forgotten a revocation"
+        );
         let is_needed = !revoked.is_empty() || self.is_synchronized() && self.may_postdate_revocations();
         if !is_needed || *persisted == Some(revoked.len()) {
             return Ok(persisted.is_some());

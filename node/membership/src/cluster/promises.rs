@@ -39,7 +39,12 @@ impl Promises {
     /// extension carried the shorter promise.
     fn lease_limit(&self, now: Instant) -> Duration {
         let extended_for = self.extended_at.map(|at| now.saturating_duration_since(at));
-        (self.shortest() / 2).min(extended_for.unwrap_or(Duration::MAX))
+        let limit = (self.shortest() / 2).min(extended_for.unwrap_or(Duration::MAX));
+        debug_assert!(
+            self.by_member.values().all(|promise| limit <= *promise / 2),
+            "a lease of {limit:?} is not covered by {self:?}"
+        );
+        limit
     }
 }
 
@@ -55,8 +60,14 @@ impl ClusterMembership {
         if self.earlier_promise() <= own {
             return;
         }
+        let began = Instant::now();
         rt::sleep(self.earlier_promise()).await;
         let mut starts = self.0.starts.lock().await;
+        // A lease lasts at most half of a promise. The other half allows for the drift of clocks and timers.
+        debug_assert!(
+            began.elapsed() > self.earlier_promise() / 2,
+            "a promise is forgotten while a lease may rest on it"
+        );
         starts.set_promise(own);
         let storing = rt::offload(starts.clone().store(self.0.disk.clone())).await;
         if let Err(error) = storing.map_err(io::Error::other).flatten() {

@@ -153,6 +153,13 @@ pub fn apply(state: StateRead<'_>, command: &Command, log_position: LogPosition)
     };
     transition.outcome.set_token(row.map(|row| evaluation.token(row)));
     if let Some(expired) = expired {
+        debug_assert!(
+            expired
+                .lifetime
+                .ttl_ms()
+                .is_none_or(|ttl_ms| expired.last_used_ms.saturating_add(ttl_ms) <= now_ms),
+            "a stream expires within its TTL"
+        );
         let change = match tombstone {
             Some(tombstone) => RowChange::Put(tombstone),
             None => {

@@ -121,8 +121,17 @@ impl StreamRow {
     /// Deletes the bytes that may be deleted now.
     pub(super) fn apply_retention(&mut self, now_ms: u64) {
         if let Some(below) = self.retention.deletable_below(&self.marks, self.tail, now_ms) {
+            debug_assert!(
+                self.retention.age_ms.is_some() || self.retention.bytes <= Some(self.tail.0.saturating_sub(below.0)),
+                "retention keeps fewer bytes than its limit"
+            );
             self.trim(below);
         }
+        // Otherwise the leader would propose its expiry in every round.
+        debug_assert!(
+            self.retention.due_ms(&self.marks).is_none_or(|due_ms| due_ms > now_ms),
+            "retention keeps bytes that are due"
+        );
     }
 
     /// Deletes the bytes below an offset, at most up to the tail, and returns whether there were any. In a JSON stream,

@@ -35,7 +35,12 @@ impl BackupReader {
                 kept.insert(*group, state);
             }
         }
-        Ok(self.backup_files.before(kept).cloned().collect())
+        let expired: Vec<String> = self.backup_files.before(kept.clone()).cloned().collect();
+        debug_assert!(
+            !self.backup_files.needs_any(&kept, &expired),
+            "a restore needs one of the expired files {expired:?}"
+        );
+        Ok(expired)
     }
 
     /// The restorable period of a group with this recorded start.

@@ -130,6 +130,18 @@ impl Erasures {
             let Some(confirmations) = self.run_phase(&record, phase).await? else {
                 break;
             };
+            debug_assert!(
+                !is_per_group(phase)
+                    || groups
+                        .ids()
+                        .all(|group| confirmations.contains_key(&Assignee::LeaderOf(group))),
+                "the phase {phase:?} ends before every group has confirmed it"
+            );
+            // Members would silently skip the groups without one.
+            debug_assert!(
+                phase == ErasurePhase::Deletions || record.cuts.len() == groups.count() as usize,
+                "the phase {phase:?} ran without a cut for each group"
+            );
             record = self
                 .update(&record, |record| complete_phase(record, &confirmations))
                 .await?;
@@ -259,6 +271,10 @@ fn complete_phase(record: &mut Record, confirmations: &Confirmations) {
         }
     }
     if erasure.phase.is_none() {
+        debug_assert!(
+            !erasure.confirmed.is_empty(),
+            "an erasure completes, but no node has confirmed its disk"
+        );
         erasure.erased_before_ms = Some(erasure.began_ms);
     }
 }

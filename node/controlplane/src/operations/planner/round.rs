@@ -265,6 +265,17 @@ impl<'a> Round<'a> {
     }
 
     fn begin(&mut self, number: GroupId, change: Move) {
+        debug_assert!(
+            change.from.is_none_or(|from| self.voters(number).contains(&from))
+                && change.to.is_none_or(|to| !self.voters(number).contains(&to)),
+            "{change:?} does not fit the voters of group {number}"
+        );
+        debug_assert!(
+            change
+                .to
+                .is_none_or(|to| self.roster.nodes[&to].takes_replicas() && !self.facts.full.contains(&to)),
+            "the target of {change:?} takes no replicas"
+        );
         if self.pace == Pace::OnePerNode {
             row_of(change).inspect(|row| row.record());
         }

@@ -52,6 +52,12 @@ impl Roster {
         operation.turn = next.map(|node| Turn { node, process: None });
         operation.changed_ms = now_ms;
         if next.is_none() {
+            debug_assert!(
+                all.iter()
+                    .all(|node| operation.restarted.contains(node) || !nodes.is_empty() && !nodes.contains(node)),
+                "a rolling restart ends after only the nodes {:?}",
+                operation.restarted
+            );
             operation.state = OperationState::Done;
         }
         Ok(())

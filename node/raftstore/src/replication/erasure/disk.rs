@@ -44,6 +44,7 @@ impl Groups {
             .iter()
             .map(|group| group.machine.log.last_before(after).map_or(0, |last| last + 1));
         self.purge_logs(ends.collect(), waiter).await;
+        let erased = affected.clone();
         while !affected.is_empty() {
             let pass = self.next_pass(&affected);
             if pass.is_empty() {
@@ -57,6 +58,10 @@ impl Groups {
             let left = sealed();
             affected.retain(|segment| left.binary_search(segment).is_ok());
         }
+        debug_assert!(
+            journal.segments().iter().all(|segment| !erased.contains(&segment.id)),
+            "one of the segments {erased:?} remains after its erasure"
+        );
         loop {
             let journal = journal.clone();
             let syncing = rt::offload(async move { journal.sync_removals().await });

@@ -30,7 +30,16 @@ impl Groups {
 
     /// Durably purges the log of each group up to an entry.
     pub async fn erase_from_logs(&self, cuts: &[u64], waiter: &mut ErasureWaiter<'_>) -> io::Result<()> {
+        // A vacant replica may receive earlier entries meanwhile, so only those that it has applied by now are certain to go.
+        let applied: Vec<u64> = self.all().iter().map(|group| group.applied_log_end()).collect();
         self.purge_logs(cuts.iter().map(|cut| cut + 1).collect(), waiter).await;
+        for ((group, cut), applied) in self.all().iter().zip(cuts).zip(applied) {
+            debug_assert!(
+                group.machine.log.state().first >= applied.min(cut + 1),
+                "the log of group {} still has entries up to the cut {cut}",
+                group.number
+            );
+        }
         let synced = self.journal().append_durable(Vec::new()).await;
         synced.map(drop).map_err(io::Error::other)
     }
@@ -94,6 +103,11 @@ impl Group {
         let end = end.min(metrics.last_log_index.map_or(0, |last| last + 1));
         let mut replicas = metrics.replication.iter().flatten();
         replicas.any(|(_, matched)| next_index(*matched) < end)
+    }
+
+    /// One past the last entry that is both applied and logged.
+    fn applied_log_end(&self) -> u64 {
+        self.machine.applied_lower_bound().min(self.machine.log.state().end())
     }
 
     fn has_entries_before(&self, end: u64) -> bool {

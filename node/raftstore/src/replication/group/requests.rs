@@ -46,8 +46,9 @@ impl Group {
             }
             Message::Vote | Message::PreVote => {
                 let (Shaped(mut request), _) = decode::<Shaped<VoteRequest>>("RequestVote", &payload)?;
+                let is_transfer = request.leadership_transfer_from.is_some();
                 // A leader that transfers its leadership has given up its lease.
-                if request.leadership_transfer_from.is_some() {
+                if is_transfer {
                     request.leadership_transfer_from = self.predecessor_of(&request.vote);
                 } else if rt::Instant::now() < self.votes_from {
                     return Err(RequestError::VoteWithheld);
@@ -60,6 +61,10 @@ impl Group {
                     _ => self.raft.pre_vote(request).await,
                 };
                 if message == Message::Vote && voted.as_ref().is_ok_and(|response| response.vote_granted) {
+                    debug_assert!(
+                        is_transfer || self.votes_from <= rt::Instant::now(),
+                        "a vote breaks the promise of an earlier process"
+                    );
                     self.last_heard.note(rt::Instant::now());
                 }
                 answer(voted.map(Shaped).map_err(|error| self.raft_failed(error)))

@@ -261,6 +261,12 @@ impl StateMachine {
         if chunks.is_empty() {
             return Ok(0);
         }
+        debug_assert!(
+            chunks
+                .iter()
+                .all(|(located, bytes)| crc32c::crc32c(bytes) == located.chunk.crc32c),
+            "a chunk would be replaced by a copy with other bytes"
+        );
         let (chunks, bytes): (Vec<_>, Vec<_>) = chunks.into_iter().unzip();
         let (copies, _pinned) = self.write_copies(bytes.into_iter()).await?;
         let replace =

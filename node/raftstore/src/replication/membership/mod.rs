@@ -51,16 +51,37 @@ impl Group {
         wanted: &WantedMembers,
         answer_age_max: Duration,
     ) -> Option<MembersStatus> {
+        let began = rt::Instant::now();
         let current = self.current_members(answer_age_max)?;
         let status = MembersStatus::Changing;
         Some(match next_change(&current, wanted) {
-            NextChange::Done => MembersStatus::AsWanted,
+            NextChange::Done => {
+                debug_assert!(
+                    wanted.are_met_by(&current.voters, &current.all),
+                    "{current:?} count as {wanted:?}"
+                );
+                MembersStatus::AsWanted
+            }
             NextChange::Wait(why) => status(why),
             NextChange::Transfer(to) => {
                 self.transfer(to).await;
                 status("transferring leadership".into())
             }
             NextChange::Members(voters, all) => {
+                debug_assert!(
+                    voters.iter().any(|set| current.voters.contains(set)),
+                    "the voters change to {voters:?} without a joint configuration: {current:?}"
+                );
+                // The group could commit nothing more, not even the entry that undoes the change.
+                let is_live = |voter: &&MemberId| {
+                    current.ready.contains(voter) && self.silence_of(**voter, began) <= answer_age_max
+                };
+                debug_assert!(
+                    voters
+                        .iter()
+                        .all(|set| current.voters.contains(set) || 2 * set.iter().filter(is_live).count() > set.len()),
+                    "the new voters {voters:?} have no live majority: {current:?}"
+                );
                 let changed = rt::timeout(COMMIT_TIMEOUT, self.set_members(voters, &all, wanted)).await;
                 status(match changed {
                     Ok(Ok(())) => "proceeding to the next membership change".into(),
@@ -69,6 +90,16 @@ impl Group {
                 })
             }
         })
+    }
+
+    /// For how long a follower had certainly not responded at a past time. For assertions: it cannot grow while they run.
+    fn silence_of(&self, member: MemberId, at: rt::Instant) -> Duration {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let responded = metrics.heartbeat.as_ref().and_then(|all| *all.get(&member)?);
+        responded
+            .filter(|_| member != self.member_id)
+            .map_or(Duration::ZERO, |responded| at.saturating_duration_since(responded.0))
     }
 
     /// The members as this node, the leader, sees them.

@@ -93,6 +93,11 @@ impl Group {
     }
 
     async fn vacate(&self, Confirmation { vote, position }: Confirmation) -> Result<(), ReleaseError> {
+        debug_assert!(
+            !Members::of(&position.membership).all.contains(&self.member_id),
+            "a member of group {} releases its replica",
+            self.number
+        );
         let unfinished = self.snapshots.incoming().take();
         drop(unfinished);
         self.snapshots.progress.store(0, Ordering::Relaxed);
@@ -102,6 +107,14 @@ impl Group {
         };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(|error| self.failed(error))?;
+        debug_assert!(
+            !self.machine.is_released()
+                || !self
+                    .machine
+                    .visibly(|state| state.hot_bytes() > 0 || !state.tiers.objects().is_empty()),
+            "the released replica of group {} still has data",
+            self.number
+        );
         self.machine.is_released().then_some(()).ok_or(ReleaseError::Outdated)
     }
 

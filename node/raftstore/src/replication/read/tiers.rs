@@ -174,6 +174,13 @@ impl GroupView {
         self.machine.state().tiers.objects().clone()
     }
 
+    /// Whether a row refers to an object; `false` while the state is locked. For assertions, which must not wait.
+    #[must_use]
+    pub fn visibly_refers_to(&self, object: ObjectId) -> bool {
+        self.machine
+            .visibly(|state| state.tiers.objects().contains_key(&object))
+    }
+
     /// The sizes of the tiers.
     #[must_use]
     pub fn tier_sizes(&self) -> TierSizes {

@@ -36,6 +36,11 @@ pub(super) fn apply_clip(state: &mut GroupState, changes: &mut Changes<'_>, clip
         crc32c: clip.crc32c,
         ..chunk.suffix(len as u32)
     };
+    debug_assert_eq!(
+        (clip.end.0 - u64::from(clipped.len), offset + u64::from(clipped.len)),
+        (clip.earliest.0, at.offset + u64::from(chunk.len)),
+        "a clipped chunk must begin at the trim, and keep its end in the journal"
+    );
     state.rewrites.record(clip.incarnation);
     state.release(&chunk, &mut changes.segments, &mut Vec::new());
     state.add_live(at.segment, len);

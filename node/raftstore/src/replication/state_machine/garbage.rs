@@ -60,6 +60,15 @@ impl Garbage {
         }))
     }
 
+    /// Whether it deletes bytes from the trim on, which the remainder does not keep.
+    fn has_live_bytes(&self) -> bool {
+        let (Ok(trim), Some((last, _))) = (number::decode(&self.below), self.chunks.last()) else {
+            return false;
+        };
+        let keeps = |(end, chunk): &(Offset, Chunk)| end == last && end.0 - u64::from(chunk.len) <= trim;
+        last.0 > trim && !self.remainder.as_ref().is_some_and(keeps)
+    }
+
     /// Updates the remainder, and the progress of the stream. The chunks must be deleted earlier in the batch.
     fn finish(self, state: &mut GroupState, batch: &mut Batch, rows: Rows<'_>) -> io::Result<()> {
         if let Some((end, chunk)) = &self.remainder
@@ -120,6 +129,7 @@ impl StateMachine {
             return Ok(true);
         }
         let (mut batch, mut segments, mut objects) = (Batch::default(), Vec::new(), Vec::new());
+        let mut emptied = Vec::new();
         for (incarnation, garbage) in found {
             if state.retained.contains_key(&incarnation) || !state.rewrites.try_record(&watch, incarnation) {
                 continue;
@@ -131,6 +141,11 @@ impl StateMachine {
                 // Not as a range, though there are many: see `SINGLE_DELETES_MAX`.
                 batch.delete(rows.chunk_key(incarnation, *end));
             }
+            debug_assert!(
+                !garbage.has_live_bytes(),
+                "garbage collection deletes bytes after the trim of incarnation {incarnation}"
+            );
+            emptied.extend((garbage.is_complete && garbage.below.is_empty()).then_some(incarnation));
             garbage.finish(state, &mut batch, rows)?;
         }
         objects.sort_unstable();
@@ -139,6 +154,14 @@ impl StateMachine {
         state.put_live(&mut batch, rows, segments);
         state.backlog.observe(&batch);
         self.index.write(batch)?;
+        for incarnation in emptied {
+            debug_assert!(
+                !rows
+                    .chunks(rows.chunks_from(incarnation, Offset(0)), 1)
+                    .any(|chunk| chunk.is_ok()),
+                "the deleted incarnation {incarnation} has chunks after its garbage was collected"
+            );
+        }
         Ok(true)
     }
 }

@@ -415,14 +415,17 @@ impl StateMachine {
 
     /// As [`StateMachine::needs_segment`], but ignores state that is locked. For assertions, which must not wait.
     pub(crate) fn visibly_needs_segment(&self, segment: u64) -> bool {
-        self.log.visibly_uses_segment(segment) || self.state.try_lock().is_ok_and(|state| state.needs_segment(segment))
+        self.log.visibly_uses_segment(segment) || self.visibly(|state| state.needs_segment(segment))
+    }
+
+    /// Whether the state meets a condition; `false` while it is locked. For assertions, which must not wait.
+    pub(crate) fn visibly(&self, condition: impl FnOnce(&GroupState) -> bool) -> bool {
+        self.state.try_lock().is_ok_and(|state| condition(&state))
     }
 
     /// Whether the entry of this index is not applied yet; `false` while the state is locked. For assertions, which must not wait.
     pub(crate) fn visibly_lacks(&self, index: u64) -> bool {
-        self.state
-            .try_lock()
-            .is_ok_and(|state| next_index(state.position.applied) <= index)
+        self.visibly(|state| next_index(state.position.applied) <= index)
     }
 
     /// Whether the log, a snapshot or compaction needs the segment, so that it would stay even without chunks.

@@ -43,6 +43,11 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
                 run.end()
             )));
         }
+        debug_assert!(
+            replaced.is_sorted_by(|(before, _), (end, chunk)| before.0 + u64::from(chunk.len) <= end.0),
+            "a tiered run of incarnation {} replaces chunks that overlap",
+            run.incarnation
+        );
         let mut cuts = Vec::new();
         for (end, chunk) in &replaced {
             let ends = chunk.append_ends(*end).filter(|cut| *cut < run.end());

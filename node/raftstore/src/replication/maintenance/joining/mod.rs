@@ -238,6 +238,10 @@ impl StateMachine {
     /// Replaces the rows of a run by one that refers to its copy. Returns the segments of the replaced chunks.
     fn replace_run(&self, state: &mut GroupState, run: Run, copy: Position) -> io::Result<Vec<u64>> {
         let (rows, mut batch, mut released) = (self.rows(state), Batch::default(), Vec::new());
+        debug_assert!(
+            !run.differs_from(rows),
+            "a join replaces rows that have changed since its scan"
+        );
         for parts in run.parts.chunk_by(|one, next| one.at.segment == next.at.segment) {
             let bytes = parts.iter().map(|part| u64::from(part.len)).sum();
             state.release_joined(parts[0].at.segment, bytes, parts.len() as u64);

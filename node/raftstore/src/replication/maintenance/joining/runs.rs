@@ -14,7 +14,7 @@ use crate::replication::{
     read::chunks::{Division, read_from_journal},
     state_machine::{
         StateMachine,
-        rows::{LocatedChunk, PAGE, next_key},
+        rows::{LocatedChunk, PAGE, Rows, next_key},
         short_appends::PART_BYTES_MAX,
     },
 };
@@ -49,6 +49,15 @@ pub(super) struct Part {
 impl Run {
     pub(super) fn range(&self) -> Range<Offset> {
         Offset(self.end.0 - u64::from(self.joined.len))..self.end
+    }
+
+    /// Whether the index has other chunks in its range than its parts; `false` if the index fails. For assertions.
+    pub(super) fn differs_from(&self, rows: Rows<'_>) -> bool {
+        let chunks = rows.chunks(rows.chunks_ending_in(self.incarnation, self.range()), PAGE.get());
+        chunks.collect::<io::Result<Vec<_>>>().is_ok_and(|chunks| {
+            let stored = chunks.iter().map(|(_, chunk)| (chunk.location.in_journal(), chunk.len));
+            stored.ne(self.parts.iter().map(|part| (Some(part.at), part.len)))
+        })
     }
 
     fn verified(&self, bytes: Vec<u8>) -> Option<Bytes> {
@@ -92,6 +101,10 @@ impl Collector {
             && let Some(joined) = Chunk::join(&self.open)
         {
             let part = |chunk: &Chunk| chunk.location.in_journal().map(|at| Part { at, len: chunk.len });
+            debug_assert!(
+                joined.part_times().eq(self.open.iter().flat_map(Chunk::part_times)),
+                "a join changes the appends of a stream or their commit times"
+            );
             self.bytes += joined.len as usize;
             self.runs.push(Run {
                 incarnation: self.incarnation,
