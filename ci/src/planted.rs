@@ -1,6 +1,7 @@
 //! Tests the simulator with seeded bugs: applies each to a scratch copy, and sweeps its scenario.
 //!
-//! A bug counts as found only if a property in its header is violated, not if a run crashes, hangs or violates another property.
+//! A bug counts as found only if a property in its header is violated or a node panics, as on a failed assertion; not if a run hangs or
+//! violates another property.
 
 use std::fs::{self, File};
 use std::ops::Range;
@@ -9,12 +10,12 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
-use crate::bugs::{Bug, Row, Table};
+use crate::bugs::Bug;
 use crate::reverts;
 use crate::scratch::Scratch;
 use crate::shell::{Shell, UsageError, root, word};
 
-/// A bug may first fail an assertion, or violate another property. The search ends after this many such seeds.
+/// A bug may first violate another property. The search ends after this many such seeds.
 const OTHER_FAILURES_MAX: usize = 20;
 
 /// So many incremental builds, one for each bug, take less time than one optimised build with switches.
@@ -45,7 +46,7 @@ struct Which {
     /// The names of bugs, which may be known misses or reverts. More than four share one build.
     #[arg(value_name = "BUG")]
     names: Vec<String>,
-    /// All bugs, most of them in one build. Updates the table in scenarios/planted/README.md.
+    /// All bugs, most of them in one build.
     #[arg(long)]
     all: bool,
     /// The bugs that revert a fix, each of which must fail its regression test. Part of --all.
@@ -54,7 +55,7 @@ struct Which {
     /// Two bugs, different ones for each commit.
     #[arg(long)]
     few: bool,
-    /// Only check that each patch applies, and that the table agrees with its header.
+    /// Only check that each patch applies, and has a valid header.
     #[arg(long)]
     check: bool,
 }
@@ -78,29 +79,34 @@ struct Failure {
     is_violated: bool,
     /// All properties that the run violates. Which of them comes first depends on the seed.
     violations: Vec<String>,
+    /// The message, from the line of its seed.
+    #[serde(skip)]
+    because: String,
+}
+
+impl Failure {
+    /// Whether a task of a node has panicked. Their hosts are `n1`, `n2` and so on.
+    fn is_panic_of_node(&self) -> bool {
+        self.because
+            .split_once(" panicked: ")
+            .is_some_and(|(place, _)| place.contains(" s: n"))
+    }
 }
 
 /// `--check`.
 ///
 /// # Errors
-/// If a patch does not apply, or the table is wrong.
+/// If a patch does not apply, or its header is invalid.
 pub fn check(shell: &Shell) -> Result<()> {
-    let (bugs, missed, table) = (Bug::all()?, Bug::missed()?, Table::load()?);
-    let mut problems = table.problems(&bugs);
-    let unlisted = missed.iter().filter(|bug| !table.lists_as_missed(&bug.name));
-    problems.extend(unlisted.map(|bug| format!("{} is not in the table as a known miss", bug.name)));
-    let reverts = Bug::reverts()?;
-    problems.extend(reverts::problems(shell, &reverts)?);
+    let (bugs, missed, reverts) = (Bug::all()?, Bug::missed()?, Bug::reverts()?);
+    let mut problems = reverts::problems(shell, &reverts)?;
     for bug in bugs.iter().chain(&missed).chain(&reverts) {
         if shell.run(&["git", "apply", "--check", word(&bug.patch)?]).is_err() {
             problems.push(format!("{} no longer applies", bug.name));
         }
     }
     ensure!(problems.is_empty(), "{}", problems.join("\n"));
-    shell.print(format_args!(
-        "all {} seeded bugs apply, and are listed",
-        bugs.len() + reverts.len()
-    ));
+    shell.print(format_args!("all {} seeded bugs apply", bugs.len() + reverts.len()));
     Ok(())
 }
 
@@ -142,7 +148,6 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
     let bugs = selected(shell, &arguments.which, &Bug::all()?)?;
     let (bugs, reverts): (Vec<Bug>, Vec<Bug>) = bugs.into_iter().partition(|bug| bug.test.is_empty());
     let scratch = Scratch::open(shell)?;
-    let mut table = Table::load()?;
     let switched = match bugs.len() > SEPARATE_BUILDS_MAX && arguments.engine == ["default"] {
         true => Some(scratch.build_with_switches(&bugs)?),
         false => None,
@@ -162,21 +167,7 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
             let label = format!("{:<36} {:<24} {engine:<8}", bug.name, bug.scenario);
             match find(&scratch.shell, &simulator, is_switched, engine, bug, arguments) {
                 Ok(Failure { seed, property, .. }) => {
-                    // Every change of the code shifts the seeds, so a difference from the table is not a failure.
-                    let listed = table.row(&bug.name).filter(|row| row.seed != seed);
-                    let listed = listed.map_or(String::new(), |row| format!(" (seed {} in the table)", row.seed));
-                    shell.print(format_args!("{label} found: seed {seed}, property {property}{listed}"));
-                    if engine == "default" {
-                        let (scenario, property) = (&bug.scenario, &property);
-                        table.set(
-                            &bug.name,
-                            &Row {
-                                scenario,
-                                seed,
-                                property,
-                            },
-                        );
-                    }
+                    shell.print(format_args!("{label} found: seed {seed}, property {property}"));
                 }
                 Err(error) => {
                     shell.print(format_args!("{label} NOT FOUND: {error:#}"));
@@ -184,9 +175,6 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
                 }
             }
         }
-    }
-    if arguments.which.all {
-        table.store(&bugs)?;
     }
     missed += reverts::run(shell, &scratch, &reverts)?;
     let passed = bugs.len() * arguments.engine.len() + reverts.len() - missed;
@@ -220,7 +208,12 @@ fn find(
         // The exit code is 1 if a property is violated.
         ensure!(matches!(status.code(), Some(0 | 1)), "the sweep failed ({status})");
         let summary: Summary = serde_json::from_str(lines.lines().last().context("the sweep printed nothing")?)?;
-        Ok(summary.first_broken)
+        Ok(summary.first_broken.map(|failure| {
+            let mut runs = lines.lines().flat_map(serde_json::from_str::<serde_json::Value>);
+            let run = runs.find(|run| run["seed"] == failure.seed).unwrap_or_default();
+            let because = run["fails"]["because"].as_str().unwrap_or_default().to_owned();
+            Failure { because, ..failure }
+        }))
     };
     search(bug, arguments.seeds, |seeds| {
         let failure = sweep(&bug.name, seeds)?;
@@ -234,7 +227,7 @@ fn find(
     })
 }
 
-/// The first of `seeds` seeds that violates a property of the bug. `sweep` returns the first failure in a range.
+/// The first of `seeds` seeds that finds the bug. `sweep` returns the first failure in a range.
 fn search(bug: &Bug, seeds: u64, sweep: impl Fn(Range<u64>) -> Result<Option<Failure>>) -> Result<Failure> {
     let (mut from, mut others) = (0, Vec::new());
     while from < seeds && others.len() < OTHER_FAILURES_MAX {
@@ -249,7 +242,7 @@ fn search(bug: &Bug, seeds: u64, sweep: impl Fn(Range<u64>) -> Result<Option<Fai
         } else if let Some(listed) = listed.filter(|_| !has_ended_early) {
             failure.property.clone_from(listed);
         }
-        if failure.is_violated && bug.may_violate(&failure.property) {
+        if failure.is_violated && bug.may_violate(&failure.property) || failure.is_panic_of_node() {
             return Ok(failure);
         }
         from = failure.seed + 1;
@@ -280,11 +273,35 @@ mod tests {
                 property: property.into(),
                 is_violated,
                 violations: vec![property.into()],
+                because: String::new(),
             }))
         };
         assert_eq!(search(bug, 6, sweep).unwrap().seed, 5);
         let error = |seeds| search(bug, seeds, sweep).err().unwrap().to_string();
         assert!(error(5).contains("another (seed 1)"));
         assert_eq!(error(1), "1 seeds pass");
+    }
+
+    #[test]
+    fn a_run_that_ends_early_counts_only_if_a_node_has_panicked() {
+        for (reason, counts) in [
+            ("n2/raft panicked: a gap", true),
+            ("c1/client panicked: a gap", false),
+            ("deadlock", false),
+        ] {
+            let failure = || Failure {
+                seed: 0,
+                alias: "runs-to-the-end".into(),
+                property: "run-completion".into(),
+                is_violated: true,
+                violations: Vec::new(),
+                because: format!("seed 0, at 1.000 s: {reason}"),
+            };
+            assert_eq!(
+                search(&Bug::all().unwrap()[0], 1, |_| Ok(Some(failure()))).is_ok(),
+                counts,
+                "{reason}"
+            );
+        }
     }
 }
