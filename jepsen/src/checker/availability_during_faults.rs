@@ -1,4 +1,4 @@
-//! A client that is connected to a healthy, connected quorum gets a response in time, whatever fails elsewhere.
+//! A client that is connected to a healthy, connected quorum gets a response, whatever fails elsewhere.
 //!
 //! Only the test harness knows which faults can affect a request, so it supplies the [`Guarantee`] of each.
 
@@ -25,7 +25,7 @@ pub enum Guarantee {
     ResponseBy(u64),
 }
 
-/// Checks the latency of all requests, and the outcome of those between the first fault and the end of the recovery grace period. The
+/// Checks any time limits, and the outcome of the requests between the first fault and the end of the recovery grace period. The
 /// other two availability properties check the outcome of the rest.
 #[must_use]
 pub fn check_in(

@@ -30,8 +30,7 @@ struct LastByte {
 pub(super) struct Backlog {
     /// No stream is older than this.
     began_ns: u64,
-    /// Streams that are never deleted or trimmed.
-    logs: Vec<StreamName>,
+    state: RunState,
     entries: (u64, BTreeMap<u32, u64>),
     bytes: (u64, Vec<LastByte>),
 }
@@ -45,7 +44,7 @@ impl Backlog {
     pub(super) fn new(state: &RunState, began_ns: u64) -> Self {
         Self {
             began_ns,
-            logs: state.logs().filter_map(|log| StreamName::flat(&log).ok()).collect(),
+            state: state.clone(),
             entries: Default::default(),
             bytes: Default::default(),
         }
@@ -53,7 +52,13 @@ impl Backlog {
 
     pub(super) fn check(&mut self, auditor: &Auditor) {
         let (cluster, now_ns) = (&auditor.cluster, auditor.transport.now_ns());
-        if !cluster.has_backup() {
+        let is_stale = cluster
+            .rollbacks()
+            .last()
+            .is_some_and(|it| it.at_ns >= self.entries.0.min(self.bytes.0));
+        if !cluster.has_backup() || cluster.is_restoring() || is_stale {
+            // A rollback may lose the entries and bytes that were due.
+            (self.entries, self.bytes) = ((now_ns, BTreeMap::new()), (now_ns, Vec::new()));
             return;
         }
         let cold = &cluster.shape().config.cold;
@@ -84,13 +89,14 @@ impl Backlog {
                 let what = format!("byte {} of a stream in group {group} is not tiered", offset.0);
                 report_if_late("tiering-thresholds", self.bytes.0, limit, what);
             }
-            None => {
-                self.bytes = (
-                    now_ns,
-                    self.logs.iter().filter_map(|log| LastByte::of(cluster, log)).collect(),
-                )
-            }
+            None => self.bytes = (now_ns, self.last_bytes(cluster)),
         }
+    }
+
+    /// Of the streams that are never deleted or trimmed.
+    fn last_bytes(&self, cluster: &Cluster) -> Vec<LastByte> {
+        let logs = self.state.logs().filter_map(|log| StreamName::flat(&log).ok());
+        logs.filter_map(|log| LastByte::of(cluster, &log)).collect()
     }
 
     /// Until the first appends reach `cold.hot_age`, only a size limit allows tiering.
@@ -103,10 +109,10 @@ impl Backlog {
             return;
         }
         // A node that rebuilds its tier accounting, as after an upgrade, treats all data as old.
-        if cluster.injected_faults().iter().any(|(_, fault)| !fault.is_repair()) {
+        if !cluster.rollbacks().is_empty() || cluster.injected_faults().iter().any(|(_, fault)| !fault.is_repair()) {
             return;
         }
-        for last in self.logs.iter().filter_map(|log| LastByte::of(cluster, log)) {
+        for last in self.last_bytes(cluster) {
             let len = last.offset.0 + 1;
             let is_small = len <= cold.hot_stream && !(1..=len).contains(&cold.reference);
             if is_small && last.is_start_tiered(cluster) {

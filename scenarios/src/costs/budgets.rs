@@ -228,8 +228,6 @@ pub(super) struct Route {
     pub(super) is_remote: bool,
     /// Whether followers have readers, as those of the roster do in a spread cluster. They are told of every commit at once.
     pub(super) has_readers: bool,
-    /// Whether the tail cache has room for all data.
-    pub(super) has_tail_cache: bool,
     /// Whether a leader confirms a read without its followers.
     pub(super) has_lease: bool,
 }
@@ -261,11 +259,6 @@ impl Kind {
         let round_trips = 1 + calls + followers.min(1) * quorum_rounds;
         let syncs = route.replicas * self.entries;
         let (body, data) = (self.body as u64, self.data as u64);
-        let uncached_rows = if data == 0 || route.has_tail_cache {
-            0
-        } else {
-            2 * (RECORDS as u64 + 1)
-        };
         let copies = body * (1 + forwards + followers) + data * (1 + u64::from(route.is_remote));
         Cost {
             latency_ns: round_trips * 2 * HOP_NS + self.entries * SYNC_NS,
@@ -274,9 +267,8 @@ impl Kind {
                 network_bytes: copies + HTTP_BYTES + items * ITEM_BYTES + messages * MESSAGE_BYTES,
                 syncs,
                 written_bytes: route.replicas * body + syncs * RECORD_BYTES,
-                read_bytes: if route.has_tail_cache { 0 } else { 3 * data },
+                read_bytes: 0,
                 index_reads: self.index_reads
-                    + uncached_rows
                     + if self.withholds_commit {
                         0
                     } else {

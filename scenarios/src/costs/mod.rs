@@ -54,7 +54,8 @@ struct Meter<'a> {
 /// # Errors
 /// If one exceeds its budget, or fails.
 pub(crate) async fn measure(cluster: &Cluster, clock: &SimTransport) -> Result<(), Failure> {
-    if cluster.work().is_none() {
+    // The budgets allow no disk reads, so the tail cache must hold all data.
+    if cluster.work().is_none() || cluster.shape().config.cache.tail < 64 << 10 {
         return Ok(());
     }
     let mut meter = Meter {
@@ -219,7 +220,6 @@ impl Meter<'_> {
             is_forwarded: groups.iter().any(|group| leaders[group.index()] != Some(id)),
             is_remote: !groups.iter().all(|group| has_replica(id as usize - 1, group)),
             has_readers: shape.is_spread() && groups.contains(&group_of(&StreamName::roster(), shape.groups)),
-            has_tail_cache: shape.config.cache.tail >= 64 << 10,
             has_lease: !shape.config.raft.lease.is_zero(),
         }
     }

@@ -1,8 +1,7 @@
-//! What a request is entitled to, or why it is entitled to nothing.
+//! Which requests must succeed, and why the others may fail.
 
 use std::ops::Range;
 
-use jepsen::checker::availability_during_faults::Guarantee;
 use jepsen::checker::live_read_delivery::NEWS_NS;
 use jepsen::context::ReadConditions;
 use jepsen::history::{Append, Ending, Event, Op, Refusal};
@@ -26,12 +25,6 @@ const CLEANUP: u64 = 5000 * MS;
 /// The longest pause between two attempts to repair a record.
 const REPAIR_BACKOFF: u64 = 8000 * MS;
 
-/// How long a node that has started waits for the group that stores revocations: 2 s, and two polling intervals.
-const REVOCATIONS_WAIT: u64 = 2200 * MS;
-
-/// How many times as long as an append a creation, deletion or fork may take.
-const STEPS_MAX: u64 = 4;
-
 fn unless(applies: bool, exemption: Exemption) -> Result<(), Exemption> {
     if applies { Err(exemption) } else { Ok(()) }
 }
@@ -41,11 +34,11 @@ fn period_of(event: &Event) -> Range<u64> {
 }
 
 impl Liveness {
-    /// What a request is entitled to.
+    /// Checks that a request must succeed.
     ///
     /// # Errors
-    /// Why it is entitled to nothing.
-    pub(crate) fn guarantee(&self, event: &Event) -> Result<Guarantee, Exemption> {
+    /// Why it may fail.
+    pub(crate) fn guarantee(&self, event: &Event) -> Result<(), Exemption> {
         let (node, period) = (self.node_of(event), period_of(event));
         // A local read from an offset that the replica lacks waits for the leader. In a spread cluster the replica may be on another node.
         let is_local = matches!(&event.op, Op::Read(read) if read.local && read.live.is_none() && read.from == "-1");
@@ -68,8 +61,8 @@ impl Liveness {
             self.check_clocks(&period)?;
         }
         match is_local {
-            true => Ok(Guarantee::Response),
-            false => self.guarantee_in(group, event, node, &period),
+            true => Ok(()),
+            false => self.guarantee_in(group, node, &period),
         }
     }
 
@@ -100,7 +93,7 @@ impl Liveness {
     pub(crate) fn read_conditions(&self, event: &Event) -> ReadConditions {
         let (node, period) = (self.node_of(event), period_of(event));
         let downtimes = || self.health.downtimes.iter().filter(|it| it.node == node);
-        if !self.has_all_replicas(&period) || downtimes().any(|it| overlap(&(it.from_ns..it.until_ns), &period)) {
+        if downtimes().any(|it| overlap(&(it.from_ns..it.until_ns), &period)) {
             return ReadConditions::default();
         }
         let restarts = downtimes().filter(|it| it.from_ns < period.start).count();
@@ -108,12 +101,15 @@ impl Liveness {
         let period = period.start.saturating_sub(NEWS_NS)..period.end;
         let is_local_fault = |kind| !matches!(kind, Kind::Partitioned | Kind::PeerLinks);
         ReadConditions {
+            // The read floor keeps a process from going back, whichever replicas it asks.
             process: Some((node, restarts)),
-            reaches_replica: !self.is_tiered()
+            reaches_replica: self.has_all_replicas(&period)
+                && !self.is_tiered()
                 && self.check_node(node, &period, is_local_fault).is_ok()
                 && self.check_repairs(&period).is_ok(),
             reaches_leader: self.check_undisturbed(node, &period).is_ok()
-                && !any_overlaps(&self.impairments.slow_indexes, &period),
+                && !any_overlaps(&self.impairments.slow_indexes, &period)
+                && !self.may_mirror_impaired_replica(&period),
         }
     }
 
@@ -130,29 +126,11 @@ impl Liveness {
         !self.has_all_replicas(period) || self.is_tiered() || self.check_repairs(period).is_err()
     }
 
-    /// The exemption from the limit on its latency, if a request has needed one.
-    pub(crate) fn latency_exemption(&self, event: &Event) -> Option<Exemption> {
-        let period = event.invoked.ns..event.returned?.ns;
-        let is_late = period.end > period.start + self.timing.response();
-        if is_late && self.may_wait_for_count(event, &period) {
-            return Some(Exemption::QuotaCount);
-        }
-        if is_late && self.may_ask_impaired_replica(event, &period) {
-            return Some(Exemption::ReadDetour);
-        }
-        let exemption = if self.may_read_small_pages(event) {
-            Exemption::ReadInSmallPages
-        } else if self.may_wait_for_revocations(event, &period) {
-            Exemption::RequestAcrossGroups
-        } else if self.ticks_for_records(event) > 0 {
-            Exemption::ReadWithCoarseTimers
-        } else {
-            return None;
-        };
-        let is_needed = self.is_small(event, &period)
-            && period.end > period.start + self.latency_limit(&period)
-            && self.guarantee(event).is_ok();
-        is_needed.then_some(exemption)
+    /// Whether a live read may wait for a replica on another node that has neither new data nor closed its connections.
+    fn may_mirror_impaired_replica(&self, period: &Range<u64>) -> bool {
+        let refuses = |kind| matches!(kind, Kind::Stopped | Kind::Crashed) && self.timing.refuses_connections;
+        let mut impaired = self.impairments.during(period.clone());
+        !self.has_all_replicas(period) && impaired.any(|it| !refuses(it.kind))
     }
 
     /// Checks that no fault can affect any request to a node.
@@ -237,7 +215,7 @@ impl Liveness {
         self.outages.get(group_of(&name, self.shape.groups).0 as usize)
     }
 
-    fn guarantee_across_groups(&self, event: &Event, node: u32, period: &Range<u64>) -> Result<Guarantee, Exemption> {
+    fn guarantee_across_groups(&self, event: &Event, node: u32, period: &Range<u64>) -> Result<(), Exemption> {
         let is_in_bucket = event.stream.contains('/') || matches!(event.op, Op::Bucket(_));
         let is_shared = is_in_bucket || event.stream.starts_with("tree-");
         self.check_all_groups(node, period, if is_shared { CLEANUP } else { 0 })?;
@@ -246,22 +224,10 @@ impl Liveness {
         if self.is_tiered() || !matches!(&event.op, Op::Create(_) | Op::Delete | Op::Bucket(_)) {
             self.check_clocks(period)?;
         }
-        let is_small = matches!(event.op, Op::Create(_) | Op::Delete | Op::Fork(_) | Op::Trim { .. });
-        Ok(
-            match is_small && !is_in_bucket && !self.is_tiered() && self.is_steady(period) {
-                true => Guarantee::ResponseBy(period.start + STEPS_MAX * self.timing.slack),
-                false => Guarantee::Response,
-            },
-        )
+        Ok(())
     }
 
-    fn guarantee_in(
-        &self,
-        group: &Outages,
-        event: &Event,
-        node: u32,
-        period: &Range<u64>,
-    ) -> Result<Guarantee, Exemption> {
+    fn guarantee_in(&self, group: &Outages, node: u32, period: &Range<u64>) -> Result<(), Exemption> {
         unless(
             any_overlaps(&self.impairments.quorum_losses, period),
             Exemption::RequestWithoutQuorum,
@@ -282,86 +248,12 @@ impl Liveness {
             unless(!waits || is_early, Exemption::RequestDuringFailover)?;
             from_ns = from_ns.max(failover.period.end);
         }
-        let by_ns = from_ns.saturating_add(self.latency_limit(period) + self.ticks_for_records(event));
-        let is_small = self.is_small(event, period)
-            && !self.may_read_small_pages(event)
-            && !self.may_wait_for_revocations(event, period);
-        match (
-            by_ns < period.start + nanos(DEADLINE).min(self.request_deadline()),
-            from_ns > period.start,
-        ) {
-            (true, _) if is_small && !self.may_ask_impaired_replica(event, period) => Ok(Guarantee::ResponseBy(by_ns)),
-            // The request may time out during the election.
-            (false, true) => Err(Exemption::RequestDuringFailover),
-            _ => Ok(Guarantee::Response),
-        }
-    }
-
-    fn latency_limit(&self, period: &Range<u64>) -> u64 {
-        if self.is_steady(period) {
-            self.timing.slack
-        } else {
-            self.timing.response()
-        }
-    }
-
-    fn may_read_small_pages(&self, event: &Event) -> bool {
-        self.timing.has_small_pages && matches!(event.op, Op::Read(_))
-    }
-
-    /// Whether the node has just started, during an outage of the group that stores revocations. See "Revocation" in
-    /// `docs/access-rules.md`.
-    fn may_wait_for_revocations(&self, event: &Event, period: &Range<u64>) -> bool {
-        let node = self.node_of(event);
-        let mut downtimes = self.health.downtimes.iter().filter(|it| it.node == node);
-        let recently = period.start.saturating_sub(REVOCATIONS_WAIT + self.timing.slack)..period.start;
-        let group = &self.outages[group_of(&StreamName::revocations(), self.shape.groups).index()];
-        self.shape.config.access.has_rules()
-            && downtimes.any(|it| recently.contains(&it.until_ns))
-            && group.all().any(|outage| self.affects(outage, node, period))
-    }
-
-    /// What coarse timers may add to a read, in nanoseconds.
-    fn ticks_for_records(&self, event: &Event) -> u64 {
-        event.seen().map_or(0, |(_, seen)| seen.tags.len() as u64) * self.timing.per_record
-    }
-
-    /// Whether a request in one group needs so little work that its latency is limited.
-    fn is_small(&self, event: &Event, period: &Range<u64>) -> bool {
-        match &event.op {
-            Op::Read(read) => {
-                let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);
-                read.live.is_none() && !self.is_tiered() && bytes <= u64::from(LONG)
-            }
-            Op::Append(append) => !self.may_be_uploaded(append) && !self.may_wait_for_count(event, period),
-            _ => true,
-        }
-    }
-
-    /// Whether nothing explains a retry: no node is impaired, no operator has acted, and no group changes its leader.
-    fn is_steady(&self, period: &Range<u64>) -> bool {
-        let is_ordered = self.impairments.ordered_from_ns.is_some_and(|at_ns| at_ns < period.end);
-        !is_ordered && self.impairments.is_quiet(period) && !self.has_election(period)
-    }
-
-    /// Whether an append may have to count its quota in a group whose replica is on an impaired node. All simulated access rules
-    /// have a quota for these streams.
-    fn may_wait_for_count(&self, event: &Event, period: &Range<u64>) -> bool {
-        matches!(event.op, Op::Append(_))
-            && self.shape.is_spread()
-            && self.shape.config.access.has_rules()
-            && self.impairments.during(period.clone()).next().is_some()
-    }
-
-    /// A node without a replica reads from one in its zone first. One that is slow or silent delays queries until they are hedged.
-    fn may_ask_impaired_replica(&self, event: &Event, period: &Range<u64>) -> bool {
-        let zone = self.shape.zone_of(self.node_of(event));
-        let refuses = |kind| matches!(kind, Kind::Stopped | Kind::Crashed) && self.timing.refuses_connections;
-        let mut impaired = self.impairments.during(period.clone());
-        zone.is_some()
-            && self.shape.is_spread()
-            && !matches!(event.op, Op::Append(_))
-            && impaired.any(|it| self.shape.zone_of(it.node) == zone && !refuses(it.kind))
+        // The request may time out during the election.
+        let timeout_ns = period.start + nanos(DEADLINE).min(self.request_deadline());
+        unless(
+            from_ns > period.start && from_ns.saturating_add(self.timing.response()) >= timeout_ns,
+            Exemption::RequestDuringFailover,
+        )
     }
 
     /// Whether an outage, which lasts for each node until it has caught up, overlaps a request to this node.

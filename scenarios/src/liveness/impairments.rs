@@ -149,6 +149,10 @@ impl Impairments {
     }
 
     fn add_observations(&mut self, health: &Health, timing: &Timing) {
+        for Range { start, end } in &health.rollbacks {
+            self.cluster
+                .push((*start..end + OBSERVATION, Exemption::RequestAfterDataLoss));
+        }
         for downtime in &health.downtimes {
             let kind = match downtime.exit {
                 Exit::Shutdown => Kind::Stopped,

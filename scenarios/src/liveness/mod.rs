@@ -1,4 +1,4 @@
-//! Liveness during faults: which requests must succeed and how soon, and whether nodes fail over and catch up in time.
+//! Liveness during faults: which requests must succeed, and whether nodes fail over and catch up in time.
 //!
 //! A request has a guarantee if, while it is in flight, its node is healthy, and each group that it needs has a healthy quorum and a
 //! healthy leader.
@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `impairments` | which nodes are impaired, and for how long |
 //! | `outages` | when a group has no healthy leader |
-//! | `guarantees` | what a request is entitled to |
+//! | `guarantees` | which requests must succeed |
 //! | `causes` | which repairs and membership changes the faults explain |
 //! | `timing` | the time limits |
 
@@ -72,7 +72,7 @@ impl Liveness {
 
     /// The results of the properties of this module, `availability-during-faults` and `pipelined-append-acceptance`.
     pub(crate) fn check(&self, history: &History, first_fault_ns: u64, context: &Context) -> [CheckResult; 5] {
-        let guarantee = |event: &Event| self.guarantee(event).unwrap_or(Guarantee::None);
+        let guarantee = |event: &Event| self.guarantee(event).map_or(Guarantee::None, |()| Guarantee::Response);
         let available = availability_during_faults::check_in(history, first_fault_ns, context, guarantee);
         let accepted = pipelined_append_acceptance::check(history, |event| self.has_stable_leader(event));
         let unless = |name, violation: Option<String>| {

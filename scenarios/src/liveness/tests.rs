@@ -1,9 +1,7 @@
 //! Three nodes and one group, in which n1 leads until a fault at 10 s.
 
-use jepsen::history::{Answer, Ending, Op, Read, Refusal, Seen, Timestamp};
-use jepsen::record::Tag;
-use node::stream::{StreamName, group_of};
-use sim::cluster::{Downtime, Exemption, Exit, NodeState, Term};
+use jepsen::history::{Ending, Op, Read, Refusal, Timestamp};
+use sim::cluster::{Downtime, Exit, NodeState, Term};
 
 use super::timing::OBSERVATION;
 use super::*;
@@ -74,74 +72,23 @@ fn must_succeed(liveness: &Liveness, node: usize, at_ms: u64) -> bool {
 }
 
 #[test]
-fn a_read_is_exempt_only_if_it_has_needed_the_ticks_of_coarse_timers() {
-    let mut run = liveness(&[], None);
-    let limit_ms = run.timing.slack / MS;
-    let read = |took_ms| Event {
-        op: Op::Read(Read::default()),
-        ending: Ending::Done(Answer::Read(Seen {
-            tags: (0..5).map(|number| Tag { client: 1, number }).collect(),
-            ..Seen::default()
-        })),
-        ..head(1, 5000, took_ms)
-    };
-    run.timing.per_record = 0;
-    assert_eq!(run.latency_exemption(&read(limit_ms + 1)), None);
-    run.timing.per_record = 10 * MS;
-    assert_eq!(run.latency_exemption(&read(limit_ms)), None);
-    let late = read(limit_ms + 1);
-    assert_eq!(run.latency_exemption(&late), Some(Exemption::ReadWithCoarseTimers));
-    assert_eq!(
-        run.guarantee(&late),
-        Ok(Guarantee::ResponseBy(5050 * MS + run.timing.slack))
-    );
+fn guarantees_resume_after_a_rollback() {
+    let run = with_health(&[], Some(19_000), |health| {
+        health.rollbacks.push(10_000 * MS..20_000 * MS)
+    });
+    assert!(!must_succeed(&run, 2, 15_000) && must_succeed(&run, 2, 22_000));
 }
 
 #[test]
-fn a_read_may_be_slow_if_both_quanta_and_socket_windows_are_small() {
-    let mut run = liveness(&[], None);
-    let read = |took_ms| Event {
-        op: Op::Read(Read::default()),
-        ..head(1, 5000, took_ms)
-    };
-    for (quanta, windows, is_exempt) in [(0.9, 0.0, false), (0.0, 0.2, false), (0.9, 0.2, true)] {
-        let mut scenario = Scenario::new("any");
-        (scenario.engine.small_quanta, scenario.net.small_windows) = (quanta, windows);
-        run.timing = Timing::of(&scenario, EngineKind::Default);
-        assert_eq!(run.guarantee(&read(1000)) == Ok(Guarantee::Response), is_exempt);
-        let expected = is_exempt.then_some(Exemption::ReadInSmallPages);
-        assert_eq!(run.latency_exemption(&read(1000)), expected);
-        assert_eq!(run.latency_exemption(&read(10)), None);
-        assert!(matches!(
-            run.guarantee(&head(1, 5000, 10)),
-            Ok(Guarantee::ResponseBy(_))
-        ));
-    }
-}
-
-#[test]
-fn a_node_that_has_just_started_may_wait_for_the_group_of_revocations() {
-    for (has_rules, has_outage, node, at_ms, is_exempt) in [
-        (true, true, 3, 14_000, true),
-        (false, true, 3, 14_000, false),
-        (true, false, 3, 14_000, false),
-        (true, true, 2, 14_000, false),
-        (true, true, 3, 15_000, false),
-    ] {
-        let mut run = liveness(&[(10_000, "crash n3"), (12_000, "restart n3")], None);
-        run.shape.config.access.rules = has_rules.then(String::new);
-        run.shape.groups = 3;
-        run.outages.resize_with(3, Outages::default);
-        let group = group_of(&StreamName::revocations(), 3).index();
-        run.outages[group]
-            .periods
-            .extend(has_outage.then_some(10_000 * MS..16_000 * MS));
-        let request = head(node, at_ms, 500);
-        let guarantee = run.guarantee(&request).expect("its own group is available");
-        assert_eq!(guarantee == Guarantee::Response, is_exempt);
+fn only_a_silent_replica_excuses_a_live_read_in_a_spread_cluster() {
+    for (fault, must_deliver) in [("crash n3", true), ("isolate n3", false)] {
+        let mut run = liveness(&[(10_000, fault)], None);
+        run.shape.placement.edges = 1;
+        let conditions = run.read_conditions(&head(2, 12_000, 10));
         assert_eq!(
-            run.latency_exemption(&request),
-            is_exempt.then_some(Exemption::RequestAcrossGroups)
+            (conditions.process, conditions.reaches_leader),
+            (Some((2, 0)), must_deliver),
+            "{fault}"
         );
     }
 }

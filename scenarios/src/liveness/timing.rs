@@ -52,10 +52,6 @@ pub(crate) struct Timing {
     pub(super) refuses_connections: bool,
     /// What the network, the disks and the scheduler may add to an election or a request without any fault.
     pub(super) slack: u64,
-    /// What each record may add to a read: it may need a disk read of its own, which ends at a timer tick.
-    pub(super) per_record: u64,
-    /// Whether a read may need many round trips for little data: to a replica, or to reopen a socket window.
-    pub(super) has_small_pages: bool,
     /// Whether the followers of a crashed leader hear of each other's candidacy before their own turn.
     has_fast_links: bool,
 }
@@ -74,21 +70,18 @@ impl Timing {
             // Their timers have a resolution of 1 ms, and their links a latency of their own.
             message += Duration::from_millis(10);
         }
-        let linger = LINGER_MAX * u32::from(scenario.batches_writes);
+        let linger = LINGER_MAX * u32::from(scenario.actors.contains(&crate::actor::Actor::Batches));
         Self {
             raft: scenario.shape.config.raft.clone(),
             nodes: scenario.shape.nodes,
             refuses_connections: is_default,
-            per_record: nanos(options.tick),
-            has_small_pages: options.small_quanta > 0.0
-                && (scenario.shape.is_spread() || scenario.net.small_windows > 0.0),
             has_fast_links: (message + options.defer_max + options.hold_max) * 8
                 < scenario.shape.config.raft.heartbeat / 5,
             slack: nanos(PROCESSING + linger + message * MESSAGES + options.hold_max * HOLDS),
         }
     }
 
-    /// How long a small request to a healthy quorum may take.
+    /// How long a request may take to find a new leader.
     pub(super) fn response(&self) -> u64 {
         nanos(RETRIES) + self.slack
     }

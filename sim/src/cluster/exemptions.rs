@@ -101,17 +101,9 @@ exemptions! {
     RequestDuringMisconfiguration "request-during-misconfiguration"
         "A member has other Raft timeouts or another object store than the cluster.",
     RequestAfterDataLoss "request-after-data-loss"
-        "Acknowledged data may have been lost, by a restore, a forced recovery or a disk that has dropped synced writes.",
+        "A restore or a forced recovery is in progress, or a disk has dropped synced writes.",
     FindingDuringFaults "finding-during-faults"
         "A node is unready, a status unhealthy, background work overdue or an auxiliary request rejected while a fault explains it.",
-    QuotaCount "quota-count"
-        "In a spread cluster, an append under a quota may wait for a count on an impaired node, even if its own group is healthy.",
-    ReadDetour "read-detour"
-        "A node without a replica reads from its own zone first. A slow or silent node there may delay the read, which must still succeed.",
-    ReadInSmallPages "read-in-small-pages"
-        "With small quanta, a read may wait for a replica or a socket window every few bytes. It must still succeed.",
-    ReadWithCoarseTimers "read-with-coarse-timers"
-        "Each disk read ends at a timer tick, so a read may exceed its time limit by a tick for each record.",
     NodeRanDuringStatus "node-ran-during-status"
         "A node that was down may be reported as healthy if it was started during the request.",
     ReplicaRemoteDuringScrape "replica-remote-during-scrape"
@@ -121,23 +113,29 @@ exemptions! {
     LagUnderLoad "lag-under-load"
         "Under load, a cluster has converged when every replica has applied what any had applied a second ago.",
     SlowOperation "convergence-during-operation"
-        "An unfinished admin operation extends the time limit for convergence by up to a minute.",
+        "An unfinished admin operation extends the time limit for convergence by up to 150 s.",
     HistoryAfterDivergence "history-after-divergence"
         "After a node has reported diverged histories, acknowledged data may be lost, and only one-history is checked.",
-    HistoryAfterRollback "history-after-rollback"
-        "After a restore or forced recovery, acknowledged data may be lost, and only the ledger, the extended readers and the subscribers are checked.",
-    AnswersAfterRollback "availability-after-rollback"
-        "After a restore or forced recovery, the offsets and sequence numbers of clients may be invalid.",
     UnreadAppendsBeforeRollback "unread-appends-before-rollback"
         "No read followed the last appends before a restore or forced recovery. The ledger checks what must survive.",
     PropertyOmitted "property-omitted"
-        "A scenario that loses a quorum or unsaved data omits the properties that this invalidates.",
+        "The reads after a loss at the end of a run may fail without a quorum, and get other tokens and ETags after a restore.",
+    ShortenedPeriod "shortened-restorable-period"
+        "Wrong clocks and lost objects may shorten the restorable period, and a log that is purged during faults may leave a gap in it.",
     ClocksAfterLoss "clocks-after-loss"
         "If a scenario loses a majority, TTL renewals may be lost with it, so expiry is not checked against the clocks of the nodes.",
     UnauthorizedRequestFailed "unauthorized-request-failed"
         "A request without permission may get 400, 405 or 5xx before it is authorized, which reveals nothing.",
     AccessCheckInterrupted "access-check-interrupted"
         "A check of access control that a failure interrupts is abandoned. Each must succeed at the end of the run.",
+    ActorDuringUpgrade "actor-during-upgrade"
+        "Erasures, revocations and some checks of the tenants and of attempts need a log format that an unfinished upgrade withholds.",
+    ErasureWithDeadMember "erasure-with-dead-member"
+        "An erasure waits for every node, so it does not complete while one that no operator replaces is down.",
+    ErasureAcrossRollback "erasure-across-rollback"
+        "A restore or forced recovery may undo any write of the eraser, which deletes all its streams and erases again.",
+    ErasureBeforeLateWrite "erasure-before-late-write"
+        "A write with an unknown outcome may be stored after an erasure has begun. The next erasure must remove it.",
     ReadCheckInterrupted "read-check-interrupted"
         "A check of the extended readers that a failure interrupts is abandoned. Each must succeed at the end of the run.",
     FollowedReadDelay "followed-read-delay"
@@ -150,9 +148,15 @@ exemptions! {
         "A task that is suspended within a destructor when its node crashes frees only part of its memory.",
     ;
     retired:
+    HistoryAfterRollback "history-after-rollback",
+    AnswersAfterRollback "availability-after-rollback",
     VotersAfterProcedure "voters-after-procedure",
     SignaturesAfterRollback "signatures-after-rollback",
     LeaksWithHistoryReader "leaks-with-history-reader",
+    ReadWithCoarseTimers "read-with-coarse-timers",
+    ReadInSmallPages "read-in-small-pages",
+    ReadDetour "read-detour",
+    QuotaCount "quota-count",
 }
 
 impl Cluster {

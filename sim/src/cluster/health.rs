@@ -1,9 +1,10 @@
 //! What liveness checks need to know of a run: when each term began and had a leader, and when each node ran and had caught up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use node::Node;
+use node::ids::NodeId;
 use node::replication::GroupStatus;
 
 use super::fault::Fault;
@@ -30,7 +31,8 @@ pub enum NodeState {
     Down,
     /// It runs, but has not caught up.
     Lagging,
-    /// It knows a leader of every group, and its replicas have applied what any had applied at the previous observation.
+    /// It knows a leader of every group, and its replicas have applied what any had applied at the previous observation. Or
+    /// it has left the cluster, and has nothing to catch up with.
     CaughtUp,
 }
 
@@ -48,7 +50,7 @@ pub enum Condition {
 /// Terms and node states over time.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
-    /// By group and term.
+    /// By group and term. Terms may repeat after a rollback, so they are then counted on from the highest one before it.
     pub terms: BTreeMap<(u32, u64), Term>,
     /// By node id: the time of each observation in simulated nanoseconds, and the state.
     pub nodes: BTreeMap<u32, Vec<(u64, NodeState)>>,
@@ -62,6 +64,12 @@ pub struct Health {
     pub conditions: BTreeMap<(u32, Condition), Vec<Range<u64>>>,
     /// The faults that the operator has caused, and the repairs, each with its time.
     pub actions: Vec<(u64, Fault)>,
+    /// The periods in which a restore or a forced recovery was observed, each from the observation before.
+    pub rollbacks: Vec<Range<u64>>,
+    /// What is added to the terms since the last rollback.
+    pub(super) term_base: u64,
+    /// The machines whose nodes the cluster has forgotten, until they run again.
+    retired: BTreeSet<u32>,
     /// By the id of a machine that was spare: from when on which node has received its requests.
     stand_ins: BTreeMap<u32, Vec<(u64, u32)>>,
     /// The time of the previous observation.
@@ -88,6 +96,12 @@ impl Health {
             .map_or(id, |(_, to)| *to)
     }
 
+    /// The cluster has ended, and a restore or a forced recovery begins.
+    pub(super) fn end_era(&mut self, now_ns: u64) {
+        extend(&mut self.rollbacks, self.observed_ns..now_ns);
+        self.term_base = self.terms.keys().map(|(_, term)| term + 1).max().unwrap_or(0);
+    }
+
     /// Each set counts from the previous observation on.
     fn record_voters(&mut self, node: &Node, now_ns: u64) {
         let sets = node
@@ -110,9 +124,9 @@ impl Cluster {
 
     pub(super) fn record_terms(&self, id: u32, groups: &[GroupStatus]) {
         let now_ns = self.engine().now_ns();
-        let terms = &mut self.state().health.terms;
+        let Health { terms, term_base, .. } = &mut self.state().health;
         for status in groups {
-            let term = terms.entry((status.group.0, status.term)).or_insert(Term {
+            let term = terms.entry((status.group.0, *term_base + status.term)).or_insert(Term {
                 began_ns: now_ns,
                 elected: None,
                 serving_ns: None,
@@ -144,6 +158,7 @@ impl Cluster {
         let (id, own, mut state) = (machine.id, machine.state(), self.state());
         let is_absent = own.is_spare && own.incarnation > 0
             || own.removed
+            || state.health.retired.contains(&id)
             || state.replaced_disks.contains_key(&id)
             || state.lost_disks.contains(&id)
             || state.lifecycle.may_exit.contains(&id)
@@ -170,9 +185,31 @@ impl Cluster {
         }
     }
 
+    /// Whether a machine is spare again, and every member has forgotten its node.
+    fn has_retired(&self, machine: &Machine) -> bool {
+        let has_forgotten = |node: Node| !node.status().membership.members.contains(&NodeId(machine.id.into()));
+        let (was_retired, has_run) = (
+            self.state().health.retired.contains(&machine.id),
+            machine.incarnation() > 0,
+        );
+        let is_spare = machine.state().is_spare;
+        is_spare && has_run && (was_retired || self.members().all(|it| it.node().is_some_and(has_forgotten)))
+    }
+
     /// Records the state of a node at a periodic observation; `None` if it does not run.
     pub(super) fn record_node_state(&self, machine: &Machine, node: Option<&Node>) {
         let now_ns = self.engine().now_ns();
+        if node.is_none() && self.has_retired(machine) {
+            // Its downtime ends here, or it would excuse every delay in the rest of the run.
+            self.record_start(machine.id);
+            let health = &mut self.state().health;
+            health.retired.insert(machine.id);
+            return health
+                .nodes
+                .entry(machine.id)
+                .or_default()
+                .push((now_ns, NodeState::CaughtUp));
+        }
         self.record_conditions(machine, now_ns);
         let is_stopping = machine.state().is_stopping;
         let health = &mut self.state().health;
@@ -193,6 +230,7 @@ impl Cluster {
         };
         health.nodes.entry(machine.id).or_default().push((now_ns, state));
         if let Some(node) = node {
+            health.retired.remove(&machine.id);
             health.record_voters(node, now_ns);
         }
     }
@@ -201,6 +239,10 @@ impl Cluster {
     pub(super) fn end_node_states(&self) {
         let mut state = self.state();
         state.health.applied = state.applied_marks.clone();
-        state.health.observed_ns = self.engine().now_ns();
+        let between = state.health.observed_ns..self.engine().now_ns();
+        state.health.observed_ns = between.end;
+        if state.restoring {
+            extend(&mut state.health.rollbacks, between);
+        }
     }
 }

@@ -22,8 +22,12 @@ impl Cluster {
             return Ok(());
         }
         let groups = node.groups();
-        for status in groups.status().iter().filter(|status| leads(status)) {
-            let Some((term, asked)) = groups.last_confirmed(status.group) else {
+        for status in &groups.status() {
+            // A sole voter, and a node that has never voted, have promised nothing.
+            if status.voters.len() > 1 && status.saved_vote.is_some() {
+                self.check_promise(machine, node, status.group)?;
+            }
+            let Some((term, asked)) = groups.last_confirmed(status.group).filter(|_| leads(status)) else {
                 continue;
             };
             let ago = self.elapsed_on(machine, asked) * (100 + DRIFT_PERCENT) / 100;
@@ -51,6 +55,20 @@ impl Cluster {
         Ok(())
     }
 
+    /// Checks that a node keeps the promises of its earlier processes, whether or not a leader relies on them now.
+    fn check_promise(&self, machine: &Machine, node: &Node, group: GroupId) -> Result<(), Violation> {
+        let left = node
+            .groups()
+            .promised_until(group)
+            .saturating_duration_since(self.now_on(machine));
+        // After a start, it withholds its vote for longer than it has promised.
+        let promised = left.min(node.service().config.raft.election_min) * (100 - 2 * DRIFT_PERCENT) / 100;
+        let [kept_ns, promised_ns] = [left, promised].map(|time| self.engine().now_ns() + time.as_nanos() as u64);
+        self.state()
+            .leases
+            .promise(group.0, node.member_id().0, promised_ns, kept_ns)
+    }
+
     /// The running members whose last promise in a group ended more than this time ago.
     fn unbound_for(&self, group: u32, time: Duration) -> Vec<u64> {
         let nodes = self
@@ -67,10 +85,12 @@ impl Cluster {
 
     /// How long ago a time of a machine's clock was; zero if it is yet to come.
     fn elapsed_on(&self, machine: &Machine, at: Instant) -> Duration {
-        let mut elapsed = Duration::ZERO;
-        self.engine().as_host(machine.host, &mut || {
-            elapsed = Instant::now().saturating_duration_since(at)
-        });
-        elapsed
+        self.now_on(machine).saturating_duration_since(at)
+    }
+
+    fn now_on(&self, machine: &Machine) -> Instant {
+        let mut now = None;
+        self.engine().as_host(machine.host, &mut || now = Some(Instant::now()));
+        now.expect("the engine has called the closure")
     }
 }

@@ -60,7 +60,7 @@ impl Cluster {
 
     /// Checks that the other nodes can do without one that quarantines its directory.
     pub(super) fn check_quarantine(&self, id: u32) {
-        if !self.state().lifecycle.has_begun {
+        if !self.state().lifecycle.is_running {
             return self.exempt(Exemption::QuarantineOutsideProcedure);
         }
         let has_data = |machine: &&Machine| machine.id != id && !self.state().rebuilding.contains(&machine.id);
@@ -79,7 +79,7 @@ impl Cluster {
             return self.first_disputed();
         }
         // Procedures may leave learners, such as the second of two nodes.
-        let may_have_learners = self.state().lifecycle.has_begun;
+        let may_have_learners = self.deployed().len().is_multiple_of(2) || self.state().lifecycle.has_begun;
         self.members().find_map(|machine| {
             let node = machine.node()?;
             let (member, count) = (node.member_id(), self.deployed().len());

@@ -215,9 +215,10 @@ impl Cluster {
                 .insert((id, incarnation, status.group.0), status.snapshots);
             let (has_installed, leader_changes) = (snapshots.unwrap_or(0) < status.snapshots, state.leader_changes);
             if seen.leads {
-                let before = *state.leader_terms.entry(status.group.0).or_insert((seen.term, id));
-                if before.0 < seen.term {
-                    state.leader_terms.insert(status.group.0, (seen.term, id));
+                let term = state.health.term_base + seen.term;
+                let before = *state.leader_terms.entry(status.group.0).or_insert((term, id));
+                if before.0 < term {
+                    state.leader_terms.insert(status.group.0, (term, id));
                     state.leader_changes += u64::from(before.1 != id);
                 }
             }

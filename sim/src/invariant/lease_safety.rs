@@ -12,6 +12,8 @@ use super::Violation;
 pub struct LeaseSafety {
     /// By group, member and term: when the vote was first seen.
     votes: BTreeMap<(u32, u64, u64), u64>,
+    /// By group and member: when its last promise ends.
+    promises: BTreeMap<(u32, u64), u64>,
 }
 
 /// A leader that was confirmed for reads.
@@ -35,6 +37,22 @@ impl LeaseSafety {
     /// Takes the term of the last vote that a member has on its disk.
     pub fn vote(&mut self, group: u32, member: u64, term: u64, at_ns: u64) {
         self.votes.entry((group, member, term)).or_insert(at_ns);
+    }
+
+    /// Takes the times until which a member has now promised to withhold its vote, and until which it would.
+    ///
+    /// # Errors
+    /// When it would vote before an earlier promise ends.
+    pub(crate) fn promise(&mut self, group: u32, member: u64, promised_ns: u64, kept_ns: u64) -> Result<(), Violation> {
+        let end_ns = self.promises.entry((group, member)).or_default();
+        *end_ns = promised_ns.max(*end_ns);
+        match end_ns.saturating_sub(kept_ns) / 1_000_000 {
+            0 => Ok(()),
+            ms => Violation::of(
+                "lease-safety",
+                format!("group {group}: n{member} is free to vote {ms} ms before its promise ends"),
+            ),
+        }
     }
 
     /// Takes a leader that was confirmed.
@@ -70,7 +88,7 @@ impl LeaseSafety {
 
     /// All nodes were lost, and new ones take their ids.
     pub fn all_lost(&mut self) {
-        self.votes.clear();
+        *self = Self::default();
     }
 }
 
