@@ -21,10 +21,10 @@ _FAILURE_AS_SSE = re.compile(r'data: ?\{"type": ?"(error", ?"errorText"|RUN_ERRO
 
 
 def _is_failure(chunk: object) -> bool:
-    if isinstance(chunk, bytes | bytearray):
-        chunk = chunk[:64].decode(errors="replace")
     if isinstance(chunk, str):
         return chunk.startswith("data:") and bool(_FAILURE_AS_SSE.match(chunk))
+    if isinstance(chunk, bytes | bytearray):
+        return _is_failure(chunk[:64].decode(errors="replace"))
     fields = chunk if isinstance(chunk, dict) else getattr(chunk, "__dict__", {})
     kind = fields.get("type")
     return isinstance(kind, str) and any(name in fields for name in _FAILURES.get(getattr(kind, "value", kind), ()))

@@ -89,10 +89,10 @@ class Copier:
             stack.push_async_callback(_close_async, source)
             count = 0
             async for chunk in source:
-                if data := self._chunks.data_of(chunk):
-                    await pipeline.put(data)
-                else:
+                if not (data := self._chunks.data_of(chunk)):
                     pipeline.check()
+                elif not pipeline.try_put(data):
+                    await pipeline.put(data)
                 if (count := count + 1) % _CHUNKS_PER_YIELD == 0:
                     await asyncio.sleep(0)
 

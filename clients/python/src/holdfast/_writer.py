@@ -112,13 +112,13 @@ class Pipeline:
         require(max_buffer_bytes > 0 and max_batch_bytes > 0, "max_buffer_bytes and max_batch_bytes must be positive")
         self.error: Exception | None = None
         self.ended = asyncio.Event()
-        self.last: Receipt | None = None
         self.has_stored = False
         self._target, self._first_seq = target, first_seq
         self._is_json = is_json(target.content_type)
         self._max_buffer_bytes, self._max_batch_bytes = max_buffer_bytes, max_batch_bytes
         self._lock = threading.Lock()
         self._queued: deque[_Batch] = deque()
+        self._last: _Batch | None = None
         self._buffered = self._appends = 0
         self._is_sealed = False
         self._space: Promise[None] | None = None
@@ -128,6 +128,8 @@ class Pipeline:
         self._context: contextvars.Context | None = None
         """Is set once the writer runs on the I/O thread."""
         self._acknowledged_at = time.monotonic()
+        # Bound once: the objects of appends in flight trigger most garbage collections of a busy process.
+        self._on_turn, self._on_outcome = self._submit, self._advance
         self._loop = io_loop()
         self._finished = Remote(self._loop, self._run(max_silence), application).finished
         _pipelines.add(self)
@@ -162,27 +164,37 @@ class Pipeline:
         if self.error or self._is_sealed:
             raise (self.error or _closed()).with_traceback(None)
 
+    def try_put(self, data: bytes) -> bool:
+        """Buffers a value unless the buffer is full. It saves the coroutine and the receipt of `put`."""
+        with self._lock:
+            return self._buffer(data)
+
     def _offer(self, data: bytes) -> Receipt | Promise[None]:
         """Buffers a value, or returns a future that resolves when the buffer has space."""
-        size = len(data) + _VALUE_OVERHEAD
         with self._lock:
-            self.check()
-            if self._buffered >= self._max_buffer_bytes:
-                self._space = self._space or Promise()
-                self._notify()
-                return self._space
-            if not self._queued or self._queued[-1].memory_bytes + size > self._max_batch_bytes:
-                self._queued.append(_Batch([]))
-                self._notify()
-            batch = self._queued[-1]
-            batch.values.append(data)
-            batch.memory_bytes += size
-            # A JSON stream stores a separator after each message.
-            batch.stream_bytes += len(data) + self._is_json
-            self._buffered += size
-            self._appends += 1
-            self.last = Receipt(self, batch)
-            return self.last
+            if self._buffer(data):
+                self._appends += 1
+                return Receipt(self, self._queued[-1])
+            self._space = self._space or Promise()
+            self._notify()
+            return self._space
+
+    def _buffer(self, data: bytes) -> bool:
+        """The caller holds the lock."""
+        self.check()
+        if self._buffered >= self._max_buffer_bytes:
+            return False
+        size = len(data) + _VALUE_OVERHEAD
+        if not self._queued or (batch := self._queued[-1]).memory_bytes + size > self._max_batch_bytes:
+            self._last = batch = _Batch([])
+            self._queued.append(batch)
+            self._notify()
+        batch.values.append(data)
+        batch.memory_bytes += size
+        # A JSON stream stores a separator after each message.
+        batch.stream_bytes += len(data) + self._is_json
+        self._buffered += size
+        return True
 
     def expedite(self, batch: _Batch) -> Promise[None] | None:
         """Sends a batch without waiting for the interval. Returns a future for its outcome, unless that is known."""
@@ -195,8 +207,8 @@ class Pipeline:
             return batch.settled
 
     async def flush(self) -> None:
-        if self.last:
-            await self.last
+        if self._last:
+            await Receipt(self, self._last)
 
     def seal(self) -> None:
         """Rejects further appends."""
@@ -259,7 +271,7 @@ class Pipeline:
         """Asks for a turn in the batcher's next round. The caller holds the lock."""
         if self._context is not None and self._can_send():
             is_urgent = not self.has_stored or len(self._queued) > 1 or self._queued[0].settled or self._space
-            self._target.transport.batcher.notify(self._submit, bool(is_urgent))
+            self._target.transport.batcher.notify(self._on_turn, bool(is_urgent))
 
     def _submit(self) -> None:
         assert self._context is not None, "the writer is running"
@@ -270,7 +282,7 @@ class Pipeline:
                 append = Append(self._target, body, self._producer, self._number, self._first_seq)
                 self._number, self._first_seq = self._number + 1, None
                 self._flights.append(
-                    flight := _Flight(batch, append, bool(self._flights), self._context, self._advance)
+                    flight := _Flight(batch, append, bool(self._flights), self._context, self._on_outcome)
                 )
                 self._target.transport.batcher.submit(flight.write)
 
@@ -376,7 +388,7 @@ _pipelines = weakref.WeakSet[Pipeline]()
 @atexit.register
 def _report_unflushed() -> None:
     for pipeline in _pipelines:
-        if pipeline.last and not pipeline.last.done():
+        if pipeline._last and pipeline._last.outcome is None:
             log.error("appends to %s may be lost: the writer was not closed before the exit", pipeline._target.path)
 
 
