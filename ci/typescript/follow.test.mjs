@@ -22,6 +22,17 @@ async function first(updates) {
 }
 
 describe("history", TOGETHER, () => {
+  it("expands compact times across seconds, backwards, and around unknown ones", async () => {
+    const offset = (bytes) => `${String(bytes).padStart(20, "0")}~1`;
+    const times = [Date.parse("2026-12-31T23:59:59.999Z"), 1, 0, null, 42, -1035];
+    const item = { stream: "a", offset: offset(0), streamNextOffset: offset(12), data: range(0, 6), sizes: Array(6).fill(2), times };
+    const { parseEvent } = await import(new URL("item.js", import.meta.resolve("@holdfast/client")));
+    assert.deepEqual(parseEvent(JSON.stringify([item]))[0].data.map(({ time }) => time), [
+      "2026-12-31T23:59:59.999Z", "2027-01-01T00:00:00.000Z", "2027-01-01T00:00:00.000Z",
+      null, "2027-01-01T00:00:00.042Z", "2026-12-31T23:59:59.007Z",
+    ]);
+  });
+
   it("joins older pages, the last messages and live ones, also across a restart", async () => {
     const stream = "history/a b+c%20ü😀?";
     await create(stream, range(0, 25));

@@ -47,14 +47,21 @@ export function parseEvent(json: string): FeedEvent {
 
 function expand({ data, times, offset: start }: Item & Compact, sizes: number[]): Message[] {
   const offsetBefore = offsetsBefore(start);
-  let [next, bytes, ms, time] = [start, 0, 0, ""];
+  let [next, bytes, ms] = [start, 0, 0];
   return (data as unknown[]).map((value, index) => {
     const [offset, elapsedMs] = [next, times?.[index] ?? null];
     next = offsetBefore(-(bytes += sizes[index]!));
-    if (elapsedMs === null) return { offset, time: null, value, next };
-    if (elapsedMs !== 0 || !time) time = new Date((ms += elapsedMs)).toISOString();
-    return { offset, time, value, next };
+    return { offset, time: elapsedMs === null ? null : formatTime((ms += elapsedMs)), value, next };
   });
+}
+
+let lastSecond = { startMs: NaN, prefix: "" };
+
+/** As `toISOString`, which costs as much as all other work for a message. Most messages share their second with the previous one. */
+function formatTime(ms: number): string {
+  const startMs = Math.floor(ms / 1000) * 1000;
+  if (startMs !== lastSecond.startMs) lastSecond = { startMs, prefix: new Date(startMs).toISOString().slice(0, -"000Z".length) };
+  return lastSecond.prefix + `${ms - startMs}Z`.padStart("000Z".length, "0");
 }
 
 /** What a reader at this offset lacks of an item. */

@@ -29,6 +29,7 @@ class Lane {
   queue: Entry[] = [];
   requests = 0;
   sentAt = -Infinity;
+  sentItems = 0;
   hasFirst = false;
   hasAwaited = false;
   /** The last request was full. */
@@ -41,6 +42,9 @@ class Lane {
 }
 
 export const BATCH_INTERVAL_MS = 20;
+/** An item costs both sides far more than a token in it. So a request with many items stretches the next interval, up to twofold. */
+const PAUSE_PER_ITEM_MS = 0.25;
+const STRETCH_MAX = 2;
 const CONNECTIONS_MAX = 7;
 const ITEMS_MAX = 1024;
 /** A larger append gains nothing from sharing a request. */
@@ -139,11 +143,13 @@ export class Outbox {
     if (nextMs < Infinity) this.#timer = setTimeout(() => this.#dispatch(), nextMs);
   }
 
-  #dueAt({ requests, sentAt, hasFirst, hasAwaited, hasBacklog }: Lane): number {
+  #dueAt({ requests, sentAt, sentItems, hasFirst, hasAwaited, hasBacklog }: Lane): number {
     if (hasBacklog || (hasAwaited && requests === 0)) return 0;
-    const intervalMs = hasFirst || hasAwaited ? Math.min(this.#intervalMs, BATCH_INTERVAL_MS) : this.#intervalMs;
+    const isUrgent = hasFirst || hasAwaited;
+    const intervalMs = isUrgent ? Math.min(this.#intervalMs, BATCH_INTERVAL_MS) : this.#intervalMs;
+    const pauseMs = isUrgent ? 0 : Math.min(sentItems * PAUSE_PER_ITEM_MS, intervalMs * STRETCH_MAX);
     // A server that falls behind gets fewer, larger requests.
-    return sentAt + intervalMs * Math.max(1, requests);
+    return sentAt + Math.max(pauseMs, intervalMs * Math.max(1, requests));
   }
 
   #takeEarly(): boolean {
@@ -181,6 +187,7 @@ export class Outbox {
     lane.hasBacklog = rest.length > 0;
     lane.hasFirst = lane.hasAwaited = false;
     lane.sentAt = performance.now();
+    lane.sentItems = items.length;
     return { entries, items };
   }
 

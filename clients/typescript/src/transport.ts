@@ -21,7 +21,7 @@ export interface HoldfastOptions {
   live?: "auto" | "poll";
   /** How long a request is retried after its first failure. Loops and writers have no limit. Default: 30,000. */
   retryMs?: number;
-  /** How long writes to different streams may wait to share a request, up to 1,000. Default: 20. */
+  /** How long writes to different streams may wait to share a request, up to 1,000; twice as long if there are many. Default: 20. */
   batchIntervalMs?: number;
   /** Called with each failure that is followed by a retry. Default: long retries go to `console.warn`. */
   onRetry?: (error: HoldfastError) => void;

@@ -248,7 +248,7 @@ export class Writer<T = unknown> {
     this.#bufferedBytes -= batch.bytes + batch.count * ENTRY_BYTES;
     this.#keepAlive.restart((this.#acknowledgedAt = performance.now()));
     const end = response.headers["stream-next-offset"]!;
-    batch.resolve(hasExactOffset(response) ? offsetsBefore(end) : () => end);
+    batch.resolve(batch.count > 1 && hasExactOffset(response) ? offsetsBefore(end) : () => end);
     this.#advance();
   }
 
