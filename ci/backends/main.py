@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from processes import JSON, LANGUAGES, SYSTEMS, TEXT, Server, Task, application, connections, cpu_seconds, server
 
 TABLES = ["write", "relay", "replay"]
-WARM_UP_SECONDS = 1.5
+WARM_UP_SECONDS = 3
 BACKLOG_MS = 300
 # With a reader for every response, the readers' process would take the CPU that the backend needs.
 SAMPLED_READERS = 10
@@ -131,8 +131,8 @@ def positive(text: str) -> int:
 def main() -> None:
     parser = argparse.ArgumentParser("ci/compare backends", description=__doc__)
     parser.add_argument("--tables", nargs="+", choices=TABLES, default=TABLES)
-    parser.add_argument("--responses", nargs="+", type=positive, default=[10, 200, 1000], help="of the table `write`")
-    parser.add_argument("--seconds", type=positive, default=3, help="of each live measurement")
+    parser.add_argument("--responses", nargs="+", type=positive, default=[10, 200, 500, 1000], help="for `write`")
+    parser.add_argument("--seconds", type=positive, default=5, help="of each live measurement")
     parser.add_argument("--length", type=positive, default=1000, help="tokens of each replayed response")
     options = parser.parse_args()
     # Electric's server needs a connection and a file for each response.
