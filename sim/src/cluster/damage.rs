@@ -56,25 +56,19 @@ impl Cluster {
 
     /// Whether this node may be damaged: it is already, or enough others are intact. If so, it counts as damaged.
     pub(super) fn may_damage(&self, id: u32) -> bool {
-        // The number of voters may be lowered to three at any time.
-        let voters = if self.is_spread() {
-            3
-        } else {
-            self.0.shape.nodes as usize
-        };
+        // The number of voters may be lowered to three at any time, and a procedure may have done so.
+        let may_have_three = self.is_spread() || self.state().lifecycle.has_begun;
+        let nodes = self.storage_nodes().len();
+        let voters = if may_have_three { nodes.min(3) } else { nodes };
         let most = (voters - 1) / 2;
+        // No operator expects a second loss.
+        let is_busy = self.is_rejoining(id) || self.unfinished_procedure().is_some();
+        let lacks_copies = is_busy || !self.state().corruption.machines.is_empty();
+        if self.machine(id).state().is_spare || lacks_copies && !self.state().may_damage_all {
+            self.exempt(Exemption::DamageWithoutRedundancy);
+            return false;
+        }
         let mut state = self.state();
-        if state.rejoining.contains(&id) {
-            // Its operator does not expect a second loss.
-            drop(state);
-            self.exempt(Exemption::DamageWithoutRedundancy);
-            return false;
-        }
-        if state.lifecycle.has_begun || self.0.shape.begins_alone || !state.corruption.machines.is_empty() {
-            drop(state);
-            self.exempt(Exemption::DamageWithoutRedundancy);
-            return false;
-        }
         let may = state.may_damage_all || state.damaged.contains(&id) || state.damaged.len() < most;
         if may {
             state.damaged.insert(id);
@@ -161,7 +155,8 @@ impl Cluster {
     pub(crate) fn restore_disk_copy(&self, machine: &Machine) {
         let id = machine.id;
         self.kill(id, Down::PowerLoss);
-        if machine.restore_copy() {
+        // An operation might never end if the cluster forgot a part of it.
+        if self.busy_operator().is_none() && machine.restore_copy() {
             self.state().has_forgotten = true;
             let line = format_args!("the disk of n{id} is rolled back to its last copy");
             self.engine().tell(HostId::WORLD, u64::from(id), line);

@@ -28,6 +28,8 @@ enum Property {
     MayStopNode,
     /// An operator carries it out, after the procedures before it.
     Procedure,
+    /// It changes the members, their addresses or their operations, beside other such changes but not during a procedure.
+    Operation,
 }
 
 impl Fault {
@@ -54,6 +56,10 @@ impl Fault {
     #[must_use]
     pub fn is_procedure(&self) -> bool {
         self.properties().contains(&Property::Procedure)
+    }
+
+    pub(super) fn is_operation(&self) -> bool {
+        self.properties().contains(&Property::Operation)
     }
 
     /// Whether it repairs something instead of breaking it.

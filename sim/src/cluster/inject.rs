@@ -20,7 +20,8 @@ use crate::net::Link;
 
 impl Cluster {
     /// Injects a fault, and returns it with its targets resolved. One that this engine doesn't support is skipped, see
-    /// [`Cluster::left_out`]. So is one that comes while a procedure checks the effect of a single failure.
+    /// [`Cluster::left_out`]. So is one that comes while a procedure checks the effect of a single failure, and an operation
+    /// during any procedure.
     pub fn inject(&self, mut fault: Fault) -> Fault {
         let engine = self.engine();
         if let Some(why) = self.links().lacks(&fault) {
@@ -38,6 +39,10 @@ impl Cluster {
                     .push(fault.clone()),
                 false => self.exempt(Exemption::FaultDuringCheck),
             }
+            return fault;
+        }
+        if fault.is_operation() && (self.unfinished_procedure().is_some() || !self.is_operable()) {
+            self.exempt(Exemption::ProcedureSkipped);
             return fault;
         }
         let damages = fault.damages();

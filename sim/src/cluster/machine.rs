@@ -170,7 +170,7 @@ impl Machine {
         self.index.wipe();
         let mut state = self.state();
         (state.identity, state.member, state.is_rejected) = (None, None, false);
-        state.local_store = None;
+        (state.local_store, state.copy) = (None, None);
     }
 
     pub(super) fn state(&self) -> RefMut<'_, State> {

@@ -15,7 +15,7 @@ pub(super) mod submission;
 use std::io;
 use std::time::Duration;
 
-use node::admin_api::AdminRequest;
+use node::admin_api::{AdminRequest, OperationState};
 use node::cluster::quarantine::{self, Denied, QuarantineError};
 use node::config::NodeRole;
 use node::ids::{GroupId, MemberId, NodeId};
@@ -28,6 +28,7 @@ use super::Cluster;
 use super::machine::Machine;
 use super::replicas::known_voters;
 use crate::engine::{Down, HostId};
+use crate::invariant::Violation;
 
 /// How long it may take until a cancelled operation is taken back.
 const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(2);
@@ -47,12 +48,18 @@ const LOOKS_AT_TRANSFER: u32 = 12;
 /// How often in a row the operator sees no such operation before it believes that there is none: nodes that have just started know of none yet.
 const LOOKS_WITHOUT_OPERATION: u32 = 4;
 
-fn restart_of_all() -> AdminRequest {
-    let (nodes, version) = (Vec::new(), None);
-    AdminRequest::Restart { nodes, version }
-}
+/// The property that operations are paused, resumed, cancelled and completed as documented.
+pub(super) const OPERATION_CONTROL: &str = "operation-control";
 
 impl Cluster {
+    /// Whether operations can end: nothing acknowledged is lost, and the log format has them, at the latest after an upgrade.
+    pub(super) fn is_operable(&self) -> bool {
+        let (shape, state) = (&self.0.shape, self.state());
+        let has_operations =
+            shape.begins_old || shape.config.raft.log_format_max() >= model::LOG_FORMAT_MEMBERSHIP_CHANGES;
+        has_operations && !state.has_forgotten && !state.may_damage_all
+    }
+
     /// A machine loses its disk, and no operator comes.
     pub(crate) fn lose_disk(&self, machine: &Machine) {
         // The operator of a node that is yet to become a member again does not expect a second loss.
@@ -142,7 +149,7 @@ impl Cluster {
         let is_damage = error.is_damage();
         let failed = Ending::from(error);
         // A single node must be denied.
-        let asks = self.state().rebuilding.contains(&id) || self.0.shape.nodes == 1;
+        let asks = self.state().rebuilding.contains(&id) || self.deployed().len() == 1;
         if !is_damage || !asks {
             return failed;
         }
@@ -183,7 +190,7 @@ impl Cluster {
     /// Whether this node may stop voting for a while. It must be intact, and a majority of the others. If so, it counts as rejoining.
     fn may_leave(&self, id: u32) -> bool {
         let is_damaged = self.state().damaged.contains(&id);
-        self.0.machines.len() > 1 && !is_damaged && self.may_damage(id) && self.state().rejoining.insert(id)
+        !is_damaged && self.may_damage(id) && self.state().rejoining.insert(id)
     }
 
     /// A node is drained, and activated again.
@@ -202,9 +209,13 @@ impl Cluster {
         });
     }
 
-    /// All nodes restart, one after the other, unless another operation is in progress. If one does not return, that is cancelled.
+    /// All nodes or some restart, one after the other, unless another operation is in progress. If one does not return, that is cancelled.
     pub(crate) fn restart_in_turn(&self) {
-        self.supervise_operation(restart_of_all(), LOOKS_AT_RESTART);
+        // An empty list stands for all.
+        let count = [0, 0, 0, 1, 2][self.rng().random_range(0..5)];
+        let named = self.shuffled(self.deployed()).into_iter().take(count);
+        let nodes = named.map(|id| NodeId(id.into())).collect();
+        self.supervise_operation(AdminRequest::Restart { nodes, version: None }, LOOKS_AT_RESTART);
     }
 
     /// A node becomes the leader of a random group, unless another operation is in progress. If it does not, that is cancelled.
@@ -219,7 +230,9 @@ impl Cluster {
         let cluster = self.clone();
         self.state().restarts += 1;
         self.spawn_operator(async move {
-            cluster.place_order(0, &order).await;
+            let members = cluster.deployed().into_iter().filter(|id| !cluster.is_rejoining(*id));
+            let incarnations: Vec<(u32, u64)> = members.map(|id| (id, cluster.incarnation(id))).collect();
+            let number = cluster.place_order(0, &order).await;
             let (mut looks, mut looks_without) = (0, 0);
             while looks_without < LOOKS_WITHOUT_OPERATION || !cluster.has_no_operation().await {
                 cluster.0.control.sleep(PAUSE).await;
@@ -232,8 +245,28 @@ impl Cluster {
                     cluster.cancel_operation();
                 }
             }
+            if let (Some(number), AdminRequest::Restart { nodes, .. }) = (number, &order) {
+                cluster.check_restart(number, nodes, &incarnations).await;
+            }
             cluster.state().restarts -= 1;
         });
+    }
+
+    /// Checks that a rolling restart that is reported as done has left none of its nodes in the incarnation from before the order.
+    async fn check_restart(&self, number: u64, named: &[NodeId], incarnations: &[(u32, u64)]) {
+        let operation = self
+            .roster()
+            .await
+            .and_then(|mut roster| roster.operations.remove(&number));
+        let is_done = operation.is_some_and(|operation| operation.state == OperationState::Done);
+        for &(id, incarnation) in incarnations {
+            // Another operator may have removed it while the order was on its way.
+            let is_due = (named.is_empty() || named.contains(&NodeId(id.into()))) && !self.is_rejoining(id);
+            if is_done && is_due && self.incarnation(id) == incarnation {
+                let because = format!("the rolling restart {number} is done, but n{id} has not restarted");
+                self.record_violation(Violation::new(OPERATION_CONTROL, because));
+            }
+        }
     }
 
     pub(crate) fn cancel_operation(&self) {
@@ -247,6 +280,8 @@ impl Cluster {
     pub(crate) fn change_address(&self, machine: &Machine) {
         self.kill(machine.id, Down::Crash);
         machine.state().moves += 1;
+        // It would not find the node.
+        self.state().lifecycle.former_member = None;
         self.boot(machine.id);
     }
 
@@ -289,10 +324,10 @@ impl Cluster {
                 self.boot(id);
                 is_ordered = true;
             }
-            if is_ordered && !self.has_joined(id) && !self.place_order(id, &replace).await {
+            if is_ordered && !self.has_joined(id) && self.place_order(id, &replace).await.is_none() {
                 // A restart waits for every node, and an operation on this one perhaps for a disk that it had before.
-                let in_the_way = [restart_of_all(), replace.clone()];
-                let is_stuck = |open: OpenOperation| in_the_way.contains(&open.order);
+                let is_stuck =
+                    |open: OpenOperation| matches!(open.order, AdminRequest::Restart { .. }) || open.order == replace;
                 if attempt >= cancel_at && self.known_operation().is_some_and(is_stuck) {
                     self.cancel_operation();
                     // Longer each time: the next one may be this very order, whose node is slow to start.
@@ -329,13 +364,17 @@ impl Cluster {
     async fn has_effect(&self, id: u32, order: &AdminRequest) -> bool {
         match order {
             AdminRequest::Activate { .. } => self.is_in_service(id).await,
-            // A node of a spread cluster may have no replica to begin with.
-            _ => self.has_left(id) && (!self.is_spread() || self.is_inactive_in_roster(id).await),
+            _ => self.has_left(id) && (!self.may_lack_votes() || self.is_inactive_in_roster(id).await),
         }
     }
 
+    /// Whether a node in service may vote in no group. Of an even number of nodes, one is a learner.
+    fn may_lack_votes(&self) -> bool {
+        self.is_spread() || self.deployed().len().is_multiple_of(2) || self.state().lifecycle.has_begun
+    }
+
     async fn is_in_service(&self, id: u32) -> bool {
-        match self.is_spread() {
+        match self.may_lack_votes() {
             true => self.is_active_in_roster(id).await,
             false => self.votes(id),
         }
@@ -407,16 +446,18 @@ impl Cluster {
 
     /// The same without the moves that the cluster has begun by itself.
     pub(super) fn unfinished_order(&self) -> Option<String> {
-        if let Some(procedure) = self.unfinished_procedure() {
-            return Some(procedure);
-        }
-        if let Some(id) = self.state().rejoining.first() {
+        let ordered = self.unfinished_procedure().or_else(|| self.busy_operator());
+        ordered.or_else(|| self.open_operation())
+    }
+
+    /// What an operator outside of procedures still attends to.
+    pub(super) fn busy_operator(&self) -> Option<String> {
+        let state = self.state();
+        if let Some(id) = state.rejoining.first() {
             return Some(format!("n{id} has not rejoined the cluster"));
         }
-        if self.state().restarts > 0 {
-            return Some("a rolling restart, a leadership transfer or a move is in progress".into());
-        }
-        self.open_operation()
+        (state.restarts > 0)
+            .then(|| "a rolling restart, a leadership transfer, a move or a pause is in progress".into())
     }
 
     /// A description of the operation that a running node knows to be unfinished.

@@ -27,6 +27,16 @@ impl Cluster {
         self.machine(id).state().runs_old_version
     }
 
+    /// The log format that all running nodes write; 0 if none runs.
+    #[must_use]
+    pub fn log_format(&self) -> u8 {
+        let nodes = self.members().filter_map(|machine| machine.node());
+        nodes
+            .map(|node| node.service().membership.log_format())
+            .min()
+            .unwrap_or(0)
+    }
+
     /// How many nodes were upgraded from a version whose index needs no migration.
     #[must_use]
     pub fn upgraded_in_place(&self) -> u64 {
@@ -37,7 +47,11 @@ impl Cluster {
     /// layout, unless it has cold data, which that layout can't represent.
     pub(crate) fn downgrade_index(&self, id: u32) {
         self.kill(id, Down::Crash);
-        self.machine(id).state().runs_old_version = false;
+        let was_old = std::mem::take(&mut self.machine(id).state().runs_old_version);
+        // The operator has upgraded it before a procedure, and its index may have rows of the present layout.
+        if self.0.shape.begins_old && !was_old {
+            return;
+        }
         if self.0.shape.earlier_log_format() > FIRST_LOG_FORMAT {
             self.state().upgraded_in_place += 1;
             return;

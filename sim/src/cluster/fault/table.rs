@@ -298,7 +298,7 @@ faults! { |cluster|
     CopyDisk(target: Target) = "copy-disk", healed by NOTHING => cluster.each(target, |it| it.copy_disk());
 
     /// The machine loses power, and restarts with the last copy of its disk, if any: later votes and entries are lost.
-    OlderDisk(target: Target) = "older-disk", healed by RESTART, MayStopNode
+    OlderDisk(target: Target) = "older-disk", healed by RESTART, MayStopNode, Operation
         => cluster.each(target, |it| cluster.restore_disk_copy(it));
 
     /// Syncs succeed without persisting anything. No node can detect this; the checkers must.
@@ -326,54 +326,54 @@ faults! { |cluster|
     // Members.
 
     /// The disk is lost, and an operator replaces the member.
-    ReplaceDisk(target: Target) = "replace-disk", healed by DISK, DamagesData
+    ReplaceDisk(target: Target) = "replace-disk", healed by DISK, DamagesData, Operation
         => cluster.each(target, |it| cluster.replace_disk(it));
 
     /// The machine loses power, and a journal bit flips. The node repairs it, or is rebuilt from its peers.
-    DamageJournal(target: Target) = "damage-journal", healed by DISK, DamagesData => cluster.each(target, |it| {
+    DamageJournal(target: Target) = "damage-journal", healed by DISK, DamagesData, Operation => cluster.each(target, |it| {
         cluster.refill_after(it, || drop(it.disk.rot_somewhere(JOURNAL)));
     });
 
     /// The machine loses power and its index. If the log was purged, the node is rebuilt from its peers.
-    LoseIndex(target: Target) = "lose-index", healed by DISK, DamagesData
+    LoseIndex(target: Target) = "lose-index", healed by DISK, DamagesData, Operation
         => cluster.each(target, |it| cluster.refill_after(it, || it.index.wipe()));
 
     /// An operator removes the node, which then rejoins with an empty disk.
-    LeaveAndRejoin(target: Target) = "leave-and-rejoin", healed by NOTHING
+    LeaveAndRejoin(target: Target) = "leave-and-rejoin", healed by NOTHING, Operation
         => cluster.each(target, |it| cluster.leave_and_rejoin(it));
 
     /// An operator drains the node, and activates it again.
-    DrainAndActivate(target: Target) = "drain-and-activate", healed by NOTHING
+    DrainAndActivate(target: Target) = "drain-and-activate", healed by NOTHING, Operation
         => cluster.each(target, |it| cluster.drain_and_activate(it));
 
     /// An operator requests a rolling restart.
-    RestartInTurn = "restart-in-turn", healed by NOTHING => cluster.restart_in_turn();
+    RestartInTurn = "restart-in-turn", healed by NOTHING, Operation => cluster.restart_in_turn();
 
     /// An operator cancels the operation in progress, if any.
-    CancelOperation = "cancel-operation", healed by NOTHING => cluster.cancel_operation();
+    CancelOperation = "cancel-operation", healed by NOTHING, Operation => cluster.cancel_operation();
 
     /// An operator pauses the operation in progress, or else the next one, and resumes it later.
     PauseOperation = "pause-operation", healed by NOTHING => cluster.pause_operation();
 
     /// An operator makes the node the leader of a group.
-    TransferLeadership(target: Target) = "transfer-leadership", healed by NOTHING
+    TransferLeadership(target: Target) = "transfer-leadership", healed by NOTHING, Operation
         => cluster.each(target, |it| cluster.transfer_leadership(it));
 
     /// A spare machine, if there is one, starts as a new node.
-    AddNode = "add-node", healed by NOTHING => cluster.add_node();
+    AddNode = "add-node", healed by NOTHING, Operation => cluster.add_node();
 
     /// An operator moves a replica away from the node, or else to it.
-    MoveReplica(target: Target) = "move-replica", healed by NOTHING
+    MoveReplica(target: Target) = "move-replica", healed by NOTHING, Operation
         => cluster.each(target, |it| cluster.move_replica(it));
 
     /// An operator changes the number of voters of every group.
     SetVoters {
         /// The new number.
         voters: u32 = "to {}",
-    } = "set-voters", healed by NOTHING => cluster.set_voters(*voters);
+    } = "set-voters", healed by NOTHING, Operation => cluster.set_voters(*voters);
 
     /// The node restarts at another address.
-    ChangeAddress(target: Target) = "change-address", healed by NOTHING
+    ChangeAddress(target: Target) = "change-address", healed by NOTHING, Operation
         => cluster.each(target, |it| cluster.change_address(it));
 
     // Procedures and mistakes of an operator, one after the other.

@@ -6,20 +6,16 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node::admin_api::{Accepted, AdminRequest, ClusterScrub, Operation, OperationState, Role, ScrubState};
 use node::ids::{GroupId, MemberId, NodeId};
-use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::availability::SPACE_POLL;
-use super::{Cluster, Fault, Outcome, POLL, Target, VOTERS};
+use super::{Cluster, Fault, Outcome, POLL, Target};
+use crate::cluster::operator::OPERATION_CONTROL;
 use crate::cluster::operator::admin_http::Reply;
 use crate::cluster::operator::model::{Connectivity, Model, Roster};
 use crate::cluster::operator::submission::{ADMIN_GUARDS, NO_NEEDLESS_REJECTION, connectivity, read_roster};
 use crate::cluster::replicas::known_voters;
-use crate::engine::Down;
 use crate::invariant::Violation;
-
-/// The property that operations are paused, resumed, cancelled and completed as documented.
-const OPERATION_CONTROL: &str = "operation-control";
 
 /// How long an operation may take: a node gets no leadership for ten seconds after its disk was full, and balancing has pauses.
 const COMPLETES_WITHIN: Duration = Duration::from_secs(30);
@@ -74,7 +70,7 @@ impl Cluster {
             self.sleep(SPACE_POLL + POLL).await;
         }
         self.wait_for_connections(&self.deployed()).await;
-        if let Err(violation) = self.drill(self.member_for(&target)).await {
+        if let Err(violation) = self.drill(self.one_of(&self.storage_nodes(), &target)).await {
             self.record_violation(violation);
         }
         self.repair_network();
@@ -85,18 +81,19 @@ impl Cluster {
         self.check_malformed_requests(id).await?;
         self.check_scrub(id).await?;
         self.check_guards().await?;
-        let is_redundant = self.voters().len() >= VOTERS;
-        if is_redundant && self.chance(0.8) {
+        // A self-repair would change the roster between its reading and the requests that are judged by it.
+        let may_lose_node = self.require_redundancy().is_ok() && !self.repairs_itself();
+        if may_lose_node && self.chance(0.8) {
             let has_outage = self.chance(0.5);
             self.drill_drain(id).await?;
             if !has_outage {
                 return Ok(());
             }
-            self.settle().await;
+            self.reach_placement().await;
         } else {
             self.drill_transfer(id).await?;
         }
-        match is_redundant {
+        match may_lose_node {
             true => self.drill_outage(id).await,
             false => Ok(()),
         }
@@ -200,7 +197,7 @@ impl Cluster {
         orders.push(AdminRequest::Transfer { group, node });
         for node in self.deployed().into_iter().chain([UNKNOWN]) {
             let node = NodeId(node.into());
-            let group = GroupId(self.rng().random_range(0..self.0.shape.groups));
+            let group = GroupId(self.any_group());
             orders.extend([
                 AdminRequest::Replace { node },
                 AdminRequest::Remove { node, lost: false },
@@ -385,7 +382,7 @@ impl Cluster {
 
     /// A voter becomes the leader of a random group, and is then asked to give up its leadership.
     async fn drill_transfer(&self, id: u32) -> Checked {
-        let group = self.any_of(0..self.0.shape.groups).expect("there is a group");
+        let group = self.any_group();
         let voters = self.voters_of(group);
         let id = voters[id as usize % voters.len()];
         let (group, node) = (GroupId(group), NodeId(id.into()));
@@ -402,7 +399,7 @@ impl Cluster {
     /// The guards are checked while a node is down.
     async fn drill_outage(&self, id: u32) -> Checked {
         self.machine(id).state().is_held = true;
-        self.kill(id, Down::Crash);
+        self.kill_somehow(id);
         let others: Vec<u32> = self.deployed().into_iter().filter(|other| *other != id).collect();
         self.wait_for_connections(&others).await;
         let checked = self.check_guards().await;

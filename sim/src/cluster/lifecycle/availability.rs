@@ -50,7 +50,9 @@ impl Cluster {
         let Some(victim) = self.state().lifecycle.kill_when_healthy else {
             return;
         };
-        if self.state().lifecycle.deferred_repairs.is_some() || self.is_stopping() {
+        // No status can foresee what another operator is about to do.
+        let is_alone = self.state().lifecycle.is_running && !self.is_stopping();
+        if !is_alone || self.state().lifecycle.deferred_repairs.is_some() {
             return;
         }
         self.pause_faults();
@@ -98,19 +100,18 @@ impl Cluster {
         health.is_ok_and(|health| health.is_healthy && health.tolerated_failures > 0)
     }
 
-    /// The leader of a random group. It is one of [`Cluster::voters`], from which the callers derive a quorum.
-    fn random_leader(&self) -> Option<u32> {
-        let (mut leaders, voters) = (self.leaders(), self.voters());
-        leaders.shuffle(&mut *self.rng());
-        leaders.into_iter().flatten().find(|id| voters.contains(id))
+    fn leader_of(&self, group: u32) -> Result<u32, Skipped> {
+        self.leaders()[group as usize].ok_or(Skipped("a group has no leader"))
     }
 
     /// A leader keeps its link to one follower only, and all voters stop that the others do not need for a quorum.
     pub(crate) async fn strand_leader(self) -> Outcome {
-        require(self.voters().len() >= VOTERS, "it would lose quorum")?;
+        self.require_redundancy()?;
         self.quiesce().await;
-        let leader = self.random_leader().ok_or(Skipped("no voter leads a group"))?;
-        let mut quorum = self.voters();
+        // After a cancelled change of the number of voters, only the smallest groups tell how many nodes may fail.
+        let groups = self.shuffled(0..self.0.shape.groups).into_iter();
+        let group = groups.min_by_key(|group| self.voters_of(*group).len()).unwrap_or(0);
+        let (leader, mut quorum) = (self.leader_of(group)?, self.voters_of(group));
         let size = quorum.len() / 2 + 1;
         quorum.retain(|id| *id != leader);
         quorum.shuffle(&mut *self.rng());
@@ -127,11 +128,11 @@ impl Cluster {
 
     /// The disk of a leader stops completing operations, while its heartbeats go on.
     pub(crate) async fn stall_leader(self) -> Outcome {
-        require(self.voters().len() >= VOTERS, "it would lose quorum")?;
+        self.require_redundancy()?;
         self.quiesce().await;
         self.wait_for_connections(&self.deployed()).await;
         require(self.is_reported_healthy().await, "the status is not healthy")?;
-        let leader = self.random_leader().ok_or(Skipped("no voter leads a group"))?;
+        let leader = self.leader_of(self.any_group())?;
         let others: Vec<u32> = self.deployed().into_iter().filter(|id| *id != leader).collect();
         self.machine(leader).disk.freeze();
         let failure = format!("the disk of the leader n{leader} has stalled");
@@ -161,13 +162,12 @@ impl Cluster {
 
     /// A voter is removed. A leader fails when only that voter has received the entry that ends the joint configuration.
     pub(crate) async fn interrupt_removal(self, target: Target) -> Outcome {
-        require(self.deployed().len() > VOTERS, "it would lose quorum")?;
+        require(self.storage_nodes().len() > VOTERS, "it would lose quorum")?;
         self.quiesce().await;
         // A learner that has just restarted is not connected yet. It would not be promoted, and two voters tolerate no failure.
         self.sleep(RECONNECTS_WITHIN).await;
         require(self.is_reported_healthy().await, "the status is not healthy")?;
-        let voters = self.voters();
-        let leaving = voters[self.member_for(&target) as usize % voters.len()];
+        let leaving = self.one_of(&self.voters_of(self.any_group()), &target);
         self.state().lifecycle.may_exit.insert(leaving);
         let order = AdminRequest::Remove {
             node: NodeId(leaving.into()),
@@ -233,7 +233,7 @@ impl Cluster {
 
     async fn accepts_write(&self, group: u32, nodes: &[u32], within: Duration) -> bool {
         let began_ns = self.engine().now_ns();
-        for id in nodes.iter().cycle() {
+        for id in self.shuffled(nodes.to_vec()).iter().cycle() {
             if Duration::from_nanos(self.engine().now_ns() - began_ns) > within {
                 break;
             }

@@ -30,7 +30,7 @@ impl Cluster {
 
     /// Restarts the nodes one after the other.
     async fn restart_each(&self, move_chance: f64) {
-        for id in self.deployed() {
+        for id in self.shuffled(self.deployed()) {
             self.shut_down(id).await;
             if self.chance(move_chance) {
                 self.machine(id).state().moves += 1;

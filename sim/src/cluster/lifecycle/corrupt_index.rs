@@ -2,14 +2,14 @@
 
 use rand::RngExt;
 
-use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
+use super::{Cluster, Outcome, POLL, Target};
 use crate::invariant::index_repair::{Observation, index_repair};
 
 impl Cluster {
     /// A request, a log entry or the operator's scrub meets the corrupt row, and the node is rebuilt from its peers.
     pub(crate) async fn corrupt_index(self, target: Target) -> Outcome {
-        require(self.voters().len() >= VOTERS, "the others would have no quorum")?;
-        let id = self.member_for(&target);
+        self.require_redundancy()?;
+        let id = self.one_of(&self.storage_nodes(), &target);
         let is_only_fault = self.chance(0.5);
         if is_only_fault {
             self.quiesce().await;

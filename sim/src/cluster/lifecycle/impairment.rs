@@ -6,7 +6,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::availability::QUORUM_LIVENESS;
-use super::{Cluster, Fault, Outcome, POLL, Skipped, Target, VOTERS, require};
+use super::{Cluster, Fault, Outcome, POLL, Skipped, Target};
 
 const LEADER_HANDOVER: &str = "leader-handover";
 
@@ -19,8 +19,13 @@ const OBSERVED_FOR: Duration = Duration::from_secs(14);
 impl Cluster {
     /// All nodes are impaired alike, which must change nothing. Then all but one leader recover, and must take over.
     pub(crate) async fn impair_leader(self) -> Outcome {
-        require(self.voters().len() >= VOTERS, "it would lose quorum")?;
+        self.require_redundancy()?;
         self.quiesce().await;
+        if self.injected_faults().len() > 1 {
+            // Nodes remember earlier impairments for minutes, and leadership would move when that ends.
+            self.deployed().into_iter().for_each(|id| self.kill_somehow(id));
+            self.quiesce().await;
+        }
         self.sleep(BALANCED_AFTER).await;
         let (nodes, before) = (self.deployed(), self.leaders());
         let victim = before.choose(&mut *self.rng()).copied().flatten();

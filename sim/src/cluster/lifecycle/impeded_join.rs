@@ -5,7 +5,7 @@ use std::time::Duration;
 use node::ids::NodeId;
 
 use super::availability::SPACE_POLL;
-use super::{Cluster, Outcome, POLL, VOTERS, require};
+use super::{Cluster, Outcome, POLL, require};
 use crate::engine::Down;
 
 /// How long a node may take to be added, also behind one that has failed.
@@ -18,7 +18,7 @@ impl Cluster {
         let spare = (1..=self.0.shape.nodes).filter(|id| !members.contains(id));
         let joining: Vec<u32> = spare.take(2).collect();
         require(!joining.is_empty(), "there is no spare machine")?;
-        require(members.len() >= VOTERS, "the cluster has fewer than three nodes")?;
+        self.require_redundancy()?;
         self.quiesce().await;
         if joining.len() == 1 || self.chance(0.5) {
             // Below the reserve, or below half of it.

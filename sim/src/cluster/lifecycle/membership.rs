@@ -40,18 +40,14 @@ impl Cluster {
 
     /// Removes a node. `is_lost`: its machine is gone before.
     pub(crate) async fn shrink(self, target: Target, is_lost: bool) -> Outcome {
-        let members = self.deployed();
-        require(members.len() > 1, "the cluster has only one node")?;
-        let mut id = self.member_for(&target);
-        if self.voters() == [id] {
-            id = self
-                .any_of(members.iter().copied().filter(|other| *other != id))
-                .unwrap_or(id);
-        }
-        if members.len() <= VOTERS {
+        let (mut members, storage) = (self.deployed(), self.storage_nodes());
+        members.retain(|id| storage != [*id] && self.voters() != [*id]);
+        require(!members.is_empty(), "the cluster has only one node")?;
+        let id = self.one_of(&members, &target);
+        if storage.len() <= VOTERS {
             self.scrub().await;
         }
-        let is_lost = is_lost && members.len() >= VOTERS;
+        let is_lost = is_lost && storage.len() >= VOTERS;
         if is_lost {
             self.retire(id);
         }
@@ -95,9 +91,10 @@ impl Cluster {
 
     /// A node loses its disk, and an empty one takes its place. `without_routes`: it first starts as a bootstrap node without routes.
     pub(crate) async fn replace_node(self, target: Target, without_routes: bool) -> Outcome {
-        require(self.deployed().len() >= VOTERS, "the others would have no quorum")?;
+        self.require_redundancy()?;
         let id = self.member_for(&target);
-        if without_routes {
+        // Only a storage node can be a bootstrap node.
+        if without_routes && self.storage_nodes().contains(&id) {
             self.wipe_bootstrap_node_without_routes(id).await;
         } else {
             self.lose_directory(id);
@@ -125,7 +122,7 @@ impl Cluster {
 
     /// A node loses its index, or any bit of its journal flips. It repairs that, or quarantines its directory and is rebuilt from its peers.
     pub(crate) async fn rebuild_node(self, target: Target) -> Outcome {
-        require(self.deployed().len() >= VOTERS, "the others would have no quorum")?;
+        self.require_redundancy()?;
         let id = self.member_for(&target);
         if self.chance(0.5) {
             self.lose_index(id);

@@ -22,7 +22,7 @@ pub(super) const EXITS_WITHIN: Duration = Duration::from_secs(30);
 const MISTAKE_LASTS: Duration = Duration::from_secs(5);
 
 /// A copy of a data directory, and the configuration of its node.
-pub(super) struct DirectoryCopy {
+pub(in crate::cluster) struct DirectoryCopy {
     config: Config,
     disk: DiskCopy,
     index: IndexCopy,

@@ -1,6 +1,7 @@
 //! Lifecycle of a cluster: an operator carries out the documented procedures, one after the other, while faults go on.
 //!
-//! A procedure begins and ends with a settled cluster. One that does not apply to the cluster as it is then is skipped.
+//! A procedure begins and ends with a settled cluster: the operator first finishes an upgrade and all operations, and replaces damaged
+//! disks. One that does not apply to the cluster as it is then is skipped. So are operations and damage while a procedure is pending.
 //!
 //! | file | procedures |
 //! |---|---|
@@ -59,7 +60,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rand::RngExt;
-use rand::seq::IteratorRandom;
+use rand::seq::SliceRandom;
 
 use super::fault::{Fault, Target};
 use super::replicas::machine_of;
@@ -73,14 +74,21 @@ pub use recovery::Rollback;
 /// The pause between two polls of the operator.
 const POLL: Duration = Duration::from_millis(200);
 
+/// How long the operator waits under faults before it ends them. Overlapping faults may never leave all nodes running at once.
+const PATIENCE: Duration = Duration::from_secs(10);
+
 /// How many nodes vote in a cluster that has grown, and how many a cluster needs to survive the loss of one.
 const VOTERS: usize = 3;
 
 /// The state of the operator.
 #[derive(Default)]
 pub(super) struct Lifecycle {
-    /// Whether any procedure was queued. From then on only procedures take disks away.
+    /// Whether any procedure was queued. From then on the voters may differ from those of the bootstrap.
     pub(super) has_begun: bool,
+    /// Whether a procedure has the cluster to itself, so that no other operator takes a disk away.
+    pub(super) is_running: bool,
+    /// When [`PATIENCE`] began, in simulated nanoseconds.
+    waiting_since_ns: u64,
     /// The procedures that are queued or in progress.
     pending: u32,
     /// The procedure in progress.
@@ -98,7 +106,7 @@ pub(super) struct Lifecycle {
     /// The node to kill as soon as the status is healthy.
     kill_when_healthy: Option<u32>,
     /// The data directory that left the cluster last.
-    former_member: Option<DirectoryCopy>,
+    pub(super) former_member: Option<DirectoryCopy>,
     rollbacks: Vec<Rollback>,
     /// The objects that the procedure has deleted, and no node.
     pub(super) vanished: BTreeSet<String>,
@@ -125,7 +133,7 @@ fn knows_exactly(node: &Node, members: &BTreeSet<MemberId>) -> bool {
 impl Cluster {
     /// Queues a procedure.
     pub(crate) fn queue(&self, name: &'static str, procedure: impl Future<Output = Outcome> + Send + 'static) {
-        if self.has_unplanned_loss() {
+        if !self.is_operable() {
             return self.exempt(Exemption::ProcedureSkipped);
         }
         self.state().lifecycle.has_begun = true;
@@ -134,15 +142,15 @@ impl Cluster {
         self.spawn_operator(async move {
             let _turn = cluster.0.procedure_turn.lock().await;
             cluster.state().lifecycle.current = name;
-            cluster.settle().await;
+            if cluster.exempt_if(!cluster.take_over().await, Exemption::ProcedureSkipped) {
+                cluster.state().lifecycle.pending -= 1;
+                return cluster.resume_faults();
+            }
             cluster.unsettle().await;
             cluster.note(format_args!("starts a procedure: {name}"));
             match procedure.await {
                 Ok(()) => {
-                    cluster.settle().await;
-                    while let Some(problem) = cluster.placement_problem().await {
-                        cluster.wait_for(problem).await;
-                    }
+                    cluster.reach_placement().await;
                     cluster.note(format_args!("completes a procedure: {name}"));
                     *cluster.state().lifecycle.completed.entry(name).or_default() += 1;
                 }
@@ -155,13 +163,44 @@ impl Cluster {
         });
     }
 
+    /// Finishes what others have begun, as the manual demands before a procedure. Returns `false` if a node is given up meanwhile.
+    async fn take_over(&self) -> bool {
+        self.state().lifecycle.waiting_since_ns = self.engine().now_ns();
+        // First, because an earlier version may reject the operations that are pending.
+        for id in self.shuffled(1..=self.0.shape.nodes) {
+            if self.runs_earlier_version(id) {
+                self.shut_down(id).await;
+                self.downgrade_index(id);
+                self.release(id);
+                self.sleep(POLL * 5).await;
+            }
+        }
+        loop {
+            if self.0.machines.iter().any(|machine| machine.state().removed) {
+                return false;
+            }
+            let damaged = self.state().damaged.clone();
+            damaged.into_iter().for_each(|id| self.replace_disk(self.machine(id)));
+            let Some(work) = self.busy_operator() else { break };
+            self.wait_for(work).await;
+        }
+        self.settle().await;
+        self.resume_faults();
+        let lifecycle = &mut self.state().lifecycle;
+        (lifecycle.is_running, lifecycle.waiting_since_ns) = (true, self.engine().now_ns());
+        true
+    }
+
     fn end_procedure(&self) {
         self.resume_faults();
         for machine in &self.0.machines {
             machine.disk.change(|faults| faults.hang_after = None);
             machine.disk.thaw();
+            // It may be of another member or another history by now.
+            machine.state().copy = None;
         }
         let mut state = self.state();
+        state.lifecycle.is_running = false;
         state.replaced_disks.clear();
         state.corruption.is_suspended = false;
         state.lifecycle.may_exit.clear();
@@ -170,13 +209,15 @@ impl Cluster {
 
     /// Whether faults outside of procedures have taken copies or members away, or nodes of an earlier version may run.
     pub(super) fn has_unplanned_loss(&self) -> bool {
+        let is_upgrading = self.deployed().into_iter().any(|id| self.runs_earlier_version(id));
         let state = self.state();
         let has_damage = state.has_forgotten || state.may_damage_all || !state.damaged.is_empty();
-        has_damage || !state.rejoining.is_empty() || self.0.shape.begins_old
+        has_damage || !state.rejoining.is_empty() || is_upgrading
     }
 
     /// The procedure in progress, and what it waits for.
-    pub(super) fn unfinished_procedure(&self) -> Option<String> {
+    #[must_use]
+    pub fn unfinished_procedure(&self) -> Option<String> {
         let Lifecycle {
             pending,
             current,
@@ -202,6 +243,10 @@ impl Cluster {
         self.state().lifecycle.waiting_for = what.into();
         self.sleep(POLL).await;
         self.kill_if_healthy().await;
+        let waited = Duration::from_nanos(self.engine().now_ns() - self.state().lifecycle.waiting_since_ns);
+        if waited > PATIENCE && self.state().lifecycle.deferred_repairs.is_none() {
+            self.end_faults().await;
+        }
     }
 
     /// Waits until each of these nodes is connected to all of them and to no other, and follows one of them in every group.
@@ -227,9 +272,20 @@ impl Cluster {
         loop {
             match self.first_unsettled(&marks) {
                 Some(reason) => self.wait_for(reason).await,
+                None if self.is_spread() && self.roster().await.is_none_or(|roster| roster.has_moves()) => {
+                    self.wait_for("no quorum confirms that all moves are done").await;
+                }
                 None if self.has_no_operation().await => return,
                 None => self.wait_for("no quorum confirms that all operations are done").await,
             }
+        }
+    }
+
+    /// The same, and until the cluster has no reason left to move a replica.
+    async fn reach_placement(&self) {
+        self.settle().await;
+        while let Some(problem) = self.placement_problem().await {
+            self.wait_for(problem).await;
         }
     }
 
@@ -276,9 +332,7 @@ impl Cluster {
             }
         }
         let disputed = self.is_spread().then(|| self.first_disputed()).flatten();
-        disputed
-            .or_else(|| self.unfinished_move())
-            .or_else(|| self.open_operation())
+        disputed.or_else(|| self.open_operation())
     }
 
     /// Scrubs every journal that was corrupted until nothing is left to repair. No more records are corrupted during this procedure.
@@ -324,10 +378,47 @@ impl Cluster {
         self.or_deployed(target.ids().first().copied().unwrap_or(1))
     }
 
-    /// A random one of these nodes or groups. It does not change the targets of later faults.
-    fn any_of(&self, ids: impl IntoIterator<Item = u32>) -> Option<u32> {
-        let mut rng = self.random_stream(&format!("operator at {}", self.engine().now_ns()));
-        ids.into_iter().choose(&mut rng)
+    /// The same if that is one of these nodes, or else another of them.
+    fn one_of(&self, nodes: &[u32], target: &Target) -> u32 {
+        let id = self.member_for(target);
+        let other = self.any_of(nodes.iter().copied()).filter(|_| !nodes.contains(&id));
+        other.unwrap_or(id)
+    }
+
+    /// Skips a procedure unless every group of the settled cluster survives the loss of a node.
+    fn require_redundancy(&self) -> Outcome {
+        require(self.storage_nodes().len() >= VOTERS, "it would lose quorum")
+    }
+
+    /// Whether the cluster moves the replicas of a node that a procedure keeps down for some seconds.
+    fn repairs_itself(&self) -> bool {
+        self.is_spread() && self.0.shape.placement.repair_after_ms > 0
+    }
+
+    /// These nodes or groups in a random order. It does not change the targets of later faults.
+    pub(super) fn shuffled(&self, ids: impl IntoIterator<Item = u32>) -> Vec<u32> {
+        let mut ids = Vec::from_iter(ids);
+        let name = format!("operator at {} of {ids:?}", self.engine().now_ns());
+        ids.shuffle(&mut self.random_stream(&name));
+        ids
+    }
+
+    pub(super) fn any_of(&self, ids: impl IntoIterator<Item = u32>) -> Option<u32> {
+        self.shuffled(ids).pop()
+    }
+
+    fn any_storage_node(&self) -> u32 {
+        self.any_of(self.storage_nodes())
+            .expect("no procedure removes the last one")
+    }
+
+    fn any_group(&self) -> u32 {
+        self.rng().random_range(0..self.0.shape.groups)
+    }
+
+    fn kill_somehow(&self, id: u32) {
+        let how = if self.chance(0.5) { Down::Crash } else { Down::PowerLoss };
+        self.kill(id, how);
     }
 
     fn chance(&self, probability: f64) -> bool {
@@ -346,8 +437,7 @@ impl Cluster {
                 waited += POLL / 4;
             }
         }
-        let how = if self.chance(0.5) { Down::Crash } else { Down::PowerLoss };
-        self.kill(id, how);
+        self.kill_somehow(id);
     }
 
     /// Starts a node. Its machine may lose power during the startup.
@@ -416,6 +506,11 @@ impl Cluster {
 
     /// Pauses faults, ends those in effect, and waits until the cluster has settled.
     async fn quiesce(&self) {
+        self.end_faults().await;
+        self.reach_placement().await;
+    }
+
+    async fn end_faults(&self) {
         self.pause_faults();
         self.repair_all();
         while self.is_stopping() {
@@ -424,6 +519,5 @@ impl Cluster {
         self.repair_all();
         // A node whose disk has just failed is about to exit.
         self.sleep(POLL).await;
-        self.settle().await;
     }
 }

@@ -49,11 +49,6 @@ impl Cluster {
         Ok(())
     }
 
-    fn kill_somehow(&self, id: u32) {
-        let how = if self.chance(0.5) { Down::Crash } else { Down::PowerLoss };
-        self.kill(id, how);
-    }
-
     /// Restarts a node, and waits until all peers have accepted that start; or only until it runs, if they are to miss it.
     async fn restart_now(&self, id: u32, is_missed: bool) {
         self.kill_somehow(id);

@@ -12,7 +12,7 @@ use rand::RngExt;
 use storage::cold::ColdStore;
 
 use super::probe::{Probe, WRITE_TIMEOUT};
-use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
+use super::{Cluster, Outcome, POLL, Target, require};
 use crate::cold::SimulatedColdStore;
 use crate::events::EventSink;
 
@@ -37,8 +37,7 @@ impl Cluster {
     /// A member restarts with another store, and is made the leader of its groups. Then its configuration is corrected.
     pub(crate) async fn restart_with_other_store(self, target: Target) -> Outcome {
         self.prepare_other_store().await?;
-        let voters = self.voters();
-        let id = voters[self.member_for(&target) as usize % voters.len()];
+        let id = self.one_of(&self.voters_of(self.any_group()), &target);
         self.shut_down(id).await;
         let store = self.other_store().await;
         let before = objects_in(&store);
@@ -64,7 +63,7 @@ impl Cluster {
         self.prepare_other_store().await?;
         let machine = &self.0.outsider;
         machine.replace();
-        let member = self.voters()[0];
+        let member = self.any_storage_node();
         let mut config = self.config(member);
         config.server.node_id = NodeId(machine.id.into());
         config.server.listen = machine.authority();
@@ -86,6 +85,7 @@ impl Cluster {
         };
         join(running, self.expect_named(machine.id)).await;
         machine.state().other_store = None;
+        self.resume_faults();
         // Until its request has expired, the status reports it.
         self.sleep(Duration::from_secs(6)).await;
         Ok(())
@@ -93,7 +93,7 @@ impl Cluster {
 
     async fn prepare_other_store(&self) -> Outcome {
         require(self.has_backup(), "the cluster has no backup")?;
-        require(self.voters().len() >= VOTERS, "it would lose quorum")?;
+        self.require_redundancy()?;
         self.quiesce().await;
         self.wait_for_backup().await;
         Ok(())
@@ -126,7 +126,10 @@ impl Cluster {
 
     /// The status on a member whose store is the right one.
     pub(super) async fn status(&self) -> Option<ClusterHealth> {
-        let mut right = self.storage_nodes().into_iter().map(|id| self.machine(id));
+        let mut right = self
+            .shuffled(self.storage_nodes())
+            .into_iter()
+            .map(|id| self.machine(id));
         let machine = right.find(|machine| machine.state().other_store.is_none())?;
         let node = machine.node()?;
         let health = async move { node.cluster_health().await };
@@ -136,7 +139,7 @@ impl Cluster {
     /// Checks that a restore would have all writes that are older than a backup may be, if the status is healthy.
     async fn check_backup_completeness(&self) {
         let groups = self.0.shape.groups;
-        let machine = self.machine(self.voters()[0]);
+        let machine = self.machine(self.any_storage_node());
         let writes = (0..groups).filter_map(|group| {
             let write = Probe::new("probe", group, groups).write(machine.node()?, 1, WRITE_TIMEOUT);
             Some(self.engine().spawn_on(machine.host, "probe", write))

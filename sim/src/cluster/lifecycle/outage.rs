@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use node::service::WriteError;
-use rand::seq::SliceRandom;
 
 use super::probe::{Probe, ProbeError};
 use super::{Cluster, Outcome, require};
-use crate::engine::Down;
 
 /// The property that a node without a quorum rejects writes in time, and with a definite outcome once it knows of the outage.
 const OUTAGE_REJECTION: &str = "outage-rejection";
@@ -24,11 +22,10 @@ impl Cluster {
     pub(crate) async fn stop_majority(self) -> Outcome {
         require(self.voters().len() > 1, "there is only one voter")?;
         self.quiesce().await;
-        let mut stopped = self.voters();
-        stopped.shuffle(&mut *self.rng());
+        let group = self.any_group();
+        let mut stopped = self.shuffled(self.voters_of(group));
         stopped.truncate(stopped.len().div_ceil(2));
-        let how = if self.chance(0.5) { Down::Crash } else { Down::PowerLoss };
-        stopped.iter().for_each(|id| self.kill(*id, how));
+        stopped.iter().for_each(|id| self.kill_somehow(*id));
         let election = self.0.shape.config.raft.election_max;
         // Until then the nodes may not have noticed.
         self.sleep(election * 2).await;
@@ -36,7 +33,9 @@ impl Cluster {
         let mut running = self.deployed();
         running.retain(|id| !stopped.contains(id));
         for is_known in [false, true] {
-            let checks = running.iter().map(|id| self.check_rejection(*id, limit, is_known));
+            let checks = running
+                .iter()
+                .map(|id| self.check_rejection(*id, group, limit, is_known));
             if let Some(failure) = join_all(checks).await.into_iter().flatten().next() {
                 self.report(
                     OUTAGE_REJECTION,
@@ -49,13 +48,13 @@ impl Cluster {
     }
 
     /// Describes what is wrong with the response of a node to a write. `is_known`: an earlier write has met the outage.
-    async fn check_rejection(&self, id: u32, limit: Duration, is_known: bool) -> Option<String> {
+    async fn check_rejection(&self, id: u32, group: u32, limit: Duration, is_known: bool) -> Option<String> {
         let machine = self.machine(id);
         let Some(node) = machine.node() else {
             return Some(format!("n{id} exited"));
         };
         let began_ns = self.engine().now_ns();
-        let write = Probe::new("probe", 0, self.0.shape.groups).write(node, 1, limit * 2);
+        let write = Probe::new("probe", group, self.0.shape.groups).write(node, 1, limit * 2);
         let written = self.engine().spawn_on(machine.host, "probe", write).await;
         let took = Duration::from_nanos(self.engine().now_ns() - began_ns);
         match written {

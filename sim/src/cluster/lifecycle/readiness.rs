@@ -10,8 +10,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::availability::{OUTAGE_ELECTIONS, QUORUM_LIVENESS};
 use super::probe::Probe;
-use super::{Cluster, Outcome, POLL, Skipped, Target, VOTERS, require};
-use crate::engine::Down;
+use super::{Cluster, Outcome, POLL, Skipped, Target, require};
 use crate::invariant::readiness_accuracy::{Backend, readiness_accuracy};
 
 const READINESS_ACCURACY: &str = "readiness-accuracy";
@@ -65,9 +64,8 @@ impl Cluster {
         let kind = self.rng().random_range(0..5);
         let cuts: Cuts = match kind {
             0 | 1 => {
-                let how = if self.chance(0.5) { Down::Crash } else { Down::PowerLoss };
                 self.note(format_args!("stops the nodes {some:?}"));
-                some.iter().for_each(|id| self.kill(*id, how));
+                some.iter().for_each(|id| self.kill_somehow(*id));
                 if self.chance(0.3) {
                     self.shut_down(others[0]).await;
                     self.release(others[0]);
@@ -130,11 +128,10 @@ impl Cluster {
 
     /// A node loses its disk, and is replaced by one with a slow disk. An evictor stops two nodes in turn, each as soon as all are ready.
     pub(crate) async fn evict_within_budget(self, target: Target) -> Outcome {
+        self.require_redundancy()?;
         self.quiesce().await;
-        let is_redundant = (0..self.0.shape.groups).all(|group| self.voters_of(group).len() >= VOTERS);
-        require(is_redundant, "it would lose quorum")?;
         let storage = self.storage_nodes();
-        let replaced = storage[self.member_for(&target) as usize % storage.len()];
+        let replaced = self.one_of(&storage, &target);
         let evictor = async {
             let slowdown = Duration::from_millis(self.rng().random_range(0..60));
             let slow_down = |by| self.machine(replaced).disk.change(|faults| faults.slow.by = by);

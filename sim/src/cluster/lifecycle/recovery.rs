@@ -57,7 +57,8 @@ impl Cluster {
     /// All nodes are lost under load, and the cluster is restored with so many.
     pub(crate) async fn restore(self, nodes: u32) -> Outcome {
         self.lose_cluster(nodes).await?;
-        let is_clustered = self.deployed().len() > 1;
+        // Without a `[cluster]` section, a node has the default number of groups.
+        let is_clustered = self.deployed().len() > 1 || self.0.shape.groups != node::config::GROUPS_DEFAULT;
         self.change_deployment(|deployment| deployment.is_clustered = is_clustered);
         self.restore_by_command().await;
         self.start_restored().await;
@@ -394,7 +395,8 @@ impl Cluster {
         }
     }
 
-    fn record_rollback(&self) {
+    /// Records that the cluster has returned to what is applied now.
+    pub fn record_rollback(&self) {
         let mut state = self.state();
         let rollback = Rollback {
             at_ns: self.engine().now_ns(),

@@ -68,6 +68,7 @@ impl Cluster {
                 "a node that is alone behind its Service does not bootstrap after its settings were corrected";
             self.report("misconfiguration-rejected", because.into());
         }
+        self.resume_faults();
         self.sleep(REQUEST_EXPIRES).await;
         Ok(())
     }

@@ -8,7 +8,7 @@ use node::Node;
 use node::config::{Config, ExistingBackup};
 use node::ids::NodeId;
 
-use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
+use super::{Cluster, Outcome, POLL, Target};
 use crate::cluster::machine::Machine;
 use crate::engine::Down;
 
@@ -22,8 +22,8 @@ impl Cluster {
     /// Two nodes start with empty disks, as the first nodes of a cluster that has grown: they have routes only to each other. The other
     /// members may be unable to reach the bootstrap node. Then both get their disks back.
     pub(crate) async fn wipe_first_nodes(self) -> Outcome {
-        let nodes = self.storage_nodes();
-        require(nodes.len() >= VOTERS, "no other member would run")?;
+        let nodes = self.shuffled(self.storage_nodes());
+        self.require_redundancy()?;
         self.quiesce().await;
         let (first, second) = (nodes[0], nodes[1]);
         self.shut_down(first).await;
@@ -74,21 +74,20 @@ impl Cluster {
 
     /// All other members move to new addresses while a node is down, and the operator recovers the cluster from it.
     pub(crate) async fn recover_stale_node(self, target: Target) -> Outcome {
-        require(self.storage_nodes().len() >= VOTERS, "the others would have no quorum")?;
+        self.require_redundancy()?;
         self.quiesce().await;
-        let voters = self.voters();
-        let stale = voters[self.member_for(&target) as usize % voters.len()];
+        let stale = self.one_of(&self.voters_of(self.any_group()), &target);
         self.shut_down(stale).await;
         let config = self.config(stale);
         // It would not find the nodes that move.
         self.state().lifecycle.former_member = None;
-        let mut others = self.deployed();
+        let mut others = self.shuffled(self.deployed());
         others.retain(|id| *id != stale);
         for id in &others {
             self.shut_down(*id).await;
             self.machine(*id).state().moves += 1;
         }
-        for id in others {
+        for id in self.shuffled(others) {
             self.start_and_wait(id).await;
         }
         self.sleep(BACKOFF).await;

@@ -19,13 +19,12 @@ impl Cluster {
     /// A node stays down until no group counts on it. Then a second one fails, which a repaired cluster tolerates. Both return.
     pub(crate) async fn await_repair(self, target: Target) -> Outcome {
         let repair_after = Duration::from_millis(self.0.shape.placement.repair_after_ms);
-        require(!repair_after.is_zero(), "`cluster.repair_after` is longer than a run")?;
+        require(self.repairs_itself(), "no self-repair is due within a run")?;
         self.quiesce().await;
-        while let Some(problem) = self.placement_problem().await {
-            self.wait_for(problem).await;
-        }
+        let wanted = self.wanted_voters().await;
+        require(self.storage_nodes().len() > wanted, "every node has every group")?;
         self.wait_for_connections(&self.deployed()).await;
-        let id = self.member_for(&target);
+        let id = self.one_of(&self.storage_nodes(), &target);
         let mut others = self.storage_nodes();
         others.retain(|other| *other != id);
         require(self.can_replace(id, &others), "no other node can take the replicas")?;
@@ -61,9 +60,13 @@ impl Cluster {
         if self.unreplaced_voter().is_none() {
             return false;
         }
-        let wanted = self.roster().await.and_then(|roster| roster.voters);
-        let applies = self.storage_nodes().len() < wanted.unwrap_or(self.0.shape.voters() as usize);
+        let applies = self.storage_nodes().len() < self.wanted_voters().await;
         self.exempt_if(applies, Exemption::RepairWithoutFreeNode)
+    }
+
+    async fn wanted_voters(&self) -> usize {
+        let wanted = self.roster().await.and_then(|roster| roster.voters);
+        wanted.unwrap_or(self.0.shape.voters() as usize)
     }
 
     /// Whether every group can do without a node, and keep its zones.

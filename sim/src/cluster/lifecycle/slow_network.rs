@@ -6,8 +6,7 @@ use futures_util::future::join_all;
 
 use super::availability::QUORUM_LIVENESS;
 use super::probe::{Probe, WRITE_TIMEOUT};
-use super::{Cluster, Fault, Outcome, POLL, Target, VOTERS, require};
-use crate::engine::Down;
+use super::{Cluster, Fault, Outcome, POLL, Target, require};
 
 /// The property that a replica catches up at no less than half the bandwidth of its link.
 const CATCH_UP_LIVENESS: &str = "catch-up-liveness";
@@ -22,11 +21,20 @@ const SLACK_ELECTIONS: u32 = 4;
 impl Cluster {
     /// A node misses writes to all groups, and returns behind a bottleneck.
     pub(crate) async fn slow_catch_up(self, target: Target, per_second: u64) -> Outcome {
-        require(self.voters().len() >= VOTERS, "it would lose quorum")?;
+        self.require_redundancy()?;
+        require(!self.repairs_itself(), "the node would lose its replicas")?;
+        require(
+            self.0.shape.config.http.max_body >= APPEND_BYTES,
+            "appends are too small",
+        )?;
         self.quiesce().await;
-        let id = self.member_for(&target);
+        let id = self.one_of(&self.storage_nodes(), &target);
+        // Clients share the link, and a Raft snapshot also carries what they wrote before.
+        let traffic = self.links().traffic().map_or(0, |(_, bytes)| bytes);
+        let per_second_of_others =
+            traffic / self.engine().now_ns().div_ceil(1_000_000_000) + traffic / BACKLOG_SECONDS / 4;
         self.shut_down(id).await;
-        let others: Vec<u32> = self.deployed().into_iter().filter(|other| *other != id).collect();
+        let others = self.shuffled(self.deployed().into_iter().filter(|other| *other != id));
         self.expect_writes(QUORUM_LIVENESS, &format!("n{id} is down"), &others)
             .await;
         let groups = self.0.shape.groups;
@@ -37,6 +45,7 @@ impl Cluster {
 
         let marks = self.state().applied_marks.clone();
         let whom = Target::node(id);
+        let per_second = per_second.max(per_second_of_others * 2);
         self.perform(Fault::Bottleneck { whom, per_second });
         self.machine(id).state().is_held = false;
         self.boot(id);
@@ -73,7 +82,7 @@ impl Cluster {
         let nodes = self.deployed();
         let whom = Target::Nodes(nodes.clone());
         self.perform(Fault::SlowDns { whom, by });
-        nodes.iter().for_each(|id| self.kill(*id, Down::Crash));
+        nodes.iter().for_each(|id| self.kill_somehow(*id));
         nodes.iter().for_each(|id| self.boot(*id));
         // One lookup for the probe of its own address, and one for its peers.
         self.sleep(by * 2).await;

@@ -81,7 +81,7 @@ impl Cluster {
     pub(super) async fn config_of_stranger(&self) -> Result<Config, Skipped> {
         require(self.voters().len() > 1, "there is only one voter")?;
         self.quiesce().await;
-        let (machine, mut config) = (&self.0.outsider, self.config(self.voters()[0]));
+        let (machine, mut config) = (&self.0.outsider, self.config(self.any_storage_node()));
         machine.replace();
         config.server.node_id = NodeId(machine.id.into());
         config.server.listen = machine.authority();

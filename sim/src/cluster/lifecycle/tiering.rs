@@ -20,8 +20,11 @@ const APPEND: u64 = 16 << 10;
 /// The largest `cold.hot_group` that the operator fills.
 const FILLED_MAX: u64 = 1 << 20;
 
+/// The group, the incarnation of the stream, and the offset.
+type Byte = (GroupId, u64, Offset);
+
 impl Cluster {
-    /// Writes to group 0 until it exceeds each limit in turn.
+    /// Writes to one group until it exceeds each limit in turn.
     pub(crate) async fn exceed_tiering_limits(self) -> Outcome {
         let cold = &self.0.shape.config.cold;
         require(self.has_backup(), "the cluster has no S3 bucket")?;
@@ -33,9 +36,10 @@ impl Cluster {
         // The time of a group does not go back with its leader's clock.
         require(self.has_right_clocks(), "a clock was changed")?;
         self.quiesce().await;
+        let group = self.any_group();
         let was_small = self.has_small_journals();
         let aged = cold.hot_age + (cold.hot_age / 2).max(cold.every * 12) + moves_within;
-        let small = self.fill("by-age", 1).await?;
+        let small = self.fill(group, "by-age", 1).await?;
         self.sleep(moves_within).await;
         if self.is_tiered(small) && was_small && self.has_small_journals() {
             self.report(
@@ -45,40 +49,37 @@ impl Cluster {
         }
         self.expect_tiered(small, aged - moves_within, "cold.hot_age").await;
 
-        let large = self.fill("by-size", cold.hot_stream + 1).await?;
+        let large = self.fill(group, "by-size", cold.hot_stream + 1).await?;
         self.expect_tiered(large, moves_within, "cold.hot_stream").await;
 
-        let oldest = self.fill("by-group", cold.hot_stream).await?;
+        let oldest = self.fill(group, "by-group", cold.hot_stream).await?;
         for number in 0..cold.hot_group / cold.hot_stream {
-            self.fill(&format!("by-group-{number}"), cold.hot_stream).await?;
+            self.fill(group, &format!("by-group-{number}"), cold.hot_stream).await?;
         }
         self.expect_tiered(oldest, moves_within, "cold.hot_group").await;
         Ok(())
     }
 
-    /// Appends so many bytes to a stream of group 0. Returns its incarnation, and the offset of the first of them.
-    async fn fill(&self, prefix: &str, len: u64) -> Result<(u64, Offset), Skipped> {
-        let probe = Probe::new(prefix, 0, self.0.shape.groups);
+    /// Appends so many bytes to a stream of a group. Returns the first of them.
+    async fn fill(&self, group: u32, prefix: &str, len: u64) -> Result<Byte, Skipped> {
+        let probe = Probe::new(prefix, group, self.0.shape.groups);
         let mut first = None;
         for written in (0..len).step_by(APPEND as usize) {
-            let leader = self.leaders()[0].map(|id| self.machine(id));
+            let leader = self.leaders()[group as usize].map(|id| self.machine(id));
             let leader = leader.and_then(|machine| Some((machine.host, machine.node()?)));
-            let (host, node) = leader.ok_or(Skipped("group 0 has no leader"))?;
+            let (host, node) = leader.ok_or(Skipped("the group has no leader"))?;
             let part = APPEND.min(len - written);
             let write = probe.clone().write(node, part as usize, WRITE_TIMEOUT);
             let Ok(Ok(position)) = self.engine().spawn_on(host, "probe", write).await else {
-                return Err(Skipped("the leader of group 0 has changed"));
+                return Err(Skipped("the leader of the group has changed"));
             };
-            first.get_or_insert((position.incarnation, Offset(position.tail.0 - part)));
+            first.get_or_insert((GroupId(group), position.incarnation, Offset(position.tail.0 - part)));
         }
         Ok(first.expect("at least one byte is written"))
     }
 
-    fn is_tiered(&self, (incarnation, offset): (u64, Offset)) -> bool {
-        let mut views = self
-            .others(0)
-            .into_iter()
-            .map(|(_, node)| node.groups().view(GroupId(0)));
+    fn is_tiered(&self, (group, incarnation, offset): Byte) -> bool {
+        let mut views = self.others(0).into_iter().map(|(_, node)| node.groups().view(group));
         views.any(|view| view.is_cold(incarnation, offset).unwrap_or(false))
     }
 
@@ -90,7 +91,7 @@ impl Cluster {
         })
     }
 
-    async fn expect_tiered(&self, byte: (u64, Offset), within: Duration, limit: &str) {
+    async fn expect_tiered(&self, byte: Byte, within: Duration, limit: &str) {
         for _ in 0..within.as_millis() / POLL.as_millis() {
             self.state().lifecycle.waiting_for = format!("data beyond `{limit}` is not tiered");
             self.sleep(POLL).await;

@@ -64,6 +64,7 @@ impl Cluster {
         }
         let cluster = self.clone();
         let [delay, lasts] = [0..400, 100..3000].map(|ms| Duration::from_millis(self.rng().random_range(ms)));
+        self.state().restarts += 1;
         self.spawn_operator(async move {
             cluster.sleep(delay).await;
             cluster.control_operation(number, "pause").await;
@@ -72,16 +73,17 @@ impl Cluster {
             while !cluster.control_operation(number, "resume").await {
                 cluster.sleep(PAUSE).await;
             }
+            cluster.state().restarts -= 1;
         });
     }
 
-    /// Pauses or resumes an operation through a random node. Returns whether that succeeded, or the operation has ended.
+    /// Pauses or resumes an operation through a random node. Returns whether that succeeded, or the operation has ended or was lost in a restore.
     async fn control_operation(&self, number: u64, action: &str) -> bool {
         let deployed = self.deployed();
         let id = deployed.choose(&mut *self.rng()).copied().unwrap_or(1);
         let reply = self.admin(id, &format!("POST operations/{number}/{action}"), "").await;
         let line = format_args!("{action} of operation {number}: {reply:?}");
         self.engine().tell(HostId::WORLD, 0x0bdd, line);
-        matches!(reply, Some((200 | 409, _)))
+        reply.is_some_and(|(status, _)| matches!(status, 200 | 409) || status == 404 && !self.rollbacks().is_empty())
     }
 }

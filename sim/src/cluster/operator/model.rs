@@ -14,7 +14,7 @@ use serde::Deserialize;
 use placement::Placement;
 
 /// The log format from which a node supports membership changes.
-const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
+pub(super) const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
 
 /// The parts of the stored roster that the rules depend on.
 #[derive(Clone, Debug, Default, Deserialize)]

@@ -12,10 +12,10 @@ use crate::cluster::{Cluster, Exemption};
 impl Cluster {
     /// Starts a spare machine, which joins by itself.
     pub(crate) fn add_node(&self) {
-        let spare = self.0.machines.iter().find(|machine| machine.state().is_spare);
-        // Procedures manage the spare machines themselves.
-        let is_free = self.is_spread() && !self.0.shape.begins_alone && !self.state().lifecycle.has_begun;
-        let Some(machine) = spare.filter(|_| is_free) else {
+        let spare = self.any_of((1..=self.0.shape.nodes).filter(|id| self.machine(*id).state().is_spare));
+        // A smaller cluster has no redundancy while it grows, so that takes a procedure.
+        let can_grow = self.is_spread() && self.storage_nodes().len() >= 3;
+        let Some(machine) = spare.filter(|_| can_grow).map(|id| self.machine(id)) else {
             return self.exempt(Exemption::ProcedureSkipped);
         };
         let (cluster, id) = (self.clone(), machine.id);

@@ -112,15 +112,15 @@ pub(in crate::cluster) async fn read_roster(node: &Node, local: bool) -> Option<
 }
 
 impl Cluster {
-    /// Submits an operation to the other nodes, until one accepts it. Returns whether one did.
-    pub(in crate::cluster) async fn place_order(&self, id: u32, order: &AdminRequest) -> bool {
-        for other in (1..=self.0.shape.nodes).filter(|other| *other != id) {
+    /// Submits an operation to the other nodes, until one accepts it. Returns its number if one did.
+    pub(in crate::cluster) async fn place_order(&self, id: u32, order: &AdminRequest) -> Option<u64> {
+        for other in self.shuffled(self.deployed().into_iter().filter(|other| *other != id)) {
             if let Some(number) = self.submit(other, order).await {
                 self.pause_if_planned(number);
-                return true;
+                return Some(number);
             }
         }
-        false
+        None
     }
 
     /// Submits an operation to one node, and checks the response. Returns the number of the operation if it is accepted.
@@ -221,7 +221,9 @@ impl Cluster {
 
     /// Whether the free space of any disk was reduced in this run.
     pub(in crate::cluster) fn has_filled_disks(&self) -> bool {
-        let fills = |(_, fault): &(u64, Fault)| matches!(fault, Fault::FullDisk(_) | Fault::FillDisk { .. });
+        let fills = |(_, fault): &(u64, Fault)| {
+            matches!(fault, Fault::FullDisk(_) | Fault::FillDisk { .. } | Fault::ImpedeJoin)
+        };
         self.state().injected_faults.iter().any(fills)
     }
 
