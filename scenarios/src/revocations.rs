@@ -1,8 +1,9 @@
 //! `revocation-enforced`: two operators revoke random static tokens at random nodes, while their holders keep using
-//! them at all nodes. The rule files never change.
+//! them at all nodes. The rule files keep these tokens.
 //!
 //! After the response to a revocation, no request with that token succeeds on a node that has confirmed it. If only one
 //! node has not, a linearizable read also fails there from its next start on. In the end all nodes reject the token.
+//! A restore or a forced recovery may lose the earlier revocations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,28 +17,36 @@ use jepsen::workload::RunState;
 use node::access::{Digest, NewToken, Right};
 use node::admin_api::TokenRevoked;
 use node::config::Config;
+use node::stream::LOG_FORMAT_STORAGE;
 use rand::RngExt;
 use serde_json::json;
-use sim::cluster::{Cluster, access};
+use sim::cluster::{Cluster, Exemption, access};
 
 use crate::ledger::Failure;
+use crate::tenants;
 use crate::transport::SimTransport;
 
 /// How many tokens can be revoked.
-const TOKENS: usize = 48;
+const TOKENS: usize = 24;
 
 const DEADLINE: Duration = Duration::from_secs(4);
 
-/// How often a final check is tried: a connection may have died during the faults.
-const ATTEMPTS: usize = 3;
+/// How often a final check is tried: a connection may have died during the faults, and nodes poll each second.
+const ATTEMPTS: usize = 4;
+
+/// How many requests a node gets in quick succession after a revocation, and after its start.
+const BURST: u32 = 6;
 
 /// The name of a token, and also its text.
 fn token(number: usize) -> String {
     format!("revocable-{number}")
 }
 
-/// Applies the rules that this client expects.
+/// Adds the tokens of this client to the rules.
 pub(crate) fn configure(config: &mut Config) {
+    if are_configured(config) {
+        return;
+    }
     let entry = |name: String| {
         NewToken {
             name: &name,
@@ -48,7 +57,8 @@ pub(crate) fn configure(config: &mut Config) {
         }
         .to_toml()
     };
-    config.access.rules = Some(access::rules() + &(0..TOKENS).map(token).map(entry).collect::<String>());
+    let rules = config.access.rules.get_or_insert_with(access::rules);
+    rules.extend((0..TOKENS).map(token).map(entry));
 }
 
 /// Whether nodes have these rules.
@@ -76,7 +86,10 @@ struct Pending {
 struct Progress {
     /// Whatever the outcome was.
     requested: BTreeSet<usize>,
+    /// Since the last rollback.
     acknowledged: BTreeMap<usize, Vec<Pending>>,
+    /// The number of rollbacks.
+    era: usize,
     /// The last one that was acknowledged.
     latest: usize,
 }
@@ -102,14 +115,26 @@ impl Revocations {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let holders = (0..self.nodes()).map(|node| self.use_tokens(node));
         try_join3(self.revoke_tokens(0), self.revoke_tokens(1), try_join_all(holders)).await?;
+        if self.cluster.exempt_if(
+            self.cluster.log_format() < LOG_FORMAT_STORAGE,
+            Exemption::ActorDuringUpgrade,
+        ) {
+            return Ok(());
+        }
+        let running: Vec<usize> = (0..self.nodes())
+            .filter(|node| self.incarnation(*node).is_some())
+            .collect();
+        for &node in running.iter().cycle().take(ATTEMPTS) {
+            if self.progress().acknowledged.is_empty() {
+                self.revoke(node, Some(0), &token(0)).await?;
+            }
+        }
         let revoked: Vec<usize> = self.progress().acknowledged.keys().copied().collect();
         if revoked.is_empty() {
             return Err(violation(0, "no revocation was acknowledged"));
         }
-        for node in (0..self.nodes()).filter(|node| self.cluster.node(*node).is_some()) {
-            for &number in &revoked {
-                self.expect_rejection(node, number).await?;
-            }
+        for number in revoked {
+            try_join_all(running.iter().map(|node| self.expect_rejection(*node, number))).await?;
         }
         Ok(())
     }
@@ -117,7 +142,9 @@ impl Revocations {
     async fn revoke_tokens(&self, operator: usize) -> Result<(), Failure> {
         let mut rng = self.cluster.random_stream(&format!("revocations of {operator}"));
         while !self.state.is_stopped() {
-            let (node, is_admin) = (rng.random_range(0..self.nodes()), rng.random_bool(0.1));
+            // The rules of the tenants may have further tokens with `operate`.
+            let is_admin = rng.random_bool(0.1) && !tenants::are_configured(&self.cluster.shape().config);
+            let node = rng.random_range(0..self.nodes());
             let number = rng.random_range(0..TOKENS);
             let name = match (is_admin, rng.random()) {
                 (true, true) => "operator".to_owned(),
@@ -125,20 +152,7 @@ impl Revocations {
                 (false, true) => token(number),
                 (false, false) => Digest::of(&token(number)).to_string(),
             };
-            if !is_admin {
-                self.progress().requested.insert(number);
-            }
-            let body = json!({ "name": name }).to_string();
-            if let Some(response) = self
-                .call(node, access::OPERATOR, Request::post("/cluster/revoke-token"), body)
-                .await
-            {
-                match (response.status().as_u16(), is_admin) {
-                    (200, false) => self.record(number, response.body()),
-                    (409, true) => {}
-                    (status, _) => return Err(violation(node, &format!("the revocation of {name} got {status}"))),
-                }
-            }
+            self.revoke(node, (!is_admin).then_some(number), &name).await?;
             self.cluster
                 .sleep(Duration::from_millis(rng.random_range(0..4000)))
                 .await;
@@ -146,10 +160,48 @@ impl Revocations {
         Ok(())
     }
 
-    fn record(&self, number: usize, body: &[u8]) {
+    /// Without a number, `name` is that of the last token with `operate`.
+    async fn revoke(&self, node: usize, number: Option<usize>, name: &str) -> Result<(), Failure> {
+        self.progress().requested.extend(number);
+        let era = self.progress().era;
+        let had_operation = self.cluster.unfinished_operation().is_some();
+        let (request, body) = (
+            Request::post("/cluster/revoke-token"),
+            json!({ "name": name }).to_string(),
+        );
+        let Some(response) = self.call(node, access::OPERATOR, request, body).await else {
+            return Ok(());
+        };
+        let is_current = self.progress().era == era;
+        match (response.status().as_u16(), number) {
+            (200, Some(number)) if is_current => self.record(number, response.body(), had_operation),
+            (200, Some(_)) | (409, None) => {}
+            (status, _) => return Err(violation(node, &format!("the revocation of {name} got {status}"))),
+        }
+        Ok(())
+    }
+
+    fn record(&self, number: usize, body: &[u8], had_operation: bool) {
         let revoked: TokenRevoked = serde_json::from_slice(body).expect("a revocation");
-        let nodes = revoked.pending.iter().map(|id| id.0 as usize - 1);
+        let mut nodes: BTreeSet<usize> = revoked.pending.iter().map(|id| id.0 as usize - 1).collect();
+        if had_operation || self.cluster.unfinished_operation().is_some() {
+            // The response names only members, which a node that is joining or leaving need not be.
+            let digest = Digest::of(&token(number));
+            let lacks_it = |at: &usize| {
+                self.cluster
+                    .node(*at)
+                    .is_none_or(|node| !node.access().revoked().contains(&digest))
+            };
+            nodes.extend(
+                self.cluster
+                    .deployed()
+                    .into_iter()
+                    .map(|id| id as usize - 1)
+                    .filter(lacks_it),
+            );
+        }
         let pending = nodes
+            .into_iter()
             .map(|node| Pending {
                 node,
                 incarnation: self.incarnation(node),
@@ -162,15 +214,27 @@ impl Revocations {
 
     async fn use_tokens(&self, node: usize) -> Result<(), Failure> {
         let mut rng = self.cluster.random_stream(&format!("revoked tokens at {node}"));
+        let (mut seen, mut burst) = ((0, None), 0);
         while !self.state.is_stopped() {
+            self.cluster
+                .sleep(Duration::from_millis(rng.random_range(10..100)))
+                .await;
+            let latest = self.progress().latest;
+            let (era, process) = (self.progress().era, self.incarnation(node));
+            burst = if seen == (latest, process) { burst + 1 } else { 0 };
+            seen = (latest, process);
+            // A request for a spare machine would go to another one.
+            if process.is_none() || burst >= BURST && rng.random_bool(0.9) {
+                continue;
+            }
             let number = match rng.random_bool(0.7) {
-                true => self.progress().latest,
+                true => latest,
                 false => rng.random_range(0..TOKENS),
             };
             let local = rng.random_bool(0.5);
             let must_reject = self.must_reject(node, number, local);
             match self.is_rejected(node, number, local).await {
-                Some(false) if must_reject => {
+                Some(false) if must_reject && self.progress().era == era => {
                     return Err(violation(
                         node,
                         &format!("{} is revoked, but was accepted (local: {local})", token(number)),
@@ -182,11 +246,7 @@ impl Revocations {
                         &format!("{} is valid, but was rejected", token(number)),
                     ));
                 }
-                _ => {
-                    self.cluster
-                        .sleep(Duration::from_millis(rng.random_range(10..100)))
-                        .await
-                }
+                _ => {}
             }
         }
         Ok(())
@@ -203,11 +263,10 @@ impl Revocations {
 
     async fn expect_rejection(&self, node: usize, number: usize) -> Result<(), Failure> {
         for _ in 0..ATTEMPTS {
-            match self.is_rejected(node, number, true).await {
-                Some(true) => return Ok(()),
-                Some(false) => break,
-                None => {}
+            if self.is_rejected(node, number, true).await == Some(true) {
+                return Ok(());
             }
+            self.cluster.sleep(Duration::from_secs(1)).await;
         }
         Err(violation(
             node,
@@ -254,6 +313,11 @@ impl Revocations {
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().expect("a panic ends the run")
+        let mut progress = self.progress.lock().expect("a panic ends the run");
+        let era = self.cluster.rollbacks().len();
+        if std::mem::replace(&mut progress.era, era) != era {
+            progress.acknowledged.clear();
+        }
+        progress
     }
 }

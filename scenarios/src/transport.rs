@@ -33,6 +33,7 @@ use jepsen::transport::{Fut, Piece, Pieces, Transport, TransportError};
 use jepsen::workload::{Cues, RunState};
 use net::rng::RngStream;
 use net::serve::{self, CallError, CallErrorKind, Client};
+use rand::RngExt;
 use sim::cluster::{Cluster, access::USER};
 use sim::environment::EngineHandle;
 
@@ -117,9 +118,11 @@ impl SimTransport {
 
     /// The same with random numbers of its own, which varies the form of requests if asked to, and gives these cues.
     pub(crate) fn varied(self, number: usize, varies: bool, cues: Option<Cues>) -> Self {
-        let rng = Mutex::new(self.cluster.random_stream(&format!("transport-{number}")));
+        let mut rng = self.cluster.random_stream(&format!("transport-{number}"));
         Self {
-            rng,
+            // It selects the calls that are half-closed, or first sent without permission.
+            calls: AtomicU32::new(rng.random_range(0..10_000)),
+            rng: Mutex::new(rng),
             varies,
             cues,
             ..self
@@ -272,7 +275,9 @@ impl SimTransport {
         }
         let code = format::error_code(response).unwrap_or_default();
         // The response to HEAD has no code, and an earlier version lacks some routes.
-        let is_upgrade = self.cluster.shape().begins_old && (code.is_empty() || code == "not_implemented");
+        let shape = self.cluster.shape();
+        let is_old = shape.begins_old || shape.config.raft.log_format_max() < node::stream::LOG_FORMAT;
+        let is_upgrade = is_old && (code.is_empty() || code == "not_implemented");
         if !is_upgrade && !WITHOUT_FAULT.contains(&code.as_str()) {
             let body = String::from_utf8_lossy(response.body());
             self.report(Finding {

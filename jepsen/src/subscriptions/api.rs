@@ -66,9 +66,9 @@ impl Subscribers {
             .await
     }
 
-    /// One read, which is not recorded. `None` if it failed.
-    pub(super) async fn read_page(&self, stream: &str, from: u64) -> Option<Page> {
-        let request = to_stream(Method::GET, &format!("{stream}?offset={}", offset_text(from)));
+    /// One read, which is not recorded. `more` continues its query. `None` if it failed.
+    pub(super) async fn read_page(&self, stream: &str, from: u64, more: &str) -> Option<Page> {
+        let request = to_stream(Method::GET, &format!("{stream}?offset={}{more}", offset_text(from)));
         match self.send(request, Bytes::new()).await {
             Ok(response) => Some(Page::Data {
                 next: next_offset(&response)?,
@@ -83,7 +83,7 @@ impl Subscribers {
     /// The records from an offset to the tail; none if the stream or the offset does not exist. `None` if a read failed.
     pub(super) async fn read_records(&self, stream: &str, mut from: u64) -> Option<Vec<u64>> {
         let mut records = Vec::new();
-        while let Page::Data { body, next, is_last } = self.read_page(stream, from).await? {
+        while let Page::Data { body, next, is_last } = self.read_page(stream, from, "").await? {
             for line in std::str::from_utf8(&body).ok()?.lines() {
                 records.push(line.parse().ok()?);
             }
@@ -95,18 +95,19 @@ impl Subscribers {
         Some(records)
     }
 
-    /// Reads every stream that may have a record.
-    pub(super) async fn read_all(&self) {
+    /// Reads every stream that may have a record. Returns whether that succeeded.
+    pub(super) async fn read_all(&self) -> bool {
         let id = self.invoke("", Op::ReadAll);
         let streams = self.shared().streams.clone();
         let mut contents = BTreeMap::new();
         for stream in streams {
             let Some(records) = self.read_records(&stream, 0).await else {
-                return;
+                return false;
             };
             contents.insert(stream, records);
         }
         self.complete(id, Outcome::Contents(contents));
+        true
     }
 
     /// PUT of a subscription.

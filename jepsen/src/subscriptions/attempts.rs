@@ -1,5 +1,5 @@
 //! A workload for the attempt numbers of jobs: one worker and one webhook receiver, each with a single stream, so that
-//! no other wake excuses a failure. A lease is nearly always in flight. The server must be at its newest log format.
+//! no other wake excuses a failure. A lease is nearly always in flight. The server must write log format 11 or later.
 
 use std::pin::pin;
 
@@ -26,13 +26,14 @@ const JOBS: [u8; 1000] = [b'1'; 1000];
 impl Subscribers {
     /// Runs instead of [`Subscribers::run`], and checks only which failures count towards parking a stream.
     pub async fn run_attempts(&self) {
-        while !self.install_attempts().await {
-            if !self.next_turn(100..300).await {
-                return;
-            }
-        }
         let feed = async {
+            let mut installed_in = None;
             while self.next_turn(200..800).await {
+                // A rollback may lose the streams and the subscriptions.
+                let era = self.era();
+                if era != installed_in && self.install_attempts().await {
+                    installed_in = era;
+                }
                 let request = to_stream(Method::POST, RECEIVER_STREAM).header("Content-Type", TEXT);
                 // The next append replaces one that fails.
                 drop(self.send(request, Bytes::from_static(b"1")).await);
@@ -40,10 +41,11 @@ impl Subscribers {
         };
         let work = async {
             // Progress after each failure keeps the backoff short.
-            let mut fails = true;
+            let mut may_fail = true;
             while self.next_turn(10..100).await {
-                if let Some((wake, turn)) = self.claim_idempotently().await {
-                    fails = self.attempt(&wake, &turn, fails).await;
+                match self.claim_idempotently().await {
+                    Some((wake, turn)) => may_fail = self.attempt(&wake, &turn, may_fail && !self.one_in(4)).await,
+                    None => self.pause(100..500).await,
                 }
             }
         };
@@ -104,7 +106,7 @@ impl Subscribers {
     async fn claim_idempotently(&self) -> Option<(Value, Turn)> {
         let invoked_ns = self.transport.now_ns();
         let claim = json!({ "worker": "worker", "claim_id": invoked_ns.to_string() });
-        let mut lost = None;
+        let (era, mut lost) = (self.era(), None);
         loop {
             let wake = match self.call_job_queue(Method::POST, "/claim", &claim).await {
                 Ok(wake) => wake,
@@ -115,7 +117,7 @@ impl Subscribers {
                     continue;
                 }
             };
-            if let Some(lost) = lost {
+            if let Some(lost) = lost.filter(|_| era.is_some() && era == self.era()) {
                 self.record_job(invoked_ns, true, JobOp::Reclaim(lost, wake["generation"].as_u64()));
             }
             let turn = Turn::of(&wake)?;
@@ -147,6 +149,9 @@ impl Subscribers {
 
     /// Lets every lease expire, as a job does that blocks its worker.
     async fn hang_until_parked(&self) -> Result<(), Outcome> {
+        while !self.install_attempts().await {
+            self.pause(500..1000).await;
+        }
         loop {
             self.claim_idempotently().await;
             self.pause(500..1000).await;

@@ -87,8 +87,9 @@ pub(super) enum Op {
     Status,
     /// An operator changes limits, or retries streams.
     Operate,
-    /// An operator moves the cursor of the poison stream.
+    /// An operator moves a cursor.
     Seek {
+        stream: String,
         offset: u64,
     },
 }
@@ -188,10 +189,15 @@ impl History {
         lines.join("\n") + "\n"
     }
 
-    /// The generation of the last wake of a subscription that a consumer has received.
-    pub(super) fn latest_generation(&self, id: &str) -> Option<u64> {
-        let mut latest = self.events.iter().rev().filter(|event| event.subject == id);
-        latest.find_map(Event::wake).map(|wake| wake.generation)
+    /// The events of a stream or a subscription since the last rollback, the newest first.
+    pub(super) fn recent(&self, subject: &str) -> impl Iterator<Item = &Event> {
+        let start = self.rollbacks.last().map_or(0, |rollback| rollback.end);
+        let recent = self
+            .events
+            .iter()
+            .rev()
+            .take_while(move |event| event.invoked.order > start);
+        recent.filter(move |event| event.subject == subject)
     }
 
     fn count(&self, is_counted: impl Fn(&Event) -> bool) -> usize {
@@ -262,6 +268,16 @@ impl History {
     fn next_order(&mut self) -> u64 {
         self.order += 1;
         self.order
+    }
+}
+
+impl Wake {
+    /// Its streams, without the idle ones that it lists at a concurrency of 1.
+    pub(super) fn pending(&self) -> impl Iterator<Item = &String> {
+        self.streams
+            .iter()
+            .filter(|(_, range)| !range.is_empty())
+            .map(|(stream, _)| stream)
     }
 }
 

@@ -31,6 +31,8 @@ pub(super) struct JobEvent {
     /// `None` if its outcome is unknown.
     pub(super) confirmed_ns: Option<u64>,
     pub(super) is_after_rollback: bool,
+    /// The number of earlier rollbacks; `None` during one.
+    pub(super) era: Option<usize>,
     pub(super) op: JobOp,
 }
 
@@ -240,6 +242,7 @@ impl Subscribers {
             invoked_ns,
             confirmed_ns: is_confirmed.then(|| self.transport.now_ns()),
             is_after_rollback: self.era() != Some(0),
+            era: self.era(),
             op,
         };
         let jobs = &mut self.shared().history.jobs;

@@ -70,6 +70,10 @@ pub struct Subscribers {
     transport: Arc<dyn Transport>,
     state: RunState,
     options: Options,
+    /// The stable stream in which the operator of the pools seeks. The others keep all their properties.
+    sought: String,
+    /// The pool whose concurrency stays above 1, so that it must reject an ack outside a wake.
+    parallel_pool: &'static str,
     shared: Arc<Mutex<Shared>>,
 }
 
@@ -84,8 +88,7 @@ struct Shared {
     callbacks: VecDeque<(String, Wake)>,
     /// Whether the server has created a pool, and so has to cope with careless consumers.
     has_pools: bool,
-    /// The end of the last append to the poison stream, and its era.
-    poison_end: Option<(Option<usize>, u64)>,
+
     /// Whether the last append is about to be sent.
     is_ending: bool,
 }
@@ -93,7 +96,9 @@ struct Shared {
 impl Subscribers {
     /// Clients that have not sent a request yet.
     #[must_use]
-    pub fn new(transport: Arc<dyn Transport>, state: RunState, rng: Box<dyn Rng + Send>, options: Options) -> Self {
+    pub fn new(transport: Arc<dyn Transport>, state: RunState, mut rng: Box<dyn Rng + Send>, options: Options) -> Self {
+        let sought = writers::stable(rng.random_range(0..writers::STABLE_STREAMS));
+        let parallel_pool = [pools::PULL_POOL, pools::WEBHOOK_POOL][rng.random_range(0..2)];
         let shared = Shared {
             rng,
             history: History::default(),
@@ -101,13 +106,15 @@ impl Subscribers {
             streams: BTreeSet::new(),
             callbacks: VecDeque::new(),
             has_pools: false,
-            poison_end: None,
+
             is_ending: false,
         };
         Self {
             transport,
             state,
             options,
+            sought,
+            parallel_pool,
             shared: Arc::new(Mutex::new(shared)),
         }
     }
@@ -173,15 +180,18 @@ impl Subscribers {
 
     /// Reads all streams and cursors, until no record is left unacknowledged.
     async fn drain(&self, definitions: &[Definition]) {
-        let mut pause = Duration::from_millis(500);
+        let (mut pause, mut has_read) = (Duration::from_millis(300), false);
         loop {
             self.transport.sleep(pause).await;
-            pause = DRAIN_POLL_MAX.min(pause * 2);
-            self.read_all().await;
+            pause = DRAIN_POLL_MAX.min(pause * 3 / 2);
+            // The writers have finished, so only a late request can still change a stream.
+            if !has_read || pause == DRAIN_POLL_MAX {
+                has_read = self.read_all().await;
+            }
             for definition in definitions {
                 self.inspect(&definition.id).await;
             }
-            if checker::is_drained(&self.shared().history) {
+            if has_read && checker::is_drained(&self.shared().history) {
                 return;
             }
             if self.has_pools() {

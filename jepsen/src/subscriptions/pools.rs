@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 
 use super::Subscribers;
 use super::api::offset_text;
-use super::history::{Op, Outcome, Wake};
+use super::history::{Event, Op, Outcome, Wake};
+use super::managers::LEASE_MS;
 
 pub(super) const PULL_POOL: &str = "pull-pool";
 pub(super) const WEBHOOK_POOL: &str = "webhook-pool";
@@ -36,10 +37,7 @@ pub(super) fn is_poisoned(id: &str, wake: &Wake) -> bool {
 impl Subscribers {
     pub(super) async fn write_poison(&self) {
         while self.next_turn(500..3000).await {
-            if let Outcome::Appended(end) = self.write(POISON).await {
-                let era = self.era();
-                self.shared().poison_end = Some((era, end));
-            }
+            self.write(POISON).await;
         }
     }
 
@@ -61,17 +59,14 @@ impl Subscribers {
 
     /// Sends a random request of an operator to a pool.
     pub(super) async fn meddle(&self, id: &str) {
-        let seek = |offset| json!({ "stream": POISON, "offset": offset_text(offset) });
+        let stream = if self.one_in(3) { POISON } else { &self.sought };
+        let seek = |offset| json!({ "stream": stream, "offset": offset_text(offset) });
         let (op, method, route, body) = match self.random(0..8) {
-            0 => {
-                // At a concurrency of 1 a wake may acknowledge any stream, which the webhook's consumer expects to be rejected.
-                let lowest = if id == WEBHOOK_POOL { 2 } else { 1 };
-                let limits = json!({ "concurrency": self.random(lowest..CONCURRENCY_MAX + 1), "max_streams": self.random(1..4) });
-                (Op::Operate, Method::PATCH, String::new(), limits)
-            }
+            0 => (Op::Operate, Method::PATCH, String::new(), self.random_change(id)),
+            1 if self.one_in(2) => return self.retry(id, json!([stream])).await,
             1 => (Op::Operate, Method::POST, "/retry".to_owned(), json!({})),
             2 => {
-                let Some(generation) = self.shared().history.latest_generation(id) else {
+                let Some(generation) = self.any_recent(id, |event| Some(event.wake()?.generation)) else {
                     return;
                 };
                 let end = Op::Ack {
@@ -82,12 +77,20 @@ impl Subscribers {
                 (end, Method::DELETE, format!("/wakes/{generation}"), json!({}))
             }
             3 | 4 => {
-                let era = self.era();
-                let Some((_, end)) = self.shared().poison_end.filter(|(written_in, _)| *written_in == era) else {
+                let appended = |event: &Event| match event.outcome {
+                    Outcome::Appended(end) => Some(end),
+                    _ => None,
+                };
+                let Some(end) = self.any_recent(stream, appended) else {
                     return;
                 };
-                let offset = if self.one_in(2) { 0 } else { end };
-                (Op::Seek { offset }, Method::POST, "/seek".to_owned(), seek(offset))
+                let (stream, offset) = (stream.to_owned(), if self.one_in(3) { 0 } else { end });
+                (
+                    Op::Seek { stream, offset },
+                    Method::POST,
+                    "/seek".to_owned(),
+                    seek(offset),
+                )
             }
             5 if self.one_in(2) => (
                 Op::InvalidAck,
@@ -99,6 +102,34 @@ impl Subscribers {
             _ => return,
         };
         self.operate(id, op, method, &route, &body).await;
+    }
+
+    /// The body of a `PATCH`.
+    fn random_change(&self, id: &str) -> Value {
+        let lowest = if id == self.parallel_pool { 2 } else { 1 };
+        let mut change = json!({ "description": "changed" });
+        for (field, range) in [
+            ("concurrency", lowest..CONCURRENCY_MAX + 1),
+            ("max_streams", 1..4),
+            ("max_attempts", 2..6),
+            ("lease_ttl_ms", LEASE_MS..LEASE_MS * 2),
+        ] {
+            if self.one_in(2) {
+                change[field] = self.random(range).into();
+            }
+        }
+        change
+    }
+
+    /// One of the last few values that the events of a stream or a subscription have.
+    fn any_recent(&self, subject: &str, value: fn(&Event) -> Option<u64>) -> Option<u64> {
+        let back = self.random(1..4) as usize;
+        self.shared()
+            .history
+            .recent(subject)
+            .filter_map(value)
+            .take(back)
+            .last()
     }
 
     /// Retries the streams that were parked because workers misbehaved.

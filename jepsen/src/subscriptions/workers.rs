@@ -9,7 +9,7 @@ use super::Subscribers;
 use super::api::{NO_READY_WORK, Page, Route, parse_wake};
 use super::history::{Ack, Op, Outcome, RECORD_LEN, Wake};
 use super::managers::{LEASE_MS, wake_stream};
-use super::pools::{WEBHOOK_POOL, is_poison, is_poisoned, is_pool};
+use super::pools::{is_poison, is_poisoned, is_pool};
 use super::writers::RECREATED;
 
 /// An offset beyond the tail of every stream.
@@ -98,7 +98,13 @@ impl Subscribers {
                 era = self.era();
                 offset = 0;
             }
-            match self.read_page(&wakes, offset).await {
+            let claims_unasked = self.misbehaves(6);
+            let live = if is_woken || claims_unasked {
+                ""
+            } else {
+                "&live=long-poll"
+            };
+            match self.read_page(&wakes, offset, live).await {
                 Some(Page::Data { next, .. }) => {
                     is_woken |= next > offset;
                     offset = next;
@@ -114,7 +120,7 @@ impl Subscribers {
             {
                 is_woken = false;
             }
-            if !is_woken && !self.misbehaves(8) {
+            if !is_woken && !claims_unasked {
                 continue;
             }
             match self.claim(id, &worker).await {
@@ -143,6 +149,10 @@ impl Subscribers {
             self.give_up(id, wake, route).await;
             return;
         };
+        // The operator's requests matter most while a wake is in flight.
+        if is_pool(id) && self.misbehaves(4) {
+            self.meddle(id).await;
+        }
         if !self.misbehaves(2) {
             self.report(id, wake, route, &acks, true).await;
             return;
@@ -195,7 +205,7 @@ impl Subscribers {
             ..wake.clone()
         };
         self.report_invalid(id, &with_wrong_token, route, acks).await;
-        if id == WEBHOOK_POOL {
+        if id == self.parallel_pool {
             let outside = Ack {
                 stream: "feeds/unlisted/0".to_owned(),
                 offset: 0,

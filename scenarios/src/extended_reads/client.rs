@@ -211,15 +211,6 @@ impl Client {
         shape.begins_old || shape.config.raft.log_format_max() < LOG_FORMAT_HISTORY
     }
 
-    /// Whether no clock has been changed so far.
-    pub(super) fn has_true_clocks(&self) -> bool {
-        self.cluster
-            .clocks()
-            .into_iter()
-            .flatten()
-            .all(|(_, offset_ms)| offset_ms == 0)
-    }
-
     pub(super) fn one_of<T: Clone>(&mut self, all: &[T]) -> T {
         all[self.rng.random_range(0..all.len())].clone()
     }

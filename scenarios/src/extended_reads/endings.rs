@@ -116,7 +116,7 @@ impl Client {
     }
 
     fn judged_time(&self) -> Option<u64> {
-        let has_true_clocks = self.has_true_clocks();
+        let has_true_clocks = self.cluster.has_right_clocks();
         self.cluster
             .exempt_if(!has_true_clocks, Exemption::CommitTimeWithWrongClocks);
         has_true_clocks.then(|| self.now_ns())

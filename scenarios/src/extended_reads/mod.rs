@@ -13,7 +13,7 @@
 //! | `state-offsets` | every kind of read gives a State Protocol event the end of its append, below every root |
 //! | `create-on-append-idempotence` | the appends of producers that race to create a stream are stored exactly once |
 //! | `stream-ending` | a stream with an idle timeout always ends, with the right reason, and is never abandoned early |
-//! | `create-close-at-most-once` | a repeat by the server neither revives a deleted stream nor closes a recreated one |
+//! | `create-close-at-most-once` | a repeat by the server neither revives a deleted stream nor closes or deletes a recreated one |
 //! | `import-fidelity` | a stream that is created at an offset behaves as a trimmed one, and a copy's appends are stored once |
 //! | `one-answer-per-response` | a rank has one owner, a fenced attempt neither begins nor closes, a closed or forked stream is never discarded, and an answer is that of one attempt |
 //! | `fork-start` | with `fork_start`, wakes list all of a fork's own data, and none that it inherits |
@@ -46,6 +46,7 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, FutureExt, try_join, try_join_all};
 use jepsen::workload::RunState;
+use node::stream::LOG_FORMAT;
 use sim::cluster::{Cluster, Exemption};
 
 use self::client::{Client, SharedObservations};
@@ -140,7 +141,7 @@ impl ExtendedReaders {
         if self.cluster.unfinished_operation().is_none() {
             self.check_at_end(&state).await?;
         }
-        let has_true_clocks = observer.has_true_clocks();
+        let has_true_clocks = self.cluster.has_right_clocks();
         self.cluster
             .exempt_if(!has_true_clocks, Exemption::CommitTimeWithWrongClocks);
         let observations = self.observations.lock();
@@ -233,7 +234,7 @@ impl ExtendedReaders {
             match final_check(&mut client, check).await {
                 Ok(()) => return Ok(()),
                 Err(CheckError::Violation(failure)) => return Err(failure),
-                Err(CheckError::UpgradeUnfinished(_)) if client.may_meet_old_nodes() => {
+                Err(CheckError::UpgradeUnfinished(_)) if self.cluster.log_format() < LOG_FORMAT => {
                     self.cluster.exempt(Exemption::ReadCheckDuringUpgrade);
                     return Ok(());
                 }

@@ -1,5 +1,5 @@
-//! `create-close-at-most-once`: a create or a close is sent once, while a rival undoes its effect when it appears.
-//! If the effect appears again, a repeat by the server has revived a deleted stream, or closed a recreated one.
+//! `create-close-at-most-once`: a create, a close or a delete is sent once. When its effect appears, a rival changes the
+//! stream at random. If the effect appears again, or the response is another, the server has repeated the request.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,37 +10,58 @@ use rand::RngExt;
 use super::client::{Call, Client};
 use super::violation::{AT_MOST_ONCE, CheckError, CheckResult};
 
+/// The content type of the stream that a [`Write::Create`] creates.
+const ORIGINAL: &str = "application/octet-stream";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Write {
+    Create,
+    /// A create with another content type.
+    CreateOther,
+    Append,
+    Close,
+    Delete,
+}
+
+impl Write {
+    fn call(self, stream: &str, body: &str) -> Call {
+        let call = |method| Call::to(AT_MOST_ONCE, method, stream);
+        match self {
+            Self::Create => call("PUT").body(ORIGINAL, body.into()),
+            Self::CreateOther => call("PUT").body("text/plain", body.into()),
+            Self::Append => call("POST").body(ORIGINAL, "more".into()),
+            Self::Close => call("POST").header("Stream-Closed", "true").body(ORIGINAL, body.into()),
+            Self::Delete => call("DELETE"),
+        }
+    }
+}
+
 impl Client {
     pub(super) async fn race_with_repeats(&mut self, rival: &mut Self) -> CheckResult {
         let (number, epoch) = (self.observations().next_number(), self.epoch());
-        let (stream, closes) = (format!("repeats/{number}"), self.rng.random_bool(0.5));
-        let call = |method| Call::to(AT_MOST_ONCE, method, &stream);
-        let rival_node = rival.any_node();
-        let (request, expected) = if closes {
-            self.call(rival_node, call("PUT")).await?;
-            (call("POST").header("Stream-Closed", "true"), StatusCode::NO_CONTENT)
+        let stream = format!("repeats/{number}");
+        let write = self.one_of(&[Write::Create, Write::Create, Write::Close, Write::Close, Write::Delete]);
+        let expected = if write == Write::Create {
+            StatusCode::CREATED
         } else {
-            (call("PUT"), StatusCode::CREATED)
+            self.call_any(Write::Create.call(&stream, "")).await?;
+            StatusCode::NO_CONTENT
         };
-        let request = request.body("application/octet-stream", self.one_of(&["", "data"]).into());
+        let request = write.call(&stream, self.one_of(&["", "data"]));
         let has_ended = AtomicBool::new(false);
         let sending = async {
             let reply = self.call_any(request).await;
             has_ended.store(true, Ordering::Relaxed);
             reply
         };
-        let (reply, effects) = join(sending, rival.undo_until(rival_node, &has_ended, &stream, closes)).await;
+        let (reply, effects) = join(sending, rival.interfere(&has_ended, &stream, write)).await;
         if self.epoch() != epoch {
             return Err(CheckError::Interrupted("the cluster was rolled back".into()));
         }
         let effects = effects?;
         if effects > 1 {
-            let what = if closes { "close" } else { "create" };
-            return Err((
-                AT_MOST_ONCE,
-                format!("{stream}: one {what} took effect {effects} times"),
-            )
-                .into());
+            let because = format!("{stream}: one {write:?} took effect {effects} times");
+            return Err((AT_MOST_ONCE, because).into());
         }
         match reply? {
             reply if reply.status != expected => Err(reply.unexpected()),
@@ -49,29 +70,63 @@ impl Client {
         }
     }
 
-    /// Undoes the effects of a request until it has ended, and counts them.
-    async fn undo_until(
-        &mut self,
-        node: usize,
-        has_ended: &AtomicBool,
-        stream: &str,
-        closes: bool,
-    ) -> CheckResult<u32> {
-        let mut effects = 0;
+    /// Reacts to the effects of a write until it has ended, and counts them.
+    async fn interfere(&mut self, has_ended: &AtomicBool, stream: &str, write: Write) -> CheckResult<u32> {
+        use Write::{Append, Close, Create, CreateOther, Delete};
+        let (mut effects, mut is_undone, mut node) = (0, true, self.any_node());
         loop {
             self.pause(20..200).await;
             let is_last = has_ended.load(Ordering::Relaxed);
             let head = Call::to(AT_MOST_ONCE, "HEAD", &format!("{stream}?consistency=linearizable"));
-            let head = self.call(node, head).await?;
-            if head.status == StatusCode::OK && head.header("Stream-Closed").is_some() == closes {
-                effects += 1;
-                self.call(node, Call::to(AT_MOST_ONCE, "DELETE", stream)).await?;
-                if closes && !is_last {
-                    self.call(node, Call::to(AT_MOST_ONCE, "PUT", stream)).await?;
+            let head = match self.call(node, head).await {
+                // Repeats follow failovers, so the rival must outlast one.
+                Err(_) if !is_last => {
+                    node = self.any_node();
+                    continue;
                 }
-            }
+                head => head?,
+            };
+            // No reaction has the effect of the write itself.
+            let (has_effect, reactions): (_, &[&[Write]]) = match write {
+                Close => (
+                    head.header("Stream-Closed").is_some(),
+                    &[
+                        &[],
+                        &[Delete],
+                        &[Delete, Create],
+                        &[Delete, Create, Append],
+                        &[Delete, CreateOther],
+                    ],
+                ),
+                Delete => (head.is_missing(), &[&[], &[Create], &[Create, Close], &[CreateOther]]),
+                _ => (
+                    head.header("Content-Type") == Some(ORIGINAL),
+                    &[
+                        &[],
+                        &[Append],
+                        &[Close],
+                        &[Delete],
+                        &[Append, Delete],
+                        &[Delete, CreateOther],
+                    ],
+                ),
+            };
+            effects += u32::from(has_effect && is_undone);
             if is_last {
                 return Ok(effects);
+            }
+            if has_effect {
+                let reaction = self.one_of(reactions);
+                is_undone = reaction
+                    .iter()
+                    .any(|step| matches!(step, Create | CreateOther | Delete));
+                // It mostly stays with the node that has just responded.
+                if self.rng.random_bool(0.2) {
+                    node = self.any_node();
+                }
+                for step in reaction {
+                    self.call(node, step.call(stream, "")).await?;
+                }
             }
         }
     }

@@ -13,14 +13,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{FutureExt, future};
+use futures_util::future;
 use jepsen::subscriptions::{self, JOB_QUEUE, Options, Subscribers};
 use jepsen::transport::Transport;
 use jepsen::verdict::CheckResult;
 use jepsen::workload::RunState;
 use net::rt;
+use node::stream::LOG_FORMAT_STORAGE;
 use node::stream::subscription::SubscriptionId;
-use sim::cluster::Cluster;
+use sim::cluster::{Cluster, Exemption};
 
 use self::signatures::Signatures;
 use crate::transport::SimTransport;
@@ -83,9 +84,17 @@ pub(crate) async fn run(
         follow_rollbacks(&cluster, &subscribers),
         follow_failovers(&cluster, &transport, &subscribers),
     );
-    let workload = match checks_attempts {
-        true => subscribers.run_attempts().left_future(),
-        false => subscribers.run().right_future(),
+    let workload = async {
+        if !checks_attempts {
+            return subscribers.run().await;
+        }
+        while cluster.log_format() < LOG_FORMAT_STORAGE {
+            if cluster.exempt_if(state.is_stopped(), Exemption::ActorDuringUpgrade) {
+                return;
+            }
+            cluster.sleep(LEADER_POLL).await;
+        }
+        subscribers.run_attempts().await;
     };
     future::select(pin!(observers), pin!(workload)).await;
 

@@ -7,7 +7,7 @@ use jepsen::transport::{Piece, Transport};
 use node::access::{NewToken, Right, without_token};
 use sim::clock::EPOCH_MS;
 
-use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, request, rules};
+use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, request};
 
 const NAME: &str = "live-reader";
 const TOKEN: &str = "of the live reader";
@@ -61,7 +61,7 @@ impl Tenants {
         self.succeed(&format!("PUT {STREAM}"), &[], "").await?;
         let now_ms = EPOCH_MS + self.transport.now_ns() / 1_000_000;
         let expires_ms = (ending == Ending::Expiry).then_some(now_ms + AUTHORIZED_MS);
-        self.reload_rules(&token_rule(Right::Read, expires_ms))?;
+        self.install_rules(&token_rule(Right::Read, expires_ms))?;
         let mut received = String::new();
         let read = async {
             match line.ends_with("long-poll") {
@@ -86,11 +86,11 @@ impl Tenants {
         match ending {
             Ending::Expiry => {}
             Ending::Revocation => {
-                let rules = rules::with_clients(&token_rule(Right::Read, None));
+                let rules = token_rule(Right::Read, None);
                 let revoked = without_token(&rules, NAME).map_err(|error| CheckError::Violation(error.to_string()))?;
                 self.install_rules(&revoked)?;
             }
-            Ending::PermissionRemoved => self.reload_rules(&token_rule(Right::Append, None))?,
+            Ending::PermissionRemoved => drop(self.install_rules(&token_rule(Right::Append, None))?),
         }
         self.cluster.sleep(GRACE).await;
         self.succeed(&format!("POST {STREAM}"), &[], marker).await.map(drop)
@@ -124,10 +124,6 @@ impl Tenants {
             401 | 403 => Ok(()),
             _ => Err(CheckError::Inconclusive(format!("a long-poll got {received}"))),
         }
-    }
-
-    fn reload_rules(&self, more: &str) -> CheckResult {
-        self.install_rules(&rules::with_clients(more)).map(drop)
     }
 
     /// Whether the clock of the current node has always shown the true time, by which tokens expire here.

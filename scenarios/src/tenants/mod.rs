@@ -2,7 +2,7 @@
 //!
 //! | property | meaning |
 //! |---|---|
-//! | `permissions-enforced` | a request succeeds exactly if its token permits it, on every route: scopes, templates, forks, trims and leases |
+//! | `permissions-enforced` | a request succeeds exactly if its token permits it, on every route: scopes, templates, forks, trims, closes and leases |
 //! | `live-read-authorization` | a live read returns no data that is appended after its token has expired or was revoked |
 //! | `quota-accuracy` | every kind of quota accepts what fits, and when full rejects only what would increase its usage |
 //! | `rate-limit-accuracy` | the limits on requests, bytes and live readers admit what they allow, and no more |
@@ -27,6 +27,7 @@ use jepsen::transport::{Transport, TransportError};
 use jepsen::workload::RunState;
 use net::rng::RngStream;
 use node::access::Rules;
+use node::stream::{LOG_FORMAT, LOG_FORMAT_POOLS};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use sim::cluster::{Cluster, Exemption, access::USER};
@@ -43,7 +44,7 @@ const DEADLINE: Duration = Duration::from_secs(2);
 /// slow links most take up to half a second.
 pub(crate) const FINISHES_WITHIN: Duration = Duration::from_secs(200);
 
-/// The pause between two checks.
+/// The shortest pause between two checks.
 const PACE: Duration = Duration::from_millis(100);
 
 /// How often a check is tried on a cluster without faults: a connection may have died during the faults.
@@ -103,8 +104,7 @@ pub(crate) struct Tenants {
     names: usize,
     /// The node of the current check.
     node: usize,
-    /// How many of the producer's appends to `metered/log` were acknowledged.
-    acknowledged: u64,
+
     /// The ids of the subscriptions that checks may have created, and have not deleted.
     subscriptions: Vec<String>,
 }
@@ -144,7 +144,8 @@ fn has_failed(status: StatusCode) -> bool {
 
 fn conclusive(line: &str, response: Result<Response<Bytes>, TransportError>) -> CheckResult<Response<Bytes>> {
     match response {
-        Ok(response) if !has_failed(response.status()) => Ok(response),
+        // The 503 of a readiness probe is its result.
+        Ok(response) if !has_failed(response.status()) || line.contains(" /readyz") => Ok(response),
         Ok(response) => Err(CheckError::Inconclusive(format!("{line}: {}", describe(&response)))),
         Err(error) => Err(CheckError::Inconclusive(format!("{line}: {}", error.why))),
     }
@@ -168,29 +169,32 @@ impl Tenants {
             rng,
             deadline: DEADLINE,
             names: 0,
-            acknowledged: 0,
+
             subscriptions: Vec::new(),
         }
     }
 
-    /// Runs the checks in random order on random nodes until the run is stopped. Then each must be conclusive.
+    /// Runs the checks in random order on random nodes until the run is stopped. Then each whose last attempt
+    /// was interrupted must be conclusive.
     pub(crate) async fn run(mut self, state: RunState) -> Result<(), Failure> {
-        let mut checks = Check::ALL;
+        let mut checks = Check::ALL.map(|check| (check, false));
         while !state.is_stopped() {
             checks.shuffle(&mut self.rng);
-            for check in checks.into_iter().take_while(|_| !state.is_stopped()) {
+            for (check, has_passed) in checks.iter_mut().take_while(|_| !state.is_stopped()) {
                 self.choose_next_node();
-                match self.check(check).await {
+                let checked = self.check(*check).await;
+                *has_passed = checked.is_ok();
+                match checked {
                     Ok(()) => {}
                     Err(CheckError::Inconclusive(_)) => self.cluster.exempt(Exemption::AccessCheckInterrupted),
-                    Err(CheckError::Violation(reason)) => return Err(self.failure(check, &reason)),
+                    Err(CheckError::Violation(reason)) => return Err(self.failure(*check, &reason)),
                 }
-                self.cluster.sleep(PACE).await;
+                self.cluster.sleep(self.rng.random_range(PACE..PACE * 8)).await;
             }
         }
         // A timeout now fails the run, and over slow links the creation of a subscription takes about two seconds.
         self.deadline = DEADLINE * 2;
-        for check in checks {
+        for (check, _) in checks.into_iter().filter(|(_, has_passed)| !has_passed) {
             self.check_conclusively(check).await?;
         }
         Ok(())
@@ -202,6 +206,10 @@ impl Tenants {
         loop {
             match self.check(check).await {
                 Ok(()) => return Ok(()),
+                Err(CheckError::Inconclusive(_)) if self.cluster.log_format() < LOG_FORMAT => {
+                    self.cluster.exempt(Exemption::ActorDuringUpgrade);
+                    return Ok(());
+                }
                 Err(CheckError::Inconclusive(_)) if attempt < ATTEMPTS => attempt += 1,
                 Err(CheckError::Inconclusive(reason) | CheckError::Violation(reason)) => {
                     return Err(self.failure(check, &reason));
@@ -211,7 +219,11 @@ impl Tenants {
     }
 
     async fn check(&mut self, check: Check) -> CheckResult {
-        match check {
+        let era = self.cluster.rollbacks().len();
+        let checked = match check {
+            Check::RevokedWorker | Check::SubscriptionQuota if self.cluster.log_format() < LOG_FORMAT_POOLS => {
+                Err(CheckError::Inconclusive("the upgrade is unfinished".to_owned()))
+            }
             Check::Permissions => self.check_permissions().await,
             Check::LiveRead => self.check_live_read().await,
             Check::Quota => self.check_quotas().await,
@@ -220,6 +232,10 @@ impl Tenants {
             Check::RateLimits => self.check_rate_limits().await,
             Check::RevokedWorker => self.check_revoked_worker().await,
             Check::SubscriptionQuota => self.check_subscription_quota().await,
+        };
+        match self.cluster.rollbacks().len() == era {
+            true => checked,
+            false => Err(CheckError::Inconclusive("the cluster was rolled back".to_owned())),
         }
     }
 
@@ -250,8 +266,19 @@ impl Tenants {
         nodes.map(|node| node.map(|node| node.access().version())).collect()
     }
 
-    /// Replaces the rules of all running nodes, as a change of their rule files does. Returns the new versions.
+    /// Replaces the rules of the tenants, and keeps those of other clients. Returns the new versions.
     fn install_rules(&self, text: &str) -> CheckResult<Vec<Option<u64>>> {
+        self.install_file(&rules::with_clients(&self.cluster.shape().config, text))
+    }
+
+    /// Returns to the rules that nodes start with.
+    fn reset_rules(&self) -> CheckResult {
+        let rules = self.cluster.shape().config.access.rules.as_ref();
+        self.install_file(rules.expect("the tenants are configured")).map(drop)
+    }
+
+    /// Replaces the rules of all running nodes, as a change of their rule files does.
+    fn install_file(&self, text: &str) -> CheckResult<Vec<Option<u64>>> {
         let rules = Rules::parse(text).expect("valid rules");
         let nodes = (0..self.cluster.shape().nodes as usize).filter_map(|at| self.cluster.node(at));
         nodes.for_each(|node| node.access().set_rules(rules.clone()));

@@ -43,6 +43,8 @@ pub(super) struct Policy {
     pub(super) cross_bucket_fork: Right,
     /// To publish a snapshot, beside `append`.
     pub(super) publish: Right,
+    /// To close a stream, beside the right of the request.
+    pub(super) close: Option<Right>,
 }
 
 /// A token, and its permissions; `None` if it is invalid.
@@ -147,6 +149,8 @@ impl Setup {
             cross_bucket_fork.name(),
             trim.name()
         );
+        let close = [Right::Append, Right::Create, Right::Delete][rng.random_range(0..3)];
+        text += &format!("close_requires = {:?}\n", close.name());
         let mut anonymous = Vec::new();
         if rng.random() {
             let (rights, scopes) = (some_of(rng, &ON_STREAMS, 0.2), some_of(rng, &SCOPES, 0.1));
@@ -201,6 +205,7 @@ impl Setup {
             policy: Policy {
                 fork,
                 cross_bucket_fork,
+                close: (close != Right::Append).then_some(close),
                 publish: if snapshots_trim { trim } else { Right::Append },
             },
             anonymous,
@@ -215,7 +220,7 @@ impl Tenants {
     pub(super) async fn check_random_permissions(&mut self) -> CheckResult {
         let snapshots_trim = self.cluster.shape().config.http.on_snapshot == OnSnapshot::Trim;
         let setup = Setup::sample(&mut self.rng, snapshots_trim);
-        let installed = self.install_rules(&rules::with_clients(&setup.text))?;
+        let installed = self.install_rules(&setup.text)?;
         for _ in 0..REQUESTS {
             let checked = self.check_call(&setup).await;
             self.unless_restarted(&installed, checked)?;

@@ -1,9 +1,11 @@
 //! `permissions-enforced`: a table of requests, and whether their tokens permit them.
 
+use node::access::Right;
 use node::config::OnSnapshot;
-use sim::cluster::access::USER;
+use rand::seq::SliceRandom;
+use sim::cluster::access::{USER, close_requires};
 
-use super::rules::{self, ANN, FORGED, UNSIGNED, WITH_SLASH};
+use super::rules::{ANN, FORGED, UNSIGNED, WITH_SLASH};
 use super::{CheckError, CheckResult, Tenants, body_for, describe, request};
 
 type Headers = &'static [(&'static str, &'static str)];
@@ -12,6 +14,7 @@ const PRODUCER: Headers = &[("producer-id", "p"), ("producer-epoch", "0"), ("pro
 const FORK_OWN: Headers = &[("stream-forked-from", "/v1/stream/users/ann/log")];
 const FORK_PUBLIC: Headers = &[("stream-forked-from", "/v1/stream/public/news")];
 const CREATE: Headers = &[("stream-create", "true")];
+const CLOSED: Headers = &[("stream-closed", "true")];
 const NO_LIMIT: Headers = &[("stream-retention-bytes", "none")];
 
 const STREAMS: [&str; 5] = [
@@ -66,14 +69,23 @@ const TABLE: &[(&str, &str, Headers, Option<u16>)] = &[
 ];
 
 impl Tenants {
-    pub(super) async fn check_permissions(&self) -> CheckResult {
-        self.install_rules(&rules::text())?;
+    pub(super) async fn check_permissions(&mut self) -> CheckResult {
+        self.reset_rules()?;
         for stream in STREAMS {
             self.succeed(&format!("PUT /v1/stream/{stream}"), &[], "x").await?;
         }
         let trims = self.cluster.shape().config.http.on_snapshot == OnSnapshot::Trim;
         let publish = (ANN, "PUT /inbox/ann/snapshot/1", &[][..], trims.then_some(403));
-        for (token, line, headers, rejection) in TABLE.iter().chain([&publish]) {
+        let needs_delete = close_requires(&self.cluster.shape().config) == Right::Delete;
+        let close = (
+            ANN,
+            "PUT /v1/stream/users/ann/closed",
+            CLOSED,
+            needs_delete.then_some(403),
+        );
+        let mut table = [TABLE, &[publish, close]].concat();
+        table.shuffle(&mut self.rng);
+        for (token, line, headers, rejection) in table {
             let response = self.call(request(token, line, headers, body_for(line))).await?;
             let status = response.status();
             if rejection.map_or(!status.is_success(), |rejection| status != rejection) {

@@ -10,6 +10,7 @@ use http::header::AUTHORIZATION;
 use http::{HeaderValue, Response, StatusCode};
 use node::access::{NewToken, Right};
 use rand::RngExt;
+use rand::seq::SliceRandom;
 use sim::cluster::access::USER;
 
 use super::rules::{self, NO_TOKEN};
@@ -135,7 +136,7 @@ impl Tenants {
             token: None,
             streams: Vec::new(),
         };
-        let installed = self.install_rules(&rules::with_clients(&quota.rules()))?;
+        let installed = self.install_rules(&quota.rules())?;
         let first_node = self.node;
         let checked = self.exercise(&mut quota).await;
         self.node = first_node;
@@ -166,7 +167,9 @@ impl Tenants {
             };
             self.write(quota, write, len).await?;
         }
-        for write in [Write::Create, Write::Fork, Write::Append] {
+        let mut writes = [Write::Create, Write::Fork, Write::Append];
+        writes.shuffle(&mut self.rng);
+        for write in writes {
             self.write(quota, write, 1).await?;
         }
         self.check_writes_without_growth(quota).await?;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use sim::cluster::access::USER;
 
-use super::{CheckError, CheckResult, Tenants, describe, request, rules};
+use super::{CheckError, CheckResult, Tenants, describe, request};
 
 /// The `stored` quota of the buckets `metered` and `ring`.
 const QUOTA: usize = 100;
@@ -13,11 +13,10 @@ const QUOTA: usize = 100;
 const OVERSHOOT_MAX: usize = 1;
 
 impl Tenants {
-    pub(super) async fn check_quotas(&mut self) -> CheckResult {
-        self.install_rules(&rules::text())?;
+    pub(super) async fn check_quotas(&self) -> CheckResult {
+        self.reset_rules()?;
         self.succeed("PUT /v1/stream/metered/log", &[], "").await?;
-        self.fill_quota().await?;
-        let seq = self.acknowledged.checked_sub(1);
+        let seq = self.fill_quota().await?.checked_sub(1);
         let seq = seq.ok_or_else(|| CheckError::Violation("the first append was rejected".to_owned()))?;
         let retry = self.produce(seq).await?;
         if retry.status() != StatusCode::NO_CONTENT {
@@ -32,20 +31,20 @@ impl Tenants {
             .map(drop)
     }
 
-    /// Appends until the quota rejects an append.
-    async fn fill_quota(&mut self) -> CheckResult {
-        let mut stored = 0;
+    /// Appends until the quota rejects an append, and returns its sequence number.
+    async fn fill_quota(&self) -> CheckResult<u64> {
+        let (mut seq, mut stored) = (0, 0);
         while stored <= OVERSHOOT_MAX {
-            let response = self.produce(self.acknowledged).await?;
+            let response = self.produce(seq).await?;
             let found = describe(&response);
             match response.status() {
                 StatusCode::OK => stored += 1,
-                // An earlier attempt with an unknown outcome was stored.
+                // An earlier check has stored it.
                 StatusCode::NO_CONTENT => {}
-                StatusCode::TOO_MANY_REQUESTS if found.contains("\"quota_exceeded\"") => return Ok(()),
+                StatusCode::TOO_MANY_REQUESTS if found.contains("\"quota_exceeded\"") => return Ok(seq),
                 _ => return Err(CheckError::Violation(format!("an append got {found}"))),
             }
-            self.acknowledged += 1;
+            seq += 1;
         }
         // A node that lags may exceed a quota.
         Err(CheckError::Inconclusive("the full quota accepts appends".to_owned()))

@@ -10,7 +10,7 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 use sim::cluster::access::USER;
 
-use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, request, retry_after, rules};
+use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, request, retry_after};
 
 /// The documented accuracy of a rate.
 const TOLERANCE: f64 = 1.1;
@@ -52,7 +52,7 @@ impl Tenants {
                 Limit::Bytes(limit) => format!("bytes_per_second = \"{limit}B\"\n"),
                 Limit::Readers(limit) => format!("readers = {limit}\n"),
             };
-            let installed = self.install_rules(&rules::with_clients(&(table + &setting)))?;
+            let installed = self.install_rules(&(table + &setting))?;
             let path = format!("/v1/stream/{name}/log");
             let checked = match limit {
                 Limit::Requests(limit) => self.exceed_requests(token, &path, limit).await,

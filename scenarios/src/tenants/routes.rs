@@ -114,9 +114,13 @@ const ROUTES: &[(&str, Subject, Option<Right>, Variant)] = {
         ("POST /cluster/transfer-leader", Node, Some(Operate), Disruptive),
         ("POST /cluster/trigger-snapshot", Node, Some(Operate), Disruptive),
         ("POST /cluster/purge-log", Node, Some(Operate), Disruptive),
+        ("POST /cluster/backup", Node, Some(Operate), Disruptive),
+        ("POST /cluster/rotate-webhook-key", Node, Some(Operate), Disruptive),
+        ("POST /cluster/revoke-token", Node, Some(Operate), Plain),
         ("OPTIONS {}", Stream, None, Plain),
         ("GET /", Node, None, Plain),
         ("GET /healthz", Node, None, Plain),
+        ("GET /readyz", Node, None, Plain),
         ("GET /readyz/local", Node, None, Plain),
         ("GET /readyz/serving", Node, None, Plain),
         ("GET /readyz/cluster", Node, None, Plain),
@@ -188,10 +192,16 @@ impl Call {
         if !call.is_disruptive && !call.is_endless && rng.random_bool(0.3) {
             call.line = call.line.replacen("GET", "HEAD", 1);
         }
+        if matches!((route, subject), ("PUT {}" | "POST {}", Subject::Stream)) && rng.random_bool(0.4) {
+            let (name, value) = pick(rng, &[("stream-closed", "true"), ("stream-idle-timeout", "1")]);
+            call.headers.push((name, value.to_owned()));
+            call.needs.extend(policy.close.map(|right| (right, need.clone())));
+        }
         match (variant, need) {
             (Variant::Producer, _) => {
                 let headers = [("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
-                call.headers = headers.map(|(name, value)| (name, value.to_owned())).into();
+                call.headers
+                    .extend(headers.map(|(name, value)| (name, value.to_owned())));
             }
             (Variant::Fork, Need::Stream(fork)) => {
                 let source = pick(rng, &FLAT_STREAMS);

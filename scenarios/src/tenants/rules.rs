@@ -4,6 +4,8 @@ use node::access::{Right, Secret, SigningKey};
 use node::config::Config;
 use sim::cluster::access;
 
+use crate::revocations;
+
 /// `{"sub":"ann","exp":4102444800}`, signed with [`access::JWT_SECRET`].
 pub(super) const ANN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4iLCJleHAiOjQxMDI0NDQ4MDB9.\
     Sf4bNIp9UHyqGE43fOQ312FlruIxSuVU-_s_Uckh5Vk";
@@ -45,14 +47,13 @@ name = "ring"
 stored = "100B"
 "#;
 
-/// The rule file: that of all simulated clients, and that of the tenants.
-pub(super) fn text() -> String {
-    access::rules() + RULES
-}
-
-/// A rule file with other rules than those of the tenants.
-pub(super) fn with_clients(more: &str) -> String {
-    access::rules() + more
+/// The rules of the other clients of a cluster, followed by `more`.
+pub(super) fn with_clients(config: &Config, more: &str) -> String {
+    let mut others = Config::default();
+    if revocations::are_configured(config) {
+        revocations::configure(&mut others);
+    }
+    others.access.rules.unwrap_or_else(access::rules) + more
 }
 
 /// The table that gives these permissions to all requests.
@@ -69,12 +70,43 @@ pub(super) fn jwt(subject: &str, scope: &str, is_expired: bool) -> String {
     key.sign(None, &claims).expect("HMAC needs no random numbers")
 }
 
-/// Applies the settings that the tenants expect.
+/// Adds the rules that the tenants expect.
 pub(crate) fn configure(config: &mut Config) {
-    config.access.rules = Some(text());
+    // A file has only one `[policy]` table.
+    let close = access::close_requires(config);
+    config.access.rules = Some(with_clients(config, RULES));
+    access::restrict_closes(config, close);
 }
 
 /// Whether nodes have these settings.
 pub(crate) fn are_configured(config: &Config) -> bool {
-    config.access.rules.as_ref().is_some_and(|rules| rules.ends_with(RULES))
+    config
+        .access
+        .rules
+        .as_ref()
+        .is_some_and(|rules| rules.contains("users/{sub}/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rules_of_all_actors_compose_in_any_order() {
+        let steps: [fn(&mut Config); 3] = [configure, revocations::configure, |config| {
+            access::restrict_closes(config, Right::Delete)
+        }];
+        for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+            let mut config = Config::default();
+            for step in order {
+                steps[step](&mut config);
+            }
+            assert!(
+                are_configured(&config) && revocations::are_configured(&config),
+                "{order:?}"
+            );
+            let rules = node::access::Rules::parse(&config.access.rules.unwrap()).unwrap();
+            assert_eq!(rules.policy.close, Some(Right::Delete), "{order:?}");
+        }
+    }
 }

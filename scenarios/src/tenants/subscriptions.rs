@@ -9,7 +9,7 @@ use rand::RngExt;
 use serde_json::{Value, json};
 use sim::cluster::access::USER;
 
-use super::{CheckError, CheckResult, PACE, Tenants, describe, request, rules};
+use super::{CheckError, CheckResult, PACE, Tenants, describe, request};
 
 const TOKEN: &str = "of the worker";
 const FRESH_TOKEN: &str = "of the worker, renewed";
@@ -31,7 +31,7 @@ fn rules_with_worker(prefix: &str, token: &str, [subscriptions, links]: [usize; 
         on: &[format!("__ds/{prefix}"), "feed/".to_owned()],
         expires_ms: None,
     };
-    rules::with_clients(&(token.to_toml() + &format!("subscriptions = {subscriptions}\nlinks = {links}\n")))
+    token.to_toml() + &format!("subscriptions = {subscriptions}\nlinks = {links}\n")
 }
 
 /// A request with a JSON body to a route below the subscriptions.
@@ -115,7 +115,7 @@ impl Tenants {
             let renewed = self.renew(&id, &wake).await;
             self.unless_restarted(&installed, renewed)?;
         }
-        self.install_rules(&rules::text())?;
+        self.reset_rules()?;
         let acks = json!([{ "stream": stream, "offset": wake["streams"][0]["tail_offset"] }]);
         let mut ack = json!({ "wake_id": wake["wake_id"], "generation": wake["generation"], "acks": acks });
         ack["access_token"] = json!(renews.then_some(FRESH_TOKEN));

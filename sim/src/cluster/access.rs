@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use node::{
     access::{Access, NewToken, Right, Rules},
-    config,
+    config::{self, Config},
 };
 
 /// The token of clients, which may do everything with streams and subscriptions.
@@ -60,6 +60,29 @@ pub fn rules() -> String {
         token("stranger", "of a stranger", &all, &elsewhere),
     ]
     .concat()
+}
+
+/// Sets `close_requires` in the rules, which default to [`rules`].
+pub fn restrict_closes(config: &mut Config, right: Right) {
+    const TABLE: &str = "[policy]\n";
+    let (previous, key) = (close_key(close_requires(config)), close_key(right));
+    let text = config.access.rules.take().unwrap_or_else(rules).replace(&previous, "");
+    let (before, after) = text.split_once(TABLE).unwrap_or(("", &text));
+    config.access.rules = Some([before, TABLE, &key, after].concat());
+}
+
+/// The value of `close_requires` in the rules.
+#[must_use]
+pub fn close_requires(config: &Config) -> Right {
+    let text = config.access.rules.as_deref().unwrap_or_default();
+    let mut stricter = [Right::Create, Right::Delete].into_iter();
+    stricter
+        .find(|right| text.contains(&close_key(*right)))
+        .unwrap_or(Right::Append)
+}
+
+fn close_key(right: Right) -> String {
+    format!("close_requires = {:?}\n", right.name())
 }
 
 /// The rules of a node with this configuration.

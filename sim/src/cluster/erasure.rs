@@ -3,14 +3,21 @@
 use std::time::Duration;
 
 use node::admin_api::Erasure;
+use node::config::ColdBackend;
+use node::ids::NodeId;
 use node::objects::frame;
 use rand::seq::IndexedRandom;
 use storage::cold::ColdStore;
 
 use super::Cluster;
+use super::machine::Machine;
+use crate::cold::SimulatedColdStore;
 use crate::engine::HostId;
 
-const POLL: Duration = Duration::from_millis(100);
+const POLL: Duration = Duration::from_millis(300);
+
+/// Names and contents.
+type Files = Vec<(String, Vec<u8>)>;
 
 impl Cluster {
     /// From now on, indexes keep deleted and replaced rows until they are compacted, as RocksDB does.
@@ -24,11 +31,25 @@ impl Cluster {
     /// Requests an erasure through random nodes, and waits until it is complete.
     pub async fn erase(&self) -> Erasure {
         self.state().has_erasures = true;
-        let mut erasure = self.erasure("POST erasure").await;
-        let number = erasure.requested;
+        let erasure = self.erasure("POST erasure").await;
+        self.await_erasure(erasure.requested, erasure).await
+    }
+
+    /// Waits until an erasure has begun without a request, and is complete.
+    pub async fn await_periodic_erasure(&self) -> Erasure {
+        let erasure = self.erasure_status().await;
+        self.await_erasure(erasure.number + 1, erasure).await
+    }
+
+    /// The latest erasure.
+    pub async fn erasure_status(&self) -> Erasure {
+        self.erasure("GET erasure").await
+    }
+
+    async fn await_erasure(&self, number: u64, mut erasure: Erasure) -> Erasure {
         while !erasure.completes(number) {
             self.sleep(POLL).await;
-            let previous = std::mem::replace(&mut erasure, self.erasure("GET erasure").await);
+            let previous = std::mem::replace(&mut erasure, self.erasure_status().await);
             if previous != erasure {
                 self.engine().tell(HostId::WORLD, 0xe7a5, format_args!("{erasure:?}"));
             }
@@ -48,28 +69,60 @@ impl Cluster {
 
     /// The names and contents of all files, indexes and objects, including what a power loss would bring back.
     /// Compressed frames are expanded.
-    pub async fn stored_files(&self) -> Vec<(String, Vec<u8>)> {
-        let (mut files, mut stores) = (Vec::new(), vec![self.0.cold.clone()]);
-        for machine in &self.0.machines {
-            let (id, disk) = (machine.id, &machine.disk);
-            let written = disk.files().into_iter().map(|path| (disk.written(&path), path));
-            let durable = disk.durable_files().into_iter().map(|path| (disk.durable(&path), path));
-            for (bytes, path) in written.chain(durable) {
-                files.push((format!("{path} on n{id}"), frame::expand(&bytes.unwrap_or_default())));
-            }
-            files.push((format!("the index of n{id}"), machine.index.stored_bytes()));
-            stores.push(machine.local_store());
-        }
-        for store in &stores {
-            for key in store.objects().keys() {
-                let bytes = store
-                    .objects()
-                    .get_range(&key, 0..u64::MAX)
-                    .await
-                    .expect("it was just listed");
-                files.push((format!("object {key}"), frame::expand(&bytes)));
-            }
-        }
-        files
+    pub async fn stored_files(&self) -> Files {
+        let (covered, others) = self.files_after(&Erasure::default()).await;
+        [covered, others].concat()
     }
+
+    /// The same in two parts: those that this erasure covers, and those in which deleted data may remain.
+    pub async fn files_after(&self, erasure: &Erasure) -> (Files, Files) {
+        let (backend, remains) = (self.deployment().backend, &erasure.remains);
+        let (mut covered, mut others) = (Files::new(), Files::new());
+        let mut add =
+            |is_covered: bool, files: Files| if is_covered { &mut covered } else { &mut others }.extend(files);
+        let has_old_backup = remains.backup_until_ms.is_some() || remains.disabled_backup;
+        add(
+            backend == ColdBackend::S3 && !has_old_backup,
+            objects(&self.0.cold).await,
+        );
+        for machine in &self.0.machines {
+            let id = NodeId(machine.id.into());
+            let has_confirmed = erasure.confirmed.contains(&id);
+            let is_reported = |(name, _): &(String, Vec<u8>)| {
+                let mut directories = remains.directories.iter();
+                directories.any(|(node, directory)| *node == id && name.starts_with(directory))
+            };
+            let (reported, used) = files(machine).into_iter().partition(is_reported);
+            add(false, reported);
+            add(has_confirmed, used);
+            add(
+                has_confirmed && backend == ColdBackend::Local,
+                objects(&machine.local_store()).await,
+            );
+        }
+        (covered, others)
+    }
+}
+
+fn files(machine: &Machine) -> Files {
+    let (id, disk) = (machine.id, &machine.disk);
+    let written = disk.files().into_iter().map(|path| (disk.written(&path), path));
+    let durable = disk.durable_files().into_iter().map(|path| (disk.durable(&path), path));
+    let versions = written.chain(durable.filter(|(bytes, path)| *bytes != disk.written(path)));
+    let files = versions.map(|(bytes, path)| (format!("{path} on n{id}"), frame::expand(&bytes.unwrap_or_default())));
+    files
+        .chain([(format!("the index of n{id}"), machine.index.stored_bytes())])
+        .collect()
+}
+
+async fn objects(store: &SimulatedColdStore) -> Files {
+    let mut files = Files::new();
+    for key in store.objects().keys() {
+        let bytes = store.objects().get_range(&key, 0..u64::MAX).await;
+        files.push((
+            format!("object {key}"),
+            frame::expand(&bytes.expect("it was just listed")),
+        ));
+    }
+    files
 }

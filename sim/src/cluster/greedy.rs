@@ -39,6 +39,10 @@ struct Tenant {
 impl Cluster {
     /// Runs both tenants until [`Cluster::end_overload`].
     pub(crate) fn start_greedy_tenant(&self, machine: &Machine) {
+        // Its bytes would still arrive, and take capacity, long after the fault has ended.
+        if self.links().link(self.clients()[0], machine.host).bandwidth.is_some() {
+            return;
+        }
         let mut rng = self.random_stream(&format!("greedy tenant at {}", self.engine().now_ns()));
         let [greedy, modest] = [GREEDY, MODEST].map(|token| Tenant {
             node: machine.authority(),
@@ -131,10 +135,10 @@ impl Tenant {
     }
 }
 
-/// The beginning of a successful response, or all of an error.
+/// The beginning of a successful response or a redirect, or all of an error.
 async fn response(connection: &mut TcpStream) -> io::Result<String> {
     read_until(connection, |text| {
-        text.starts_with("HTTP/1.1 2") || text.trim_end().ends_with('}')
+        text.starts_with("HTTP/1.1 2") || text.starts_with("HTTP/1.1 307") || text.trim_end().ends_with('}')
     })
     .await
 }

@@ -294,7 +294,7 @@ struct State {
     absences: BTreeMap<(u32, u64), u64>,
     /// The term of each entry that was seen as the last applied one, by group and index.
     applied_terms: BTreeMap<(u32, u64), u64>,
-    /// Whether an erasure was requested.
+    /// Whether an erasure was requested, or erasures are periodic.
     has_erasures: bool,
     corruption: chunks::Corruption,
     lifecycle: lifecycle::Lifecycle,
@@ -406,6 +406,7 @@ impl Inner {
         let clients = (1..=shape.clients).map(|id| control.host(format!("c{id}"))).collect();
         let state = State {
             last_leaders: vec![None; shape.groups as usize],
+            has_erasures: !shape.config.erasure.every.is_zero(),
             ..State::default()
         };
         let cold = SimulatedColdStore::new(&rng, EventSink::for_host(&control, HostId::WORLD));

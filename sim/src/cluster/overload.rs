@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, join3};
 use net::rt::{self, TcpStream};
 use node::config::Config;
+use rand::RngExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Cluster;
@@ -29,15 +30,17 @@ const BODY_BYTES_MAX: u64 = 4 << 20;
 const SLOW_BYTES: u64 = 200;
 const SLOW_PAUSE: Duration = Duration::from_millis(400);
 
-/// Between the readers and the idle connections, which would leave no room for them.
-const IDLE_AFTER: Duration = Duration::from_millis(300);
+/// The longest delay of the readers and the bodies. Idle connections leave no capacity for them, so mostly come later.
+const DELAY_MAX: Duration = Duration::from_millis(300);
 
 impl Cluster {
     /// Clients that are in no history take all that a node offers, until [`Cluster::end_overload`].
     pub(crate) fn overload(&self, machine: &Machine) {
         let (cluster, from, to) = (self.clone(), self.clients()[0], machine.host);
         let is_narrow = move || cluster.links().link(from, to).bandwidth.is_some();
-        let load = load(machine.authority(), self.shape().config.clone(), is_narrow);
+        let mut rng = self.random_stream(&format!("overload at {}", self.engine().now_ns()));
+        let delays = [1, 1, 2].map(|factor| rng.random_range(Duration::ZERO..DELAY_MAX * factor));
+        let load = load(machine.authority(), self.shape().config.clone(), delays, is_narrow);
         let task = self.engine().spawn_on(from, "overload", load);
         self.state().overloads.push(task);
     }
@@ -49,7 +52,7 @@ impl Cluster {
     }
 }
 
-async fn load(to: String, config: Config, is_narrow: impl Fn() -> bool) {
+async fn load(to: String, config: Config, delays: [Duration; 3], is_narrow: impl Fn() -> bool) {
     let (http, to) = (&config.http, &to);
     if let Ok(mut created) = send(to, "PUT", "", 0).await {
         // If it fails, readers and bodies are refused for another reason.
@@ -60,14 +63,23 @@ async fn load(to: String, config: Config, is_narrow: impl Fn() -> bool) {
     let bodies = count(http.max_inflight.min(BODY_BYTES_MAX) / http.max_body);
     let bodies = bodies.map(|_| upload(to, http.max_body, &is_narrow));
     let idle = async {
-        rt::sleep(IDLE_AFTER).await;
         let left = http.max_connections.saturating_sub(http.max_waiters);
         // Only a connection that has sent a request counts against the limit.
         let admitted = join_all(count(left).map(|_| hold(send(to, "HEAD", "", 0))));
         let silent = join_all(count(left).map(|_| hold(TcpStream::connect(to))));
         futures_util::future::join(admitted, silent).await
     };
-    join3(join_all(readers), join_all(bodies), idle).await;
+    join3(
+        after(delays[0], join_all(readers)),
+        after(delays[1], join_all(bodies)),
+        after(delays[2], idle),
+    )
+    .await;
+}
+
+async fn after(delay: Duration, load: impl Future) {
+    rt::sleep(delay).await;
+    load.await;
 }
 
 /// Sends the head of a request.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::by_subject;
 use super::maxima::{Entry, Maxima};
-use crate::subscriptions::history::{Event, History, Op};
+use crate::subscriptions::history::{Event, History, Op, Wake};
 use crate::subscriptions::pools::{CONCURRENCY_MAX, is_pool};
 
 pub(super) fn check(history: &History) -> Result<(), String> {
@@ -27,7 +27,7 @@ fn check_subscription(events: &[&Event], concurrency: usize) -> Result<(), Strin
     for &event in events {
         if let Some(wake) = event.wake() {
             first_seen.entry(wake.generation).or_insert(event);
-            for stream in wake.streams.keys() {
+            for stream in wake.pending() {
                 listings
                     .entry(stream)
                     .or_default()
@@ -48,7 +48,7 @@ fn check_subscription(events: &[&Event], concurrency: usize) -> Result<(), Strin
         let Some(&seen) = first_seen.get(&generation) else {
             continue;
         };
-        for stream in seen.wake().into_iter().flat_map(|wake| wake.streams.keys()) {
+        for stream in seen.wake().into_iter().flat_map(Wake::pending) {
             if let Some((later, other)) = listings[stream.as_str()].before(ack.invoked.order)
                 && later > generation
             {

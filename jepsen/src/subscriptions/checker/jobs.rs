@@ -43,10 +43,12 @@ fn wakes(history: &History) -> Vec<Claimed<'_>> {
     wakes
 }
 
-/// The wakes before the first rollback, by generation.
-fn first_era(history: &History) -> BTreeMap<u64, Claimed<'_>> {
-    let early = wakes(history).into_iter().filter(|wake| !wake.claim.is_after_rollback);
-    early.map(|wake| (wake.turn.generation, wake)).collect()
+/// The wakes outside of rollbacks, by era and generation.
+fn by_era(history: &History) -> BTreeMap<(usize, u64), Claimed<'_>> {
+    let wakes = wakes(history).into_iter();
+    wakes
+        .filter_map(|wake| Some(((wake.claim.era?, wake.turn.generation), wake)))
+        .collect()
 }
 
 /// Whether such a request may have taken effect after one event and before another.
@@ -75,10 +77,10 @@ pub(super) fn check_attempts(history: &History) -> Result<(), String> {
             _ => {}
         }
     }
-    let all = first_era(history);
+    let all = by_era(history);
     let mut latest = BTreeMap::new();
-    for wake in all.values() {
-        let Some(Claimed { claim, turn, end }) = latest.insert(&wake.turn.stream, *wake) else {
+    for (&(era, _), wake) in &all {
+        let Some(Claimed { claim, turn, end }) = latest.insert((era, &wake.turn.stream), *wake) else {
             continue;
         };
         let has_failover = history.has_right_clocks
@@ -96,7 +98,7 @@ pub(super) fn check_attempts(history: &History) -> Result<(), String> {
         };
         // The response to a claim may have been lost.
         let unseen = (turn.generation..wake.turn.generation)
-            .filter(|generation| !all.contains_key(generation))
+            .filter(|generation| !all.contains_key(&(era, *generation)))
             .count();
         let is_too_low =
             wake.turn.attempt < *allowed.start() && !may_intervene(history, &JobOp::Retry, claim, wake.claim);
@@ -121,7 +123,7 @@ pub(super) fn check_hangs(history: &History) -> Result<(), String> {
 
 /// No wake is claimed while the subscription is paused, or its stream is parked.
 pub(super) fn check_stops(history: &History) -> Result<(), String> {
-    let all = first_era(history);
+    let all = by_era(history);
     for Claimed { claim, turn, .. } in all.values() {
         let pauses = history
             .jobs
@@ -135,7 +137,7 @@ pub(super) fn check_stops(history: &History) -> Result<(), String> {
         let parkings = ends
             .filter(|(_, report)| *report == Report::Parked)
             .map(|(event, _)| (event, JobOp::Retry));
-        for (stop, undo) in pauses.chain(parkings) {
+        for (stop, undo) in pauses.chain(parkings).filter(|(stop, _)| stop.era == claim.era) {
             if stop.returned_ns() < claim.invoked_ns && !may_intervene(history, &undo, stop, claim) {
                 return Err(format!("{turn:?} was claimed after {stop:?}"));
             }
@@ -179,6 +181,7 @@ mod tests {
             invoked_ns: ns,
             confirmed_ns: Some(ns),
             is_after_rollback: false,
+            era: Some(0),
             op,
         }));
         history

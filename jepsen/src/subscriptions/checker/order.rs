@@ -5,11 +5,7 @@ use crate::subscriptions::history::{Event, History};
 use crate::subscriptions::pools::is_pool;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
-    // A rollback may move cursors.
-    for link in links(history)
-        .iter()
-        .filter(|link| link.era == 0 && is_pool(link.subscription))
-    {
+    for link in links(history).iter().filter(|link| is_pool(link.subscription)) {
         check_link(link).map_err(|violation| format!("{link}: {violation}"))?;
     }
     Ok(())

@@ -15,12 +15,13 @@ const MARGIN_MS: u64 = 50;
 pub(super) fn check(history: &History) -> Result<(), String> {
     // A request that is still in flight when a rollback begins belongs to no era, but may be the reason for a rejection.
     let all = by_subject(&history.events);
-    // After a rollback, workers hold wakes and offsets that the cluster has lost.
-    for (subject, events) in by_subject(history.eras().swap_remove(0)) {
-        for event in events {
+    for era in history.eras() {
+        for &event in &era {
+            let subject = event.subject.as_str();
             let context = Context {
                 event,
                 events: &all[subject],
+                era_start: era[0].invoked.order,
                 has_right_clocks: history.has_right_clocks,
             };
             match &event.outcome {
@@ -41,6 +42,8 @@ pub(super) fn check(history: &History) -> Result<(), String> {
 struct Context<'a> {
     event: &'a Event,
     events: &'a [&'a Event],
+    /// A rollback may have undone the requests before this position.
+    era_start: u64,
     has_right_clocks: bool,
 }
 
@@ -59,6 +62,7 @@ impl Context<'_> {
     /// The requests that had certainly taken effect before the request.
     fn certain(&self) -> impl Iterator<Item = &Event> {
         self.possible()
+            .filter(|other| other.invoked.order >= self.era_start)
             .filter(|other| other.is_done() && other.returned < self.event.invoked.order)
     }
 
@@ -73,6 +77,7 @@ impl Context<'_> {
     fn has_reason(&self, code: &str) -> bool {
         match (&self.event.op, code) {
             (Op::InvalidAck, _) => true,
+            (Op::Ack { generation, .. }, _) if self.may_be_lost(*generation) => true,
             (Op::Subscribe { .. } | Op::Unsubscribe, _) => false,
             (_, "SUBSCRIPTION_NOT_FOUND") => self.may_be_absent(),
             (Op::Append { .. } | Op::DeleteStream, _) => is_missing(code) && self.may_be_absent(),
@@ -88,6 +93,12 @@ impl Context<'_> {
             }
             _ => false,
         }
+    }
+
+    /// Whether a wake is from before the end of a rollback.
+    fn may_be_lost(&self, generation: u64) -> bool {
+        let mut earlier = self.possible().take_while(|other| other.invoked.order < self.era_start);
+        earlier.any(|other| other.generation() == Some(generation))
     }
 
     /// Whether a claim may have succeeded whose wake is not known to have ended.
