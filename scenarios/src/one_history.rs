@@ -100,13 +100,16 @@ pub(crate) async fn watch(
     let transport = Arc::new(SimTransport::new(&control, &cluster));
     // With a recorder of its own: these reads are no part of the clients' history.
     let mut client = Client::new(u32::MAX, transport, Recorder::new(true), DEADLINE);
-    loop {
+    // A rollback may replace data, and a later one may bring it back.
+    while cluster.rollbacks().is_empty() {
         for stream in state.logs() {
             for node in 0..state.nodes {
                 if cluster.node(node).is_none() {
                     continue;
                 }
-                if let Some(read) = read_all(&mut client, node, &stream).await {
+                if let Some(read) = read_all(&mut client, node, &stream).await
+                    && cluster.rollbacks().is_empty()
+                {
                     add(&stream, node, read);
                 }
             }

@@ -168,6 +168,9 @@ pub fn describe(scenario: &Scenario) -> String {
 
 pub(crate) fn describe_nemeses(scenario: &Scenario) -> Vec<String> {
     let mut words: Vec<String> = scenario.nemeses.iter().map(|nemesis| nemesis.describe()).collect();
+    if !scenario.rows.is_empty() {
+        words.push(format!("from the rows {}", scenario.rows.join(", ")));
+    }
     if !scenario.without.is_empty() {
         words.push(format!("without {}", scenario.without.join(", ")));
     }

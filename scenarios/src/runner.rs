@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use jepsen::checker::{
-    self, PROPERTIES, append_durability, availability_after_recovery, availability_without_faults, minimum_activity,
-    no_needless_rejection,
+    self, PROPERTIES, api_conformance, append_durability, availability_after_recovery, availability_without_faults,
+    fork_prefix_integrity, minimum_activity, no_needless_rejection,
 };
 use jepsen::context::Context;
 use jepsen::history::{Ending, Event, History, Recorder, Refusal, Track};
@@ -20,6 +20,7 @@ use sim::engine::{Halt, Trace};
 use sim::fault::Fault;
 use sim::log_capture::{LogCapture, LogEvent, capture_logs};
 
+use crate::actor::Actor;
 use crate::coverage;
 use crate::engine::{EngineKind, Simulation};
 use crate::execution::{Execution, Record, SharedRecord, lock};
@@ -27,7 +28,7 @@ use crate::liveness::{Liveness, Timing, false_corruption_report};
 use crate::parameters::Parameters;
 use crate::rare_events::{self, Evidence};
 use crate::run::{Coverage, Run, deduplicate, describe_nemeses};
-use crate::scenario::Scenario;
+use crate::scenario::{Loss, Scenario};
 
 /// Runs a scenario under the default engine.
 #[must_use]
@@ -44,39 +45,27 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     let suspends = scenario.engine.suspend > 0.0;
     control.set_trace(trace);
     let cluster = simulation.cluster(&scenario);
-    let (parameters, nemeses) = (Parameters::of(&scenario), describe_nemeses(&scenario));
+    let (mut parameters, nemeses) = (Parameters::of(&scenario), describe_nemeses(&scenario));
     let mut state = RunState::new(cluster.shape().nodes as usize, scenario.streams);
     if !scenario.turns.is_empty() {
         state = state.with_turns(scenario.turns);
     }
-    let cues = scenario.aims.then(Cues::default);
+    let cues = scenario.actors.contains(&Actor::Aiming).then(Cues::default);
     if let Some(cues) = &cues {
         state = state.with_cues(cues.clone());
     }
-    let recorder = Recorder::new(true);
-    if let Some(error) = scenario.clock_error {
-        recorder.clock_error(error);
-    }
     let has_nemeses = !scenario.nemeses.is_empty();
     let (record, logs) = (SharedRecord::default(), LogCapture::default());
+    lock(&record).recorders.push(Recorder::new(true));
     let execution = Execution {
         control: control.clone(),
         cluster: cluster.clone(),
         state,
-        recorder: recorder.clone(),
         calls: scenario.calls,
         without: scenario.without.clone(),
         loss: scenario.loss,
-        has_ledger: scenario.has_ledger,
-        has_tenants: scenario.has_tenants,
-        has_eraser: scenario.has_eraser,
-        has_extended_readers: scenario.has_extended_readers,
-        has_subscribers: scenario.has_subscribers,
-        checks_attempts: scenario.checks_attempts,
+        actors: scenario.actors,
         cues,
-        varies_requests: scenario.varies_requests,
-        batches_writes: scenario.batches_writes,
-        measures_costs: scenario.measures_costs,
         record: record.clone(),
     };
     let execution = execution.run(
@@ -90,24 +79,13 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     let record = std::mem::take(&mut *lock(&record));
     let faults_ns = fault_phase_ns(&record);
     let faults = injected_faults(&cluster, &faults_ns);
-    if has_nemeses {
-        recorder.faults_injected(faults.len() as u64);
-    }
-    // Uses that were lost with all nodes extended no lifetime.
-    if !cluster.exempt_if(scenario.loss.is_some(), Exemption::ClocksAfterLoss) {
-        recorder.clocks(cluster.clocks().into_iter().map(Track).collect());
-    }
-    let history = recorder.history();
-    let liveness = liveness_of(&cluster, timing, scenario.loss.map(|_| faults_ns.end), control.now_ns());
+    parameters.fault_phase_ms += record.extension.as_millis() as u64;
+    let (mut history, after_loss) = histories(&cluster, &record);
+    history.blows = has_nemeses.then_some(faults.len() as u64);
+    let loss_ns = record.before_loss.as_ref().map(|(at_ns, _)| *at_ns);
+    let liveness = liveness_of(&cluster, timing, loss_ns, control.now_ns());
     let during_faults = record.first_fault_ns.unwrap_or(u64::MAX)..faults_ns.end;
     let guarantees = count_guarantees(&cluster, &history, &liveness, during_faults);
-    for required in PROPERTIES {
-        let is_omitted = scenario
-            .properties
-            .iter()
-            .all(|property| property.name != required.name);
-        cluster.exempt_if(is_omitted, Exemption::PropertyOmitted);
-    }
     let spans = cluster.spans();
     let (rare, object_reads) = cluster.rare();
     let rare_events = rare_events::count(&Evidence {
@@ -167,6 +145,11 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     };
     run.results
         .extend(check_causes(&cluster, &liveness, &record, &run.logged));
+    if let Some((loss, history)) = scenario.loss.zip(after_loss) {
+        run.results.extend(check_after_loss(&cluster, loss, &history, &context));
+        run.history.events = history.events;
+        run.history.forks = history.forks;
+    }
     let of_checkers = context.exemptions().into_iter();
     run.exemptions
         .extend(of_checkers.map(|(exemption, times)| (exemption.name(), times)));
@@ -181,16 +164,33 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     run
 }
 
+/// The history of all eras, and its continuation after a loss at the end of the run.
+fn histories(cluster: &Cluster, record: &Record) -> (History, Option<History>) {
+    let era = record.recorders.len() - 1;
+    let whole = match cluster.rollbacks().get(era) {
+        // The run ended before the next era began.
+        Some(rollback) => record.recorders[era].next_era(rollback.at_ns).history(),
+        None => record.recorders[era].history(),
+    };
+    let (mut history, after_loss) = match &record.before_loss {
+        Some((_, before)) => (before.clone(), Some(whole)),
+        None => (whole, None),
+    };
+    history.clocks = cluster.clocks().into_iter().map(Track).collect();
+    let is_steady = |(_, fault): &(u64, Fault)| !matches!(fault, Fault::ClockDrift { .. } | Fault::ClockJump { .. });
+    if cluster.injected_faults().iter().all(is_steady) {
+        let errors = history.clocks.iter().flat_map(|clock| &clock.0);
+        history.clock_error_ms = Some(errors.fold(0, |most, (_, ms)| ms.unsigned_abs().max(most)));
+    }
+    (history, after_loss)
+}
+
 /// The guarantees of a run. They end where observation ends, and before a scenario loses more than a majority can repair.
 fn liveness_of(cluster: &Cluster, timing: Timing, loss_ns: Option<u64>, ended_ns: u64) -> Liveness {
-    let until_ns = [
-        cluster.broken_at_ns(),
-        loss_ns,
-        cluster.rollbacks().first().map(|it| it.at_ns),
-    ]
-    .into_iter()
-    .flatten()
-    .fold(ended_ns, u64::min);
+    let until_ns = [cluster.broken_at_ns(), loss_ns]
+        .into_iter()
+        .flatten()
+        .fold(ended_ns, u64::min);
     Liveness::new(
         cluster.shape(),
         timing,
@@ -216,17 +216,13 @@ fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, f
         );
         coverage.requests_during_faults += 1;
         match liveness.guarantee(event) {
-            Ok(_) => coverage.guaranteed_during_faults += 1,
+            Ok(()) => coverage.guaranteed_during_faults += 1,
             Err(exemption) => {
                 coverage.timed_during_faults += u64::from(liveness.must_get_response(event));
                 cluster.exempt(exemption);
                 cluster.exempt_if(has_failed, Exemption::FailureDuringFaults);
             }
         }
-    }
-    // Latency is limited throughout the run.
-    for exemption in requests.filter_map(|event| liveness.latency_exemption(event)) {
-        cluster.exempt(exemption);
     }
     coverage
 }
@@ -321,22 +317,22 @@ fn check(
         law: availability_without_faults::NAME.into(),
         verdict: availability_without_faults::check_in(history, healthy_until_ns(record), context),
     });
-    match cluster.rollbacks().first() {
-        None => {
-            results.extend(checker::check_in(&properties, history, context));
-            results.extend((properties.len() == PROPERTIES.len()).then(|| CheckResult {
-                law: no_needless_rejection::NAME.into(),
-                verdict: no_needless_rejection::check(history),
-            }));
-        }
-        Some(rollback) => results.extend(check_until(cluster, rollback.at_ns, properties, history, context)),
-    }
-    // A stream with a lost record accepts appends, but every read from its beginning ends with an error.
-    if record.has_damaged_majority {
+    results.extend(checker::check_in(&properties, history, context));
+    results.extend((properties.len() >= PROPERTIES.len()).then(|| CheckResult {
+        law: no_needless_rejection::NAME.into(),
+        verdict: no_needless_rejection::check(history),
+    }));
+    for earlier in record.recorders.iter().rev().skip(1) {
         for _ in results.extract_if(.., has_unread_appends) {
-            cluster.exempt(Exemption::MajorityCorruption);
+            cluster.exempt(Exemption::UnreadAppendsBeforeRollback);
         }
+        results.extend(checker::check_in(
+            &[fork_prefix_integrity::PROPERTY],
+            &earlier.history(),
+            context,
+        ));
     }
+    results.dedup();
     results.extend(liveness.check(history, healthy_until_ns(record), context));
     results.extend(check_findings(cluster, record, liveness));
     let at = match ended {
@@ -368,35 +364,18 @@ fn check_findings(cluster: &Cluster, record: &Record, liveness: &Liveness) -> Op
     ))
 }
 
-/// Checks a history in which acknowledged writes may have been lost at this time. From then on the [ledger](crate::ledger) checks the data.
-fn check_until(
-    cluster: &Cluster,
-    rollback_ns: u64,
-    properties: Vec<Property>,
-    history: &History,
-    context: &Context,
-) -> Vec<CheckResult> {
-    let is_of_whole_run = |property: &Property| property.name == minimum_activity::PROPERTY.name;
-    let (whole, mut before): (Vec<_>, Vec<_>) = properties.into_iter().partition(is_of_whole_run);
-    let is_answered = |property: &mut Property| property.name == availability_after_recovery::PROPERTY.name;
-    for _ in before.extract_if(.., is_answered) {
-        cluster.exempt(Exemption::AnswersAfterRollback);
-    }
-    cluster.exempt(Exemption::HistoryAfterRollback);
-    let mut earlier = history.clone();
-    earlier.calm_from = None;
-    for events in [&mut earlier.events, &mut earlier.forks] {
-        events.retain(|event| event.invoked.ns < rollback_ns);
-        let is_late = |event: &&mut Event| event.returned.is_none_or(|returned| returned.ns >= rollback_ns);
-        for event in events.iter_mut().filter(is_late) {
-            event.ending = Ending::Unknown("the cluster was rolled back".into());
-        }
-    }
-    let mut results = checker::check_in(&before, &earlier, context);
-    for _ in results.extract_if(.., has_unread_appends) {
-        cluster.exempt(Exemption::UnreadAppendsBeforeRollback);
-    }
-    results.extend(checker::check_in(&whole, history, context));
+/// The failures in a history that includes the reads after a loss at the end of the run.
+fn check_after_loss(cluster: &Cluster, loss: Loss, history: &History, context: &Context) -> Vec<CheckResult> {
+    let omitted = match loss {
+        Loss::MajorityOfDisks => availability_after_recovery::PROPERTY,
+        _ => api_conformance::PROPERTY,
+    };
+    cluster.exempt(Exemption::PropertyOmitted);
+    cluster.exempt(Exemption::ClocksAfterLoss);
+    let properties: Vec<Property> = PROPERTIES.into_iter().filter(|it| it.name != omitted.name).collect();
+    let mut results = checker::check_in(&properties, history, context);
+    // A stream with a lost record accepts appends, but every read from its beginning ends with an error.
+    results.retain_mut(|result| !result.verdict.passes() && !has_unread_appends(result));
     results
 }
 

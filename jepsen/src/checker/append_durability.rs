@@ -17,6 +17,7 @@ deprecated_names!(property);
 
 fn check(history: &History) -> Verdict {
     let is_covered = |stream: &&StreamHistory<'_>| stream.lives_once && stream.policy.is_none();
+    let mut verdict = Verdict::Holds;
     for part in history.by_stream().iter().filter(is_covered) {
         let stream = part.stream;
         let mut acknowledged: Vec<(Tag, &Event)> = part
@@ -53,10 +54,11 @@ fn check(history: &History) -> Verdict {
             && newest_read < append.returned_order()
         {
             let because = format!("{stream}: no read reached the tail after {tag} was acknowledged");
-            return Verdict::unknown(because);
+            // Another stream may still show a violation.
+            verdict = Verdict::unknown(because);
         }
     }
-    Verdict::Holds
+    verdict
 }
 
 fn writers(history: &History, tag: Tag, read: u32) -> Vec<u32> {

@@ -12,10 +12,12 @@ pub struct Recorder {
     forks: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Log {
     history: History,
     order: u64,
+    /// The last position in the order before this era.
+    era_after: u64,
 }
 
 impl Recorder {
@@ -33,6 +35,30 @@ impl Recorder {
         Self {
             forks: true,
             ..self.clone()
+        }
+    }
+
+    /// A separate recorder that continues the history as it was when the server was rolled back, as by a restore.
+    /// Acknowledged writes may be lost then, so its clients must use [other streams](crate::workload::RunState::in_era).
+    #[must_use]
+    pub fn next_era(&self, rollback_ns: u64) -> Self {
+        let mut log = self.log().clone();
+        for events in [&mut log.history.events, &mut log.history.forks] {
+            events.retain(|event| event.invoked.ns < rollback_ns);
+            let is_open = |event: &&mut Event| event.returned.is_none_or(|at| at.ns >= rollback_ns);
+            for event in events.iter_mut().filter(is_open) {
+                log.order += 1;
+                event.returned = Some(Timestamp {
+                    ns: rollback_ns,
+                    order: log.order,
+                });
+                event.ending = Ending::Unknown("the cluster was rolled back".into());
+            }
+        }
+        log.era_after = log.order;
+        Self {
+            log: Arc::new(Mutex::new(log)),
+            forks: false,
         }
     }
 
@@ -127,10 +153,12 @@ impl Recorder {
         self.log().history.clone()
     }
 
-    /// The names of the streams called so far, sorted.
+    /// The names of the streams called so far in this era, sorted.
     #[must_use]
     pub fn streams(&self) -> Vec<Arc<str>> {
-        names(self.log().events(self.forks))
+        let mut log = self.log();
+        let (after, events) = (log.era_after, log.events(self.forks));
+        names(&events[events.partition_point(|event| event.invoked.order <= after)..])
     }
 
     fn log(&self) -> MutexGuard<'_, Log> {

@@ -17,7 +17,7 @@ const STREAMS: u32 = 5;
 
 pub(super) async fn run(mut task: ClientTask) {
     while task.next_turn().await {
-        let bucket: Arc<str> = format!("race-{}", task.rng.random_range(0..BUCKETS)).into();
+        let bucket: Arc<str> = format!("{}{}", task.state.family("race-"), task.rng.random_range(0..BUCKETS)).into();
         match task.rng.random_range(0..20) {
             0..7 => task.create_in(&bucket).await,
             7..13 => {

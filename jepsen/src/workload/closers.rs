@@ -18,7 +18,7 @@ pub(super) async fn run(mut task: ClientTask) {
     // The next sequence number on the present stream.
     let mut seq = 0;
     while task.next_turn().await {
-        let stream: Arc<str> = format!("closing-{number}").into();
+        let stream: Arc<str> = format!("{}{number}", task.state.family("closing-")).into();
         let ending = match task.rng.random_range(0..16) {
             0 => task.append(&stream, closing(Append::default())).await,
             1 => {

@@ -20,8 +20,8 @@ const EXPIRES_AFTER_MS: std::ops::Range<u64> = 500..4000;
 pub(super) async fn run(mut task: ClientTask) {
     // Each client uses one stream of each kind, so that a stream is left alone now and then.
     let number = task.client.id % task.state.streams.max(1);
-    let with_ttl: Arc<str> = format!("mortal-{number}").into();
-    let with_expiry: Arc<str> = format!("fleeting-{number}").into();
+    let with_ttl: Arc<str> = format!("{}{number}", task.state.family("mortal-")).into();
+    let with_expiry: Arc<str> = format!("{}{number}", task.state.family("fleeting-")).into();
     let ttl_s = 2 + number % 2;
     // A live read whose client is gone may keep the stream alive for a while, so less can be checked with these.
     let has_live_reads = number % 2 == 1;

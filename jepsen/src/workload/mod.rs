@@ -141,6 +141,7 @@ pub struct RunState {
     pub nodes: usize,
     /// The number of `log-…` streams, and of each other family.
     pub streams: u32,
+    era: usize,
     stopped: Arc<AtomicBool>,
     removed: Arc<Mutex<BTreeSet<usize>>>,
     /// The wall-clock time that each deadline client waits for.
@@ -158,6 +159,7 @@ impl RunState {
         Self {
             nodes,
             streams,
+            era: 0,
             stopped: Arc::default(),
             removed: Arc::default(),
             deadlines: Arc::default(),
@@ -198,6 +200,24 @@ impl RunState {
         Self {
             stopped: Arc::default(),
             ..self.clone()
+        }
+    }
+
+    /// The same run after so many rollbacks: with a stop signal of its own, and other shared streams and buckets. Its
+    /// clients need ids that no earlier era has used. See [`Recorder::next_era`](crate::history::Recorder::next_era).
+    #[must_use]
+    pub fn in_era(&self, era: usize) -> Self {
+        Self {
+            era,
+            ..self.with_own_stop()
+        }
+    }
+
+    /// The prefix of a family of shared names in this era.
+    fn family(&self, prefix: &str) -> String {
+        match self.era {
+            0 => prefix.to_owned(),
+            era => format!("{prefix}e{era}n"),
         }
     }
 
@@ -244,7 +264,7 @@ impl RunState {
 
     /// The names of the logs.
     pub fn logs(&self) -> impl Iterator<Item = Arc<str>> {
-        (0..self.streams).map(|number| format!("log-{number}").into())
+        (0..self.streams).map(|number| format!("{}{number}", self.family("log-")).into())
     }
 }
 
@@ -332,6 +352,7 @@ impl ClientTask {
 
     /// A name with the number of any stream of a family, or that of the cue.
     fn random_stream(&mut self, family: &str) -> Arc<str> {
+        let family = &self.state.family(family);
         let is_of_family = |stream: &mut Arc<str>| {
             let number = stream.strip_prefix(family).and_then(|number| number.parse().ok());
             number.is_some_and(|number: u32| number < self.state.streams)

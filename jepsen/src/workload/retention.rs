@@ -26,28 +26,28 @@ pub(super) const ZERO: &str = "00000000000000000000";
 /// How long a reader receives events.
 const EVENTS_MS: std::ops::Range<u64> = 200..3000;
 
-/// The streams, each with its own policy.
-fn all() -> [(&'static str, Option<Policy>); 5] {
+/// The streams by family and suffix, each with its own policy.
+fn all() -> [(&'static str, &'static str, Option<Policy>); 5] {
     let policy = |age_s, bytes| Some(Policy { age_s, bytes });
     [
-        ("kept-0", policy(None, Some(2_000))),
-        ("kept-1", policy(Some(1), None)),
-        ("kept-2", policy(Some(2), Some(4_000))),
-        ("keeping/s0", None),
-        ("keeping/s1", policy(Some(1), None)),
+        (KEPT, "0", policy(None, Some(2_000))),
+        (KEPT, "1", policy(Some(1), None)),
+        (KEPT, "2", policy(Some(2), Some(4_000))),
+        (BUCKET, "/s0", None),
+        (BUCKET, "/s1", policy(Some(1), None)),
     ]
 }
 
 /// Whether a stream may have lost its beginning.
 pub(super) fn has_retention(stream: &str) -> bool {
-    stream.starts_with(KEPT) || stream.strip_prefix(BUCKET).is_some_and(|rest| rest.starts_with('/'))
+    stream.starts_with(KEPT) || stream.starts_with(BUCKET) && stream.contains('/')
 }
 
 pub(super) async fn run(mut task: ClientTask) {
     let mut cursors: BTreeMap<Arc<str>, Cursor> = BTreeMap::new();
     while task.next_turn().await {
-        let (name, policy) = all()[task.rng.random_range(0..all().len())];
-        let (stream, node): (Arc<str>, usize) = (name.into(), task.node);
+        let (family, suffix, policy) = all()[task.rng.random_range(0..all().len())];
+        let (stream, node): (Arc<str>, usize) = ((task.state.family(family) + suffix).into(), task.node);
         let ending = match task.rng.random_range(0..20) {
             0..10 => task.append_new(&stream).await,
             10..13 => task.client.head(node, &stream).await,
@@ -85,7 +85,9 @@ async fn create(task: &mut ClientTask, stream: &Arc<str>, policy: Option<Policy>
     let in_bucket = stream.starts_with(BUCKET);
     if in_bucket {
         let make = BucketOp::MakeKeeping(BUCKET_POLICY);
-        task.client.bucket(task.node, &BUCKET.into(), make).await;
+        task.client
+            .bucket(task.node, &task.state.family(BUCKET).into(), make)
+            .await;
     }
     let create = Create {
         keeps: policy,

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant, JoinHandle};
+use node::stream::LOG_FORMAT_STORAGE;
 use rand::RngExt;
-use sim::fault::{Fault, Target};
 use sim::invariant::point_in_time_restore::NAME;
 
-use super::Execution;
 use super::convergence::CONVERGES_WITHIN;
+use super::{Execution, lock};
 
 const RESTORE_EVERY: Duration = Duration::from_millis(700);
 const REQUEST_EVERY: Duration = Duration::from_secs(3);
@@ -16,48 +16,55 @@ const REQUEST_EVERY: Duration = Duration::from_secs(3);
 impl Execution {
     /// Waits for the restorable period, if there is to be one; whether it began in time.
     pub(super) async fn begins_restorable_period(&self) -> bool {
-        self.cluster.shape().config.cold.retention().is_none()
+        let shape = self.cluster.shape();
+        shape.config.cold.retention().is_none()
+            || shape.begins_old
+            || shape.config.raft.log_format < LOG_FORMAT_STORAGE.into()
             || rt::timeout(CONVERGES_WITHIN, self.cluster.wait_for_restorable_period())
                 .await
                 .is_ok()
             || self.fail(NAME, "the restorable period has not begun")
     }
 
-    /// Starts a task that requests backups, and one that restores copies of the backup for this long.
-    pub(super) fn spawn_backup_checks(&self, lasts: Duration) -> Option<(JoinHandle<()>, JoinHandle<()>)> {
-        self.cluster.shape().config.cold.retention()?;
-        let (cluster, host) = (self.cluster.clone(), self.cluster.clients()[0]);
-        let requests = self.control.spawn_on(host, "backup requests", async move {
+    /// Starts a task that requests backups.
+    pub(super) fn spawn_backup_requests(&self) -> Option<JoinHandle<()>> {
+        let cluster = self.cluster.retains_backups().then(|| self.cluster.clone())?;
+        Some(self.spawn_checked("backup requests", async move {
             loop {
                 cluster.sleep(REQUEST_EVERY).await;
                 cluster.check_backup_on_request().await;
             }
-        });
-        let cluster = self.cluster.clone();
-        let restores = self.control.spawn_on(host, "restores", async move {
-            let began = Instant::now();
-            while began.elapsed() + RESTORE_EVERY < lasts {
-                cluster.sleep(RESTORE_EVERY).await;
-                cluster.check_random_restore().await;
-            }
-        });
-        Some((requests, restores))
+        }))
     }
 
-    /// Restores the cluster to a time of the fault phase, and then to another; whether both succeeded.
-    pub(super) async fn restore_to_two_times(&self, fault_phase: Duration) -> bool {
-        let (cluster, end_ms) = (&self.cluster, self.cluster.true_time_ms());
-        let mut rng = self.control.rng().stream("restore times");
-        cluster.inject(Fault::Mend);
-        cluster.inject(Fault::Restart(Target::Everyone));
-        if !self.converges("convergence").await {
-            return false;
-        }
+    /// Starts a task that restores copies of the backup until the cluster has recovered.
+    pub(super) fn spawn_restores(&self) -> Option<JoinHandle<()>> {
+        let cluster = self.cluster.retains_backups().then(|| self.cluster.clone())?;
+        let (record, state) = (self.record.clone(), self.state.clone());
+        Some(self.spawn_checked("restores", async move {
+            let began = Instant::now();
+            while lock(&record).converged_after.is_none() && !state.is_stopped() {
+                // The cost of a restore grows with the data.
+                cluster
+                    .sleep(RESTORE_EVERY + (began.elapsed() / 8).min(REQUEST_EVERY))
+                    .await;
+                cluster.check_random_restore().await;
+            }
+            Ok(())
+        }))
+    }
+
+    /// Stops a healthy cluster, and restores it to a time of its era and then to another; whether that succeeded.
+    pub(super) async fn restore_to_two_times(&self) -> bool {
+        let (cluster, mut rng) = (&self.cluster, self.control.rng().stream("restore times"));
         // Until the restarted nodes have verified the object store, they do not write to it.
         cluster.sleep(REQUEST_EVERY).await;
+        let (era, end_ms) = (cluster.rollbacks().len(), cluster.true_time_ms());
         cluster.stop_as_planned().await;
-        for _ in 0..2 {
-            let at_ms = end_ms - rng.random_range(0..fault_phase.as_millis() as u64);
+        for is_first in [true, false] {
+            let Some(at_ms) = cluster.restorable_time(era, end_ms).await else {
+                return !is_first || self.lose_and_restore(None).await;
+            };
             let lost_ms = cluster.true_time_ms();
             if !self.lose_and_restore(Some(at_ms)).await {
                 return false;

@@ -13,8 +13,8 @@ use super::{Execution, lock};
 /// elections and a snapshot over a slow link.
 pub(super) const CONVERGES_WITHIN: Duration = Duration::from_secs(10);
 
-/// How long operations on the members may take before that.
-const OPERATIONS_WITHIN: Duration = Duration::from_secs(60);
+/// How long a procedure or an operation on the members may take before that.
+const OPERATIONS_WITHIN: Duration = Duration::from_secs(150);
 
 /// How long it may take until nothing is left of abandoned forks: several rounds of cleaning up, after the deadline of a fork.
 const CLEAN_WITHIN: Duration = Duration::from_secs(30);
@@ -176,7 +176,13 @@ impl Execution {
     }
 
     /// Polls until nothing is pending; whether that was so in time.
-    async fn completes(&self, property: &'static str, pending: Pending, within: Duration, poll: Duration) -> bool {
+    pub(super) async fn completes(
+        &self,
+        property: &'static str,
+        pending: impl Fn(&Cluster) -> Option<String>,
+        within: Duration,
+        poll: Duration,
+    ) -> bool {
         let mut waited = Duration::ZERO;
         while let Some(work) = pending(&self.cluster) {
             if waited >= within {

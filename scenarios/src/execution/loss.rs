@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use jepsen::client::Client;
-use jepsen::workload;
 use net::rng::RngStream;
 use rand::RngExt;
+use sim::cluster::{Cluster, Exemption};
 use sim::fault::{Fault, Target};
 
 use super::convergence::{CONVERGES_WITHIN, LOOK};
@@ -13,16 +13,66 @@ use super::{Execution, lock};
 use crate::scenario::Loss;
 
 impl Execution {
+    /// The loss of the scenario, unless the cluster cannot return from it.
+    fn applicable_loss(&self) -> Option<Loss> {
+        let cluster = &self.cluster;
+        let applies = !cluster.may_have_diverged() && (self.loss? == Loss::MajorityOfDisks || cluster.has_backup());
+        self.loss
+            .filter(|_| !cluster.exempt_if(!applies, Exemption::ProcedureSkipped))
+    }
+
+    /// The loss at the end of the fault phase, if there is one; whether the cluster is back.
+    pub(super) async fn lose_under_load(&self) -> bool {
+        let Some(loss @ (Loss::AllNodesUnderLoad | Loss::WrongTime)) = self.applicable_loss() else {
+            return true;
+        };
+        let groups = (0..self.cluster.shape().groups).map(|group| (group, 0)).collect();
+        let unsaved = |cluster: &Cluster| cluster.backup_gap(&groups);
+        // An operator would go on with the members of the lost cluster, and a group without a backup cannot be restored.
+        let is_ready = self
+            .cluster
+            .unfinished_operation()
+            .or_else(|| unsaved(&self.cluster))
+            .is_none();
+        if (loss == Loss::WrongTime || !is_ready) && self.heal().await.is_none()
+            || !self
+                .completes("backup-completeness", unsaved, CONVERGES_WITHIN * 3, LOOK)
+                .await
+        {
+            return false;
+        }
+        lock(&self.record).first_fault_ns.get_or_insert(self.control.now_ns());
+        match loss {
+            Loss::WrongTime => self.restore_to_two_times().await,
+            _ => self.lose_and_restore(None).await,
+        }
+    }
+
+    /// The loss at the end of the run, if there is one; whether the cluster did what it must.
+    pub(super) async fn lose_at_rest(&self, manager: &mut Client) -> bool {
+        let loss = match self.applicable_loss() {
+            None | Some(Loss::AllNodesUnderLoad | Loss::WrongTime) => return true,
+            Some(loss) => loss,
+        };
+        lock(&self.record).before_loss = Some((self.control.now_ns(), manager.recorder.history()));
+        match loss {
+            Loss::MajorityOfDisks => self.damage_majority(manager).await,
+            _ => self.lose_all_nodes(manager).await,
+        }
+    }
+
     /// Damages more copies than the others can repair, and restarts every machine. Acknowledged data may be lost then, but never
     /// silently: no read ends early, which checkers see, and a node that does not return says why. Whether all did.
-    pub(super) async fn damage_majority(&self, manager: &mut Client) -> bool {
+    async fn damage_majority(&self, manager: &mut Client) -> bool {
         let cluster = &self.cluster;
         cluster.allow_majority_damage();
-        lock(&self.record).has_damaged_majority = true;
-        let (rng, nodes) = (&mut self.control.rng().stream("beyond repair"), cluster.shape().nodes);
-        let faults = damage(rng, nodes);
+        let (rng, nodes) = (
+            &mut self.control.rng().stream("beyond repair"),
+            cluster.storage_members(),
+        );
+        let faults = damage(rng, &nodes);
         let keeps_disk = |id: &u32| !faults.contains(&Fault::LoseDisk(Target::node(*id)));
-        let with_data: Vec<u32> = (1..=nodes).filter(keeps_disk).collect();
+        let with_data: Vec<u32> = nodes.iter().copied().filter(keeps_disk).collect();
         self.inject(faults);
         cluster.inject(Fault::PowerLoss(Target::Everyone));
         // Flipped bits alone are mostly repaired.
@@ -32,8 +82,9 @@ impl Execution {
         // A starting node first waits for its peers to repair its log.
         cluster.sleep(CONVERGES_WITHIN * 2).await;
         self.reconnect();
-        workload::final_reads(manager, &self.state).await;
-        let down = cluster.down();
+        self.final_reads(manager).await;
+        let mut down = cluster.down();
+        down.retain(|(id, _)| nodes.contains(id));
         lock(&self.record).stayed_down = down.len() as u64;
         let silent: Vec<u32> = down.into_iter().filter(|(_, told)| !told).map(|(id, _)| id).collect();
         silent.is_empty()
@@ -44,22 +95,23 @@ impl Execution {
     }
 
     /// A running cluster must not be restored. Then all nodes are lost, and everything must be restored; whether it was.
-    pub(super) async fn lose_all_nodes(&self, manager: &mut Client) -> bool {
+    async fn lose_all_nodes(&self, manager: &mut Client) -> bool {
         if self.cluster.restore_while_running().await.is_ok() {
             return self.fail(ONE_OWNER, "a restore succeeded while the cluster was running");
         }
         if !self.leaves_nothing_behind().await || !self.lose_and_restore(None).await {
             return false;
         }
-        workload::final_reads(manager, &self.state).await;
+        self.final_reads(manager).await;
         self.converges("final-convergence").await && self.leaves_nothing_behind().await
     }
 
     /// Loses all nodes and restores the cluster, to a time if one is given; whether that succeeded.
     pub(super) async fn lose_and_restore(&self, at_ms: Option<u64>) -> bool {
         let cluster = &self.cluster;
+        // The new machines have none of the faults of the lost ones.
+        cluster.inject(Fault::Mend);
         cluster.lose_all();
-        cluster.inject(Fault::MendCold);
         self.inject(object_store_faults(&mut self.control.rng().stream("restore")));
         if self.loss == Some(Loss::AllNodesAndTwoRestores)
             && let [Ok(one), Ok(other)] = cluster.restore_twice_at_once().await
@@ -72,6 +124,10 @@ impl Execution {
         }
         if let Err(because) = cluster.prepare_restore_to(at_ms).await {
             return self.fail("restore-completion", format!("the restore failed: {because}"));
+        }
+        // At rest, the backup has every acknowledged write.
+        if !self.state.is_stopped() {
+            cluster.record_rollback();
         }
         cluster.restart_restored().await;
         cluster.inject(Fault::Mend);
@@ -96,11 +152,12 @@ const ONE_OWNER: &str = "single-active-cluster";
 
 /// Damage to more disks than a majority can repair. The first one is never replaced by an empty disk: without any data there is no loss
 /// to report, and a new cluster begins.
-fn damage(rng: &mut RngStream, nodes: u32) -> Vec<Fault> {
+fn damage(rng: &mut RngStream, ids: &[u32]) -> Vec<Fault> {
+    let nodes = ids.len();
     let damaged = rng.random_range(nodes / 2 + 1..=nodes);
     let first = rng.random_range(0..nodes);
     let faults = (0..damaged).map(|nth| {
-        let target = Target::node(1 + (first + nth) % nodes);
+        let target = Target::node(ids[(first + nth) % nodes]);
         if nth > 0 && rng.random_bool(0.3) {
             return vec![Fault::LoseDisk(target)];
         }

@@ -1,12 +1,14 @@
 //! A run from within: start, fault phase, recovery phase, and the final checks.
 
+use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::{self, Either};
 use jepsen::client::Client;
-use jepsen::history::Recorder;
+use jepsen::history::{History, Recorder};
 use jepsen::subscriptions::FINISHES_WITHIN;
-use jepsen::transport::Transport;
 use jepsen::workload::{self, Cue, Cues, RunState, Workload};
 use net::rt::{self, JoinHandle};
 use sim::cluster::{Cluster, Transfers};
@@ -14,6 +16,7 @@ use sim::engine::HostId;
 use sim::environment::EngineHandle;
 use sim::fault::{Fault, Target};
 
+use crate::actor::Actor;
 use crate::extended_reads::{self, ExtendedReaders};
 use crate::ledger::{self, Ledger};
 use crate::nemesis::{Nemesis, rng_of};
@@ -26,6 +29,7 @@ use crate::{audit, costs, erasure, subscribers};
 
 mod backup_history;
 mod convergence;
+mod eras;
 mod loss;
 
 use convergence::LOOK;
@@ -39,6 +43,9 @@ const STOPS_WITHIN: Duration = DEADLINE.saturating_mul(8);
 /// How often a node that is stopping is looked at before it is started again.
 const STOPPING_LOOKS: u32 = 50;
 
+/// By how much unfinished procedures may extend the fault phase. The rest is carried out without faults.
+const EXTENSION_MAX: Duration = Duration::from_secs(90);
+
 /// What the run records besides the clients' history, filled in as it goes, so that it survives a run that ends early.
 #[derive(Default)]
 pub(crate) struct Record {
@@ -48,8 +55,14 @@ pub(crate) struct Record {
     pub(crate) faults_to_ns: u64,
     /// When the first fault was injected.
     pub(crate) first_fault_ns: Option<u64>,
-    /// Whether a majority of the disks has been corrupted.
-    pub(crate) has_damaged_majority: bool,
+    /// By how much procedures have extended the fault phase.
+    pub(crate) extension: Duration,
+    /// The recorder of each era. Each continues the history of the earlier ones.
+    pub(crate) recorders: Vec<Recorder>,
+    /// The last era whose clients were started.
+    era: usize,
+    /// The time of the loss at the end of the run, and the history up to it.
+    pub(crate) before_loss: Option<(u64, History)>,
     /// Nodes that did not return from damage beyond repair.
     pub(crate) stayed_down: u64,
     /// What nodes served since the first disk was copied, once it is watched.
@@ -67,8 +80,9 @@ pub(crate) struct Record {
     pub(crate) transports: Vec<Arc<SimTransport>>,
     /// What the transports share if they batch their writes.
     batches: Option<Batches>,
-    /// Clients that stop after a number of calls have a stop signal of their own.
-    pub(crate) states: Vec<RunState>,
+    /// The stop signal and the task of each client of a workload.
+    states: Vec<RunState>,
+    clients: Vec<JoinHandle<()>>,
     /// The first failure that no call shows.
     pub(crate) failure: Option<ClusterFailure>,
 }
@@ -102,23 +116,14 @@ pub(crate) struct Execution {
     pub(crate) control: EngineHandle,
     pub(crate) cluster: Cluster,
     pub(crate) state: RunState,
-    pub(crate) recorder: Recorder,
     /// After how many calls a client stops; 0: at the end of the run.
     pub(crate) calls: u32,
     /// Kinds of faults that are not injected.
     pub(crate) without: Vec<String>,
     pub(crate) loss: Option<Loss>,
-    pub(crate) has_ledger: bool,
-    pub(crate) has_tenants: bool,
-    pub(crate) has_eraser: bool,
-    pub(crate) has_extended_readers: bool,
-    pub(crate) has_subscribers: bool,
-    pub(crate) checks_attempts: bool,
+    pub(crate) actors: BTreeSet<Actor>,
     /// `None`: clients do not aim at races.
     pub(crate) cues: Option<Cues>,
-    pub(crate) varies_requests: bool,
-    pub(crate) batches_writes: bool,
-    pub(crate) measures_costs: bool,
     pub(crate) record: SharedRecord,
 }
 
@@ -126,7 +131,7 @@ impl Execution {
     /// Runs to the end, or until the cluster can't go on.
     pub(crate) async fn run(
         self,
-        clients: Vec<Workload>,
+        workloads: Vec<Workload>,
         nemeses: Vec<Box<dyn Nemesis>>,
         fault_phase: Duration,
         recovery_phase: Duration,
@@ -134,15 +139,15 @@ impl Execution {
         self.cluster.start();
         let watched = self.cluster.clone();
         let watch = rt::spawn("watch", async move { watched.watch().await });
-        if self.batches_writes {
+        if self.has(Actor::Batches) {
             let batches = Batches::new(self.register(self.varied_transport()), DEADLINE);
             lock(&self.record).batches = Some(batches);
         }
-        let mut manager = self.client(0);
+        let mut manager = Client::new(0, self.register(self.varied_transport()), self.recorder(), DEADLINE);
         if !self.start(&mut manager).await {
             return;
         }
-        if self.measures_costs {
+        if self.has(Actor::Costs) {
             self.measure_costs().await;
         }
         if let Some(cues) = self.cues.clone() {
@@ -156,21 +161,34 @@ impl Execution {
             }
         };
         lock(&self.record).faults_from_ns = self.control.now_ns();
-        let has_long_records = clients.iter().any(|workload| workload.long_one_in > 0);
-        let mut clients = self.spawn_clients(&clients);
-        clients.extend(ledger);
+        let has_long_records = workloads.iter().any(|workload| workload.long_one_in > 0);
+        let mut clients = Vec::from_iter(ledger);
+        clients.extend(self.spawn_restores());
         clients.push(self.spawn_auditor());
         if revocations::are_configured(&self.cluster.shape().config) {
             clients.push(self.spawn_revocations());
         }
-        let tenants = self.has_tenants.then(|| self.spawn_tenants());
-        let eraser = self.has_eraser.then(|| self.spawn_eraser());
-        if self.has_extended_readers {
+        let tenants = tenants::are_configured(&self.cluster.shape().config).then(|| self.spawn_tenants());
+        let eraser = self.has(Actor::Eraser).then(|| self.spawn_eraser());
+        if self.has(Actor::ExtendedReaders) {
             clients.push(self.spawn_extended_readers(has_long_records));
         }
-        let subscribers = self.has_subscribers.then(|| self.spawn_subscribers());
-        if self.inject_faults(nemeses, fault_phase).await
-            && self.recover(clients, recovery_phase).await
+        let subscribers = self.has(Actor::Subscribers).then(|| self.spawn_subscribers());
+        let phases = async {
+            self.inject_faults(nemeses, fault_phase).await;
+            let is_back = self.lose_under_load().await;
+            if is_back {
+                self.recover(recovery_phase).await;
+            }
+            is_back
+        };
+        let has_recovered = matches!(
+            future::select(pin!(self.run_eras(&mut manager, &workloads)), pin!(phases)).await,
+            Either::Right((true, _))
+        );
+        clients.append(&mut lock(&self.record).clients);
+        if has_recovered
+            && self.finish(clients, STOPS_WITHIN).await
             && self.finish(tenants, tenants::FINISHES_WITHIN).await
             && self.finish(eraser, erasure::FINISHES_WITHIN).await
             && self.finish(subscribers, FINISHES_WITHIN + STOPS_WITHIN).await
@@ -189,20 +207,19 @@ impl Execution {
         if !workload::create_streams(manager, &self.state).await {
             return self.fail("cluster-startup", "the streams could not be created");
         }
-        if !self.begins_restorable_period().await {
-            return false;
-        }
-        // A group without a complete backup can't be restored.
-        self.loss != Some(Loss::AllNodesUnderLoad) || self.leaves_nothing_behind().await
+        self.begins_restorable_period().await
     }
 
     /// Ages the data, and starts the ledger, if the scenario has one.
     async fn spawn_ledger(&self) -> Result<Option<JoinHandle<()>>, ledger::Failure> {
-        if !self.has_ledger {
+        if !self.has(Actor::Ledger) {
             return Ok(None);
         }
         let mut ledger = Ledger::new(self.cluster.clone(), self.transport());
-        ledger.age_data().await?;
+        // Its node-local data must survive the growth of the cluster.
+        if self.cluster.shape().begins_alone {
+            ledger.age_data().await?;
+        }
         Ok(Some(self.spawn_checked("ledger", ledger.run(self.state.clone()))))
     }
 
@@ -257,7 +274,7 @@ impl Execution {
             self.transport(),
             self.state.clone(),
             DEADLINE,
-            self.checks_attempts,
+            self.has(Actor::JobAttempts),
         );
         let record = self.record.clone();
         self.spawn_checked("subscribers", async move {
@@ -281,6 +298,10 @@ impl Execution {
         })
     }
 
+    fn has(&self, actor: Actor) -> bool {
+        self.actors.contains(&actor)
+    }
+
     fn plain_transport(&self) -> SimTransport {
         SimTransport::new(&self.control, &self.cluster)
     }
@@ -289,7 +310,11 @@ impl Execution {
     fn varied_transport(&self) -> SimTransport {
         let record = lock(&self.record);
         self.plain_transport()
-            .varied(record.transports.len(), self.varies_requests, self.cues.clone())
+            .varied(
+                record.transports.len(),
+                self.has(Actor::RequestForms),
+                self.cues.clone(),
+            )
             .batching(record.batches.clone())
     }
 
@@ -305,27 +330,26 @@ impl Execution {
         transport
     }
 
-    /// The fault phase; whether the cluster could be restored, if the scenario loses it.
-    async fn inject_faults(&self, nemeses: Vec<Box<dyn Nemesis>>, lasts: Duration) -> bool {
+    /// The fault phase. It lasts until the procedures of finite nemeses have ended.
+    async fn inject_faults(&self, nemeses: Vec<Box<dyn Nemesis>>, lasts: Duration) {
+        let may_extend = nemeses.iter().any(|nemesis| nemesis.is_finite());
         let spawn = |(number, nemesis)| self.spawn_nemesis(number, nemesis);
-        let nemeses: Vec<JoinHandle<()>> = (0..).zip(nemeses).map(spawn).collect();
-        let checks = self.spawn_backup_checks(lasts);
+        let mut tasks: Vec<JoinHandle<()>> = (0..).zip(nemeses).map(spawn).collect();
+        tasks.extend(self.spawn_backup_requests());
         self.cluster.sleep(lasts).await;
-        nemeses.iter().for_each(JoinHandle::abort);
+        while may_extend
+            && self.cluster.unfinished_procedure().is_some()
+            && lock(&self.record).extension < EXTENSION_MAX
+        {
+            lock(&self.record).extension += LOOK;
+            self.cluster.sleep(LOOK).await;
+        }
+        tasks.iter().for_each(JoinHandle::abort);
         lock(&self.record).faults_to_ns = self.control.now_ns();
-        if let Some((requests, restores)) = checks {
-            requests.abort();
-            restores.await.expect("the host of the clients stays up");
-        }
-        match self.loss {
-            Some(Loss::AllNodesUnderLoad) => self.lose_and_restore(None).await,
-            Some(Loss::WrongTime) => self.restore_to_two_times(lasts).await,
-            _ => true,
-        }
     }
 
-    /// The recovery phase: heals everything, and lets the clients go on for a while. Whether they ended.
-    async fn recover(&self, clients: Vec<JoinHandle<()>>, lasts: Duration) -> bool {
+    /// Ends all faults. Returns how long the cluster took to converge, if it did.
+    async fn heal(&self) -> Option<Duration> {
         let (cluster, state) = (&self.cluster, &self.state);
         let damaged = cluster.remove_damaged_nodes();
         damaged.into_iter().for_each(|node| state.remove_node(node));
@@ -344,17 +368,21 @@ impl Execution {
         let stopped = cluster.permanently_stopped();
         lock(&self.record).stayed_down = stopped.len() as u64;
         stopped.into_iter().for_each(|id| state.remove_node(id as usize - 1));
-        if converged {
-            let took = Duration::from_nanos(self.control.now_ns() - healed_ns);
+        converged.then(|| Duration::from_nanos(self.control.now_ns() - healed_ns))
+    }
+
+    /// The recovery phase: heals everything, lets the clients go on for a while, and stops them.
+    async fn recover(&self, lasts: Duration) {
+        if let Some(took) = self.heal().await {
             lock(&self.record).converged_after = Some(took);
+            self.await_last_era().await;
         }
         self.reconnect();
-        self.recorder.begin_recovery();
-        lock(&self.record).transfers = cluster.transfers();
-        cluster.sleep(lasts).await;
-        state.stop();
+        self.recorder().begin_recovery();
+        lock(&self.record).transfers = self.cluster.transfers();
+        self.cluster.sleep(lasts).await;
+        self.state.stop();
         lock(&self.record).states.iter().for_each(RunState::stop);
-        self.finish(clients, STOPS_WITHIN).await
     }
 
     /// Waits for clients that were stopped; whether each ended in time.
@@ -371,7 +399,8 @@ impl Execution {
     async fn check_the_end(&self, manager: &mut Client) -> bool {
         // First, because reads cause repairs, too.
         self.await_scrubbing().await;
-        workload::final_reads(manager, &self.state).await;
+        self.final_reads(manager).await;
+        self.read_earlier_eras().await;
         let (converged, transfers) = {
             let mut record = lock(&self.record);
             (record.converged_after.is_some(), std::mem::take(&mut record.transfers))
@@ -395,47 +424,7 @@ impl Execution {
         self.cluster.check_durability().await;
         self.check_exits();
         self.check_rights();
-        is_healthy
-            && match self.loss {
-                None | Some(Loss::AllNodesUnderLoad | Loss::WrongTime) => true,
-                Some(Loss::MajorityOfDisks) => self.damage_majority(manager).await,
-                Some(Loss::AllNodes | Loss::AllNodesAndTwoRestores) => self.lose_all_nodes(manager).await,
-            }
-    }
-
-    fn client(&self, id: u32) -> Client {
-        self.client_with(id, self.varied_transport())
-    }
-
-    fn client_with(&self, id: u32, transport: SimTransport) -> Client {
-        let transport: Arc<dyn Transport> = self.register(transport);
-        Client::new(id, transport, self.recorder.clone(), DEADLINE)
-    }
-
-    /// A client and its stop signal, which is its own if it stops after a number of calls.
-    fn client_and_state(&self, id: u32) -> (Client, RunState) {
-        if self.calls == 0 {
-            return (self.client(id), self.state.clone());
-        }
-        let state = self.state.with_own_stop();
-        lock(&self.record).states.push(state.clone());
-        let transport = self.varied_transport().for_calls(self.calls, &state);
-        (self.client_with(id, transport), state)
-    }
-
-    fn spawn_clients(&self, workloads: &[Workload]) -> Vec<JoinHandle<()>> {
-        let each = workloads
-            .iter()
-            .flat_map(|workload| (0..workload.clients).map(move |_| workload));
-        let spawn = |(id, workload): (u32, &Workload)| {
-            let ((client, state), workload) = (self.client_and_state(id), workload.clone());
-            let rng = Box::new(self.control.rng().stream(&format!("client-{id}")));
-            let hosts = self.cluster.clients();
-            let host = hosts[id as usize % hosts.len()];
-            self.control
-                .spawn_on(host, "client", async move { workload.run(client, state, rng).await })
-        };
-        (1..).zip(each).map(spawn).collect()
+        is_healthy && self.lose_at_rest(manager).await
     }
 
     fn spawn_nemesis(&self, number: u32, mut nemesis: Box<dyn Nemesis>) -> JoinHandle<()> {

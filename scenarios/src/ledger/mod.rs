@@ -1,7 +1,7 @@
 //! The ledger: a client whose streams are checked through the whole life of a cluster.
 //!
-//! The checkers of `jepsen` assume that no acknowledged write is ever lost, so they end at the first restore or forced recovery. The
-//! ledger knows what these guarantee to keep, and goes on.
+//! The checkers of `jepsen` assume that no acknowledged write is ever lost, so they get new streams after a restore or a forced
+//! recovery. The ledger knows what these guarantee to keep.
 //!
 //! | property | meaning |
 //! |---|---|
@@ -20,8 +20,9 @@ use jepsen::transport::Transport;
 use jepsen::workload::RunState;
 use node::stream::{StreamName, group_of};
 use rand::RngExt;
-use sim::cluster::Cluster;
+use sim::cluster::{Cluster, Exemption};
 
+use crate::execution::DEADLINE;
 use crate::transport::SimTransport;
 use model::StreamModel;
 
@@ -39,8 +40,6 @@ const PACE: Duration = Duration::from_millis(200);
 
 /// How long data stays in the journal, with the settings of `lifecycle`.
 const TIERED_WITHIN: Duration = Duration::from_secs(5);
-
-const DEADLINE: Duration = Duration::from_secs(2);
 
 /// How often a request is sent to a cluster without faults: a connection may have died during the faults.
 const ATTEMPTS: usize = 3;
@@ -113,16 +112,19 @@ impl Ledger {
         while !state.is_stopped() {
             let stream = rng.random_range(0..RECORD_LENS.len());
             self.append(rng.random_range(0..state.nodes), stream).await;
-            self.read(rng.random_range(0..state.nodes), stream).await?;
+            // A read takes the whole stream, and so is far more expensive.
+            if rng.random_bool(0.3) {
+                self.read(rng.random_range(0..state.nodes), stream).await?;
+            }
             self.cluster.sleep(PACE).await;
         }
-        // The cluster has not converged, which is reported.
-        if self.cluster.unfinished_operation().is_some() {
+        // The cluster has not converged, or may have no quorum, which is reported.
+        if self.cluster.unfinished_operation().is_some() || self.cluster.may_have_diverged() {
             return Ok(());
         }
-        for id in self.cluster.deployed() {
+        for node in state.present_nodes() {
             for stream in 0..RECORD_LENS.len() {
-                self.expect_read(id as usize - 1, stream).await?;
+                self.expect_read(node, stream).await?;
             }
         }
         Ok(())
@@ -162,6 +164,12 @@ impl Ledger {
                 Some(response) if response.status() == StatusCode::NOT_FOUND => break,
                 _ => return Ok(false),
             };
+            if self
+                .cluster
+                .exempt_if(self.cluster.may_have_diverged(), Exemption::DiskRollback)
+            {
+                return Ok(false);
+            }
             self.check_etag(target, &response)?;
             bytes.extend_from_slice(response.body());
             match header(&response, "Stream-Next-Offset") {
@@ -169,7 +177,7 @@ impl Ledger {
                 _ => break,
             }
         }
-        if self.follow_rollbacks() {
+        if self.follow_rollbacks() || self.cluster.may_have_diverged() {
             return Ok(false);
         }
         let bound = self.cluster.applied_bound(self.group(stream));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use node::Node;
@@ -13,7 +14,8 @@ use node::stream::{Offset, StreamName, StreamRow};
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 
-use super::Cluster;
+use super::fault::Fault;
+use super::{Cluster, Exemption};
 use crate::clock::EPOCH_MS;
 use crate::cold::SimulatedColdStore;
 use crate::disk::SimulatedDisk;
@@ -25,15 +27,20 @@ use crate::invariant::point_in_time_restore::{GroupState, NAME, Streams, check};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How much of its retention a time must have left to be restorable after the loss of a running cluster.
+const MARGIN_MS: u64 = 2000;
+
 type Checked<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// The model.
 #[derive(Default)]
 pub(super) struct BackupHistory {
-    /// By generation and group.
-    states: BTreeMap<(u64, GroupId), Vec<GroupState>>,
-    /// When the period was known to have begun.
-    began_ms: u64,
+    /// By era, which is the number of earlier rollbacks, and group.
+    states: BTreeMap<(usize, GroupId), Vec<GroupState>>,
+    /// When each era was known to be in the restorable period.
+    began_ms: BTreeMap<usize, u64>,
+    /// Whether any log has been purged.
+    has_purged: bool,
     /// The last entry of each group in the last restore to a time.
     pub(super) rewound_to: BTreeMap<GroupId, u64>,
 }
@@ -62,15 +69,20 @@ fn state_of(view: &GroupView, index: u64) -> Checked<GroupState> {
 }
 
 impl Cluster {
+    /// Whether `cold.backup_retention` is set. The cluster may get its S3 bucket later.
+    #[must_use]
+    pub fn retains_backups(&self) -> bool {
+        !self.0.shape.config.cold.backup_retention.is_zero()
+    }
+
     /// Adds the state of a replica to the model, if no other has reached it.
     pub(super) fn record_group_state(&self, node: &Node, group: GroupId) {
-        if self.0.shape.config.cold.retention().is_none() {
+        if !self.retains_backups() {
             return;
         }
-        let (view, key) = (
-            node.groups().view(group),
-            (node.service().membership.restore_count(), group),
-        );
+        let has_purged = !node.groups().log_contains(group, 0);
+        self.state().backups.has_purged |= has_purged;
+        let (view, key) = (node.groups().view(group), (self.rollbacks().len(), group));
         let last = || Some(self.state().backups.states.get(&key)?.last()?.index);
         if let Some(index) = view.applied_next().checked_sub(1).filter(|index| Some(*index) > last())
             && let Ok(state) = state_of(&view, index)
@@ -94,13 +106,15 @@ impl Cluster {
             self.sleep(POLL_INTERVAL).await;
         }
         let began_ms = self.true_time_ms();
-        self.state().backups.began_ms = began_ms;
+        self.state().backups.began_ms.insert(0, began_ms);
     }
 
     /// Asks a node for a backup. If it succeeds, the backup must have everything that was applied before.
     pub async fn check_backup_on_request(&self) {
         let id = self.rng().random_range(1..=self.0.shape.nodes);
-        let Some(node) = self.machine(id).node() else { return };
+        let Some(node) = self.machine(id).node().filter(|_| !self.is_restoring()) else {
+            return;
+        };
         let applied = self.highest_applied();
         let request = async move { back_up_now(node.service()).await };
         if let Ok(Ok(())) = self
@@ -128,32 +142,74 @@ impl Cluster {
     }
 
     fn expect_backed_up(&self, applied: &BTreeMap<u32, u64>, event: &str) {
-        if let Some(gap) = self.backup_gap(applied) {
+        if let Some(gap) = self.backup_gap(applied)
+            && self.has_intact_store()
+        {
             self.record_violation(Violation::new("backup-completeness", format!("after {event}, {gap}")));
         }
     }
 
+    /// Whether the cluster has a backup that no other program is deleting, and no diverged replica has written.
+    fn has_intact_store(&self) -> bool {
+        let has_lost_objects = !self.state().lifecycle.vanished.is_empty();
+        self.has_backup() && !has_lost_objects && !self.may_have_diverged()
+    }
+
+    fn has_lost_objects(&self) -> bool {
+        self.state()
+            .injected_faults
+            .iter()
+            .any(|(_, fault)| *fault == Fault::LoseObjects)
+    }
+
+    /// Whether the period must have every time since it began, within the retention.
+    fn has_full_period(&self) -> bool {
+        !self.exempt_if(
+            !self.has_right_clocks() || self.has_lost_objects(),
+            Exemption::ShortenedPeriod,
+        )
+    }
+
+    /// A random time of an era, up to `end_ms`, to which a restore must succeed.
+    pub async fn restorable_time(&self, era: usize, end_ms: u64) -> Option<u64> {
+        let gaps = self.deletions_in(&self.copy_of_store().await).await.ok()?.gaps;
+        let began_ms = *self.state().backups.began_ms.get(&era)?;
+        let starts = gaps.into_iter().map(|(_, (_, to_ms))| to_ms);
+        let from_ms = starts.fold(began_ms.max(self.expired_ms() + MARGIN_MS), u64::max);
+        (from_ms <= end_ms && self.has_full_period()).then(|| self.draw(from_ms, end_ms))
+    }
+
+    /// The time whose retention ends now.
+    fn expired_ms(&self) -> u64 {
+        self.true_time_ms() - self.0.shape.config.cold.backup_retention.as_millis() as u64
+    }
+
+    async fn deletions_in(&self, store: &SimulatedColdStore) -> Result<Deletions, RestoreError> {
+        let (config, target) = self.restore_arguments(None);
+        Deletions::open(&config, store.mount(), target.cluster, 0, self.true_time_ms()).await
+    }
+
     /// Replays a copy of the store to a random time of the period, and compares that with the model.
     pub async fn check_random_restore(&self) {
-        if let Err(error) = self.restore_copy().await {
+        if self.has_intact_store()
+            && let Err(error) = self.restore_copy().await
+        {
             self.record_violation(Violation::new(NAME, error.to_string()));
         }
     }
 
-    /// Checks the running cluster, which was restored to a time of its first generation after it was lost at `lost_ms`.
+    /// Checks the running cluster, which was restored to a time after it was lost at `lost_ms`.
     pub fn check_restored_to(&self, at_ms: u64, lost_ms: u64) {
         for group in GroupId::all(self.0.shape.groups) {
-            let (expected, restored) = {
+            let time_by = |era, ms| {
                 let state = self.state();
-                let mut generations = state.backups.states.iter().filter(|((_, of), _)| *of == group);
-                let time_by =
-                    |states: &[GroupState], ms| states.iter().map(|state| state.time_ms).rfind(|time| *time <= ms);
-                let first = generations.next().and_then(|(_, states)| time_by(states, at_ms));
-                (
-                    first,
-                    generations.next_back().and_then(|(_, states)| time_by(states, lost_ms)),
-                )
+                let states = state.backups.states.get(&(era, group))?;
+                states.iter().map(|state| state.time_ms).rfind(|time| *time <= ms)
             };
+            let (expected, restored) = (
+                time_by(self.era_at(at_ms), at_ms),
+                time_by(self.rollbacks().len(), lost_ms),
+            );
             if !(expected..=Some(at_ms)).contains(&restored) {
                 let because =
                     format!("restored to {at_ms}, group {group} is as of {restored:?} instead of {expected:?}");
@@ -162,34 +218,74 @@ impl Cluster {
         }
     }
 
+    /// The last era that was known to be restorable at a time.
+    fn era_at(&self, at_ms: u64) -> usize {
+        let state = self.state();
+        let last = state.backups.began_ms.iter().rfind(|(_, ms)| **ms <= at_ms);
+        last.map_or(0, |(era, _)| *era)
+    }
+
     async fn restore_copy(&self) -> Checked {
-        let (store, config) = (self.copy_of_store().await, self.config(1));
-        let due_ms = self.true_time_ms() - config.cold.backup_retention.as_millis() as u64;
-        let (from_ms, to_ms) = self.period_in(&store).await?;
-        let promised_ms = due_ms.max(self.state().backups.began_ms);
-        if from_ms > promised_ms {
+        let (era, is_restoring, now_ms) = (self.rollbacks().len(), self.is_restoring(), self.true_time_ms());
+        let began_ms = self.state().backups.began_ms.values().next().copied();
+        let promised_ms = began_ms
+            .filter(|_| self.has_full_period())
+            .map(|ms| ms.max(self.expired_ms()));
+        let store = self.copy_of_store().await;
+        let (from_ms, to_ms) = match self.period_in(&store).await {
+            Err(_) if promised_ms.is_none() => return Ok(()),
+            period => period?,
+        };
+        if let Some(promised_ms) = promised_ms.filter(|ms| from_ms > *ms) {
             return Err(format!("the period begins at {from_ms}, after {promised_ms}").into());
         }
         // A random time would rarely fall into a short gap.
-        let gaps = Deletions::open(&config, store.mount(), None, 0, to_ms).await?.gaps;
-        if !gaps.is_empty() {
-            return Err(format!("the period has gaps, although no log was purged: {gaps:?}").into());
+        let gaps = self.deletions_in(&store).await?.gaps;
+        let has_purged = self.state().backups.has_purged;
+        let may_have_gaps = has_purged && !self.injected_faults().is_empty() || self.has_lost_objects();
+        if !gaps.is_empty() && !self.exempt_if(may_have_gaps, Exemption::ShortenedPeriod) {
+            return Err(format!("the period has gaps, although no log was purged during faults: {gaps:?}").into());
         }
         let at_ms = match self.draw(0, 5) {
-            0 => {
-                let (clone, disk, target) = (self.empty_store(), self.scratch().disk, Target::default());
-                prepare_clone(&config, disk, store.mount(), clone.mount(), to_ms, target, &mut ()).await?;
-                return self.compare(&clone, None).await;
-            }
-            1 | 2 => from_ms,
-            3 => self.draw(from_ms, to_ms),
-            _ => self
-                .commit_time_in(from_ms + 1, to_ms)
-                .map_or(to_ms, |time_ms| time_ms - self.draw(0, 1)),
+            0 => None,
+            1 | 2 => Some(from_ms),
+            3 => Some(self.draw(from_ms, to_ms)),
+            _ => Some(
+                self.commit_time_in(from_ms + 1, to_ms)
+                    .map_or(to_ms, |ms| ms - self.draw(0, 1)),
+            ),
         };
-        self.compare(&store, Some(at_ms))
-            .await
-            .map_err(|error| format!("restore to {at_ms}: {error}").into())
+        // Until a restored cluster has backed up a group, a restore yields that of an earlier era.
+        let first_era = promised_ms.map_or(0, |_| self.era_at(at_ms.unwrap_or(now_ms)));
+        let (config, mut target) = self.restore_arguments(at_ms);
+        let files = BackupFiles::among(target.cluster.map_or(0, |id| id.0), store.objects().keys());
+        let mut source = store.clone();
+        if at_ms.is_none() {
+            source = self.empty_store();
+            prepare_clone(
+                &config,
+                self.scratch().disk,
+                store.mount(),
+                source.mount(),
+                to_ms,
+                target,
+                &mut (),
+            )
+            .await?;
+            target = Target::default();
+        }
+        let restored = match self.replay(&source, target).await {
+            Err(RestoreError::Gap { .. }) if !gaps.is_empty() => return Ok(()),
+            Err(RestoreError::DuringRestore { .. }) if first_era < era => return Ok(()),
+            restored => restored.map_err(|error| format!("restore to {at_ms:?}: {error}"))?,
+        };
+        let is_current = |group| files.generation(group) == Some(restored.found.generation);
+        if !is_restoring && GroupId::all(self.0.shape.groups).all(is_current) {
+            self.state().backups.began_ms.entry(era).or_insert(now_ms);
+        }
+        let compared = self.compare(&restored, &files, first_era..=era).await;
+        restored.groups.shutdown().await;
+        compared.map_err(|error| format!("restore to {at_ms:?}: {error}").into())
     }
 
     fn draw(&self, min: u64, max: u64) -> u64 {
@@ -206,37 +302,43 @@ impl Cluster {
 
     /// The period, as the rejection of a time outside of it names it.
     async fn period_in(&self, store: &SimulatedColdStore) -> Checked<(u64, u64)> {
-        let at_ms = self.draw(0, 1) * 2 * EPOCH_MS;
-        match self.replay(store, Some(at_ms)).await {
+        let at_ms = self.draw(0, 1) * 100 * EPOCH_MS;
+        match self.replay(store, self.restore_arguments(Some(at_ms)).1).await {
             Err(RestoreError::OutsidePeriod { from_ms, to_ms, .. }) => Ok((from_ms, to_ms)),
             Err(error) => Err(error.into()),
             Ok(_) => Err(format!("time {at_ms} is outside the period, but was restored").into()),
         }
     }
 
-    async fn compare(&self, store: &SimulatedColdStore, at_ms: Option<u64>) -> Checked {
-        let restored = self.replay(store, at_ms).await?;
-        let files = BackupFiles::among(restored.found.cluster.0, store.objects().keys());
+    /// Each group must equal the model of one of these eras.
+    async fn compare(&self, restored: &Extraction, files: &BackupFiles, eras: RangeInclusive<usize>) -> Checked {
+        let at_ms = restored.found.at_ms.unwrap_or(u64::MAX);
         for end in &restored.found.groups {
             let (group, view) = (end.group, restored.groups.view(end.group));
-            let (state, backed_up) = (state_of(&view, end.index)?, files.chain(group).end().unwrap_or(0));
-            let checked = check(
-                &self.state().backups.states[&(0, group)],
-                at_ms.unwrap_or(u64::MAX),
-                backed_up,
-                &state,
-            );
-            checked.map_err(|difference| format!("group {group}: {difference}"))?;
+            let state = state_of(&view, end.index)?;
+            // The chain is that of the last era.
+            let backed_up = files.chain(group).end().filter(|_| eras.start() == eras.end());
+            let check_in = |era| {
+                let models = &mut self.state().backups.states;
+                check(
+                    models.entry((era, group)).or_default(),
+                    at_ms,
+                    backed_up.unwrap_or(0),
+                    &state,
+                )
+            };
+            if let Some(Err(difference)) = eras.clone().map(check_in).reduce(Result::or) {
+                return Err(format!("group {group}: {difference}").into());
+            }
             for name in state.streams.keys() {
-                read_all(&restored, name, &*view.row(name)?.ok_or("a listed stream has no row")?).await?;
+                read_all(restored, name, &*view.row(name)?.ok_or("a listed stream has no row")?).await?;
             }
         }
-        restored.groups.shutdown().await;
         Ok(())
     }
 
-    async fn replay(&self, store: &SimulatedColdStore, at_ms: Option<u64>) -> Result<Extraction, RestoreError> {
-        let (config, target) = (self.config(1), Target { cluster: None, at_ms });
+    async fn replay(&self, store: &SimulatedColdStore, target: Target) -> Result<Extraction, RestoreError> {
+        let (config, _) = self.restore_arguments(None);
         Box::pin(Extraction::open(
             &config,
             self.scratch(),

@@ -101,7 +101,8 @@ impl Cluster {
     /// Flips a bit in a record that all other members hold intact. Does nothing if there is none.
     pub(crate) fn corrupt_record(&self, machine: &Machine) {
         let deployed = self.deployed();
-        if deployed.len() < COPIES_MIN || self.state().corruption.is_suspended || self.has_unplanned_loss() {
+        if self.storage_nodes().len() < COPIES_MIN || self.state().corruption.is_suspended || self.has_unplanned_loss()
+        {
             return self.exempt(Exemption::DamageWithoutRedundancy);
         }
         let is_source = |id: &u32| *id != machine.id && !self.state().replaced_disks.contains_key(id);

@@ -152,7 +152,7 @@ impl Cluster {
     pub fn cold_store_problem(&self) -> Option<String> {
         self.0.machines.iter().find_map(|machine| {
             let node = machine.node().filter(|_| self.role_of(machine.id) != NodeRole::Edge)?;
-            let stored = self.objects_within_reach(machine);
+            let mut stored = self.objects_within_reach(machine);
             let cluster = node.status().membership.cluster?.0;
             let Some(holders) = self.holders_for(&node) else {
                 return Some(NO_HOLDER.into());
@@ -168,12 +168,17 @@ impl Cluster {
             let referred = holders
                 .iter()
                 .map(|(group, holder)| holder.groups().view(*group).objects());
+            let referred: Vec<_> = referred.collect();
+            // Garbage is retained from a time of its group, which does not go back with its leader's clock.
+            if self.retains_backups() && !self.has_right_clocks() {
+                stored.retain(|key| named(key).is_none_or(|(_, group, id)| referred[group.index()].contains_key(&id)));
+            }
             let applied = holders
                 .iter()
                 .map(|(group, holder)| holder.groups().applied(*group).map(|id| id.index));
             let records = self.has_backup();
             let not_backed_up = || incomplete_backup(cluster, &applied.collect::<Vec<_>>(), &stored);
-            let wrong = object_reference_integrity(cluster, &referred.collect::<Vec<_>>(), &stored)
+            let wrong = object_reference_integrity(cluster, &referred, &stored)
                 .or_else(|| records.then(not_backed_up).flatten())?;
             Some(format!("n{}: {wrong}", machine.id))
         })

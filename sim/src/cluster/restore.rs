@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use futures_util::future;
 use node::backup::restore;
+use node::config::Config;
+use node::identity::UniqueId;
+use node::stream::LOG_FORMAT;
 use rand::RngExt;
 
 use super::Cluster;
@@ -16,23 +19,51 @@ use crate::events::EventSink;
 const TRIES: u32 = 20;
 
 impl Cluster {
-    /// Loses every node with its disk, at once.
+    /// Loses every node with its disk, at once. The new machines have the present version.
     pub fn lose_all(&self) {
         for machine in &self.0.machines {
             self.kill(machine.id, Down::PowerLoss);
             machine.replace();
-            self.state().corruption.machines.remove(&machine.id);
+            let (mut own, mut state) = (machine.state(), self.state());
+            (own.removed, own.runs_old_version, own.copy) = (false, false, None);
+            state.corruption.machines.remove(&machine.id);
+            state.damaged.remove(&machine.id);
+            state.lost_disks.remove(&machine.id);
         }
+        let first = self.storage_nodes()[0];
+        self.change_deployment(|deployment| deployment.bootstrap_node = first);
         self.forget_members();
         self.0
             .control
             .tell(HostId::WORLD, 0x105, format_args!("all nodes are lost"));
     }
 
+    /// The storage nodes that were not removed, by id.
+    #[must_use]
+    pub fn storage_members(&self) -> Vec<u32> {
+        let ids = self.members().map(|machine| machine.id);
+        ids.filter(|id| self.storage_nodes().contains(id)).collect()
+    }
+
+    /// Whether a node came back with an older copy of its disk, so that replicas and their backup may have diverged.
+    #[must_use]
+    pub fn may_have_diverged(&self) -> bool {
+        self.state().has_forgotten
+    }
+
+    /// The configuration with which the operator reads the backup, and the backup of this cluster as of a time.
+    pub(super) fn restore_arguments(&self, at_ms: Option<u64>) -> (Config, restore::Target) {
+        let mut config = self.config(self.deployment().bootstrap_node);
+        config.raft.log_format = LOG_FORMAT.into();
+        let cluster = self.state().clusters.id().map(UniqueId);
+        (config, restore::Target { cluster, at_ms })
+    }
+
     /// The cluster has ended. The members of the one that succeeds it may have the same ids.
     pub(super) fn forget_members(&self) {
         let mut state = self.state();
         state.restoring = true;
+        state.health.end_era(self.engine().now_ns());
         state.invariants.all_lost();
         state.grace_period.all_lost();
         state.directories.all_lost();
@@ -44,7 +75,7 @@ impl Cluster {
         state.applied_terms.clear();
     }
 
-    /// Prepares the first node to restore the cluster, and repeats it if it fails or its machine goes down.
+    /// Prepares the bootstrap node to restore the cluster, and repeats it if it fails or its machine goes down.
     ///
     /// # Errors
     /// The last error.
@@ -58,7 +89,7 @@ impl Cluster {
     /// The last error.
     pub async fn prepare_restore_to(&self, at_ms: Option<u64>) -> Result<(), String> {
         let target = restore::Target { cluster: None, at_ms };
-        let first = &self.0.machines[0];
+        let first = self.machine(self.deployment().bootstrap_node);
         let mut error = String::new();
         for attempt in 0..TRIES {
             self.0.control.boot(first.host);
@@ -94,7 +125,7 @@ impl Cluster {
                         let shared = at_ms.and_then(|_| state.backups.rewound_to.insert(group.group, group.index));
                         let shared = shared.map_or(group.index, |index| index.min(group.index));
                         state.invariants.comes_back(group.group.0, shared);
-                        state.applied_marks.insert(group.group.0, group.index);
+                        state.applied_marks.insert(group.group.0, shared);
                     }
                     return Ok(());
                 }
@@ -126,7 +157,7 @@ impl Cluster {
         let events = EventSink::for_host(&self.0.control, HostId::WORLD);
         let disk = SimulatedDisk::new(&self.0.control.rng().fork(name), events);
         let clock = self.0.machines[0].clock.mount();
-        let (config, now_ms) = (self.config(1), clock.now_ms());
+        let (config, now_ms) = (self.restore_arguments(None).0, clock.now_ms());
         let cold = self.mount_cold(clock);
         let disk = disk.mount();
         let host = self.0.clients[client % self.0.clients.len()];
@@ -148,7 +179,7 @@ impl Cluster {
             let after = self.rng().random_range(50..2500);
             self.sleep(Duration::from_millis(after)).await;
             let target = if self.rng().random_bool(0.7) {
-                Target::Nodes(vec![1])
+                Target::node(self.deployment().bootstrap_node)
             } else {
                 Target::Anyone
             };
