@@ -2,7 +2,7 @@
 //!
 //! | part | what it does |
 //! |---|---|
-//! | [`exploratory`] | the scenarios by name: clients, nemeses and properties |
+//! | [`table`], [`exploratory`] | the rows of actors, faults and settings from which a seed draws; the scenarios by name |
 //! | [`nemesis`] | which fault comes next, and when |
 //! | [`scenario`], [`parameters`], [`client_group`] | a scenario, and its written form, which doesn't depend on the seed |
 //! | [`runner`], `execution` | a run: fault phase, recovery phase, checks |
@@ -26,6 +26,7 @@
 //! The command is `cargo sim`. Everything here needs the feature `sim`.
 #![cfg(feature = "sim")]
 
+pub mod actor;
 mod audit;
 pub mod client_group;
 pub mod corpus;
@@ -56,6 +57,7 @@ pub mod runner;
 pub mod scenario;
 pub mod shrink;
 mod subscribers;
+pub mod table;
 mod tenants;
 pub mod transport;
 

@@ -3,7 +3,7 @@
 //! What a seed means changes with the code that samples from it; parameters don't. They are recorded with a failure, printed with it, and
 //! minimised by [`shrink`](crate::shrink). Recorded faults stand beside them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use sim::engine;
 use sim::net::{Link, NetOptions};
 use toml::{Table, Value};
 
+use crate::actor::Actor;
 use crate::client_group::ClientGroup;
 use crate::count_of;
-use crate::scenario::Scenario;
+use crate::scenario::{Loss, Scenario};
 
 /// The parts of a scenario that can be written down. The aliases are the keys of older corpus files.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Parameters {
     /// How many nodes.
     pub nodes: u32,
@@ -51,24 +51,12 @@ pub struct Parameters {
     pub turns: Vec<(u32, u32)>,
     /// The clients.
     pub clients: Vec<ClientGroup>,
-    /// Whether the extended readers run, too.
+    /// What runs beside them. It gets all keys that no other field has, and so rejects unknown ones.
+    #[serde(flatten, with = "crate::actor")]
+    pub actors: BTreeSet<Actor>,
+    /// What is lost beyond what a majority can repair.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub extended_readers: bool,
-    /// Whether the subscribers run, too.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub subscribers: bool,
-    /// Whether clients and the operator aim at races.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub aims: bool,
-    /// Whether requests are sent in equivalent forms.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub varies_requests: bool,
-    /// Whether the writes of all clients share requests to `/v1/append`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub batches_writes: bool,
-    /// Whether the costs of requests are measured.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub measures_costs: bool,
+    pub loss: Option<Loss>,
     /// Zones, roles and the number of voters, where they are not the defaults.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement: Placement,
@@ -179,12 +167,8 @@ impl Parameters {
             calls: scenario.calls,
             turns: scenario.turns.clone(),
             clients: scenario.clients.iter().cloned().map(ClientGroup).collect(),
-            extended_readers: scenario.has_extended_readers,
-            subscribers: scenario.has_subscribers,
-            aims: scenario.aims,
-            varies_requests: scenario.varies_requests,
-            batches_writes: scenario.batches_writes,
-            measures_costs: scenario.measures_costs,
+            actors: scenario.actors.clone(),
+            loss: scenario.loss,
             simulation: Some(SimulationSettings::of(net, engine)).filter(|settings| !is_default(settings)),
             settings,
         }
@@ -199,21 +183,20 @@ impl Parameters {
         self.nodes > spare + learners + edges && self.config().is_ok()
     }
 
-    /// These parameters with the properties, the loss and the nemeses of a scenario.
+    /// These parameters with the properties and the nemeses of a scenario.
     ///
     /// # Errors
     /// When nodes refuse the settings.
     pub fn onto(&self, scenario: Scenario) -> Result<Scenario, SettingsError> {
         let simulation = self.simulation.clone().unwrap_or_default();
         let config = self.config()?;
+        // Files of 0.4.0 record neither the loss nor these actors: the name of their scenario implies them.
+        let is_implied = |actor: &Actor| !scenario.is_swarm() && scenario.actors.contains(actor);
+        let unrecorded = [Actor::Ledger, Actor::Eraser, Actor::JobAttempts];
         Ok(Scenario {
-            has_tenants: crate::tenants::are_configured(&config),
-            has_extended_readers: self.extended_readers,
-            has_subscribers: self.subscribers,
-            aims: self.aims,
-            varies_requests: self.varies_requests,
-            batches_writes: self.batches_writes,
-            measures_costs: self.measures_costs,
+            rows: Vec::new(),
+            actors: &self.actors | &unrecorded.into_iter().filter(is_implied).collect(),
+            loss: self.loss.or(scenario.loss.filter(|_| !scenario.is_swarm())),
             shape: Shape {
                 config,
                 cold: scenario.shape.cold,
@@ -324,18 +307,8 @@ impl fmt::Display for Parameters {
         }
         let placement = Some(self.placement).filter(|placement| !is_default(placement));
         f.write_str(&titled("placement", placement.iter().map(ToString::to_string)))?;
-        let options = [
-            (self.extended_readers, "extended readers"),
-            (self.subscribers, "subscribers"),
-            (self.aims, "aiming at races"),
-            (self.varies_requests, "varying the form of requests"),
-            (self.batches_writes, "batching writes"),
-            (self.measures_costs, "measuring costs first"),
-        ];
-        let options = options
-            .into_iter()
-            .filter(|(is_on, _)| *is_on)
-            .map(|(_, text)| text.to_owned());
+        f.write_str(&titled("loss", self.loss.map(|loss| format!("{loss:?}"))))?;
+        let options = self.actors.iter().map(|actor| actor.words().to_owned());
         f.write_str(&titled(
             "clients",
             self.clients.iter().map(ToString::to_string).chain(options),
@@ -447,6 +420,7 @@ mod tests {
         ]);
         let parameters: Parameters = toml::from_str(&new).expect("the keys of today");
         assert_eq!(toml::from_str(&old), Ok(parameters.clone()));
+        assert!(toml::from_str::<Parameters>(&format!("erasers = true\n{new}")).is_err());
         let again = toml::to_string(&parameters).expect("it can be written as TOML");
         assert_eq!(
             again.parse::<Table>(),

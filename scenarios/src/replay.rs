@@ -10,17 +10,30 @@ use jepsen::verdict::Verdict;
 use sim::cluster::Placement;
 use toml::Value;
 
+use crate::actor::Actor;
 use crate::corpus::{Failure, TimedFault};
 use crate::exploratory::by_name;
 use crate::page;
 use crate::parameters::{Parameters, SimulationSettings};
 use crate::runner::run;
+use crate::scenario::Loss;
 
 /// A failure to replay. It begins without clients, faults and a fault phase.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Replay {
     failure: Failure,
     parameters: Parameters,
+}
+
+/// Defines the methods by which the tests that 0.4.0 generated add an actor.
+macro_rules! shorthands {
+    ($($method:ident: $actor:ident,)+) => {$(
+        #[doc = concat!("Adds [`Actor::", stringify!($actor), "`].")]
+        #[must_use]
+        pub fn $method(self) -> Self {
+            self.with(Actor::$actor)
+        }
+    )+};
 }
 
 impl Replay {
@@ -47,12 +60,9 @@ impl Replay {
             calls: 0,
             turns: Vec::new(),
             clients: Vec::new(),
-            extended_readers: false,
-            subscribers: false,
-            aims: false,
-            varies_requests: false,
-            batches_writes: false,
-            measures_costs: false,
+            actors: [].into(),
+            loss: None,
+            begins_alone: like.shape.begins_alone && !like.is_swarm(),
             simulation: None,
             settings: [].into(),
             ..Parameters::of(&like)
@@ -176,45 +186,29 @@ impl Replay {
         self
     }
 
-    /// The extended readers run, too.
+    /// An actor runs, too.
     #[must_use]
-    pub fn with_extended_readers(mut self) -> Self {
-        self.parameters.extended_readers = true;
+    pub fn with(mut self, actor: Actor) -> Self {
+        self.parameters.actors.insert(actor);
         self
     }
 
-    /// The subscribers run, too.
+    shorthands! {
+        with_extended_readers: ExtendedReaders, with_subscribers: Subscribers, aiming: Aiming,
+        varying_requests: RequestForms, measuring_costs: Costs,
+    }
+
+    /// The cluster begins as a single node.
     #[must_use]
-    pub fn with_subscribers(mut self) -> Self {
-        self.parameters.subscribers = true;
+    pub fn beginning_alone(mut self) -> Self {
+        self.parameters.begins_alone = true;
         self
     }
 
-    /// Clients and the operator aim at races.
+    /// More is lost than a majority can repair.
     #[must_use]
-    pub fn aiming(mut self) -> Self {
-        self.parameters.aims = true;
-        self
-    }
-
-    /// Requests are sent in equivalent forms.
-    #[must_use]
-    pub fn varying_requests(mut self) -> Self {
-        self.parameters.varies_requests = true;
-        self
-    }
-
-    /// Writes share requests.
-    #[must_use]
-    pub fn batching_writes(mut self) -> Self {
-        self.parameters.batches_writes = true;
-        self
-    }
-
-    /// The costs of requests are measured.
-    #[must_use]
-    pub fn measuring_costs(mut self) -> Self {
-        self.parameters.measures_costs = true;
+    pub fn losing(mut self, loss: Loss) -> Self {
+        self.parameters.loss = Some(loss);
         self
     }
 
@@ -301,16 +295,14 @@ pub fn source(failure: &Failure) -> Option<String> {
     if parameters.placement != Placement::default() {
         call(format_args!("placed(sim::cluster::{:?})", parameters.placement));
     }
-    let options = [
-        (parameters.extended_readers, "with_extended_readers"),
-        (parameters.subscribers, "with_subscribers"),
-        (parameters.aims, "aiming"),
-        (parameters.varies_requests, "varying_requests"),
-        (parameters.batches_writes, "batching_writes"),
-        (parameters.measures_costs, "measuring_costs"),
-    ];
-    for (_, method) in options.iter().filter(|(is_on, _)| *is_on) {
-        call(format_args!("{method}()"));
+    if parameters.begins_alone {
+        call(format_args!("beginning_alone()"));
+    }
+    if let Some(loss) = parameters.loss {
+        call(format_args!("losing(scenarios::scenario::Loss::{loss:?})"));
+    }
+    for actor in &parameters.actors {
+        call(format_args!("with(scenarios::actor::Actor::{actor:?})"));
     }
     for (key, value) in &parameters.settings {
         match value {
@@ -374,6 +366,7 @@ pub fn source(failure: &Failure) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate as scenarios;
 
     /// Some source, as it is written and what it evaluates to.
     macro_rules! both {
@@ -388,7 +381,7 @@ mod tests {
             Replay::like("swarm", 5, [3, 2, 1])
                 .with_tiering()
                 .from_earlier_version()
-                .with_extended_readers()
+                .with(scenarios::actor::Actor::ExtendedReaders)
                 .set(r#"raft.heartbeat = "90ms""#)
                 .set("raft.keep_entries = 57")
                 .simulation([50, 1000], 0.25, 0.0, 20)

@@ -1,22 +1,27 @@
 //! A scenario as data: a cluster, clients, nemeses, properties, and the length of the phases.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jepsen::checker::PROPERTIES;
 use jepsen::verdict::Property;
 use jepsen::workload::Workload;
 use net::rng::RngSource;
+use serde::{Deserialize, Serialize};
 use sim::cluster::Shape;
 use sim::engine;
 use sim::fault::Fault;
 use sim::net::NetOptions;
 
-use crate::nemesis::{Nemesis, rng_of};
+use crate::actor::Actor;
+use crate::nemesis::{Nemesis, Schedule, rng_of};
 
 /// What a run is made from.
 pub struct Scenario {
     /// Its name on the command line and in the corpus.
     pub name: &'static str,
+    /// The rows of the [table](crate::table) that it was made from, for its report.
+    pub rows: Vec<&'static str>,
     /// Nodes, groups and their configuration.
     pub shape: Shape,
     /// How many streams the clients share.
@@ -27,8 +32,6 @@ pub struct Scenario {
     pub nemeses: Vec<Box<dyn Nemesis>>,
     /// What must hold for the clients' history.
     pub properties: Vec<Property>,
-    /// The largest error of the nodes' clocks, whatever the nemeses do; `None`: any.
-    pub clock_error: Option<Duration>,
     /// How long faults are injected.
     pub fault_phase: Duration,
     /// How long clients go on after the cluster has converged: longer than the grace of the property `availability-after-recovery`.
@@ -41,26 +44,8 @@ pub struct Scenario {
     pub without: Vec<String>,
     /// What is lost beyond what a majority can repair.
     pub loss: Option<Loss>,
-    /// Whether the ledger runs beside the clients: the one client that is checked across restores and forced recoveries.
-    pub has_ledger: bool,
-    /// Whether the tenants run beside the clients, and check access control.
-    pub has_tenants: bool,
-    /// Whether the eraser runs beside the clients, and searches all storage after each erasure.
-    pub has_eraser: bool,
-    /// Whether the extended readers run beside the clients, and check paging, commit times, resumption and `/v1/follow`.
-    pub has_extended_readers: bool,
-    /// Whether the subscribers run beside the clients: writers, workers and a webhook receiver.
-    pub has_subscribers: bool,
-    /// Whether the subscribers run only their workload for attempt numbers.
-    pub checks_attempts: bool,
-    /// Whether clients and the operator aim at races: right after acknowledgements and changes in the cluster, and at lagging nodes.
-    pub aims: bool,
-    /// Whether requests are sent in equivalent forms: compressed, chunked, over HTTP/2, and with headers that change nothing.
-    pub varies_requests: bool,
-    /// Whether the writes of all clients share requests to `/v1/append`.
-    pub batches_writes: bool,
-    /// Whether the cost of each kind of request is measured before the clients start.
-    pub measures_costs: bool,
+    /// What runs beside the clients.
+    pub actors: BTreeSet<Actor>,
     /// Settings of the simulated network.
     pub net: NetOptions,
     /// Settings of the executor.
@@ -72,16 +57,29 @@ pub struct Scenario {
 pub const SIMULATION_SETTINGS: [&str; 3] = ["partial-io", "put-off", "suspend"];
 
 impl Scenario {
-    /// The faults that the nemeses inject in a run with this seed, by their times in the fault phase. Roles are not resolved.
-    #[must_use]
-    pub fn planned_faults(mut self, seed: u64) -> Vec<(Duration, Fault)> {
-        self.take_planned_faults(&RngSource::from_seed(seed))
+    /// Whether the seed draws all of its rows.
+    pub(crate) fn is_swarm(&self) -> bool {
+        self.name.starts_with("swarm")
     }
 
-    /// Removes the nemeses, and returns the faults that they would inject with these random numbers.
-    pub(crate) fn take_planned_faults(&mut self, source: &RngSource) -> Vec<(Duration, Fault)> {
-        let mut faults = Vec::new();
-        for (number, mut nemesis) in (0..).zip(self.nemeses.drain(..)) {
+    /// Adds faults that are injected once, each after its pause. The fault phase is extended beyond the last.
+    pub(crate) fn add_steps(&mut self, steps: impl IntoIterator<Item = (Duration, Fault)>) {
+        let (mut schedule, mut at) = (Vec::new(), Duration::ZERO);
+        for (pause, fault) in steps {
+            at += pause;
+            schedule.push((at, fault));
+        }
+        if !schedule.is_empty() {
+            self.fault_phase = self.fault_phase.max(Duration::from_millis(at.as_millis() as u64 + 500));
+            self.nemeses.push(Box::new(Schedule::new(schedule).awaited()));
+        }
+    }
+
+    /// The faults that the nemeses inject in a run with this seed, by their times in the fault phase. Roles are not resolved.
+    #[must_use]
+    pub fn planned_faults(self, seed: u64) -> Vec<(Duration, Fault)> {
+        let (source, mut faults) = (&RngSource::from_seed(seed), Vec::new());
+        for (number, mut nemesis) in (0..).zip(self.nemeses) {
             let (mut rng, mut at) = (rng_of(source, number), Duration::ZERO);
             while let Some(injection) = nemesis.next(&mut rng) {
                 at += injection.after;
@@ -100,28 +98,19 @@ impl Scenario {
     pub fn new(name: &'static str) -> Self {
         Self {
             name,
+            rows: Vec::new(),
             shape: Shape::of(3, 2),
             streams: 2,
             clients: Vec::new(),
             nemeses: Vec::new(),
             properties: PROPERTIES.to_vec(),
-            clock_error: None,
             fault_phase: Duration::from_secs(20),
             recovery_phase: Duration::from_secs(5),
             calls: 0,
             turns: Vec::new(),
             without: Vec::new(),
             loss: None,
-            has_ledger: false,
-            has_tenants: false,
-            has_eraser: false,
-            has_extended_readers: false,
-            has_subscribers: false,
-            checks_attempts: false,
-            aims: false,
-            varies_requests: false,
-            batches_writes: false,
-            measures_costs: false,
+            actors: BTreeSet::new(),
             net: NetOptions::default(),
             engine: engine::Options::default(),
         }
@@ -144,7 +133,8 @@ impl Scenario {
 }
 
 /// A loss that a majority cannot repair.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Loss {
     /// A majority of the disks is damaged at the end: all loss must be reported.
     MajorityOfDisks,

@@ -52,6 +52,11 @@ pub trait Nemesis: Send + Sync {
         Box::pin(async { fault })
     }
 
+    /// Whether the fault phase lasts until it has ended, and its procedures are complete.
+    fn is_finite(&self) -> bool {
+        false
+    }
+
     /// What it does, for the report of a run.
     fn describe(&self) -> String;
 }

@@ -10,6 +10,8 @@ use sim::fault::{Fault, Target};
 
 use super::{Injection, Nemesis, describe_range, range_ms, sample};
 
+const REPLACING_THE_BINARY: Range<Duration> = Duration::from_millis(10)..Duration::from_millis(500);
+
 /// Round after round over all nodes, each in a random order.
 #[derive(Clone, Debug)]
 pub struct RollingRestart {
@@ -63,8 +65,10 @@ impl Nemesis for RollingRestart {
             then(&self.up, Fault::Stop(target()));
             if self.upgrades && self.restarts < self.nodes.len() {
                 then(&self.down, Fault::OldIndex(target()));
+                then(&REPLACING_THE_BINARY, Fault::Restart(target()));
+            } else {
+                then(&self.down, Fault::Restart(target()));
             }
-            then(&self.down, Fault::Restart(target()));
             self.restarts += 1;
         }
         self.steps.pop_front()

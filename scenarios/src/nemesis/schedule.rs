@@ -13,6 +13,7 @@ use super::{Injection, Nemesis};
 pub struct Schedule {
     faults: VecDeque<(Duration, Fault)>,
     now: Duration,
+    is_awaited: bool,
 }
 
 impl Schedule {
@@ -22,7 +23,15 @@ impl Schedule {
         Self {
             faults: faults.into_iter().collect(),
             now: Duration::ZERO,
+            is_awaited: false,
         }
+    }
+
+    /// The same, where the fault phase lasts until its procedures are complete. A replay has its recorded length instead.
+    #[must_use]
+    pub fn awaited(mut self) -> Self {
+        self.is_awaited = true;
+        self
     }
 }
 
@@ -32,6 +41,10 @@ impl Nemesis for Schedule {
         let after = at.saturating_sub(self.now);
         self.now = self.now.max(at);
         Some(Injection { after, fault })
+    }
+
+    fn is_finite(&self) -> bool {
+        self.is_awaited
     }
 
     fn describe(&self) -> String {

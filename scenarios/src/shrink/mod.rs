@@ -8,6 +8,7 @@
 
 use sim::cluster::Placement;
 
+use crate::actor::Actor;
 use crate::client_group::ClientGroup;
 use crate::corpus::{Failure, TimedFault};
 use crate::parameters::Parameters;
@@ -292,14 +293,10 @@ impl Search<'_> {
             fewer.map(with).collect()
         });
         any |= self.try_change("the earlier version", |parameters| parameters.earlier_version = false);
-        any |= self.try_change("the extended readers", |parameters| parameters.extended_readers = false);
-        any |= self.try_change("the subscribers", |parameters| parameters.subscribers = false);
-        any |= self.try_change("the aiming", |parameters| parameters.aims = false);
-        any |= self.try_change("the forms of requests", |parameters| parameters.varies_requests = false);
-        any |= self.try_change("the batches", |parameters| parameters.batches_writes = false);
-        any |= self.try_change("the measurement of costs", |parameters| {
-            parameters.measures_costs = false
-        });
+        any |= self.try_change("the loss", |parameters| parameters.loss = None);
+        for actor in Actor::ALL {
+            any |= self.try_change(actor.words(), |parameters| parameters.actors.retain(|it| it != actor));
+        }
         any |= self.try_change("tiering", |parameters| {
             parameters.tiering = false;
             let is_of_tiering = |key: &str| key.starts_with("cold.") || key.starts_with("s3.");

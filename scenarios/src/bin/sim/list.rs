@@ -14,6 +14,7 @@ pub(crate) fn list() {
         "Scenarios, for `run`, `report` and `sweep`",
         ALL.iter().map(|entry| (entry.name, entry.about)),
     );
+    table("Rows, from which a seed draws", scenarios::table::rows());
     table("Clients", WorkloadKind::ALL.map(|kind| (kind, kind.description())));
     let (faults, repairs): (Vec<_>, Vec<_>) = DESCRIPTIONS.iter().copied().partition(|(kind, _)| KINDS.contains(kind));
     table("Faults, for `--without` and fault files", faults);

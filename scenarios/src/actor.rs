@@ -1,0 +1,61 @@
+//! What runs beside the workloads of `jepsen`, and how all clients send their requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Defines [`Actor`] with the key of each in a file, and its words in a report.
+macro_rules! actors {
+    ($($(#[$doc:meta])+ $variant:ident $key:literal $words:literal,)+) => {
+        /// A client that checks its own responses, or a behaviour of all clients.
+        ///
+        /// The tenants and the operators who revoke tokens are not listed: they run if the access rules have their tokens.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum Actor {
+            $($(#[$doc])+ #[serde(rename = $key)] $variant,)+
+        }
+
+        impl Actor {
+            /// All actors.
+            pub const ALL: &[Self] = &[$(Self::$variant),+];
+
+            /// Its description in a report.
+            #[must_use]
+            pub fn words(self) -> &'static str {
+                match self { $(Self::$variant => $words,)+ }
+            }
+        }
+    };
+}
+
+actors! {
+    /// Checks what must survive restores and forced recoveries.
+    Ledger "ledger" "ledger",
+    /// Searches all storage after each erasure.
+    Eraser "eraser" "eraser",
+    /// Check paging, commit times, resumption and `/v1/follow`.
+    ExtendedReaders "extended_readers" "extended readers",
+    /// Writers, workers and a webhook receiver.
+    Subscribers "subscribers" "subscribers",
+    /// The subscribers run only their workload for attempt numbers.
+    JobAttempts "job_attempts" "counting attempts of jobs",
+    /// Clients and the operator act right after acknowledgements and changes in the cluster, and at lagging nodes.
+    Aiming "aims" "aiming at races",
+    /// Requests are sent in equivalent forms: compressed, chunked, over HTTP/2, and with headers that change nothing.
+    RequestForms "varies_requests" "varying the form of requests",
+    /// The writes of all clients share requests to `/v1/append`.
+    Batches "batches_writes" "batching writes",
+    /// The cost of each kind of request is measured before the clients start.
+    Costs "measures_costs" "measuring costs first",
+}
+
+/// Writes each actor as `key = true`.
+pub(crate) fn serialize<S: Serializer>(actors: &BTreeSet<Actor>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(actors.iter().map(|actor| (actor, true)))
+}
+
+/// Reads the keys that are true. Any other key than an actor's is an error.
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeSet<Actor>, D::Error> {
+    let keys = BTreeMap::<Actor, bool>::deserialize(deserializer)?.into_iter();
+    Ok(keys.filter_map(|(actor, runs)| runs.then_some(actor)).collect())
+}
