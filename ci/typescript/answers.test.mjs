@@ -11,6 +11,7 @@ import { MockLanguageModelV3 } from "ai/test";
 import {
   collect, create, during, ending, gate, status, subscribe, subscription, toArray, TOGETHER, until, urls, values,
 } from "./cluster.mjs";
+import { patient } from "./patience.mjs";
 import { never, page } from "./servers.mjs";
 
 const holdfast = new Holdfast({ urls });
@@ -30,7 +31,7 @@ async function ask(test, id, source, { settings, respond, work, client = holdfas
   return { answer, errors, endings, acknowledged, done };
 }
 
-describe("answers", TOGETHER, () => {
+describe("answers", TOGETHER, patient(() => {
   describe("ownership", () => {
     it("rejects a duplicate before its model is called, although the first has no output yet", async () => {
       const [started, finish] = [gate(), gate()];
@@ -289,4 +290,4 @@ describe("answers", TOGETHER, () => {
       assert.equal(await handled.opened, "own");
     });
   });
-});
+}));

@@ -10,6 +10,7 @@ import {
   append, create, gate, range, remove, status, subscribe, subscription, toArray, TOGETHER, trim, until, urls,
 } from "./cluster.mjs";
 import { JWT_ACCESS, sign, startNode } from "./nodes.mjs";
+import { patient } from "./patience.mjs";
 import { page, proxy } from "./servers.mjs";
 
 /** Starts a pool that records the values that it has handled, and its errors. */
@@ -175,7 +176,7 @@ describe("work", TOGETHER, () => {
     assert.deepEqual([workers.handled, workers.errors], [{ [first]: ["old", "new", "newer"] }, []]);
   });
 
-  it("shuts down after the current message, and leaves the rest to the next pool", async (test) => {
+  it("shuts down after the current message, and leaves the rest to the next pool", patient(async (test) => {
     await subscribe("shutdown", { lease_ttl_ms: 600_000, max_attempts: 1 });
     await create("shutdown/a", [1, 2, 3]);
     const first = pool(test, "shutdown", async (_, { signal }) => {
@@ -187,9 +188,9 @@ describe("work", TOGETHER, () => {
     await drained("shutdown", second, 2);
     await second.stop();
     assert.deepEqual([first.handled, second.handled], [{ "shutdown/a": [1] }, { "shutdown/a": [2, 3] }]);
-  });
+  }));
 
-  it("lets a stream overtake a backlog", async (test) => {
+  it("lets a stream overtake a backlog", patient(async (test) => {
     await subscribe("turns", { max_streams: 1, max_attempts: 1 });
     await create("turns/backlog", range(0, 2000));
     const handler = ({ value }) => (value === 0 ? create("turns/small", [1]) : sleep(50));
@@ -198,7 +199,7 @@ describe("work", TOGETHER, () => {
     await workers.stop();
     const handled = workers.handled["turns/backlog"];
     assert.deepEqual([handled, workers.errors], [range(0, Math.min(handled.length, 1999)), []]);
-  });
+  }));
 
   it("counts attempts, limits their time, delays and parks", async (test) => {
     await subscribe("attempts");

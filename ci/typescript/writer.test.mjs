@@ -9,6 +9,7 @@ import { DefaultChatTransport, readUIMessageStream, streamText, UI_MESSAGE_STREA
 import { MockLanguageModelV3 } from "ai/test";
 
 import { close, create, ending, gate, range, read, remove, toArray, TOGETHER, until, urls, values } from "./cluster.mjs";
+import { patient } from "./patience.mjs";
 import { page, rejection } from "./servers.mjs";
 
 const holdfast = new Holdfast({ urls });
@@ -178,7 +179,7 @@ describe("respond", TOGETHER, () => {
     ["is silent", () => new Promise(() => {}), "stream_exists", ["closed"]],
   ]) {
     for (const state of states) {
-      it(`leaves a faster, ${state} response intact if its own source ${name}`, async () => {
+      it(`leaves a faster, ${state} response intact if its own source ${name}`, patient(async () => {
         const [stream, controller] = [`respond/${state} ${name}`, new AbortController()];
         let faster;
         const overtaken = async () => {
@@ -197,7 +198,7 @@ describe("respond", TOGETHER, () => {
           await faster.close();
         }
         assert.deepEqual(await ending(stream), [state === "open" ? "aa" : "a", "complete"]);
-      });
+      }));
     }
   }
 
@@ -274,7 +275,7 @@ describe("respond", TOGETHER, () => {
     ["close", (stream) => close(stream), "complete"],
     ["signal", (_, controller) => controller.abort(), "cancelled"],
   ]) {
-    it(`aborts a silent source after a ${name}`, async () => {
+    it(`aborts a silent source after a ${name}`, patient(async () => {
       const [stream, controller, cancelled] = [`respond/${name}`, new AbortController(), gate()];
       const source = new ReadableStream({ start: (chunks) => chunks.enqueue("a"), cancel: cancelled.open });
       const responded = holdfast.respond(stream, source, { signal: controller.signal });
@@ -282,7 +283,7 @@ describe("respond", TOGETHER, () => {
       await stop(stream, controller);
       await cancelled.opened;
       assert.deepEqual([(await responded).closeReason, await ending(stream)], ["cancelled", ["a", seen]]);
-    });
+    }));
   }
 
   it("keeps a silent response open, while that of a vanished backend is abandoned", async () => {

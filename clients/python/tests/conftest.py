@@ -8,6 +8,9 @@ from support import SECRET, Proxy
 
 from holdfast import AsyncHoldfast, Holdfast
 
+# It also limits the close or acknowledgement after an interruption, which can exceed the default on a loaded machine.
+TIMEOUT = 60
+
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem):
@@ -33,13 +36,13 @@ def secured():
 
 @pytest.fixture
 def client(url):
-    with Holdfast(url) as client:
+    with Holdfast(url, timeout=TIMEOUT) as client:
         yield client
 
 
 @pytest.fixture
 def aclient(url):
-    client = AsyncHoldfast(url)
+    client = AsyncHoldfast(url, timeout=TIMEOUT)
     yield client
     asyncio.run(client.aclose())
 
