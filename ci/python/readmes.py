@@ -5,7 +5,8 @@ import asyncio
 import inspect
 import os
 import re
-from collections.abc import AsyncIterator
+import time
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -24,10 +25,18 @@ async def model(question: str = "") -> AsyncIterator[str]:
         yield word
 
 
+def blocking_model() -> Iterator[str]:
+    for word in WORDS:
+        time.sleep(0.2)
+        yield word
+
+
 async def run(page: str, **names: Any) -> dict[str, Any]:
     for block in re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE):
         # The faults may begin before the first request, which must not be taken for a wrong URL.
         block = re.sub(r"Holdfast\(.*?\)", f"Holdfast({URLS}, wait_for_cluster=True)", block)
+        # The caller provides an output that lasts into the faults.
+        block = re.sub(r"(?m)^model_output = .*", "", block)
         if inspect.iscoroutine(result := eval(compile(block, page, "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), names)):
             await result
     return names
@@ -49,12 +58,13 @@ async def main() -> None:
 
     given = {"saved": None, "show": show, "send_mail": send_mail, "shutdown": shutdown}
     pages = await asyncio.gather(
-        run("clients/python/README.md", call_model=model, **given), run("README.md", model_output=model())
+        run("clients/python/README.md", call_model=model, **given),
+        asyncio.to_thread(asyncio.run, run("README.md", model_output=blocking_model())),
     )
     assert shown == {"rooms/lobby": [{"text": "hello"}], "orders/1": orders[-20:]}, shown
     assert list(mails.values()) == orders
     async with AsyncHoldfast(URLS, wait_for_cluster=True) as client:
-        for stream in map(client.stream, ["answers/7", "answers/42"]):
+        for stream in map(client.stream, ["answers/7", "answers/43"]):
             assert "".join(await stream.read()) == "".join(WORDS)
             assert (await stream.info()).close_reason == "complete"
     async with httpx.AsyncClient(transport=httpx.ASGITransport(pages[0]["app"])) as receiver:

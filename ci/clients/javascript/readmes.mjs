@@ -26,6 +26,8 @@ function compile(code, urls) {
   const body = code
     .replace(/^import (\{[^}]*\}) from (".*");/gm, "const $1 = await load($2);")
     .replace(/^export /gm, "")
+    // The section provides an output that outlasts the faults.
+    .replace(/^const modelOutput = .*/m, "")
     .replace(/http:\/\/(?:127\.0\.0\.1|localhost):(\d+)/g, (_, port) => urls[port - 4437]);
   return (scope, expression = "") =>
     new AsyncFunction("scope", "load", `with (scope) {\n${body}\nreturn ${expression};\n}`)(scope, load);

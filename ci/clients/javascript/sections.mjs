@@ -52,8 +52,8 @@ export const SECTIONS = {
     async "Resume an AI response"(context, backend, page) {
       const model = scriptedModel(context);
       let shown = "";
-      const document = { body: { append(value) { shown += value; context.ready(); } } };
-      await Promise.all([backend({ modelOutput: model.output }), page({ holdfast: context.holdfast, document })]);
+      const console = { log(value) { shown += value; context.ready(); } };
+      await Promise.all([backend({ modelOutput: model.output }), page({ holdfast: context.holdfast, console })]);
       assert.equal(shown, model.text);
     },
   },
