@@ -37,6 +37,7 @@ const LANES = {
     "phone, zoom, and dark mode": accessibility.phone,
     "a large cluster: layout": matrix.layout,
     "a large cluster: contrast and small screens": matrix.readability,
+    "how streams have ended": lists.endings,
   },
   content: {
     "JSON messages": streams.messages,

@@ -98,3 +98,17 @@ export async function hostileNames(node) {
   assert.equal(await page.locator("main img, main script").count(), 0);
   await picture(page, "names");
 }
+
+/** @param {import("./harness.mjs").Node} node */
+export async function endings(node) {
+  const reasons = ["abandoned", "cancelled", "complete", "failed"];
+  for (const [at, reason] of reasons.entries()) {
+    const headers = { "stream-closed": "true", ...(reason !== "complete" && { "stream-close-reason": reason }) };
+    await node.call("PUT", `/v1/stream/endings/${at}`, "text", headers);
+  }
+  await node.call("PUT", "/v1/stream/endings/open");
+  const page = await node.open("#/bucket/endings", { viewport: { width: 360, height: 740 } });
+  await shows(page, "tbody", "open");
+  assert.deepEqual(await page.locator(".tag").allInnerTexts(), reasons);
+  await picture(page, "endings");
+}

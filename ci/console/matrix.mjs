@@ -43,6 +43,8 @@ export async function layout(node) {
   await page.getByText("Group details").click();
   cluster.report.groups[7].backup_age_ms = 900_000;
   await shows(page, ".overview", /Backup\s+15 minutes old/);
+  for (const group of cluster.report.groups) group.restorable_since_ms = Date.UTC(2026, 0, group.group === 7 ? 2 : 1);
+  await shows(page, ".overview", "Restorable from 2026-01-02T00:00:00.000Z until 15 minutes ago");
   assert.deepEqual(await headings(matrix), ["Node", "Hot data", "Free", "Address", "Round-trip time"]);
   const groups = page.getByRole("table", { name: "Groups", exact: true });
   assert.deepEqual(await headings(groups), ["Group", "Leader", "Voters", "Hot data", "Local commit index"]);

@@ -135,7 +135,8 @@ export async function jumps(node) {
   await goTo(page, String(offset).padStart(20, "0"));
   await marks(3000);
   const local = await page.locator(".marked .stamp").innerText();
-  assert.equal(Date.parse(`${local.replace(" ", "T")}+05:30`), second);
+  assert.match(local, /^\S+\+05:30$/);
+  assert.equal(Date.parse(local), second);
   // Inside a message, which has 12 bytes.
   await goTo(page, String(offset + 12 * 500 + 5));
   await marks(3500);
@@ -146,7 +147,7 @@ export async function jumps(node) {
     await marks(at);
   }
   for (const [position, notice] of [
-    ["2999-01-01", "Nothing was appended since 2999-01-01 00:00:00.000."],
+    ["2999-01-01", "Nothing was appended since 2999-01-01T00:00:00.000+05:30."],
     ["yesterday", "Enter an offset"],
     ["99999999", "This offset is beyond the end of the stream"],
     ["2026-02-30", "Enter an offset"],

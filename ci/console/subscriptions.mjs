@@ -65,7 +65,7 @@ async function details(node, page, call) {
   await shows(page, "dl", /failed[^]*1 stream parked[^]*2 streams\s+10 bytes[^]*jobs\/\*[^]*<img src=x/);
   await shows(page, table("Wakes in flight"), /ada\s+1/);
   await shows(page, table("Pending streams"), /jobs\/broken[^]*parked\s+<img src=x[^]*jobs\/running[^]*in wake/);
-  await shows(page, "main", /Other streams\s+None/);
+  await page.locator("section[hidden]", { hasText: "Other streams" }).waitFor({ state: "attached" });
   for (const stream of ["jobs/broken", "jobs/running"]) assert.equal(await link(page, stream).count(), 1);
   await picture(page, "subscription");
 
@@ -79,6 +79,19 @@ async function details(node, page, call) {
   await press("Resume");
   await shows(page, "dl", /active[^]*1 stream\s+5 bytes/);
   await shows(page, table("Other streams"), /jobs\/broken\s+glob/);
+
+  await Promise.all(Array.from({ length: 13 }, (_, at) => node.call("PUT", `/v1/stream/jobs/queued-${at}`, "work\n")));
+  await page.setViewportSize({ width: 1366, height: 768 });
+  const bottom = await table("Pending streams").getByRole("row").nth(14).evaluate((row) => {
+    // A loaded machine may cause a warning above the page.
+    for (const banner of document.querySelectorAll("#health, #trouble")) banner.hidden = true;
+    return row.getBoundingClientRect().bottom - document.body.getBoundingClientRect().top;
+  });
+  await picture(page, "subscription-backlog");
+  assert(bottom <= 768, `the fourteenth stream ends at ${bottom}`);
+  await page.setViewportSize({ width: 360, height: 740 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+  await picture(page, "phone-subscription");
   await page.goBack();
   await shows(page, "tbody", "billing");
 }

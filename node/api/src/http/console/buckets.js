@@ -121,7 +121,7 @@ function streamTable(streams, bucket) {
   const rows = streams.map((stream) => [
     [element("a", { class: "entry", href: pageOf("stream", stream.bucket, stream.name) },
       bucket === undefined && [userText(stream.bucket), "/"], userText(stream.name)),
-    stream.isClosed && element("span", { class: "tag" }, "closed")],
+    stream.isClosed && element("span", { class: "tag", "data-reason": stream.closeReason }, stream.closeReason ?? "complete")],
     stream.type,
     size(stream.bytes),
     stream.writtenAt !== undefined ? ago(stream.writtenAt) : "–",

@@ -19,6 +19,7 @@ const REQUESTS_MAX = 25;
  * @property {string} type
  * @property {number} bytes Without trimmed data.
  * @property {boolean} isClosed
+ * @property {string | null} [closeReason] A closed stream without one is complete.
  * @property {number} [createdAt] Unknown without the permission to list the stream.
  * @property {number} [writtenAt] The same; absent if nothing was appended.
  */
@@ -131,8 +132,8 @@ async function listStreams({ bucket, prefix, isExact }, query, signal) {
     // A permission for one stream permits no listing.
     const reader = new StreamReader(pathOf(bucket, prefix));
     await reader.refresh(signal);
-    const { type, tail, earliest, isClosed } = reader;
-    return { streams: [{ bucket, name: prefix, type, bytes: tail - earliest, isClosed }], hasMore: false };
+    const { type, tail, earliest, isClosed, closeReason } = reader;
+    return { streams: [{ bucket, name: prefix, type, bytes: tail - earliest, isClosed, closeReason }], hasMore: false };
   }
   const { body } = await read(`/${encodeURIComponent(bucket)}/streams`, { prefix, ...query }, { as: "json", signal });
   const streams = body.streams.map((stream) => ({
@@ -141,6 +142,7 @@ async function listStreams({ bucket, prefix, isExact }, query, signal) {
     type: stream.content_type,
     bytes: stream.tail_offset - (stream.earliest_offset ?? 0),
     isClosed: stream.status === "closed",
+    closeReason: stream.close_reason,
     createdAt: stream.created_at_ms,
     writtenAt: stream.tail_offset ? stream.last_write_at_ms : undefined,
   }));

@@ -1,5 +1,5 @@
 // The top of the cluster page: the state and its problems, availability, fault tolerance, capacity and the backup.
-import { capital, counted, element, size } from "./page.js";
+import { capital, counted, element, exactTime, size } from "./page.js";
 
 const TONES = { healthy: "good", rebalancing: "planned", degraded: "warning", unavailable: "bad" };
 
@@ -64,5 +64,16 @@ function backup({ groups }, { backend }) {
   if (unconfirmed) return figure("Backup", "Not confirmed", `In ${counted(unconfirmed, "group")}`, "caution");
   const ms = Math.max(...groups.map((group) => group.backup_age_ms));
   const age = ms < 120_000 ? counted(Math.ceil(ms / 1000), "second") : counted(Math.round(ms / 60_000), "minute");
-  return figure("Backup", `${age} old`, "It has all earlier writes", ms > BACKUP_AGE_MAX_MS && "alarm");
+  const note = restorable(groups, ` until ${age} ago`) ?? "It has all earlier writes";
+  return figure("Backup", `${age} old`, note, ms > BACKUP_AGE_MAX_MS && "alarm");
+}
+
+/**
+ * The period to which all groups can be restored, if there is one.
+ * @param {{restorable_since_ms?: number}[]} groups
+ * @param {string} end
+ */
+function restorable(groups, end) {
+  const starts = groups.map((group) => group.restorable_since_ms);
+  return starts.every(Number.isFinite) ? ["Restorable from ", exactTime(Math.max(...starts)), end] : undefined;
 }

@@ -115,17 +115,27 @@ export function duration(seconds) {
 export function ago(milliseconds) {
   const seconds = (Date.now() - milliseconds) / 1000;
   const time = new Date(milliseconds);
-  return element("time", { datetime: time.toISOString(), title: time.toLocaleString() },
+  return element("time", { datetime: time.toISOString(), title: localTime(milliseconds) },
     seconds < 5 ? "just now" : `${duration(seconds)} ago`);
 }
 
 /**
- * A time in the browser's time zone, such as "2026-12-01 08:15:02.114".
+ * A time in the browser's time zone, such as "2026-12-01T08:15:02.114+01:00". It is RFC 3339 without a space, so that it can
+ * be pasted into a command.
  * @param {number} milliseconds
  */
 export function localTime(milliseconds) {
-  const shifted = new Date(milliseconds - 60_000 * new Date(milliseconds).getTimezoneOffset());
-  return shifted.toISOString().slice(0, -1).replace("T", " ");
+  const offsetMs = -60_000 * Math.round(new Date(milliseconds).getTimezoneOffset());
+  const zone = `${offsetMs < 0 ? "-" : "+"}${new Date(Math.abs(offsetMs)).toISOString().slice(11, 16)}`;
+  return new Date(milliseconds + offsetMs).toISOString().replace("Z", offsetMs ? zone : "Z");
+}
+
+/**
+ * A time that one click selects.
+ * @param {number} milliseconds
+ */
+export function exactTime(milliseconds) {
+  return element("time", { class: "exact" }, localTime(milliseconds));
 }
 
 /** @param {string} text */

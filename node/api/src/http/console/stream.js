@@ -4,7 +4,8 @@ import { ContentView } from "./content.js";
 import { findStream } from "./finder.js";
 import { curlCommand, destructiveButton } from "./forms.js";
 import {
-  ago, announce, button, count, duration, element, fill, pageOf, pathOf, pause, remember, size, untilVisible, update, userText,
+  ago, announce, button, count, duration, element, exactTime, fill, pageOf, pathOf, pause, remember, size, untilVisible, update,
+  userText,
 } from "./page.js";
 import { StreamReader } from "./reader.js";
 import { may } from "./session.js";
@@ -91,15 +92,16 @@ function endNotice(ended) {
 function propertyRows({ path, type, earliest, tail, isClosed, closeReason, ended, incarnation, policy }, listed) {
   const { ttl, expires, keptSeconds, keptBytes, snapshot } = policy;
   const kept = [keptSeconds && duration(keptSeconds), keptBytes && size(keptBytes)].filter(Boolean);
+  const when = (milliseconds) => [ago(milliseconds), element("small", {}, exactTime(milliseconds))];
   const rows = {
     State: ended ? "deleted" : isClosed ? "closed" : "open",
     "Close reason": closeReason,
     Type: type,
     Size: size(tail - earliest),
     Offsets: `${count(earliest)} to ${count(tail)}`,
-    "Last append": listed?.writtenAt && ago(listed.writtenAt),
-    Created: listed && ago(listed.createdAt),
-    Expires: ttl !== undefined ? `${duration(ttl)} after the last read or write` : expires && new Date(expires).toLocaleString(),
+    "Last append": listed?.writtenAt && when(listed.writtenAt),
+    Created: listed && when(listed.createdAt),
+    Expires: ttl !== undefined ? `${duration(ttl)} after the last read or write` : expires && element("time", { class: "exact" }, expires),
     Retention: kept.length > 0 && `last ${kept.join(", at most ")}`,
     Snapshot: snapshot !== undefined && `at offset ${count(snapshot)}`,
     Incarnation: element("code", {}, incarnation),

@@ -76,10 +76,12 @@ const CURSORS_REFRESH_MS = 10_000;
 export async function showSubscription(view, id, query, signal) {
   document.title = `${id} · Holdfast`;
   const path = `/v1/stream/__ds/subscriptions/${encodeURIComponent(id)}`;
-  const content = element("div");
+  const content = element("div", { class: "subscription" });
   view.append(
     element("p", { class: "path" }, element("a", { href: "#/subscriptions" }, "Subscriptions"), " /"),
-    element("h1", {}, userText(id)), handleActions(content, path), content);
+    handleActions(content, path), content);
+  const heading = () => element("h1", {}, userText(id));
+  content.append(element("div", { class: "title" }, heading()));
   /**
    * The last responses, by the parameter of this page that holds their cursor.
    * @type {{failing?: Report & Details & Paged, after?: {streams: Cursor[]} & Paged}}
@@ -100,13 +102,13 @@ export async function showSubscription(view, id, query, signal) {
     const wakes = new Map(status.wakes.map((wake) => [wake.first_stream, wake]));
     const others = cursors?.streams.filter((cursor) => !pending.has(cursor.path)) ?? [];
     update(content, element("div", {},
-      element("p", { class: "actions" },
+      element("div", { class: "title" }, heading(), element("div", { class: "actions" },
         status.status === "paused" ? actionButton("resume", "Resume") : actionButton("pause", "Pause"),
-        (status.deferred_streams.length > 0 || status.failed_attempts > 0) && actionButton("retry", "Retry all")),
+        (status.deferred_streams.length > 0 || status.failed_attempts > 0) && actionButton("retry", "Retry all"))),
       element("section", { "aria-label": "Properties", class: "card" }, element("dl", { class: "tiles" }, properties(status))),
-      section(`Wakes in flight: ${count(status.wakes.length)} of ${count(status.concurrency)}`, wakes.size > 0 && wakeTable(status.wakes)),
       section("Pending streams", pending.size > 0 && pendingTable([...pending.values()], wakes)),
       pager("failing"),
+      section(`Wakes in flight: ${count(status.wakes.length)} of ${count(status.concurrency)}`, wakes.size > 0 && wakeTable(status.wakes)),
       cursors && [section("Other streams", others.length > 0 && cursorTable(others)), pager("after")]));
   }
   /**
@@ -128,10 +130,11 @@ export async function showSubscription(view, id, query, signal) {
 }
 
 /**
+ * An empty section is hidden, so that the others fit on the screen.
  * @param {string} title
  * @param {unknown} content
  */
-const section = (title, content) => element("section", {}, element("h2", {}, title), content || element("p", { class: "empty" }, "None."));
+const section = (title, content) => element("section", { hidden: !content }, element("h2", {}, title), content);
 
 /** @param {Report & Details} status */
 function properties(status) {
@@ -169,9 +172,10 @@ const wakeTable = (wakes) => table("Wakes in flight", [["Generation", "number"],
  * @param {Map<string | undefined, Wake>} wakes By their first stream.
  */
 function pendingTable(streams, wakes) {
-  const columns = ["Stream", ["Pending", "number"], ["Attempts", "number"], "State", "Last error", ["Actions", "number"]];
+  const columns = ["Stream", ["From offset", "word"], ["Pending", "number"], ["Attempts", "number"], ["State", "word"], "Last error", ["Actions", "number"]];
   return table("Pending streams", columns, streams.map((stream) => [
-    [streamLink(stream.path), element("small", {}, "from ", element("code", {}, stream.acked_offset))],
+    streamLink(stream.path),
+    element("code", {}, stream.acked_offset),
     [size(stream.pending_bytes), stream.age_ms >= 1000 && element("small", {}, `for ${duration(stream.age_ms / 1000)}`)],
     [count(stream.failed_attempts), stream.interruptions > 0 && element("small", {}, counted(stream.interruptions, "interruption"))],
     streamState(stream, wakes.get(stream.path)),
