@@ -34,6 +34,9 @@ jobs:
       - if: runner.os == 'macOS'
         run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: ci/package
+      - name: The wheel installs on glibc 2.34
+        if: runner.os == 'Linux'
+        run: ls target/package/*manylinux_2_34_*.whl
       - run: ci/server-packages/run target/package
       - uses: actions/upload-artifact@v5
         with:
