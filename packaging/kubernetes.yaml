@@ -98,12 +98,13 @@ spec:
                   optional: true
             - name: HOLDFAST_LOG_FORMAT
               value: json
-            # The memory limit below must cover 1280Mi of caches and buffers, and 24Ki for each of these live readers.
+            # The memory limit below must cover 1280Mi of caches and buffers, 512Mi of http.max_read_memory, and 24Ki for
+            # each of these live readers.
             - name: HOLDFAST_HTTP_MAX_WAITERS
-              value: "100000"
+              value: "98000"
             # One for each live reader, and 10,000 for other clients.
             - name: HOLDFAST_HTTP_MAX_CONNECTIONS
-              value: "110000"
+              value: "108000"
           # With tls.certificate, add `scheme: HTTPS` to each httpGet. Probes need no client certificate.
           # Only readiness depends on other nodes. Earlier versions read the whole journal before /healthz responds.
           startupProbe:
@@ -142,6 +143,12 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/holdfast
+            - name: tmp
+              mountPath: /tmp
+      volumes:
+        # For archives, and the scratch directory of `holdfast backup`.
+        - name: tmp
+          emptyDir: {}
   volumeClaimTemplates:
     - metadata:
         name: data

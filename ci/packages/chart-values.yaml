@@ -9,7 +9,7 @@ storage:
   replicasPerZone: 2
   volume: { storageClassName: fast }
   nodeSelector: { disk: ssd }
-  resources: { limits: { memory: 24.5Gi } }
+  resources: { limits: { memory: 25.5Gi } }
   tolerations: [{ key: dedicated, operator: Exists }]
 edge:
   replicas: 2
@@ -31,8 +31,8 @@ env:
   HOLDFAST_HTTP_MAX_WAITERS: 1000000
   HOLDFAST_LOG_FORMAT: text
 envFrom: [{ secretRef: { name: jwt } }]
-volumes: [{ name: tls, secret: { secretName: tls } }]
-volumeMounts: [{ name: tls, mountPath: /etc/holdfast/tls }]
+volumes: [{ name: tls, secret: { secretName: tls } }, { name: scratch, emptyDir: {} }]
+volumeMounts: [{ name: tls, mountPath: /etc/holdfast/tls }, { name: scratch, mountPath: /tmp }]
 serviceAccountName: streams
 podAnnotations: { prometheus.io/scrape: "true" }
 serviceAccount: { create: true, annotations: { eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/streams" } }

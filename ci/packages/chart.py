@@ -14,10 +14,16 @@ UNITS = {"Mi": 1 << 20, "Gi": 1 << 30, "G": 10**9}
 FIXED_BYTES, READER_BYTES = 1280 << 20, 24 << 10
 
 
+def bytes_of(size: str) -> float:
+    number, unit, _ = re.split("([A-Za-z]+)", size)
+    return float(number) * UNITS[unit.removesuffix("B")]
+
+
 def mount_secrets(pod: Pod, root: str) -> dict[str, str]:
     """Writes the files of the chart's Secrets below `root`, and returns the pod's variables with the paths adjusted."""
     mounts = {mount["name"]: mount["mountPath"] for mount in pod.spec["containers"][0]["volumeMounts"]}
     assert set(mounts) == {"data"} | {volume["name"] for volume in pod.spec.get("volumes", [])}, pod.name
+    assert list(mounts.values()).count("/tmp") == 1, pod.name
     certificate = "-subj /CN=holdfast -addext subjectAltName=DNS:localhost -keyout tls.key -out tls.crt"
     commands = {
         "holdfast-tls": f"openssl req -x509 -newkey ed25519 -nodes {certificate}".split(),
@@ -69,9 +75,9 @@ for pod in pods:
     probes = [value for key, value in pod.spec["containers"][0].items() if key.endswith("Probe")]
     scheme = "HTTPS" if "HOLDFAST_TLS_CERTIFICATE" in variables else "HTTP"
     assert {probe["httpGet"].get("scheme", "HTTP") for probe in probes} == {scheme}, pod.name
-    number, unit, _ = re.split("([A-Za-z]+)", pod.spec["containers"][0]["resources"]["limits"]["memory"])
     needed = FIXED_BYTES + int(variables["HOLDFAST_HTTP_MAX_WAITERS"]) * READER_BYTES
-    assert 0.8 < needed / (float(number) * UNITS[unit]) <= 1, pod.name
+    needed += int(bytes_of(variables.get("HOLDFAST_HTTP_MAX_READ_MEMORY", "512MiB")))
+    assert 0.8 < needed / bytes_of(pod.spec["containers"][0]["resources"]["limits"]["memory"]) <= 1, pod.name
     connections = min(int(variables["HOLDFAST_HTTP_MAX_WAITERS"]) + 10_000, 1_000_000)
     expected = None if "envFrom" in pod.spec["containers"][0] else str(connections)
     assert variables.get("HOLDFAST_HTTP_MAX_CONNECTIONS") == expected, pod.name

@@ -146,6 +146,13 @@ class Procedures(unittest.TestCase):
         self.assert_kept(1, 2, 3)
         self.assertNotIn("0.3.0", ready())
 
+    def test_pods_that_are_all_unready_are_replaced(self):
+        apply_template("storage.updateStrategy=OnDelete,env.HOLDFAST_HTTP_MAX_BODY=invalid")
+        until("all pods have started", lambda: [it["status"]["phase"] for it in pods().values()] == ["Running"] * 3)
+        apply_template("storage.updateStrategy=OnDelete")
+        run(RESTART)
+        self.write()
+
     def test_a_template_without_the_access_rules_exposes_nothing(self):
         self.create_rules()
         apply_template("access.secretName=rules")

@@ -36,8 +36,9 @@ storage:
       cpu: 500m
       memory: 1Gi
     limits:
-      # Determines `http.max_waiters` and `http.max_connections`: 1280Mi for caches and buffers, and 24Ki for each
-      # live reader. With `envFrom`, set HOLDFAST_HTTP_MAX_CONNECTIONS yourself.
+      # Determines `http.max_waiters` and `http.max_connections`: 1280Mi for caches and buffers, `http.max_read_memory`
+      # (512Mi, unless `env` sets it), and 24Ki for each live reader.
+      # With `envFrom`, set HOLDFAST_HTTP_MAX_CONNECTIONS yourself.
       memory: 4Gi
   nodeSelector: {}
   tolerations: []

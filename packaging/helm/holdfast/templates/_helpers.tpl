@@ -55,23 +55,32 @@ possible, and stay the same when the cluster is scaled, so that no pod restarts.
 {{- mulf (trimSuffix $suffix $text) (get $factors $suffix) | int64 -}}
 {{- end -}}
 
+{{/* The bytes of a size in the server's notation, such as 512MiB or "1 gb". */}}
+{{- define "holdfast.settingBytes" -}}
+{{- $quantity := toString . | nospace | upper | trimSuffix "B" | replace "I" "i" -}}
+{{- include "holdfast.bytes" (regexReplaceAll "K$" $quantity "k") -}}
+{{- end -}}
+
 {{/*
 The variables of a pod that follow from its `resources`, the `settings` and `env`, as a JSON object. `http.max_waiters` is as high as the memory limit
-permits: 1280 MiB are for the default caches and buffers, including those of the index, and each live reader needs 24 KiB (docs/sizing.md).
-Each may have its own connection, and the margin in the 1280 MiB covers 10,000 further connections.
+permits: 1280 MiB are for the default caches and buffers, including those of the index, `http.max_read_memory` is for slow readers,
+and each live reader needs 24 KiB (docs/sizing.md). Each may have its own connection, and the margin in the 1280 MiB covers 10,000 further connections.
 */}}
 {{- define "holdfast.variables" -}}
 {{- $variables := dict "HOLDFAST_LOG_FORMAT" "json" -}}
 {{- with dig "limits" "memory" "" (default dict .resources) -}}
-  {{- $fitting := div (sub (include "holdfast.bytes" .) (mul 1280 1024 1024)) (mul 24 1024) | max 1000 | min 10000000 -}}
+  {{- $spare := sub (include "holdfast.bytes" .) (mul 1280 1024 1024) -}}
+  {{- $reads := get (default dict $.env) "HOLDFAST_HTTP_MAX_READ_MEMORY" | default "512MiB" | include "holdfast.settingBytes" -}}
+  {{- $fitting := div (sub $spare $reads) (mul 24 1024) | max 1000 | min 10000000 -}}
   {{- $wanted := get (default dict $.env) "HOLDFAST_HTTP_MAX_WAITERS" | int64 -}}
-  {{- if gt $wanted $fitting -}}
+  {{- /* An explicit number may use the memory for slow readers, so that values for earlier charts stay valid. */ -}}
+  {{- if gt $wanted (div $spare (mul 24 1024) | max 1000 | min 10000000) -}}
     {{- fail (printf "HOLDFAST_HTTP_MAX_WAITERS is %d, but only %d live readers fit into %s.resources.limits.memory (%v): raise the limit, or remove the variable" $wanted $fitting $.role .) -}}
   {{- end -}}
   {{- $_ := set $variables "HOLDFAST_HTTP_MAX_WAITERS" $fitting -}}
   {{- /* The variable would override one from `envFrom`. */ -}}
   {{- if not $.envFrom -}}
-    {{- $_ := set $variables "HOLDFAST_HTTP_MAX_CONNECTIONS" (add (default $fitting $wanted) (min $fitting 10000) | min 1000000) -}}
+    {{- $_ := set $variables "HOLDFAST_HTTP_MAX_CONNECTIONS" (add (default $fitting $wanted) (max $fitting $wanted | min 10000) | min 1000000) -}}
   {{- end -}}
 {{- end -}}
 {{- toJson (mergeOverwrite $variables .settings (default dict .env)) -}}

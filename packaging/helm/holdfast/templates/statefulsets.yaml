@@ -7,6 +7,10 @@
 {{- $settings := include "holdfast.settings" . | fromYaml }}
 {{- $secrets := include "holdfast.secrets" . | fromJson }}
 {{- $probeScheme := ternary "HTTPS" .Values.probeScheme (hasKey $secrets "tls") }}
+{{- $needsTmp := true }}
+{{- range .Values.volumeMounts }}
+{{- $needsTmp = and $needsTmp (ne (clean .mountPath) "/tmp") }}
+{{- end }}
 {{- $routes := list }}
 {{- range $seeds }}
 {{- $routes = append $routes (printf "%s.%s-nodes:4437" .pod $name) }}
@@ -108,8 +112,13 @@ spec:
           labelSelector:
             matchLabels: *labels
       {{- end }}
-      {{- if or $secrets $.Values.volumes }}
+      {{- if or $needsTmp $secrets $.Values.volumes }}
       volumes:
+        {{- if $needsTmp }}
+        # For archives, and the scratch directory of `holdfast backup`.
+        - name: holdfast-tmp
+          emptyDir: {}
+        {{- end }}
         {{- range $directory, $secret := $secrets }}
         - name: holdfast-{{ $directory }}
           secret:
@@ -229,6 +238,10 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/holdfast
+            {{- if $needsTmp }}
+            - name: holdfast-tmp
+              mountPath: /tmp
+            {{- end }}
             {{- range $directory, $_ := $secrets }}
             - name: holdfast-{{ $directory }}
               mountPath: {{ include "holdfast.secretsPath" $ }}/{{ $directory }}
