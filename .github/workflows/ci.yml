@@ -4,18 +4,24 @@ on:
   push:
     branches: [main]
   pull_request:
+  # These two run the full gate.
+  schedule:
+    - cron: "17 2 * * 0"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 360
+    env:
+      FULL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
     # The gate installs Debian's packages, and some tests create namespaces.
     container:
       image: rust:1.95-bookworm
@@ -24,13 +30,21 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The full gate takes programs of earlier releases from the history.
+          fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      # For actionlint.
+      # For actionlint, and the tools of the full gate.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
-      - run: .ci/run
+      - if: env.FULL != 'true'
+        run: .ci/run
+      - if: env.FULL == 'true'
+        run: .ci/run --full --keep-going
+      # Not left to the gate, which skips it if the database of advisories is unreachable.
+      - if: env.FULL == 'true' && !cancelled()
+        run: cargo install --locked cargo-deny@0.22.3 && cargo deny check advisories sources

@@ -53,7 +53,7 @@ pub const STEPS: &[Step] = &[
         .installs(&["ci/prepare browser"]),
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/first-steps")).needs(SERVER),
     Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/guides/run")).needs(SERVER),
-    Step::new("lint-scripts", "ESLint, ruff and mypy", lint_scripts).after(&["tools"])
+    Step::new("lint-scripts", "ESLint, ShellCheck, ruff and mypy", lint_scripts).after(&["tools"])
         .installs(&["ci/lint/run install"]),
     Step::new("conformance", "the official suite on one node, on a cluster, through an edge node, and during a failure", |shell| script(shell, "ci/conformance/run")).needs(SERVER).in_background()
         .installs(&["ci/conformance/run install"]),
