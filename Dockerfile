@@ -21,7 +21,8 @@ COPY docs /usr/share/doc/holdfast/docs
 
 # The rest is the same as in packaging/Containerfile, which a test checks.
 USER 10001:10001
-ENV HOLDFAST_SERVER_LISTEN=0.0.0.0:4437 \
+# IPv6 and IPv4, or only the latter on a host without IPv6.
+ENV HOLDFAST_SERVER_LISTEN=[::]:4437 \
     HOLDFAST_SERVER_DATA_DIR=/var/lib/holdfast
 VOLUME /var/lib/holdfast
 EXPOSE 4437

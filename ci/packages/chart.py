@@ -83,6 +83,6 @@ for pod in pods:
     assert variables.get("HOLDFAST_HTTP_MAX_CONNECTIONS") == expected, pod.name
     assert variables["HOLDFAST_CLUSTER_HEADLESS_SERVICE_HOST"] == f"{headless['metadata']['name']}.default.svc"
     with tempfile.TemporaryDirectory() as directory:
-        image = {"HOLDFAST_SERVER_LISTEN": "0.0.0.0:4437", "HOLDFAST_SERVER_DATA_DIR": f"{directory}/data"}
+        image = {"HOLDFAST_SERVER_LISTEN": "[::]:4437", "HOLDFAST_SERVER_DATA_DIR": f"{directory}/data"}
         environment = image | mount_secrets(pod, directory)
         subprocess.run([binary, "config", "check"], env=environment, check=True, stdout=subprocess.DEVNULL)

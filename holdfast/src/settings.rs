@@ -4,7 +4,7 @@ use std::{
     env,
     ffi::{OsStr, OsString},
     fs,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{Ipv4Addr, SocketAddr},
     path::{self, Path, PathBuf},
 };
 
@@ -295,10 +295,9 @@ pub(crate) fn local_url() -> Option<String> {
 
 fn url_of_listener(listen: &str) -> Option<String> {
     let mut address: SocketAddr = listen.replace("localhost", "127.0.0.1").parse().ok()?;
-    match address {
-        _ if !address.ip().is_unspecified() => {}
-        SocketAddr::V4(_) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
-        SocketAddr::V6(_) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+    if address.ip().is_unspecified() {
+        // `[::]` accepts IPv4 too, and a container without IPv6 has no `::1`.
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     Some(format!("http://{address}"))
 }
@@ -372,7 +371,7 @@ mod tests {
     fn a_listener_is_reached_on_its_address_or_on_loopback() {
         for (listen, url) in [
             ("0.0.0.0:8080", Some("http://127.0.0.1:8080")),
-            ("[::]:4437", Some("http://[::1]:4437")),
+            ("[::]:4437", Some("http://127.0.0.1:4437")),
             ("10.0.0.1:4437", Some("http://10.0.0.1:4437")),
             ("nonsense", None),
         ] {
