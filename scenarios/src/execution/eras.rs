@@ -11,12 +11,16 @@ use jepsen::client::Client;
 use jepsen::history::Recorder;
 use jepsen::transport::Transport;
 use jepsen::workload::{self, RunState, Workload};
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::{DEADLINE, Execution, LOOK, STOPS_WITHIN, lock};
 
 /// How long the clients of an era go on beside those of the next.
 const OVERLAP: Duration = Duration::from_secs(3);
+
+/// How many clients always go on in the recovery phase.
+const CLIENTS_MIN: usize = 4;
 
 /// The id of the client that reads the streams of earlier eras. No workload has it.
 const LATE_READER: u32 = 9999;
@@ -59,6 +63,18 @@ impl Execution {
             lock(&self.record).clients.push(task);
         }
         lock(&self.record).era = era;
+    }
+
+    /// Stops half of the clients of a busy run. A healthy cluster serves far more requests than one with faults, and they
+    /// reveal less.
+    pub(super) fn thin_out_clients(&self) {
+        let (record, mut rng) = (lock(&self.record), self.cluster.random_stream("recovery"));
+        let further = record
+            .states
+            .iter()
+            .filter(|state| !state.is_stopped())
+            .skip(CLIENTS_MIN);
+        further.filter(|_| rng.random_bool(0.5)).for_each(RunState::stop);
     }
 
     /// The recorder of the present era.

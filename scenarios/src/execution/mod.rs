@@ -380,6 +380,7 @@ impl Execution {
         self.reconnect();
         self.recorder().begin_recovery();
         lock(&self.record).transfers = self.cluster.transfers();
+        self.thin_out_clients();
         self.cluster.sleep(lasts).await;
         self.state.stop();
         lock(&self.record).states.iter().for_each(RunState::stop);

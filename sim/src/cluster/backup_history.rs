@@ -283,7 +283,9 @@ impl Cluster {
         if !is_restoring && GroupId::all(self.0.shape.groups).all(is_current) {
             self.state().backups.began_ms.entry(era).or_insert(now_ms);
         }
-        let compared = self.compare(&restored, &files, first_era..=era).await;
+        // The chain is that of the last era. A gap may begin with entries that have the time of their predecessor.
+        let files = Some(&files).filter(|_| first_era == era && gaps.is_empty());
+        let compared = self.compare(&restored, files, first_era..=era).await;
         restored.groups.shutdown().await;
         compared.map_err(|error| format!("restore to {at_ms:?}: {error}").into())
     }
@@ -310,14 +312,18 @@ impl Cluster {
         }
     }
 
-    /// Each group must equal the model of one of these eras.
-    async fn compare(&self, restored: &Extraction, files: &BackupFiles, eras: RangeInclusive<usize>) -> Checked {
+    /// Each group must equal the model of one of these eras, and lack no earlier entry of these files.
+    async fn compare(
+        &self,
+        restored: &Extraction,
+        files: Option<&BackupFiles>,
+        eras: RangeInclusive<usize>,
+    ) -> Checked {
         let at_ms = restored.found.at_ms.unwrap_or(u64::MAX);
         for end in &restored.found.groups {
             let (group, view) = (end.group, restored.groups.view(end.group));
             let state = state_of(&view, end.index)?;
-            // The chain is that of the last era.
-            let backed_up = files.chain(group).end().filter(|_| eras.start() == eras.end());
+            let backed_up = files.and_then(|files| files.chain(group).end());
             let check_in = |era| {
                 let models = &mut self.state().backups.states;
                 check(
