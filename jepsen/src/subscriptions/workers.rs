@@ -213,8 +213,9 @@ impl Subscribers {
             };
             self.report_invalid(id, wake, route, &[outside]).await;
         }
-        // The server ignores an ack for a link that was replaced.
-        if let Some(ack) = acks.iter().find(|ack| !ack.stream.starts_with(RECREATED)) {
+        // The server ignores an ack for a link that was replaced, or whose cursor a seek has set.
+        let may_be_ignored = |stream: &str| stream.starts_with(RECREATED) || is_pool(id) && stream == self.sought;
+        if let Some(ack) = acks.iter().find(|ack| !may_be_ignored(&ack.stream)) {
             let beyond_tail = Ack {
                 offset: BEYOND_TAIL,
                 ..ack.clone()

@@ -162,7 +162,9 @@ impl Cluster {
     /// What `holdfast serve` hands to a node that starts on this machine now.
     pub(super) fn environment(&self, machine: &Machine, config: &Config) -> Environment {
         let rng = machine.rng.fork(&format!("life {}", machine.incarnation()));
-        let receiver = self.webhook_endpoint().map(|endpoint| endpoint.addr.ip());
+        // A restored copy of the cluster has the same subscriptions, and receivers cannot tell its webhooks apart.
+        let endpoint = self.webhook_endpoint().filter(|_| machine.id != self.0.outsider.id);
+        let receiver = endpoint.map(|endpoint| endpoint.addr.ip());
         Environment {
             disk: machine.disk.mount(),
             index: machine.index.mount(),
