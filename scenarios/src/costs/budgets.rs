@@ -175,6 +175,8 @@ pub(super) const KINDS: &[Kind] = &[
         line: "DELETE /v1/stream/cost-#",
         after: Some("PUT /v1/stream/cost-#"),
         entries: 1,
+        // On each of up to five replicas, an assertion checks that no chunk remains.
+        index_reads: 5,
         ..NOTHING
     },
     Kind {
