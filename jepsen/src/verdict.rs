@@ -63,10 +63,12 @@ impl Verdict {
         }
     }
 
-    /// The first of several verdicts that is no pass; [`Verdict::Holds`] if all are.
+    /// The first violation among several verdicts, or else the first inconclusive one; [`Verdict::Holds`] if all pass.
     pub(crate) fn first_failure(verdicts: impl IntoIterator<Item = Self>) -> Self {
-        let mut failures = verdicts.into_iter().filter(|verdict| !verdict.passes());
-        failures.next().unwrap_or(Self::Holds)
+        let failures = verdicts.into_iter().filter(|verdict| !verdict.passes());
+        failures
+            .min_by_key(|verdict| matches!(verdict, Self::Unknown { .. }))
+            .unwrap_or(Self::Holds)
     }
 }
 

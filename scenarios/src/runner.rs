@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use jepsen::checker::{
     self, PROPERTIES, api_conformance, append_durability, availability_after_recovery, availability_without_faults,
-    fork_prefix_integrity, minimum_activity, no_needless_rejection,
+    consistent_prefix_reads, fork_prefix_integrity, minimum_activity, no_needless_rejection,
 };
 use jepsen::context::Context;
 use jepsen::history::{Ending, Event, History, Recorder, Refusal, Track};
@@ -379,9 +379,10 @@ fn check_after_loss(cluster: &Cluster, loss: Loss, history: &History, context: &
     results
 }
 
-/// Whether this is the result of a durability check that found no read after the last append.
+/// Whether this is the result of a check that found no linearizable read after the last append.
 fn has_unread_appends(result: &mut CheckResult) -> bool {
-    result.law == append_durability::PROPERTY.name && matches!(result.verdict, Verdict::Unknown { .. })
+    [append_durability::PROPERTY.name, consistent_prefix_reads::PROPERTY.name].contains(&result.law.as_str())
+        && matches!(result.verdict, Verdict::Unknown { .. })
 }
 
 /// All invariants under one name as long as they hold; a violated one under its own.
