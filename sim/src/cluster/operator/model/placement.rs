@@ -70,6 +70,9 @@ impl Model<'_> {
         let roster = self.0;
         let mut reasons: Vec<AdminRequestRefused> = Vec::new();
         let (replicas, zone, role) = (Vec::new(), String::new(), NodeRole::Edge);
+        if let AdminRequest::Drain { node } | AdminRequest::Activate { node } = *order {
+            reasons.push(AdminRequestError::NotStorage { node, role }.into());
+        }
         match *order {
             AdminRequest::Set { voters } => reasons.push(AdminRequestError::InvalidVoters(voters).into()),
             AdminRequest::Transfer { group, node } => reasons.extend(
