@@ -120,6 +120,9 @@ impl Erasures {
     /// Begins or resumes an erasure, and runs it until it completes or another node takes over.
     async fn coordinate(&self) -> Result<(), ErasureError> {
         let groups = &self.service.groups;
+        let Some(term) = groups.leading_term(self.group()) else {
+            return Ok(());
+        };
         let begin_if_due = |record: &mut Record| {
             if self.is_due(record) {
                 record.begin(groups.wall_clock_ms(), groups.restores());
@@ -127,7 +130,7 @@ impl Erasures {
         };
         let mut record = Record::update(&self.service, begin_if_due).await?;
         while let Some(phase) = record.erasure.phase {
-            let Some(confirmations) = self.run_phase(&record, phase).await? else {
+            let Some(confirmations) = self.run_phase(&record, phase, term).await? else {
                 break;
             };
             debug_assert!(
@@ -166,11 +169,18 @@ impl Erasures {
         Record::update(&self.service, change).await
     }
 
-    /// Polls all assignees until they have confirmed. Returns `None` if this node is no longer the coordinator.
-    async fn run_phase(&self, record: &Record, phase: ErasurePhase) -> Result<Option<Confirmations>, ErasureError> {
+    /// Polls all assignees until they have confirmed. Returns `None` if this node no longer leads in `term`.
+    async fn run_phase(
+        &self,
+        record: &Record,
+        phase: ErasurePhase,
+        term: u64,
+    ) -> Result<Option<Confirmations>, ErasureError> {
         let (mut confirmations, began) = (Confirmations::new(), Instant::now());
         let (mut reported, mut reported_at, mut has_warned) = (record.erasure.waiting.clone(), began, false);
-        while self.is_coordinator() {
+        // This node may lose and regain the leadership during one poll. Another coordinator may then have left the phase,
+        // whose steps the workers would reject indefinitely.
+        while self.service.groups.leading_term(self.group()) == Some(term) {
             // Each time, because a lost node may have been replaced or removed.
             let Some(mut pending) = self.assignees(phase).await else {
                 break;
