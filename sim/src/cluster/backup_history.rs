@@ -47,13 +47,14 @@ pub(super) struct BackupHistory {
 
 /// The streams of a group. What forks inherit is omitted: a restore reconciles it with other groups.
 fn state_of(view: &GroupView, index: u64) -> Checked<GroupState> {
-    let mut streams = Streams::new();
+    let (mut streams, time_ms) = (Streams::new(), view.now_ms());
     view.each_stream(|name, row| {
         let start = row
             .base
             .as_ref()
             .map_or(row.earliest, |base| base.offset.max(row.earliest));
-        if !row.is_tombstone {
+        // Any command removes an expired stream, also one of the reconciliation.
+        if !row.is_tombstone && !row.is_expired(time_ms) {
             streams.insert(
                 name.clone(),
                 (row.incarnation, start.0..row.tail.0, row.closed.is_some()),
@@ -63,7 +64,7 @@ fn state_of(view: &GroupView, index: u64) -> Checked<GroupState> {
     })?;
     Ok(GroupState {
         index,
-        time_ms: view.now_ms(),
+        time_ms,
         streams,
     })
 }
