@@ -11,9 +11,9 @@ use node::objects::named;
 use node::stream::ObjectId;
 use storage::cold::ColdStore;
 
-use super::Cluster;
 use super::machine::Machine;
 use super::replicas::NO_HOLDER;
+use super::{Cluster, Exemption};
 use crate::cold::ColdFaults;
 use crate::invariant::{
     OfGroup, Referring, Violation, compression_deferral, incomplete_backup, object_reference_integrity, unowned_object,
@@ -169,8 +169,7 @@ impl Cluster {
                 .iter()
                 .map(|(group, holder)| holder.groups().view(*group).objects());
             let referred: Vec<_> = referred.collect();
-            // Garbage is retained from a time of its group, which does not go back with its leader's clock.
-            if self.retains_backups() && !self.has_right_clocks() {
+            if self.retains_backups() && self.exempt_if(!self.has_right_clocks(), Exemption::RetainedGarbage) {
                 stored.retain(|key| named(key).is_none_or(|(_, group, id)| referred[group.index()].contains_key(&id)));
             }
             let applied = holders
