@@ -105,8 +105,8 @@ mod tests {
                 are_configured(&config) && revocations::are_configured(&config),
                 "{order:?}"
             );
-            let rules = node::access::Rules::parse(&config.access.rules.unwrap()).unwrap();
-            assert_eq!(rules.policy.close, Some(Right::Delete), "{order:?}");
+            assert_eq!(access::close_requires(&config), Right::Delete, "{order:?}");
+            node::access::Rules::parse(&config.access.rules.unwrap()).unwrap();
         }
     }
 }
