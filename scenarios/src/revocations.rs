@@ -23,7 +23,6 @@ use serde_json::json;
 use sim::cluster::{Cluster, Exemption, access};
 
 use crate::ledger::Failure;
-use crate::tenants;
 use crate::transport::SimTransport;
 
 /// How many tokens can be revoked.
@@ -141,9 +140,12 @@ impl Revocations {
 
     async fn revoke_tokens(&self, operator: usize) -> Result<(), Failure> {
         let mut rng = self.cluster.random_stream(&format!("revocations of {operator}"));
+        // An actor with rules of its own may add further tokens with `operate`.
+        let mut own = Config::default();
+        configure(&mut own);
+        let has_one_admin = own.access.rules == self.cluster.shape().config.access.rules;
         while !self.state.is_stopped() {
-            // The rules of the tenants may have further tokens with `operate`.
-            let is_admin = rng.random_bool(0.1) && !tenants::are_configured(&self.cluster.shape().config);
+            let is_admin = rng.random_bool(0.1) && has_one_admin;
             let node = rng.random_range(0..self.nodes());
             let number = rng.random_range(0..TOKENS);
             let name = match (is_admin, rng.random()) {
