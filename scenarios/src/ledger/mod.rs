@@ -22,7 +22,6 @@ use node::stream::{StreamName, group_of};
 use rand::RngExt;
 use sim::cluster::{Cluster, Exemption};
 
-use crate::execution::DEADLINE;
 use crate::transport::SimTransport;
 use model::StreamModel;
 
@@ -40,6 +39,8 @@ const PACE: Duration = Duration::from_millis(200);
 
 /// How long data stays in the journal, with the settings of `lifecycle`.
 const TIERED_WITHIN: Duration = Duration::from_secs(5);
+
+const DEADLINE: Duration = Duration::from_secs(4);
 
 /// How often a request is sent to a cluster without faults: a connection may have died during the faults.
 const ATTEMPTS: usize = 3;
