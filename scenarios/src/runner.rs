@@ -221,6 +221,10 @@ fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, f
                 coverage.timed_during_faults += u64::from(liveness.must_get_response(event));
                 cluster.exempt(exemption);
                 cluster.exempt_if(has_failed, Exemption::FailureDuringFaults);
+                cluster.exempt_if(
+                    has_failed && liveness.may_wait_for_revocations(event),
+                    Exemption::DeadlineAfterStart,
+                );
             }
         }
     }

@@ -25,6 +25,9 @@ const CLEANUP: u64 = 5000 * MS;
 /// The longest pause between two attempts to repair a record.
 const REPAIR_BACKOFF: u64 = 8000 * MS;
 
+/// How long after its start a node may lack the revocations: 2 s, and an exchange with a silent peer before and after them.
+const REVOCATIONS_WAIT: u64 = 6500 * MS;
+
 fn unless(applies: bool, exemption: Exemption) -> Result<(), Exemption> {
     if applies { Err(exemption) } else { Ok(()) }
 }
@@ -79,6 +82,7 @@ impl Liveness {
             }
         };
         has_one_deadline
+            && !self.may_wait_for_revocations(event)
             && !self.is_redirected()
             && self.request_deadline() + self.timing.slack < nanos(DEADLINE)
             && self
@@ -87,6 +91,13 @@ impl Liveness {
                 })
                 .is_ok()
             && !self.may_be_stale_connection(event, node)
+    }
+
+    /// Whether a request may wait before its deadline begins. See "Revocation" in `docs/access-rules.md`.
+    pub(crate) fn may_wait_for_revocations(&self, event: &Event) -> bool {
+        let recently = event.invoked.ns.saturating_sub(REVOCATIONS_WAIT)..event.invoked.ns;
+        let mut downtimes = self.health.downtimes.iter().filter(|it| it.node == self.node_of(event));
+        self.shape.config.access.has_rules() && downtimes.any(|it| recently.contains(&it.until_ns))
     }
 
     /// What the faults have left intact for a read.

@@ -64,7 +64,7 @@ impl Batches {
         {
             let mut queues = self.queues();
             let queue = queues.entry(node).or_default();
-            // An item would wait for an earlier one of its stream, which the limits on latency do not allow for.
+            // An item would wait for an earlier one of its stream, and might miss its deadline although it must succeed.
             if queue.len() == ITEMS_MAX || queue.iter().any(|(other, _)| other["stream"] == item["stream"]) {
                 return None;
             }

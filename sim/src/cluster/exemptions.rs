@@ -102,6 +102,8 @@ exemptions! {
         "A member has other Raft timeouts or another object store than the cluster.",
     RequestAfterDataLoss "request-after-data-loss"
         "A restore or a forced recovery is in progress, or a disk has dropped synced writes.",
+    DeadlineAfterStart "deadline-after-start"
+        "A node that has just started may wait for the revocations before the deadline of a request begins.",
     FindingDuringFaults "finding-during-faults"
         "A node is unready, a status unhealthy, background work overdue or an auxiliary request rejected while a fault explains it.",
     NodeRanDuringStatus "node-ran-during-status"
