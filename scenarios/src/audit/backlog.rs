@@ -95,7 +95,8 @@ impl Backlog {
 
     /// Of the streams that are never deleted or trimmed.
     fn last_bytes(&self, cluster: &Cluster) -> Vec<LastByte> {
-        let logs = self.state.logs().filter_map(|log| StreamName::flat(&log).ok());
+        let state = self.state.in_era(cluster.rollbacks().len());
+        let logs = state.logs().filter_map(|log| StreamName::flat(&log).ok());
         logs.filter_map(|log| LastByte::of(cluster, &log)).collect()
     }
 
