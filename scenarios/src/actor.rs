@@ -1,8 +1,10 @@
 //! What runs beside the workloads of `jepsen`, and how all clients send their requests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use toml::{Table, Value};
 
 /// Defines [`Actor`] with the key of each in a file, and its words in a report.
 macro_rules! actors {
@@ -56,6 +58,11 @@ pub(crate) fn serialize<S: Serializer>(actors: &BTreeSet<Actor>, serializer: S) 
 
 /// Reads the keys that are true. Any other key than an actor's is an error.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeSet<Actor>, D::Error> {
-    let keys = BTreeMap::<Actor, bool>::deserialize(deserializer)?.into_iter();
-    Ok(keys.filter_map(|(actor, runs)| runs.then_some(actor)).collect())
+    let mut actors = BTreeSet::new();
+    for (key, value) in Table::deserialize(deserializer)? {
+        let actor = Actor::deserialize(Value::from(key.as_str()));
+        let actor = actor.map_err(|_| D::Error::custom(format!("unknown key `{key}`")))?;
+        actors.extend(bool::deserialize(value).map_err(D::Error::custom)?.then_some(actor));
+    }
+    Ok(actors)
 }

@@ -96,6 +96,8 @@ impl Failure {
     pub fn by_faults(&self) -> Option<Scenario> {
         let seeded = self.by_seed()?;
         let scenario = match &self.parameters {
+            // The loss of a swarm is one of the faults that the file replaces.
+            None if seeded.is_swarm() => Scenario { loss: None, ..seeded },
             None => seeded,
             Some(parameters) => parameters
                 .onto(seeded)

@@ -124,6 +124,7 @@ impl Scenario {
                 "partial-io" => self.net.partial = 0.0,
                 "put-off" => self.engine.defer = 0.0,
                 "suspend" => self.engine.suspend = 0.0,
+                "restore" if self.is_swarm() => self.loss = None,
                 _ => {}
             }
         }

@@ -1,6 +1,7 @@
 //! New runs: seeds of the swarm in written form, and the choice of those whose options have rarely been together.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use net::rng::RngStream;
 use rand::Rng;
@@ -13,11 +14,17 @@ use crate::parameters::Parameters;
 /// Of how many seeds one is chosen. Looking at a seed takes a hundredth of the time of a run.
 const CANDIDATES: usize = 12;
 
+/// The usual time of the procedures of a run. A list of faults does not extend the fault phase until they have ended.
+const PROCEDURES: Duration = Duration::from_secs(10);
+
 /// A seed of the swarm, with the faults of its nemeses as a list. They name roles, so they keep their aim in a run that goes another way.
 pub(super) fn draw(rng: &mut RngStream) -> Failure {
     // Small enough to be typed.
     let seed = rng.next_u64() >> 32;
-    let scenario = crate::exploratory::by_name(SCENARIO, seed).expect("there is a swarm");
+    let mut scenario = crate::exploratory::by_name(SCENARIO, seed).expect("there is a swarm");
+    if scenario.nemeses.iter().any(|nemesis| nemesis.is_finite()) {
+        scenario.fault_phase += PROCEDURES;
+    }
     let parameters = Some(Parameters::of(&scenario));
     let faults = scenario.planned_faults(seed).into_iter().map(|(at, fault)| TimedFault {
         at_ms: millis(at),
@@ -82,6 +89,8 @@ fn options(run: &Failure) -> BTreeSet<String> {
         return options;
     };
     options.extend(parameters.clients.iter().map(|group| format!("{:?}", group.0.kind)));
+    options.extend(parameters.actors.iter().map(|actor| actor.words().to_owned()));
+    options.extend(parameters.loss.map(|loss| format!("{loss:?}")));
     // Settings that are drawn together count once.
     let settings = parameters.settings.keys().filter(|key| !key.starts_with("cold."));
     options.extend(settings.cloned());
@@ -116,6 +125,7 @@ mod tests {
             of_drawn.extend(drawn.pairs_of(&draw(&mut rng)));
         }
         let (chosen, drawn) = (chosen.runs.len(), of_drawn.len());
-        assert!(chosen > drawn * 5 / 4, "{chosen} and {drawn}");
+        // A drawn run already has many options, so the gain is small.
+        assert!(chosen > drawn * 21 / 20, "{chosen} and {drawn}");
     }
 }

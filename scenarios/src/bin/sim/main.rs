@@ -51,7 +51,7 @@ struct Arguments {
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo sim list                            list scenarios, clients and faults
+  cargo sim list                            list scenarios, rows, clients and faults
   cargo sim sweep --fresh 200               run 200 seeds that are derived from the current commit
   cargo sim explore --minutes 30            run a coverage-guided search
   cargo sim run swarm --seed 9              run one seed
@@ -68,7 +68,7 @@ A property holds, is violated or is inconclusive. Every run is reproducible from
 /// The old names of commands and options are accepted as hidden aliases.
 #[derive(Subcommand)]
 enum Command {
-    /// List scenarios, clients and faults
+    /// List scenarios, rows, clients and faults
     List {
         /// List the former names of scenarios, properties and clients, which remain accepted
         #[arg(long)]
