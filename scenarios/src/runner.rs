@@ -378,8 +378,15 @@ fn check_after_loss(cluster: &Cluster, loss: Loss, history: &History, context: &
     cluster.exempt(Exemption::ClocksAfterLoss);
     let properties: Vec<Property> = PROPERTIES.into_iter().filter(|it| it.name != omitted.name).collect();
     let mut results = checker::check_in(&properties, history, context);
-    // A stream with a lost record accepts appends, but every read from its beginning ends with an error.
-    results.retain_mut(|result| !result.verdict.passes() && !has_unread_appends(result));
+    let cause = match loss {
+        // A stream with a lost record accepts appends, but every read from its beginning ends with an error.
+        Loss::MajorityOfDisks => Some(Exemption::MajorityCorruption),
+        _ => (!cluster.rollbacks().is_empty()).then_some(Exemption::UnreadAppendsBeforeRollback),
+    };
+    if let Some(exemption) = cause {
+        results.retain_mut(|result| !cluster.exempt_if(has_unread_appends(result), exemption));
+    }
+    results.retain(|result| !result.verdict.passes());
     results
 }
 

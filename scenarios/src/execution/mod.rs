@@ -11,7 +11,7 @@ use jepsen::history::{History, Recorder};
 use jepsen::subscriptions::FINISHES_WITHIN;
 use jepsen::workload::{self, Cue, Cues, RunState, Workload};
 use net::rt::{self, JoinHandle};
-use sim::cluster::{Cluster, Transfers};
+use sim::cluster::{Cluster, Exemption, Transfers};
 use sim::engine::HostId;
 use sim::environment::EngineHandle;
 use sim::fault::{Fault, Target};
@@ -344,6 +344,8 @@ impl Execution {
             lock(&self.record).extension += LOOK;
             self.cluster.sleep(LOOK).await;
         }
+        let is_cut_short = lock(&self.record).extension >= EXTENSION_MAX;
+        self.cluster.exempt_if(is_cut_short, Exemption::LongProcedures);
         tasks.iter().for_each(JoinHandle::abort);
         lock(&self.record).faults_to_ns = self.control.now_ns();
     }

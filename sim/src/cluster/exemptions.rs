@@ -122,6 +122,8 @@ exemptions! {
         "No read followed the last appends before a restore or forced recovery. The ledger checks what must survive.",
     PropertyOmitted "property-omitted"
         "The reads after a loss at the end of a run may fail without a quorum, and get other tokens and ETags after a restore.",
+    LongProcedures "procedures-outlast-faults"
+        "Procedures extend the fault phase by at most 90 s. The rest of them is carried out without faults.",
     RetainedGarbage "retained-garbage-with-wrong-clocks"
         "The backup retention of an object begins at a time of its group, which does not go back with its leader's clock.",
     ShortenedPeriod "shortened-restorable-period"
