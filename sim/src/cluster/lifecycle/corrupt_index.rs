@@ -34,7 +34,8 @@ impl Cluster {
             if let Err(violation) = index_repair(id, seen) {
                 self.record_violation(violation);
             }
-            self.sleep(POLL).await;
+            self.retry_later(format!("no scrub has found the corrupt row of n{id}"))
+                .await;
         }
         self.settle().await;
         self.delete_quarantine(id).await;

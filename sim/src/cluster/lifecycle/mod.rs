@@ -240,9 +240,14 @@ impl Cluster {
 
     /// Waits for one poll.
     async fn wait_for(&self, what: impl Into<String>) {
+        self.retry_later(what).await;
+        self.kill_if_healthy().await;
+    }
+
+    /// The same where no other node may be killed meanwhile.
+    async fn retry_later(&self, what: impl Into<String>) {
         self.state().lifecycle.waiting_for = what.into();
         self.sleep(POLL).await;
-        self.kill_if_healthy().await;
         let waited = Duration::from_nanos(self.engine().now_ns() - self.state().lifecycle.waiting_since_ns);
         if waited > PATIENCE && self.state().lifecycle.deferred_repairs.is_none() {
             self.end_faults().await;

@@ -12,7 +12,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::mistakes::EXITS_WITHIN;
-use super::{Cluster, Fault, Outcome, POLL, Target, VOTERS, require};
+use super::{Cluster, Fault, Outcome, Target, VOTERS, require};
 use crate::cluster::machine::Machine;
 use crate::engine::Down;
 
@@ -188,8 +188,7 @@ impl Cluster {
         while let Err(error) = self.prepare_recovery(survivor, &config, &arguments).await {
             self.machine(survivor).disk.repair();
             self.start_during_import(survivor, &config).await;
-            self.state().lifecycle.waiting_for = error;
-            self.sleep(POLL).await;
+            self.retry_later(error).await;
         }
         if self.machine(survivor).disk.is_filled() {
             self.machine(survivor).disk.repair();
