@@ -6,7 +6,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::availability::QUORUM_LIVENESS;
-use super::{Cluster, Fault, Outcome, POLL, Skipped, Target};
+use super::{Cluster, Fault, Outcome, POLL, Skipped, Target, require};
 
 const LEADER_HANDOVER: &str = "leader-handover";
 
@@ -33,6 +33,12 @@ impl Cluster {
         let lacks_store = self.has_backup() && self.rng().random_bool(0.5);
         let only_writes = self.rng().random_bool(0.5);
         let delay = Duration::from_millis(self.rng().random_range(60..120));
+        // A vote waits for the batch before it, and is then written and synced, on the candidate and on a voter.
+        let can_elect = delay * 8 <= self.0.shape.config.raft.election_min;
+        require(
+            lacks_store || can_elect,
+            "a slow disk would outlast the election timeout",
+        )?;
         let fault = if lacks_store {
             "no access to the object store"
         } else {
