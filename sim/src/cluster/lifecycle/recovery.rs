@@ -91,6 +91,11 @@ impl Cluster {
 
     pub(super) async fn restore_by_command(&self) {
         self.state().lifecycle.waiting_for = "the restore is not prepared".into();
+        if self.prepare_restore().await.is_ok() {
+            return;
+        }
+        // Frequent faults may interrupt every attempt.
+        self.end_faults().await;
         if let Err(error) = self.prepare_restore().await {
             self.report("restore-completion", format!("the restore failed: {error}"));
         }
