@@ -27,7 +27,7 @@ const SEEN: [(&str, &str, u64); 8] = [
     ("bucket deletion finished by another node", "bucket-deletion-race", 149),
     ("failed fork released its source", "forks-under-partitions", 138),
     ("drain timed out", "tiering", 104),
-    ("incomplete snapshot discarded", "snapshot-catch-up", 124),
+    ("incomplete snapshot discarded", "snapshot-catch-up", 203),
     ("snapshot restarted", "snapshot-catch-up", 262),
     ("upload of a stream snapshot abandoned", "snapshot-trim-race", 105),
     ("disk damage found", "disk-corruption", 117),
