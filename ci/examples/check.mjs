@@ -184,12 +184,17 @@ async function jobProgress(node) {
   const page = await open(pathToFileURL(join(example("job-progress"), "progress.html")).href);
   await page.fill("[name=stream]", node.here(await page.inputValue("[name=stream]")));
   await page.fill("[name=token]", env.HOLDFAST_TOKEN ?? "");
-  const job = node.run(start, example("job-progress"), env);
+  // The job's last pause lasts until the page has shown some progress, however slow the browser is.
+  const hold = join(work, "job-is-held");
+  writeFileSync(hold, "");
+  const pause = `sleep() { command sleep "$@"; while [ "$done" = 50 ] && [ -e "$HOLD" ]; do command sleep 0.1; done; }; export -f sleep`;
+  const job = node.run(`${pause}\n${start}`, example("job-progress"), { ...env, HOLD: hold });
   await job.says(/created/);
   const shell = node.run(follow, example("job-progress"), env);
   await page.click("button");
   const [begun] = (await shows(page, "#state", /^\d+ of 50: photo/)).split(" ");
   assert(Number(begun) < 50, "the page saw only the end");
+  rmSync(hold);
   await job.succeeds();
   await shows(page, "#state", /^50 of 50: photo-50.jpg. The job has ended.$/);
   assert.equal(await page.$eval("progress", (bar) => bar.value / bar.max), 1);
