@@ -75,7 +75,7 @@ pub use recovery::Rollback;
 const POLL: Duration = Duration::from_millis(200);
 
 /// How long the operator waits under faults before it ends them. Overlapping faults may never leave all nodes running at once.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How many nodes vote in a cluster that has grown, and how many a cluster needs to survive the loss of one.
 const VOTERS: usize = 3;
@@ -87,7 +87,7 @@ pub(super) struct Lifecycle {
     pub(super) has_begun: bool,
     /// Whether a procedure has the cluster to itself, so that no other operator takes a disk away.
     pub(super) is_running: bool,
-    /// When [`PATIENCE`] began, in simulated nanoseconds.
+    /// When [`WAIT_MAX`] began, in simulated nanoseconds.
     waiting_since_ns: u64,
     /// The procedures that are queued or in progress.
     pending: u32,
@@ -249,7 +249,7 @@ impl Cluster {
         self.state().lifecycle.waiting_for = what.into();
         self.sleep(POLL).await;
         let waited = Duration::from_nanos(self.engine().now_ns() - self.state().lifecycle.waiting_since_ns);
-        if waited > PATIENCE && self.state().lifecycle.deferred_repairs.is_none() {
+        if waited > WAIT_MAX && self.state().lifecycle.deferred_repairs.is_none() {
             self.end_faults().await;
         }
     }
