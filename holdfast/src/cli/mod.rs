@@ -9,7 +9,8 @@
 //! | `source`, `printer` | the position of a read; its output |
 //! | `manage`, `bucket`, `retention`, `listing` | create, update, close, delete, inspect and list streams and buckets |
 //! | `transfer`, `remove` | copy, export and import; delete by prefix |
-//! | `selection`, `remote`, `notices` | the streams of those commands; their requests and listings; shared standard error |
+//! | `remote`, `console`, `notices` | the transport of those commands; their progress; shared standard error |
+//! | `confirm` | the plan, `--dry-run` and the question before data is deleted or replaced |
 //! | `compact` | folds State Protocol events into a snapshot |
 //! | `subscription` | manages subscriptions; runs a worker |
 //! | `cluster` | nodes of a cluster, and operations on it |
@@ -18,10 +19,10 @@
 //! | `health` | whether a node can serve clients |
 //! | `token` | manages tokens; needs no server |
 //! | `client`, `nodes`, `retry`, `tls`, `access_token` | HTTP; failover; backoff; certificates; the bearer token |
-//! | `target`, `decode`, `table` | URLs; JSON arrays and server-sent events; columns |
+//! | `decode`, `table` | JSON arrays and server-sent events; columns |
 //! | `address`, `wildcard` | server addresses without a scheme; `*` in names and prefixes |
 //! | `token_scope` | the warning about an access token that leaves its cluster |
-//! | `failure`, `hints` | errors and their exit codes; their messages |
+//! | `hints` | messages about certificates. Other errors, and URLs, are in [`node_transfer::client`] |
 //!
 //! Exit codes: 0 success; 1 rejected, with the server's code and message; 2 usage error; 3 unknown outcome. Standard output gets the
 //! stream data, standard error everything else, unless `--json` is given.
@@ -35,9 +36,10 @@ mod bucket;
 mod client;
 mod cluster;
 mod compact;
+mod confirm;
+mod console;
 mod decode;
 mod encoding;
-mod failure;
 mod follow;
 mod health;
 mod hints;
@@ -55,12 +57,10 @@ mod remote;
 mod remove;
 mod retention;
 mod retry;
-mod selection;
 mod source;
 mod subscription;
 mod table;
 mod tail;
-mod target;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -83,10 +83,12 @@ pub(crate) use bench::BenchArgs;
 pub(crate) use bucket::BucketArgs;
 use client::Server;
 pub(crate) use cluster::ClusterArgs;
+pub(crate) use confirm::ConfirmArgs;
 use failure::Failure;
 pub(crate) use health::HealthArgs;
 use http::{Request, Uri, request::Builder};
 use net::clock::{Clock, SystemClock};
+use node_transfer::client::{failure, target};
 use printer::{Columns, Printer};
 use retention::{RetentionArgs, RetentionChange};
 use source::{Position, WindowArgs};
@@ -377,6 +379,8 @@ pub(crate) struct IoStreams {
     pub(crate) stderr: Box<dyn Write>,
     /// Whether long transfers report their progress on standard error.
     pub(crate) show_progress: bool,
+    /// Whether a person can answer a question: standard input and standard error are a terminal.
+    pub(crate) is_interactive: bool,
 }
 
 impl IoStreams {

@@ -143,6 +143,7 @@ async fn run_with_token(url: &str, token: Option<&str>, line: &str, input: &[u8]
         stdout: Box::new(out.clone()),
         stderr: Box::new(err.clone()),
         show_progress: false,
+        is_interactive: false,
     };
     let variables = Variables {
         url: Some(url.to_owned()),
@@ -250,6 +251,7 @@ fn a_closed_output_is_no_failure() {
             stdout: Box::new(Closed),
             stderr: Box::new(err.clone()),
             show_progress: false,
+            is_interactive: false,
         };
         let url = format!("http://{}", server.config.server.listen);
         let variables = Variables {
