@@ -46,7 +46,7 @@ error_codes! {
     BadOffset = 400 "bad_offset",
     /// the offset is beyond the tail, which is in `Stream-Next-Offset`
     OffsetBeyondTail = 400 "offset_beyond_tail",
-    /// a live read has none of `offset`, `tail` and `since`
+    /// a live read, or one with a `cursor` that carries no offset, has none of `offset`, `tail` and `since`
     MissingOffset = 400 "missing_offset",
     /// `live` is not `long-poll`, `sse` or `false`, or a live read is combined with `offset=snapshot`
     BadLive = 400 "bad_live",
