@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, rc::Rc, sync::Arc};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use clap::Args;
 use http::Request;
@@ -13,6 +14,7 @@ use node::identity::UniqueId;
 use node::ids::GroupId;
 use node::stream::{Lifetime, Offset, Retention, StreamName, StreamRow};
 use node::timestamp;
+use node_transfer::{BucketInfo, Item, Limits, Selection, SnapshotInfo, Source, SourceStream, StreamInfo};
 use serde_json::json;
 use storage::cold::ColdStore;
 
@@ -23,7 +25,7 @@ use super::{
     finish, past_time_ms, retry,
     table::{printable, table},
     target,
-    transfer::{BucketInfo, Item, Limits, Selection, SnapshotInfo, Source, SourceStream, StreamInfo, TargetArgs},
+    transfer::TargetArgs,
 };
 
 /// Streams that are listed at once.
@@ -214,6 +216,7 @@ struct BackupSource {
     page: VecDeque<(StreamName, StreamRow)>,
 }
 
+#[async_trait(?Send)]
 impl Source for BackupSource {
     type Stream = BackupStream;
 
@@ -259,6 +262,7 @@ struct BackupStream {
     row: StreamRow,
 }
 
+#[async_trait(?Send)]
 impl SourceStream for BackupStream {
     async fn open(&mut self) -> Result<Option<StreamInfo>, Failure> {
         let row = &self.row;

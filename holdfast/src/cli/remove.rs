@@ -1,21 +1,17 @@
 //! `holdfast stream rm`.
 
-use std::io::{BufRead, BufReader, Read};
-
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Request;
 use node::stream::StreamName;
+use node_transfer::{
+    Remote, Selection,
+    client::{listing::Lister, remote::found},
+};
 use serde_json::json;
 
 use super::{
-    IoStreams, STREAM_HELP,
-    client::Server,
-    failure::Failure,
-    manage,
-    remote::{Lister, Remote, found},
-    selection::Selection,
-    target,
+    IoStreams, STREAM_HELP, client::Server, confirm, console::StandardError, failure::Failure, manage, target,
     units::counted,
 };
 
@@ -41,19 +37,20 @@ pub(super) async fn remove(server: Server, args: RemoveArgs, io: &mut IoStreams)
         let target = target::stream(&server.url, &args.stream.unwrap_or_default())?;
         return manage::delete(&server, &target, io).await;
     };
-    let remote = Remote::new(server, io);
+    let json = server.json;
+    let remote = server.remote(StandardError::share(json, io));
     let lister = Lister::new(&remote, &Selection::prefix(prefix)?)?;
     // Listed once, so that only the confirmed names are deleted.
     let names: Vec<StreamName> = lister.streams(&remote).try_collect().await?;
-    let (count, url) = (counted(names.len() as u64, "stream"), &remote.server.url);
+    let (count, url) = (counted(names.len() as u64, "stream"), remote.url());
     let subject = format!("{count} with the prefix {prefix} at {url}");
     if !args.dry_run && !names.is_empty() {
         if !args.yes {
-            confirm(&subject, io)?;
+            confirm::ask(&format!("Delete {subject}?"), io)?;
         }
         delete(&remote, &names).await?;
     }
-    if remote.server.json {
+    if json {
         let streams: Vec<String> = names.iter().map(ToString::to_string).collect();
         let ended = if args.dry_run { "dry_run" } else { "deleted" };
         return io.print(json!({ "ended": ended, "count": streams.len(), "streams": streams }));
@@ -64,25 +61,6 @@ pub(super) async fn remove(server: Server, args: RemoveArgs, io: &mut IoStreams)
     }
     let verb = if args.dry_run { "would delete" } else { "deleted" };
     writeln!(io.stderr, "{verb} {subject}").map_err(Failure::local)
-}
-
-fn confirm(subject: &str, io: &mut IoStreams) -> Result<(), Failure> {
-    write!(io.stderr, "Delete {subject}? [y/N] ").map_err(Failure::local)?;
-    let mut answer = String::new();
-    BufReader::new(&mut io.stdin)
-        .take(64)
-        .read_line(&mut answer)
-        .map_err(Failure::local)?;
-    if ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
-        return Ok(());
-    }
-    if answer.is_empty() {
-        writeln!(io.stderr).map_err(Failure::local)?;
-    }
-    Err(Failure::refused(
-        "not_confirmed",
-        "nothing was deleted: answer y, or add --yes",
-    ))
 }
 
 async fn delete(remote: &Remote, names: &[StreamName]) -> Result<(), Failure> {

@@ -17,7 +17,7 @@ use super::{
     report::Report,
     server_stream::ServerStream,
 };
-use crate::cli::{client::header, failure::Failure};
+use crate::{Failure, client::response::header};
 
 /// No server accepts a longer message.
 const MESSAGE_BYTES_MAX: u64 = BLOB_BYTES_MAX;
@@ -71,7 +71,7 @@ impl<'a> Appender<'a> {
     }
 
     /// Appends and closes. Returns whether there was anything to do.
-    pub(super) async fn copy(&self, source: &mut impl SourceStream, report: &Report) -> Result<bool, Failure> {
+    pub(super) async fn copy(&self, source: &mut dyn SourceStream, report: &Report) -> Result<bool, Failure> {
         let mut pieces = Pieces {
             offset: self.tail.get(),
             rest: BytesMut::new(),
@@ -170,7 +170,7 @@ struct Pieces {
 
 impl Pieces {
     /// Whole messages; empty at the tail.
-    async fn next(&mut self, source: &mut impl SourceStream) -> Result<Bytes, Failure> {
+    async fn next(&mut self, source: &mut dyn SourceStream) -> Result<Bytes, Failure> {
         let mut whole = 0;
         while whole < PIECE_BYTES / 2 {
             let chunk = source.read(self.offset).await?;

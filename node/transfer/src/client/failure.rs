@@ -6,8 +6,7 @@ use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::hints;
-use crate::http_client::headers::retry_after;
+use super::{headers::retry_after, hints};
 
 /// The code of an error on an output whose reader has exited.
 const CLOSED_PIPE: &str = "closed_pipe";
@@ -17,7 +16,7 @@ const NO_CODE: &str = "answer";
 
 /// Why a command did not succeed.
 #[derive(Debug, Clone)]
-pub(super) struct Failure {
+pub struct Failure {
     outcome: Outcome,
     /// The server's stable error code, or one of this client.
     code: String,
@@ -78,27 +77,29 @@ impl Failure {
         }
     }
 
-    pub(super) fn misused(message: impl Into<String>) -> Self {
+    /// The command line is wrong.
+    pub fn misused(message: impl Into<String>) -> Self {
         Self::new(Outcome::Misused, "usage", message)
     }
 
-    pub(super) fn refused(code: &str, message: impl Into<String>) -> Self {
+    /// A failure that certainly had no effect.
+    pub fn refused(code: &str, message: impl Into<String>) -> Self {
         Self::new(Outcome::Refused, code, message)
     }
 
     /// The server lacks an extension of the protocol.
-    pub(super) fn unsupported(feature: &str) -> Self {
+    pub fn unsupported(feature: &str) -> Self {
         let message = format!("this server does not support {feature}: it must run a newer version of Holdfast");
         Self::refused("unsupported", message)
     }
 
     /// A response that does not follow the protocol.
-    pub(super) fn invalid_response(message: &str) -> Self {
+    pub fn invalid_response(message: &str) -> Self {
         Self::refused("odd_answer", message)
     }
 
     /// A request without a complete response. Its outcome is known only if it `had_no_effect`.
-    pub(super) fn no_response(had_no_effect: bool, message: impl fmt::Display) -> Self {
+    pub fn no_response(had_no_effect: bool, message: impl fmt::Display) -> Self {
         let failure = match had_no_effect {
             true => Self::refused("unreachable", message.to_string()),
             false => Self::unknown(message),
@@ -110,7 +111,7 @@ impl Failure {
     }
 
     /// The same, when the server was silent for too long.
-    pub(super) fn timeout(had_no_effect: bool, message: impl fmt::Display) -> Self {
+    pub fn timeout(had_no_effect: bool, message: impl fmt::Display) -> Self {
         Self {
             cause: Cause::Timeout,
             ..Self::no_response(had_no_effect, message)
@@ -118,7 +119,7 @@ impl Failure {
     }
 
     /// A request that may have had its effect.
-    pub(super) fn unknown(message: impl fmt::Display) -> Self {
+    pub fn unknown(message: impl fmt::Display) -> Self {
         Self::new(
             Outcome::Unknown,
             "no_answer",
@@ -127,7 +128,7 @@ impl Failure {
     }
 
     /// An error of this process's own input or output.
-    pub(super) fn local(error: impl Into<io::Error>) -> Self {
+    pub fn local(error: impl Into<io::Error>) -> Self {
         let error = error.into();
         let code = match error.kind() {
             io::ErrorKind::BrokenPipe => CLOSED_PIPE,
@@ -137,7 +138,7 @@ impl Failure {
     }
 
     /// An error response.
-    pub(super) fn response(status: u16, headers: &HeaderMap, body: &[u8]) -> Self {
+    pub fn response(status: u16, headers: &HeaderMap, body: &[u8]) -> Self {
         let parsed: Value = serde_json::from_slice(body).unwrap_or_default();
         let fields = match Vec::<String>::deserialize(&parsed["reasons"]) {
             // The body of `/readyz`.
@@ -172,31 +173,34 @@ impl Failure {
         }
     }
 
-    pub(super) fn status(&self) -> Option<u16> {
+    /// The status of the response, if there was one.
+    pub fn status(&self) -> Option<u16> {
         Some(self.error_response()?.status)
     }
 
-    pub(super) fn code(&self) -> &str {
+    /// The server's stable error code, or one of this client.
+    pub fn code(&self) -> &str {
         &self.code
     }
 
     /// Whether the server sent an error code, as Holdfast does.
-    pub(super) fn has_code(&self) -> bool {
+    pub fn has_code(&self) -> bool {
         self.code != NO_CODE
     }
 
     /// A field of the server's error; null if there is none.
-    pub(super) fn field(&self, name: &str) -> &Value {
+    pub fn field(&self, name: &str) -> &Value {
         self.error_response()
             .map_or(&Value::Null, |response| &response.fields[name])
     }
 
-    pub(super) fn retry_after(&self) -> Option<Duration> {
+    /// The delay that the server asks for.
+    pub fn retry_after(&self) -> Option<Duration> {
         self.error_response()?.retry_after
     }
 
     /// Explains the 404 of a route that earlier versions lack.
-    pub(super) fn of_new_route(self, feature: &str) -> Self {
+    pub fn of_new_route(self, feature: &str) -> Self {
         match self.is_not_found() {
             true => self.with_message(format!(
                 "this node runs a version that does not support {feature}: upgrade it first"
@@ -206,7 +210,7 @@ impl Failure {
     }
 
     /// Explains the error of a server without buckets, which are not part of the protocol.
-    pub(super) fn of_buckets(mut self) -> Self {
+    pub fn of_buckets(mut self) -> Self {
         if matches!(self.status(), Some(404 | 405 | 501)) && !self.has_code() {
             self.code = "no_list".to_owned();
             self.message = "this server does not support buckets, which are an extension of the protocol".to_owned();
@@ -215,7 +219,7 @@ impl Failure {
     }
 
     /// Omits the advice to create what is missing, for a command that changes or deletes it.
-    pub(super) fn of_existing(self) -> Self {
+    pub fn of_existing(self) -> Self {
         match hints::missing(&self.code) {
             Some(what) => self.with_message(format!("{what} not found; nothing changed")),
             None => self,
@@ -223,37 +227,39 @@ impl Failure {
     }
 
     /// Names the options of a copy's source instead of those of its destination.
-    pub(super) fn of_source(mut self) -> Self {
+    pub fn of_source(mut self) -> Self {
         for (general, of_source) in hints::SOURCE_OPTIONS {
             self.message = self.message.replace(general, of_source);
         }
         self.about("source")
     }
 
-    pub(super) fn with_message(mut self, message: impl Into<String>) -> Self {
+    /// Replaces the message.
+    pub fn with_message(mut self, message: impl Into<String>) -> Self {
         self.message = message.into();
         self
     }
 
-    pub(super) fn with_hint(mut self, hint: &str) -> Self {
+    /// Adds a remedy to the message.
+    pub fn with_hint(mut self, hint: &str) -> Self {
         self.message = format!("{}; {hint}", self.message);
         self
     }
 
     /// Names what the failure concerns.
-    pub(super) fn about(mut self, subject: &str) -> Self {
+    pub fn about(mut self, subject: &str) -> Self {
         self.message = format!("{subject}: {}", self.message);
         self
     }
 
     /// Says first what had succeeded before.
-    pub(super) fn after(mut self, done: &str) -> Self {
+    pub fn after(mut self, done: &str) -> Self {
         self.message = format!("{done}, then: {}", self.message);
         self
     }
 
     /// Marks the failure of a retry: the rejection of one attempt says nothing about an earlier one.
-    pub(super) fn after_unknown_attempt(mut self) -> Self {
+    pub fn after_unknown_attempt(mut self) -> Self {
         if !self.is_unknown() {
             self.outcome = Outcome::Unknown;
             self.message = format!("the outcome is unknown, and the retry failed: {}", self.message);
@@ -262,68 +268,74 @@ impl Failure {
     }
 
     /// Marks the failure of a request that cannot have an effect.
-    pub(super) fn without_effect(mut self) -> Self {
+    pub fn without_effect(mut self) -> Self {
         self.outcome = Outcome::Refused;
         self
     }
 
     /// Marks a connection failure before the first response.
-    pub(super) fn never_reached(mut self) -> Self {
+    pub fn never_reached(mut self) -> Self {
         self.cause = Cause::NeverReached;
         self.with_hint("check that the server is running and that --url or HOLDFAST_URL is correct")
     }
 
-    pub(super) fn is_not_found(&self) -> bool {
+    /// Whether the status is 404.
+    pub fn is_not_found(&self) -> bool {
         self.status() == Some(404)
     }
 
     /// Whether the request itself was rejected, and would be again.
-    pub(super) fn is_client_error(&self) -> bool {
+    pub fn is_client_error(&self) -> bool {
         matches!(self.status(), Some(400..500)) && !self.is_transient()
     }
 
-    pub(super) fn is_gap(&self) -> bool {
+    /// Whether the server lacks earlier appends of the same producer.
+    pub fn is_gap(&self) -> bool {
         self.error_response().is_some_and(|response| response.is_gap)
     }
 
-    pub(super) fn is_unknown(&self) -> bool {
+    /// Whether the request may have had its effect.
+    pub fn is_unknown(&self) -> bool {
         self.outcome == Outcome::Unknown
     }
 
-    pub(super) fn is_timeout(&self) -> bool {
+    /// Whether the server was silent for too long.
+    pub fn is_timeout(&self) -> bool {
         matches!(self.cause, Cause::Timeout)
     }
 
     /// Whether there was no response, and no effect.
-    pub(super) fn is_unreachable(&self) -> bool {
+    pub fn is_unreachable(&self) -> bool {
         self.code == "unreachable"
     }
 
-    pub(super) fn is_never_reached(&self) -> bool {
+    /// Whether the server has not responded to any request of this command.
+    pub fn is_never_reached(&self) -> bool {
         matches!(self.cause, Cause::NeverReached)
     }
 
     /// A rate limit, as opposed to a full quota, which waiting does not free.
-    pub(super) fn is_rate_limited(&self) -> bool {
+    pub fn is_rate_limited(&self) -> bool {
         self.status() == Some(429) && (self.code == "rate_limited" || !self.has_code())
     }
 
     /// Whether the request had no effect and may succeed soon, so that any request can be repeated.
-    pub(super) fn is_unavailable(&self) -> bool {
+    pub fn is_unavailable(&self) -> bool {
         self.is_transient() && (self.is_unreachable() || self.is_rate_limited() || self.status() == Some(503))
     }
 
     /// Whether the reader of the output has exited.
-    pub(super) fn is_closed_pipe(&self) -> bool {
+    pub fn is_closed_pipe(&self) -> bool {
         self.code == CLOSED_PIPE
     }
 
-    pub(super) fn exit_code(&self) -> u8 {
+    /// 1 if it was rejected, 2 for a usage error, 3 if the outcome is unknown.
+    pub fn exit_code(&self) -> u8 {
         self.outcome as u8
     }
 
     /// Whether a retry of an idempotent request may succeed.
-    pub(super) fn is_transient(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match &self.cause {
             Cause::Local | Cause::NeverReached => false,
             Cause::ConnectionLost | Cause::Timeout => true,
@@ -333,14 +345,15 @@ impl Failure {
     }
 
     /// Writes the failure as one line. If standard error is closed, the exit code remains.
-    pub(super) fn print(&self, json: bool, stderr: &mut impl io::Write) {
+    pub fn print(&self, json: bool, stderr: &mut impl io::Write) {
         let _ = match json {
             true => writeln!(stderr, "{}", self.to_json()),
             false => writeln!(stderr, "holdfast: {self}"),
         };
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    /// The output of `--json`.
+    pub fn to_json(&self) -> Value {
         json!({ "ended": self.outcome, "status": self.status(), "code": self.code, "message": self.message })
     }
 }

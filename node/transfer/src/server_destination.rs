@@ -1,26 +1,23 @@
 //! A Holdfast cluster as the destination of a transfer.
 
-use std::time::{Duration, UNIX_EPOCH};
-
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use http::{Method, Request, StatusCode};
-use net::clock::{Clock, SystemClock};
 use node::stream::StreamName;
 
 use super::{
     BucketInfo, CHANGED, Copied, Destination, SnapshotInfo, SourceStream, StreamInfo, Transfer,
     appender::Appender,
     conflict,
-    plan::{self, Relation},
+    relation::{self, Relation},
     server_source::bucket_retention,
     server_stream::ServerStream,
     subscriptions::{SubscriptionItem, SubscriptionWriter},
 };
-use crate::cli::{
-    failure::Failure,
-    remote::{Lister, Remote, found},
-    target,
+use crate::{
+    Failure, Remote,
+    client::{listing::Lister, remote::found, target},
 };
 
 /// How existing streams are treated.
@@ -89,7 +86,7 @@ impl<'a> ServerDestination<'a> {
     async fn create(
         &self,
         stream: &mut ServerStream<'_>,
-        source: &mut impl SourceStream,
+        source: &mut dyn SourceStream,
         info: &StreamInfo,
     ) -> Result<Copied, Failure> {
         let put = || info.add_to_put(Request::put(&stream.url)).header("content-length", 0);
@@ -128,7 +125,7 @@ impl<'a> ServerDestination<'a> {
     async fn extend(
         &self,
         stream: &mut ServerStream<'_>,
-        source: &mut impl SourceStream,
+        source: &mut dyn SourceStream,
         info: &StreamInfo,
         is_own: bool,
     ) -> Result<Copied, Failure> {
@@ -196,15 +193,22 @@ impl<'a> ServerDestination<'a> {
     }
 }
 
+#[async_trait(?Send)]
 impl Destination for ServerDestination<'_> {
-    const IS_ATOMIC: bool = false;
+    fn is_atomic(&self) -> bool {
+        false
+    }
 
-    async fn stream(&self, name: &StreamName, source: &mut impl SourceStream) -> Result<Copied, Failure> {
+    async fn stream(&self, name: &StreamName, source: &mut dyn SourceStream) -> Result<Copied, Failure> {
         let report = &self.transfer.report;
         let Some(info) = source.open().await? else {
             return Ok(Copied::Missing);
         };
-        if let Some(time) = info.expires_at.as_deref().filter(|time| is_past(time)) {
+        if let Some(time) = info
+            .expires_at
+            .as_deref()
+            .filter(|time| is_past(time, self.transfer.clock.now_ms()))
+        {
             report.warn(&format!("{name} is skipped: it expired at {time}"));
             return Ok(Copied::Expired);
         }
@@ -214,7 +218,7 @@ impl Destination for ServerDestination<'_> {
         }
         let existing = stream.info.clone();
         let is_copy = Appender::new(&stream, &info).is_copy().await?;
-        let relation = plan::relate((&mut *source, &info), (&mut stream, &existing), is_copy, self.verify).await?;
+        let relation = relation::relate((&mut *source, &info), (&mut stream, &existing), is_copy, self.verify).await?;
         match (relation, self.mode) {
             (Relation::Prefix, mode) => {
                 let is_own = is_copy || existing.tail() == existing.earliest_offset || mode == Mode::Mirror;
@@ -240,7 +244,7 @@ impl Destination for ServerDestination<'_> {
     }
 
     async fn bucket(&self, BucketInfo { name, retention }: BucketInfo) -> Result<(), Failure> {
-        let url = target::existing_bucket(&self.remote.server.url, &name, "")?;
+        let url = target::existing_bucket(self.remote.url(), &name, "")?;
         let reason = match bucket_retention(self.remote, &name).await? {
             Some(existing) if existing == retention => return Ok(()),
             Some(existing) if existing.is_none() || self.mode == Mode::Mirror => {
@@ -286,6 +290,6 @@ async fn delete(stream: &ServerStream<'_>) -> Result<(), Failure> {
     found(stream.remote.call(request).await).map(drop)
 }
 
-fn is_past(time: &str) -> bool {
-    humantime::parse_rfc3339(time).is_ok_and(|time| time <= UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms()))
+fn is_past(time: &str, now_ms: u64) -> bool {
+    node::timestamp::parse(time).is_some_and(|ms| ms <= now_ms)
 }

@@ -13,10 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{SourceStream, Transfer, conflict, server_stream::ServerStream};
-use crate::cli::{
-    failure::Failure,
-    remote::{Pages, Remote, found},
-    target,
+use crate::{
+    Failure, Remote,
+    client::{listing::Pages, remote::found, target},
 };
 
 /// The fields of a subscription that are returned as they are set.
@@ -35,7 +34,7 @@ const SETTINGS: [&str; 10] = [
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(in crate::cli) enum SubscriptionItem {
+pub enum SubscriptionItem {
     Definition(Definition),
     /// One page of them.
     Positions {
@@ -45,7 +44,7 @@ pub(in crate::cli) enum SubscriptionItem {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(in crate::cli) struct Definition {
+pub struct Definition {
     id: String,
     settings: Map<String, Value>,
     /// The explicit ones.
@@ -59,7 +58,7 @@ pub(in crate::cli) struct Definition {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::cli) struct Position {
+pub struct Position {
     path: String,
     link_type: String,
     acked_offset: String,
@@ -74,7 +73,7 @@ impl SubscriptionItem {
 }
 
 fn pages(remote: &Remote, id: &str) -> Result<Pages, Failure> {
-    target::existing_subscription(&remote.server.url, id, "").map(Pages::new)
+    target::existing_subscription(remote.url(), id, "").map(Pages::new)
 }
 
 fn positions(page: &Value) -> Result<Vec<Position>, Failure> {
@@ -117,7 +116,7 @@ pub(super) struct SubscriptionReader {
 
 impl SubscriptionReader {
     pub(super) fn new(remote: &Remote, is_enabled: bool) -> Result<Self, Failure> {
-        let url = target::stream(&remote.server.url, "/cluster/subscriptions")?;
+        let url = target::stream(remote.url(), "/cluster/subscriptions")?;
         Ok(Self {
             list: is_enabled.then(|| Pages::new(url)),
             defined: VecDeque::new(),
@@ -295,7 +294,7 @@ impl<'a> SubscriptionWriter<'a> {
     }
 
     async fn send(&self, method: Method, id: &str, suffix: &str, body: Value) -> Result<(), Failure> {
-        let url = target::existing_subscription(&self.remote.server.url, id, suffix)?;
+        let url = target::existing_subscription(self.remote.url(), id, suffix)?;
         let request = || {
             Request::builder()
                 .method(&method)

@@ -2,6 +2,7 @@
 
 use std::{fs::File, io, path::Path};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use node::stream::{BLOB_BYTES_MAX, StreamName, subscription::SubscriptionId};
 use serde::de::DeserializeOwned;
@@ -10,12 +11,9 @@ use super::{
     BUCKET, DATA, MANIFEST, Manifest, SNAPSHOT, STREAM, SUBSCRIPTION, StreamRecord, VERSION,
     container::{Extent, corrupt},
 };
-use crate::cli::{
-    failure::Failure,
-    table::printable,
-    transfer::{
-        BucketInfo, Item, PIECE_BYTES, SnapshotInfo, Source, SourceStream, StreamInfo, SubscriptionItem, messages,
-    },
+use crate::{
+    BucketInfo, Failure, Item, PIECE_BYTES, SnapshotInfo, Source, SourceStream, StreamInfo, SubscriptionItem, messages,
+    text::printable,
 };
 
 /// The largest JSON member: a subscription with the most explicit streams of the longest names.
@@ -23,9 +21,9 @@ const JSON_BYTES_MAX: u64 = 24 << 20;
 
 /// The items that are still to be read.
 #[derive(Clone)]
-pub(in crate::cli::transfer) struct Archive(Extent);
+pub struct Archive(Extent);
 
-pub(in crate::cli::transfer) struct ArchivedStream {
+pub struct ArchivedStream {
     pub(super) record: StreamRecord,
     pub(super) data: Extent,
     snapshot: Option<(SnapshotInfo, Extent)>,
@@ -33,7 +31,7 @@ pub(in crate::cli::transfer) struct ArchivedStream {
 
 impl Archive {
     #[expect(clippy::disallowed_methods, reason = "a file of the user")]
-    pub(in crate::cli::transfer) fn open(path: &Path) -> Result<Self, Failure> {
+    pub fn open(path: &Path) -> Result<Self, Failure> {
         let opened = path.metadata().and_then(|metadata| match metadata.is_file() {
             true => Self::verify(File::open(path)?),
             false => Err(io::Error::other("an archive must be a regular file")),
@@ -138,6 +136,7 @@ fn parse<T: DeserializeOwned>(path: &str, content: &Extent) -> io::Result<T> {
         .map_err(|error| corrupt(format_args!("{path}: {:.200}", error.to_string())))
 }
 
+#[async_trait(?Send)]
 impl Source for Archive {
     type Stream = ArchivedStream;
 
@@ -146,6 +145,7 @@ impl Source for Archive {
     }
 }
 
+#[async_trait(?Send)]
 impl SourceStream for ArchivedStream {
     async fn open(&mut self) -> Result<Option<StreamInfo>, Failure> {
         Ok(Some(self.record.info.clone()))

@@ -1,30 +1,33 @@
 //! What a source provides. The JSON of these types is part of the archive format.
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, request::Builder};
 use node::stream::StreamName;
 use serde::{Deserialize, Serialize};
 
 use super::subscriptions::SubscriptionItem;
-use crate::cli::{
-    client::{header, is_true},
-    failure::Failure,
+use crate::{
+    Failure,
+    client::response::{header, is_true},
 };
 
-pub(in crate::cli) trait Source {
+#[async_trait(?Send)]
+pub trait Source {
     type Stream: SourceStream;
 
     /// Items that are not selected are skipped by the caller.
     async fn next(&mut self) -> Result<Option<Item<Self::Stream>>, Failure>;
 }
 
-pub(in crate::cli) enum Item<S> {
+pub enum Item<S> {
     Bucket(BucketInfo),
     Stream(StreamName, S),
     Subscription(SubscriptionItem),
 }
 
-pub(in crate::cli) trait SourceStream {
+#[async_trait(?Send)]
+pub trait SourceStream {
     /// Fixes the state that the other methods return; `None` if the stream does not exist.
     async fn open(&mut self) -> Result<Option<StreamInfo>, Failure>;
 
@@ -35,41 +38,41 @@ pub(in crate::cli) trait SourceStream {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(in crate::cli) struct BucketInfo {
-    pub(in crate::cli) name: String,
-    pub(in crate::cli) retention: Limits,
+pub struct BucketInfo {
+    pub name: String,
+    pub retention: Limits,
 }
 
 #[derive(Debug, Clone)]
-pub(in crate::cli) struct SnapshotInfo {
-    pub(in crate::cli) offset: u64,
-    pub(in crate::cli) content_type: String,
+pub struct SnapshotInfo {
+    pub offset: u64,
+    pub content_type: String,
 }
 
 /// A retention policy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::cli) struct Limits {
-    pub(in crate::cli) age_seconds: Option<u64>,
-    pub(in crate::cli) bytes: Option<u64>,
+pub struct Limits {
+    pub age_seconds: Option<u64>,
+    pub bytes: Option<u64>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::cli) struct StreamInfo {
-    pub(in crate::cli) content_type: String,
-    pub(in crate::cli) json_mode: bool,
+pub struct StreamInfo {
+    pub content_type: String,
+    pub json_mode: bool,
     /// Streams with the same incarnation token have the same bytes at the same offsets.
-    pub(in crate::cli) incarnation: Option<String>,
-    pub(in crate::cli) earliest_offset: u64,
+    pub incarnation: Option<String>,
+    pub earliest_offset: u64,
     /// `None` if the server's offsets are opaque.
-    pub(in crate::cli) tail_offset: Option<u64>,
-    pub(in crate::cli) snapshot_offset: Option<u64>,
+    pub tail_offset: Option<u64>,
+    pub snapshot_offset: Option<u64>,
     /// Its state needs a snapshot that it no longer has.
-    pub(in crate::cli) snapshot_lost: bool,
-    pub(in crate::cli) closed: bool,
-    pub(in crate::cli) close_reason: Option<String>,
-    pub(in crate::cli) ttl_seconds: Option<u64>,
-    pub(in crate::cli) expires_at: Option<String>,
-    pub(in crate::cli) retention: Limits,
+    pub snapshot_lost: bool,
+    pub closed: bool,
+    pub close_reason: Option<String>,
+    pub ttl_seconds: Option<u64>,
+    pub expires_at: Option<String>,
+    pub retention: Limits,
 }
 
 pub(super) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {

@@ -13,8 +13,8 @@ mod writer;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use reader::Archive;
-pub(super) use writer::ArchiveWriter;
+pub use reader::Archive;
+pub use writer::ArchiveWriter;
 
 use super::StreamInfo;
 

@@ -4,13 +4,18 @@ use std::collections::BTreeMap;
 
 use node::stream::StreamName;
 
-use super::{failure::Failure, wildcard};
+use crate::Failure;
 
+/// A set of stream names.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Selection {
+pub enum Selection {
+    /// Every stream of every bucket.
     All,
+    /// Some or all streams of one bucket.
     Prefix {
+        /// Its name.
         bucket: String,
+        /// The beginning of the names within it.
         prefix: String,
     },
     /// Each with its spelling, which a server other than Holdfast needs.
@@ -19,16 +24,16 @@ pub(super) enum Selection {
 
 impl Selection {
     /// Parses `*`, a prefix that ends in `/` or `*`, or a name.
-    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+    pub fn parse(text: &str) -> Result<Self, Failure> {
         match text {
-            _ if wildcard::is_everything(text) => Ok(Self::All),
+            _ if is_everything(text) => Ok(Self::All),
             _ if text.ends_with(['/', '*']) && !text.contains("://") => Self::prefix(text),
             _ => Self::names([text]),
         }
     }
 
     /// Parses `BUCKET/`, optionally followed by the beginning of a name.
-    pub(super) fn prefix(text: &str) -> Result<Self, Failure> {
+    pub fn prefix(text: &str) -> Result<Self, Failure> {
         match text.trim_end_matches('*').split_once('/') {
             Some((bucket, prefix)) if !bucket.is_empty() && !text.contains("://") => Ok(Self::Prefix {
                 bucket: bucket.to_owned(),
@@ -41,7 +46,7 @@ impl Selection {
     }
 
     /// Parses names below `/v1/stream/`, and absolute paths.
-    pub(super) fn names<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, Failure> {
+    pub fn names<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, Failure> {
         let parse = |text: &str| {
             let path = text.strip_prefix("/v1/stream/").or(text.strip_prefix('/'));
             let path = path.map(|path| percent_encoding::percent_decode_str(path).decode_utf8_lossy());
@@ -56,7 +61,8 @@ impl Selection {
         texts.into_iter().map(parse).collect::<Result<_, _>>().map(Self::Names)
     }
 
-    pub(super) fn contains(&self, name: &StreamName) -> bool {
+    /// Whether the stream is selected.
+    pub fn contains(&self, name: &StreamName) -> bool {
         match self {
             Self::All => true,
             Self::Prefix { bucket, prefix } => name.bucket() == bucket && name.name().starts_with(prefix),
@@ -65,7 +71,7 @@ impl Selection {
     }
 
     /// Whether a stream can be in both.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
+    pub fn overlaps(&self, other: &Self) -> bool {
         let begins_in = |one: &Self, other: &Self| match one {
             Self::All => true,
             Self::Prefix { bucket, prefix } => other.contains(&StreamName::from_parts(bucket, prefix)),
@@ -75,7 +81,7 @@ impl Selection {
     }
 
     /// Parses the new name of one selected stream, or the replacement of the selected prefix.
-    pub(super) fn renamed(&self, text: Option<&str>) -> Result<Self, Failure> {
+    pub fn renamed(&self, text: Option<&str>) -> Result<Self, Failure> {
         match (self, text) {
             (_, None) => Ok(self.clone()),
             (Self::Prefix { .. }, Some(text)) if text.ends_with(['/', '*']) => Self::prefix(text),
@@ -87,7 +93,7 @@ impl Selection {
     }
 
     /// The name of a selected stream in `to`, which is a result of [`Self::renamed`].
-    pub(super) fn map(&self, name: &StreamName, to: &Self) -> Result<StreamName, Failure> {
+    pub fn map(&self, name: &StreamName, to: &Self) -> Result<StreamName, Failure> {
         let mapped = match (self, to) {
             (Self::Prefix { prefix: old, .. }, Self::Prefix { bucket, prefix }) => {
                 let rest = name.name().strip_prefix(old).unwrap_or(name.name());
@@ -101,7 +107,7 @@ impl Selection {
     }
 
     /// The name of a bucket in `to`, if the whole bucket is selected and remains one.
-    pub(super) fn map_bucket(&self, name: &str, to: &Self) -> Option<String> {
+    pub fn map_bucket(&self, name: &str, to: &Self) -> Option<String> {
         let bucket = match to {
             Self::Prefix { bucket, prefix } if prefix.is_empty() => bucket.as_str(),
             Self::All => name,
@@ -109,4 +115,9 @@ impl Selection {
         };
         self.contains(&StreamName::of_bucket(name)).then(|| bucket.to_owned())
     }
+}
+
+/// Whether the text is only wildcards, such as `*` or `*/*`.
+pub fn is_everything(text: &str) -> bool {
+    text.contains('*') && text.chars().all(|character| matches!(character, '*' | '/'))
 }

@@ -2,23 +2,25 @@
 //! positions are counted from the beginning, and bodies are streamed.
 
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use http::{Request, Response, Uri};
-use hyper::body::Incoming;
 
 use super::messages::ArrayDecoder;
-use crate::cli::{
-    client::{is_json, is_true, next_chunk, next_offset},
-    failure::Failure,
-    remote::Remote,
-    retry::Retry,
-    target,
+use crate::{
+    Failure, Remote,
+    client::{
+        remote::Body,
+        response::{is_json, is_true, next_offset},
+        retry::Attempts,
+        target,
+    },
 };
 
 #[derive(Default)]
 pub(super) struct ForeignReader {
     /// The server's offset of the current response, unless that is the first; and the position there.
     start: (Option<String>, u64),
-    response: Option<(Response<Incoming>, ArrayDecoder)>,
+    response: Option<(Response<Body>, ArrayDecoder)>,
     /// The stored bytes before the next chunk.
     position: u64,
     is_at_tail: bool,
@@ -31,14 +33,14 @@ impl ForeignReader {
         } else if position < self.position {
             self.response = None;
         }
-        let mut retry = Retry::new(&remote.server);
+        let mut attempts = Attempts::default();
         while !self.is_at_tail {
             match self.next(remote, url).await {
                 Ok(chunk) if self.position > position => {
                     return Ok(chunk.slice(chunk.len() - (self.position - position) as usize..));
                 }
                 Ok(_) => {}
-                Err(failure) => retry.after(failure, &mut remote.notices.streams()).await?,
+                Err(failure) => remote.pause(&mut attempts, failure).await?,
             }
         }
         Ok(Bytes::new())
@@ -49,11 +51,11 @@ impl ForeignReader {
         let Some((mut response, mut decoder)) = self.response.take() else {
             let url = target::with_query(url, &[("offset", self.start.0.as_deref().unwrap_or("-1"))])?;
             let request = Request::get(url).header("cache-control", "no-cache");
-            self.response = Some((remote.server.open(request, "").await?, ArrayDecoder::default()));
+            self.response = Some((remote.server.open(request).await?, ArrayDecoder::default()));
             self.position = self.start.1;
             return Ok(Bytes::new());
         };
-        if let Some(mut chunk) = next_chunk(response.body_mut()).await? {
+        if let Some(mut chunk) = response.body_mut().try_next().await? {
             if is_json(response.headers()) {
                 chunk = decoder.push(&chunk)?;
             }

@@ -14,7 +14,7 @@ fn seconds(text: &str) -> Option<Duration> {
 }
 
 /// `Retry-After`, in seconds or as a date. A date is relative to the response's `Date`, so that clock skew has no effect.
-pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let value = text(headers, &header::RETRY_AFTER)?;
     seconds(value).or_else(|| {
         let sent = text(headers, &header::DATE).and_then(|date| httpdate::parse_http_date(date).ok());
@@ -25,7 +25,7 @@ pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 }
 
 /// How long a response stays fresh according to `Cache-Control` and `Age`; zero if it must not be cached.
-pub(crate) fn freshness(headers: &HeaderMap) -> Option<Duration> {
+pub fn freshness(headers: &HeaderMap) -> Option<Duration> {
     let values = headers.get_all(header::CACHE_CONTROL).iter();
     let directives = values
         .filter_map(|value| value.to_str().ok())

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::cli::failure::Failure;
+use crate::Failure;
 
 pub(super) const END: u8 = b'\n';
 

@@ -1,5 +1,6 @@
 //! A server as the source of a transfer.
 
+use async_trait::async_trait;
 use http::Request;
 use serde_json::Value;
 
@@ -7,14 +8,17 @@ use super::{
     BucketInfo, Item, Limits, Selection, Source, Transfer, server_stream::ServerStream,
     subscriptions::SubscriptionReader,
 };
-use crate::cli::{
-    client,
-    failure::Failure,
-    remote::{LINEARIZABLE, Listed, Lister, Remote, found},
-    target,
+use crate::{
+    Failure, Remote,
+    client::{
+        listing::{Listed, Lister},
+        remote::{LINEARIZABLE, found},
+        response, target,
+    },
 };
 
-pub(super) struct ServerSource<'a> {
+/// The selected streams of a server.
+pub struct ServerSource<'a> {
     remote: &'a Remote,
     selection: &'a Selection,
     lister: Lister,
@@ -22,7 +26,8 @@ pub(super) struct ServerSource<'a> {
 }
 
 impl<'a> ServerSource<'a> {
-    pub(super) async fn open(remote: &'a Remote, transfer: &'a Transfer) -> Result<Self, Failure> {
+    /// Checks the access to the selection.
+    pub async fn open(remote: &'a Remote, transfer: &'a Transfer) -> Result<Self, Failure> {
         let selection = &transfer.selection;
         if *selection == Selection::All {
             require_full_access(remote).await?;
@@ -38,11 +43,11 @@ impl<'a> ServerSource<'a> {
 
 /// The list of buckets silently omits those that the access token may not read.
 async fn require_full_access(remote: &Remote) -> Result<(), Failure> {
-    let url = target::stream(&remote.server.url, "/cluster/permissions")?;
+    let url = target::stream(remote.url(), "/cluster/permissions")?;
     let Some(response) = found(remote.call(|| Request::get(&url)).await)? else {
         return Ok(());
     };
-    let own: Value = client::parse(response.body())?;
+    let own: Value = response::parse(response.body())?;
     if own["permissions"]
         .as_array()
         .is_some_and(|permissions| permissions.contains(&"read".into()))
@@ -55,14 +60,12 @@ async fn require_full_access(remote: &Remote) -> Result<(), Failure> {
 
 /// The default retention of a bucket, if it exists.
 pub(super) async fn bucket_retention(remote: &Remote, bucket: &str) -> Result<Option<Limits>, Failure> {
-    let url = target::with_query(
-        &target::existing_bucket(&remote.server.url, bucket, "")?,
-        &[LINEARIZABLE],
-    )?;
+    let url = target::with_query(&target::existing_bucket(remote.url(), bucket, "")?, &[LINEARIZABLE])?;
     let response = found(remote.call(|| Request::get(&url)).await)?;
     Ok(response.map(|response| Limits::of(response.headers())))
 }
 
+#[async_trait(?Send)]
 impl<'a> Source for ServerSource<'a> {
     type Stream = ServerStream<'a>;
 
@@ -79,7 +82,7 @@ impl<'a> Source for ServerSource<'a> {
             match listed {
                 Listed::Stream(name) => {
                     let url = match self.selection {
-                        Selection::Names(names) => target::stream(&remote.server.url, &names[&name])?,
+                        Selection::Names(names) => target::stream(remote.url(), &names[&name])?,
                         _ => remote.stream_url(&name)?,
                     };
                     return Ok(Some(Item::Stream(name, ServerStream::new(remote, url))));

@@ -10,6 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use async_trait::async_trait;
 use node::stream::StreamName;
 use rustix::fs::{FlockOperation, OFlags, flock};
 use serde::Serialize;
@@ -20,16 +21,12 @@ use super::{
     container::{ContainerWriter, sha256},
     reader::ArchivedStream,
 };
-use crate::cli::{
-    failure::Failure,
-    transfer::{
-        BucketInfo, Copied, Destination, Item, PIECE_BYTES, Report, SourceStream, StreamInfo, SubscriptionItem,
-        conflict,
-    },
-    units::counted,
+use crate::{
+    BucketInfo, Copied, Destination, Failure, Item, PIECE_BYTES, Report, SourceStream, StreamInfo, SubscriptionItem,
+    conflict, text::counted,
 };
 
-pub(in crate::cli::transfer) struct ArchiveWriter<'a> {
+pub struct ArchiveWriter<'a> {
     path: &'a Path,
     directory: PathBuf,
     partial: TempPath,
@@ -42,7 +39,7 @@ pub(in crate::cli::transfer) struct ArchiveWriter<'a> {
 
 impl<'a> ArchiveWriter<'a> {
     #[expect(clippy::disallowed_methods, reason = "files of the user")]
-    pub(in crate::cli::transfer) fn create(path: &'a Path, report: &'a Report) -> Result<Self, Failure> {
+    pub fn create(path: &'a Path, report: &'a Report) -> Result<Self, Failure> {
         if path == Path::new("-") {
             return Err(Failure::misused(
                 "an archive must be a regular file, not standard output",
@@ -76,7 +73,7 @@ impl<'a> ArchiveWriter<'a> {
     }
 
     /// Fails if replacing the previous archive would lose data: it may be the only copy after a wrong deletion.
-    pub(in crate::cli::transfer) fn check_nothing_lost(&self) -> Result<(), Failure> {
+    pub fn check_nothing_lost(&self) -> Result<(), Failure> {
         let previous = self.previous.borrow();
         let Some(first) = previous.keys().next() else {
             return Ok(());
@@ -89,7 +86,7 @@ impl<'a> ArchiveWriter<'a> {
     }
 
     #[expect(clippy::disallowed_methods, reason = "files of the user")]
-    pub(in crate::cli::transfer) fn finish(self) -> Result<(), Failure> {
+    pub fn finish(self) -> Result<(), Failure> {
         let path = self.path;
         let finish = || {
             let file = self.container.into_inner().finish()?;
@@ -123,10 +120,13 @@ impl<'a> ArchiveWriter<'a> {
     }
 }
 
+#[async_trait(?Send)]
 impl Destination for ArchiveWriter<'_> {
-    const IS_ATOMIC: bool = true;
+    fn is_atomic(&self) -> bool {
+        true
+    }
 
-    async fn stream(&self, name: &StreamName, source: &mut impl SourceStream) -> Result<Copied, Failure> {
+    async fn stream(&self, name: &StreamName, source: &mut dyn SourceStream) -> Result<Copied, Failure> {
         let Some(mut info) = source.open().await? else {
             return Ok(Copied::Missing);
         };

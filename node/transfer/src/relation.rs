@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes};
 use node::stream::same_content_type;
 
 use super::{SourceStream, StreamInfo};
-use crate::cli::failure::Failure;
+use crate::Failure;
 
 /// How an existing stream relates to the source.
 #[derive(Debug, PartialEq, Eq)]
@@ -19,8 +19,8 @@ pub(super) enum Relation {
 /// `is_copy`: all its data is known to come from this incarnation of the source. It is then compared only with
 /// `verify`.
 pub(super) async fn relate(
-    (source, ours): (&mut impl SourceStream, &StreamInfo),
-    (existing, theirs): (&mut impl SourceStream, &StreamInfo),
+    (source, ours): (&mut dyn SourceStream, &StreamInfo),
+    (existing, theirs): (&mut dyn SourceStream, &StreamInfo),
     is_copy: bool,
     verify: bool,
 ) -> Result<Relation, Failure> {

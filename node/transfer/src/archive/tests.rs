@@ -13,7 +13,7 @@ use super::{
     Archive, MANIFEST,
     container::{ContainerWriter, Extent},
 };
-use crate::cli::transfer::{Item, SourceStream};
+use crate::{Item, SourceStream};
 
 /// An archive of version 1, which every later binary must read.
 const MEMBERS: [(&str, &str); 7] = [

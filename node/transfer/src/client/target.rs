@@ -5,7 +5,6 @@ use node::config::roots::SERVER_SEGMENTS;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::failure::Failure;
-use crate::http_client::{origin, parse_url};
 
 /// Characters that are percent-encoded in a path.
 const IN_PATH: &AsciiSet = &CONTROLS
@@ -38,7 +37,7 @@ const IN_QUERY: &AsciiSet = &IN_PATH
 
 /// The URL of a stream: a whole URL and a path that begins with a slash are taken as they are, any other name is encoded below
 /// `/v1/stream/`.
-pub(super) fn stream(server: &str, name: &str) -> Result<Uri, Failure> {
+pub fn stream(server: &str, name: &str) -> Result<Uri, Failure> {
     let server = server.trim_end_matches('/');
     match name {
         "" => Err(Failure::misused("the stream name is empty")),
@@ -63,13 +62,13 @@ fn lacks_scheme(name: &str) -> bool {
 }
 
 /// The URL of a name below `/v1/stream/`. A name from a response must use this, so that it cannot select another server.
-pub(super) fn named_stream(server: &str, name: &str) -> Result<Uri, Failure> {
+pub fn named_stream(server: &str, name: &str) -> Result<Uri, Failure> {
     let server = server.trim_end_matches('/');
     url(format!("{server}/v1/stream/{}", utf8_percent_encode(name, IN_PATH)))
 }
 
 /// The URL of a stream's `snapshot` or `retention`, given that of the stream.
-pub(super) fn resource(stream: &Uri, kind: &str) -> Result<Uri, Failure> {
+pub fn resource(stream: &Uri, kind: &str) -> Result<Uri, Failure> {
     let path = stream.path();
     let in_bucket = path.strip_prefix('/').filter(|name| name.split('/').count() == 2);
     let Some((base, name)) = path.split_once("/v1/stream/").or(in_bucket.map(|name| ("", name))) else {
@@ -82,7 +81,7 @@ pub(super) fn resource(stream: &Uri, kind: &str) -> Result<Uri, Failure> {
 }
 
 /// The URL of a subscription, followed by `suffix`.
-pub(super) fn subscription(server: &str, id: &str, suffix: &str) -> Result<Uri, Failure> {
+pub fn subscription(server: &str, id: &str, suffix: &str) -> Result<Uri, Failure> {
     // With a slash, the URL would name another route.
     if id.is_empty() || id.contains('/') {
         return Err(Failure::misused(format!(
@@ -93,7 +92,7 @@ pub(super) fn subscription(server: &str, id: &str, suffix: &str) -> Result<Uri, 
 }
 
 /// As [`subscription`], for any id that a server lists. A slash in it is encoded.
-pub(super) fn existing_subscription(server: &str, id: &str, suffix: &str) -> Result<Uri, Failure> {
+pub fn existing_subscription(server: &str, id: &str, suffix: &str) -> Result<Uri, Failure> {
     const IN_SEGMENT: &AsciiSet = &IN_PATH.add(b'/');
     let (id, suffix) = (
         utf8_percent_encode(id, IN_SEGMENT),
@@ -103,7 +102,7 @@ pub(super) fn existing_subscription(server: &str, id: &str, suffix: &str) -> Res
 }
 
 /// The URL of a bucket, followed by `suffix`.
-pub(super) fn bucket(server: &str, bucket: &str, suffix: &str) -> Result<Uri, Failure> {
+pub fn bucket(server: &str, bucket: &str, suffix: &str) -> Result<Uri, Failure> {
     let name = bucket.trim_matches('/');
     // With a slash, the URL would name a stream.
     if name.is_empty() || name.contains('/') {
@@ -117,7 +116,7 @@ pub(super) fn bucket(server: &str, bucket: &str, suffix: &str) -> Result<Uri, Fa
 
 /// As [`bucket`], also for a name that is a route of the server, such as `metrics` or `openapi.json`. Routes are
 /// matched before percent-decoding, so its first letter is encoded.
-pub(super) fn existing_bucket(server: &str, name: &str, suffix: &str) -> Result<Uri, Failure> {
+pub fn existing_bucket(server: &str, name: &str, suffix: &str) -> Result<Uri, Failure> {
     let plain = bucket(server, name, suffix)?;
     let may_be_route = SERVER_SEGMENTS.contains(&name) || name == "streams" || name.contains('.');
     match name.as_bytes() {
@@ -130,13 +129,13 @@ pub(super) fn existing_bucket(server: &str, name: &str, suffix: &str) -> Result<
 }
 
 /// The URL of `path` at another node of the cluster, with the scheme of `server`: the token must not leave TLS.
-pub(super) fn at_node(server: &str, address: &str, path: &str) -> Result<Uri, Failure> {
+pub fn at_node(server: &str, address: &str, path: &str) -> Result<Uri, Failure> {
     let server = url(server.to_owned())?;
     url(format!("{}://{address}{path}", server.scheme_str().unwrap_or("https")))
 }
 
 /// Adds query parameters.
-pub(super) fn with_query(target: &Uri, query: &[(&str, &str)]) -> Result<Uri, Failure> {
+pub fn with_query(target: &Uri, query: &[(&str, &str)]) -> Result<Uri, Failure> {
     let mut text = target.to_string();
     let mut separator = if text.contains('?') { '&' } else { '?' };
     for (name, value) in query {
@@ -156,6 +155,27 @@ fn url(text: String) -> Result<Uri, Failure> {
         ))
     };
     parse_url(&text).ok_or_else(invalid)
+}
+
+/// Parses an absolute `http://` or `https://` URL.
+pub fn parse_url(text: &str) -> Option<Uri> {
+    let url: Uri = text.trim().parse().ok()?;
+    let has_host = url.host().is_some_and(|host| !host.is_empty());
+    let after_host = host_and_port(&url).strip_prefix(url.host()?)?;
+    // `Uri` treats an invalid port as absent, which would select the default port.
+    let has_valid_port = after_host.is_empty() || url.port_u16().is_some();
+    (matches!(url.scheme_str(), Some("http" | "https")) && has_host && has_valid_port).then_some(url)
+}
+
+/// The authority of a URL without its credentials.
+pub fn host_and_port(url: &Uri) -> &str {
+    let authority = url.authority().map_or("", |authority| authority.as_str());
+    authority.rsplit('@').next().unwrap_or(authority)
+}
+
+/// Scheme, host and port, for messages.
+pub fn origin(url: &Uri) -> String {
+    format!("{}://{}", url.scheme_str().unwrap_or("http"), host_and_port(url))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! One incarnation of a stream on a server.
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, Response, Uri, request::Builder};
 
@@ -9,14 +10,17 @@ use super::{
     messages::ArrayDecoder,
     model::{number, with},
 };
-use crate::cli::{
-    client::{header, next_offset},
-    failure::Failure,
-    remote::{LINEARIZABLE, Remote, found},
-    target,
+use crate::{
+    Failure, Remote,
+    client::{
+        remote::{LINEARIZABLE, found},
+        response::{header, next_offset},
+        target,
+    },
 };
 
-pub(super) struct ServerStream<'a> {
+/// A stream of a server.
+pub struct ServerStream<'a> {
     pub(super) remote: &'a Remote,
     pub(super) url: Uri,
     /// As of [`SourceStream::open`].
@@ -71,7 +75,7 @@ impl<'a> ServerStream<'a> {
         if stored.is_empty() || number(&head.headers, "stream-next-offset") != Some(start + stored.len() as u64) {
             return Err(Failure::invalid_response(&format!(
                 "the data at offset {start} does not have its stored length: if {} has http.state_offsets, upgrade it",
-                self.remote.server.url
+                self.remote.url()
             )));
         }
         Ok(stored)
@@ -93,6 +97,7 @@ impl<'a> ServerStream<'a> {
     }
 }
 
+#[async_trait(?Send)]
 impl SourceStream for ServerStream<'_> {
     async fn open(&mut self) -> Result<Option<StreamInfo>, Failure> {
         let url = target::with_query(&self.url, &[LINEARIZABLE])?;
