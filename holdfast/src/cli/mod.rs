@@ -72,7 +72,6 @@ mod wildcard;
 use std::{
     io::{Read, Write},
     path::PathBuf,
-    time::{Duration, UNIX_EPOCH},
 };
 
 use clap::{Args, Subcommand, ValueEnum};
@@ -84,6 +83,7 @@ pub(crate) use bucket::BucketArgs;
 use client::Server;
 pub(crate) use cluster::ClusterArgs;
 pub(crate) use confirm::ConfirmArgs;
+pub(crate) use encoding::wide_encoding;
 use failure::Failure;
 pub(crate) use health::HealthArgs;
 use http::{Request, Uri, request::Builder};
@@ -239,13 +239,13 @@ struct CreateArgs {
     /// With a media type that ends in +json: store JSON messages, as for application/json.
     #[arg(long, value_parser = ["json"])]
     mode: Option<String>,
-    /// Delete the stream when it has not been read or written for this long: seconds, or 15m, 1h, 7d.
+    /// Delete the stream when it has not been read or written for this long: seconds, or 15min, 1h, 7d.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds, conflicts_with = "expires_at")]
     ttl: Option<u64>,
-    /// Delete the stream at this time (RFC 3339), such as 2026-07-01T12:00:00Z.
-    #[arg(long, value_name = "TIME")]
+    /// Delete the stream at this time: a timestamp such as 2026-07-01T12:00:00Z, or a Unix time.
+    #[arg(long, value_name = "TIME", value_parser = units::time)]
     expires_at: Option<String>,
-    /// Close the stream as abandoned when it has not been written for this long: seconds, or 15m, 1h, 7d.
+    /// Close the stream as abandoned when it has not been written for this long: seconds, or 15min, 1h, 7d.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
     idle_timeout: Option<u64>,
     #[command(flatten)]
@@ -258,11 +258,8 @@ struct CreateArgs {
 impl CreateArgs {
     /// Why the stream may not be what was intended.
     fn warnings(&self) -> impl Iterator<Item = String> {
-        let deadline = self
-            .expires_at
-            .as_deref()
-            .and_then(|time| humantime::parse_rfc3339(time).ok());
-        let now = UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms());
+        let deadline = self.expires_at.as_deref().and_then(node::timestamp::parse);
+        let now = SystemClock.now_ms();
         let expiry = match deadline {
             _ if self.ttl == Some(0) => Some("--ttl is 0, so the stream expires at once; omit it for no expiry"),
             Some(deadline) if deadline <= now => Some("--expires-at is in the past, so the stream expires at once"),

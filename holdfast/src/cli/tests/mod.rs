@@ -353,7 +353,6 @@ fn hints_name_commands_and_flags() {
             ("create /missing/a", "`holdfast bucket create`"),
             ("bucket delete chat", "`holdfast stream rm --prefix BUCKET/`"),
             ("create chat/m -t text", "`holdfast stream info`"),
-            ("create chat/n --expires-at tomorrow", "--expires-at"),
             ("append chat/m -t text", "application/json: correct or omit -t"),
             ("append chat/m --producer p", "epoch 5: use a higher --epoch"),
             ("read chat/m --offset 99", "--offset is past the end"),

@@ -52,18 +52,13 @@ impl TransferArgs {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a file of the user")]
 fn select(streams: Option<&str>, names: Option<&Path>) -> Result<Selection, Failure> {
     let Some(file) = names else {
         return streams.map_or(Ok(Selection::All), Selection::parse);
     };
-    let text = std::fs::read_to_string(file)
+    let names = crate::text_file::read_names(file)
         .map_err(|error| Failure::misused(format!("--names: cannot read {}: {error}", file.display())))?;
-    Selection::names(
-        text.trim_start_matches('\u{feff}')
-            .lines()
-            .filter(|line| !line.is_empty()),
-    )
+    Selection::names(names.iter().map(String::as_str))
 }
 
 /// Prints the result of a transfer that has succeeded.

@@ -31,7 +31,6 @@ pub(super) fn message(code: &str, original: String, fields: &Value) -> String {
         }
         "content_type_mismatch" => format!("the stream's content type is {}: correct or omit -t", field("expected")),
         "bad_content_type" => "invalid content type: -t takes text, json, bytes, or a media type such as text/csv".into(),
-        "bad_expires_at" => "invalid --expires-at: use an RFC 3339 timestamp such as 2026-07-01T12:00:00Z".into(),
         "bad_offset" => "invalid --offset: use -1, now, or an offset that the server returned".into(),
         "offset_trimmed" => format!("this data was trimmed: continue with --offset {}", field("earliest")),
         "offset_beyond_tail" => format!("--offset is past the end of the stream, which is {}", field("tail")),
@@ -58,9 +57,6 @@ pub(super) fn message(code: &str, original: String, fields: &Value) -> String {
         }
         "outcome_unknown" => "the outcome is unknown: the write may or may not have been applied".into(),
         "bad_query" if original.contains("envelope") => "--timestamps and --offsets need a JSON stream".into(),
-        "bad_query" if original.starts_with("since") => {
-            "invalid --since: use a duration such as 1h, or an RFC 3339 timestamp such as 2026-07-01T12:00:00Z".into()
-        }
         _ => original.replace("consistency=local", "--consistency local"),
     }
 }

@@ -35,6 +35,25 @@ const IN_QUERY: &AsciiSet = &IN_PATH
     .add(b',')
     .add(b';');
 
+/// The paths that commands request besides those of streams and buckets.
+const ROUTES: [&str; 3] = ["/v1/", "/cluster/", "/readyz/"];
+
+/// The URL of a server without `/v1/stream`, which the base URL of a client library includes.
+pub fn base(server: &str) -> &str {
+    let server = server.trim_end_matches('/');
+    server.strip_suffix("/v1/stream").unwrap_or(server)
+}
+
+/// As [`base`]. Below the URL of a stream, every request would silently address some other stream.
+fn checked_base(server: &str) -> Result<&str, Failure> {
+    match base(server).split_once("/v1/stream/") {
+        Some((_, name)) => Err(Failure::misused(format!(
+            "the server's URL includes part of a stream name: remove /v1/stream/{name} from it"
+        ))),
+        None => Ok(base(server)),
+    }
+}
+
 /// The URL of a stream: a whole URL and a path that begins with a slash are taken as they are, any other name is encoded below
 /// `/v1/stream/`.
 pub fn stream(server: &str, name: &str) -> Result<Uri, Failure> {
@@ -42,6 +61,7 @@ pub fn stream(server: &str, name: &str) -> Result<Uri, Failure> {
     match name {
         "" => Err(Failure::misused("the stream name is empty")),
         _ if name.contains("://") => url(name.to_owned()),
+        _ if ROUTES.iter().any(|route| name.starts_with(route)) => url(format!("{}{name}", checked_base(server)?)),
         _ if name.starts_with('/') => url(format!("{server}{name}")),
         _ if lacks_scheme(name) => Err(Failure::misused(format!(
             "{name} looks like a URL without a scheme: write http://{name} or https://{name}"
@@ -63,7 +83,7 @@ fn lacks_scheme(name: &str) -> bool {
 
 /// The URL of a name below `/v1/stream/`. A name from a response must use this, so that it cannot select another server.
 pub fn named_stream(server: &str, name: &str) -> Result<Uri, Failure> {
-    let server = server.trim_end_matches('/');
+    let server = checked_base(server)?;
     url(format!("{server}/v1/stream/{}", utf8_percent_encode(name, IN_PATH)))
 }
 
@@ -110,7 +130,7 @@ pub fn bucket(server: &str, bucket: &str, suffix: &str) -> Result<Uri, Failure> 
             "invalid bucket name {bucket:?}: it must be one path segment"
         )));
     }
-    let server = server.trim_end_matches('/');
+    let server = checked_base(server)?;
     url(format!("{server}/{}{suffix}", utf8_percent_encode(name, IN_PATH)))
 }
 
@@ -121,7 +141,7 @@ pub fn existing_bucket(server: &str, name: &str, suffix: &str) -> Result<Uri, Fa
     let may_be_route = SERVER_SEGMENTS.contains(&name) || name == "streams" || name.contains('.');
     match name.as_bytes() {
         [first @ b'a'..=b'z', ..] if may_be_route => {
-            let (server, rest) = (server.trim_end_matches('/'), utf8_percent_encode(&name[1..], IN_PATH));
+            let (server, rest) = (base(server), utf8_percent_encode(&name[1..], IN_PATH));
             url(format!("{server}/%{first:02X}{rest}{suffix}"))
         }
         _ => Ok(plain),
