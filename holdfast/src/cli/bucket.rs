@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use http::Request;
+use node::config::roots::BUCKET_QUERY;
 
 use super::{
     IoStreams, ServerArgs, Variables,
@@ -63,15 +64,15 @@ impl BucketCommand {
         let result = match self {
             Self::List(names) => listing::buckets(&server, names, io).await,
             Self::Create { bucket, retention } => {
-                let target = target::bucket(&server.url, &bucket, "")?;
+                let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
                 manage::create(&server, &target, || retention.add_to(Request::put(&target)), io).await
             }
             Self::Update { bucket, retention } => {
-                let target = target::bucket(&server.url, &bucket, "")?;
+                let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
                 retention.send(&server, &target, io).await
             }
             Self::Delete { bucket } => {
-                let target = target::bucket(&server.url, &bucket, "")?;
+                let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
                 manage::delete(&server, &target, io).await
             }
         };

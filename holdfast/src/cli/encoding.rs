@@ -4,7 +4,7 @@
 const SAMPLE_BYTES: usize = 16;
 
 /// The encoding of input that begins with `start`, as `iconv` names it; `None` unless it is UTF-16 or UTF-32.
-pub(super) fn wide_encoding(start: &[u8]) -> Option<&'static str> {
+pub(crate) fn wide_encoding(start: &[u8]) -> Option<&'static str> {
     let sample = &start[..start.len().min(SAMPLE_BYTES)];
     let is_nul_at = |parity| {
         let mut bytes = sample.iter().enumerate();

@@ -14,7 +14,7 @@ use super::{
 /// The retention of a new stream, or the policy of a new bucket.
 #[derive(Args, Debug)]
 pub(super) struct RetentionArgs {
-    /// Trim appends that are older than this: seconds, or 15m, 1h, 7d.
+    /// Trim appends that are older than this: seconds, or 15min, 1h, 7d.
     #[arg(long, value_name = "DURATION", value_parser = units::positive_seconds)]
     retention_age: Option<u64>,
     /// Trim the oldest appends of a stream beyond this size: bytes, or 64KiB, 100MiB, 10GB.
@@ -37,7 +37,7 @@ impl RetentionArgs {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub(super) struct RetentionChange {
-    /// Trim appends that are older than this: seconds, or 15m, 1h, 7d; none removes the limit.
+    /// Trim appends that are older than this: seconds, or 15min, 1h, 7d; none removes the limit.
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| or_none(text, units::positive_seconds))]
     retention_age: Option<String>,
     /// Trim the oldest appends of a stream beyond this size: bytes, or 64KiB, 100MiB, 10GB; none removes the limit.
@@ -67,7 +67,7 @@ impl RetentionChange {
 
 /// The header value for a limit or for `none`.
 fn or_none(text: &str, parse: fn(&str) -> Result<u64, units::UnitError>) -> Result<String, units::UnitError> {
-    if text.eq_ignore_ascii_case("none") {
+    if text.trim().eq_ignore_ascii_case("none") {
         return Ok("none".to_owned());
     }
     match parse(text) {

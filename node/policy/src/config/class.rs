@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{ColdBackend, Config, settings::SETTINGS, unit::parse_time};
+use super::{ColdBackend, Config, settings::SETTINGS, unit::parse_duration};
 
 /// How far the nodes of a cluster must agree on a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub fn is_conflict(key: &str, one: &str, other: &str) -> bool {
 
 /// The value of a [shared](Config::shared) setting that is a duration.
 pub fn shared_duration(value: &str) -> Option<Duration> {
-    parse_time(value.trim_matches('"'))
+    parse_duration(value.trim_matches('"')).ok()
 }
 
 #[cfg(test)]
