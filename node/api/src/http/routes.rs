@@ -36,6 +36,10 @@ pub(super) enum Route<'a> {
     Resource(Resource, Cow<'a, str>),
     /// `/v1/stream/__ds/…`
     Reserved(ReservedPath<'a>),
+    /// `/v1/copy`
+    CopyCapabilities,
+    /// `/v1/copy/{path}`, the path as above.
+    Copy(Cow<'a, str>),
     /// `/v1/follow`
     Follow,
     /// `/v1/append`
@@ -143,12 +147,16 @@ pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
             return Ok(Route::Resource(resource, decoded(rest)?));
         }
     }
+    if let Some(rest) = path.strip_prefix("/v1/copy/") {
+        return decoded(rest).map(Route::Copy);
+    }
     if let Some(file) = ConsoleFile::at(path) {
         return Ok(Route::Console(file));
     }
     match path {
         FOLLOW_PATH => Ok(Route::Follow),
         BATCH_PATH => Ok(Route::Batch),
+        "/v1/copy" => Ok(Route::CopyCapabilities),
         "/healthz" => Ok(Route::Admin(AdminEndpoint::Health)),
         "/readyz" | "/readyz/local" => Ok(Route::Admin(AdminEndpoint::ReadyLocal)),
         "/readyz/cluster" => Ok(Route::Admin(AdminEndpoint::ReadyCluster)),
