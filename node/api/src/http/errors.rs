@@ -92,6 +92,8 @@ error_codes! {
     BadFollow = 400 "bad_follow",
     /// the body of `POST /v1/append`, or a field of an item, is invalid
     BadBatch = 400 "bad_batch",
+    /// the body of `POST /v1/copy/{path}` is invalid
+    BadImport = 400 "bad_import",
     /// a fork header is invalid, or requires another header that is missing
     BadFork = 400 "bad_fork",
     /// the sub-offset is beyond the end of its append: count from a later offset
