@@ -9,6 +9,7 @@
 //! | `server_source`, `server_stream`, `foreign` | a server as the source; one of its streams; opaque offsets |
 //! | `server_destination`, `relation`, `appender` | a server as the destination; existing streams; verified appends |
 //! | `subscriptions` | subscriptions and their positions |
+//! | `backup`, `erasure` | a backup as the source; the warning about erased data |
 //! | `archive` | the archive as source and destination |
 //! | `messages` | JSON arrays, and the stored form of their messages |
 //! | `report`, `text` | progress and summary; their wording |
@@ -17,6 +18,7 @@
 mod appender;
 pub mod archive;
 pub mod client;
+pub mod erasure;
 mod foreign;
 mod messages;
 mod model;
