@@ -44,9 +44,14 @@ impl Config {
                 // It is negotiated.
                 && setting.key != "raft.log_format"
         });
-        shared
+        let mut shared: BTreeMap<String, String> = shared
             .filter_map(|setting| Some((setting.key.to_owned(), setting.field.to_toml(self)?.to_string())))
-            .collect()
+            .collect();
+        // Its omission keeps the period from shrinking, so peers must tell that from a node without an S3 bucket.
+        if tiers && self.cold.backup_retention.is_none() {
+            shared.insert("cold.backup_retention".into(), "not set".into());
+        }
+        shared
     }
 }
 

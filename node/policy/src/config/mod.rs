@@ -349,12 +349,15 @@ impl Cold {
         self.backend == ColdBackend::S3 && !self.record_every.is_zero()
     }
 
-    /// How long the backup can restore earlier times, if at all.
+    /// The restorable period that this node asks for, if any. The backup may have a longer one.
     #[must_use]
     pub fn retention(&self) -> Option<std::time::Duration> {
-        Some(self.backup_retention).filter(|period| self.has_backup() && !period.is_zero())
+        self.backup_retention.filter(|period| self.has_backup() && !period.is_zero())
     }
 }
+
+/// The longest `cold.backup_retention`.
+pub const BACKUP_RETENTION_MAX: std::time::Duration = unit::days(35);
 
 impl ColdBackend {
     /// The word for it in the file.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::{
-    BODY_MAX, Config, VERSION, VOTERS_DEFAULT,
+    BACKUP_RETENTION_MAX, BODY_MAX, Config, VERSION, VOTERS_DEFAULT,
     choices::{
         CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogFormat, NodeRole, OnSnapshot, PlainConnections,
         ReadConsistency, S3Addressing, S3Encryption, WriteRouting,
@@ -426,8 +426,10 @@ settings! {
         /// How often a leader backs up its group, with `cold.backend = "s3"`. A lost cluster can be restored to its last backup.
         /// 0s disables backups; nodes must agree only on that.
         record_every: Duration = secs(30), Time(Duration::ZERO..=hours(24)), SameSwitch;
-        /// How long earlier times stay restorable. 0s keeps only the latest backup.
-        backup_retention: Duration = Duration::ZERO, Time(Duration::ZERO..=days(35)), Rolling;
+        /// How long earlier times stay restorable. 0s keeps only the latest backup. The period is stored with the
+        /// backup, and shrinks only if every node sets a shorter one. Default: the stored period, which is 0s for a
+        /// new cluster.
+        backup_retention: Option<Duration> = None, Optional(Time(Duration::ZERO..=BACKUP_RETENTION_MAX)), Rolling;
         /// What an empty bootstrap node does if the S3 bucket holds a backup of its cluster.
         existing_backup: ExistingBackup = ExistingBackup::Wait, OneOf(&[
             ("wait", ExistingBackup::Wait), ("restore", ExistingBackup::Restore), ("ignore", ExistingBackup::Ignore),
