@@ -7,10 +7,11 @@ use super::{context::Context, plus_signs};
 use crate::{
     http::{
         authorization::RequestContext,
-        refusal,
+        query, refusal,
         response::{self, HttpResult},
     },
     service::listing::Listing,
+    stream::{REGISTRY_GROUP, StreamName, copy::Version},
 };
 
 pub(super) async fn list(
@@ -30,11 +31,14 @@ pub(super) async fn list(
         )
     };
     plus_signs::check(&head.uri, &["prefix", "after"], selects).await?;
+    let [versions] = query::parameters(&head.uri, ["versions"])?;
+    let has_versions = query::flag("versions", versions.as_deref())?;
     let prefix = listing.prefix.clone();
     let listed = cx.node.buckets.list(bucket, listing, cx.deadline()).await;
     let Some(page) = listed.map_err(refusal::read_failed)? else {
         return Err(refusal::bucket_not_found());
     };
+    let restores = cx.node.views.of(REGISTRY_GROUP).restores();
     let next = page.streams.last_key_value().map(|(name, _)| name.clone());
     let streams: Vec<_> = page
         .streams
@@ -46,11 +50,14 @@ pub(super) async fn list(
                 "content_type": row.content_type,
                 "earliest_offset": row.earliest.0,
                 "tail_offset": row.tail.0,
-                "created_at_ms": row.created_ms,
+                "created_at_ms": row.first_created_ms(),
                 "last_write_at_ms": row.written_ms,
             });
             if let Some(reason) = row.close_reason() {
                 stream["close_reason"] = reason.as_str().into();
+            }
+            if has_versions {
+                stream["version"] = json!(Version::of(&StreamName::from_parts(bucket, name), row, restores));
             }
             stream
         })
