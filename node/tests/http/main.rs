@@ -19,6 +19,7 @@
 //! | `invalid_requests`, `unusual_data` | malformed requests; data that looks like events |
 //! | `buckets`, `forks`, `snapshots` | these resources |
 //! | `subscriptions`, `webhook_keys` | pull-wake and webhook subscriptions; the keys that sign webhooks |
+//! | `copy` | reads for a copy, and imports |
 //! | `expiry` | expiry and retention |
 //! | `cold_data`, `tiering` | data in an object store; single rounds of tiering and garbage collection |
 //! | `cold_traffic` | requests and bytes of the object store; compression |
@@ -50,6 +51,7 @@ mod cold_traffic;
 mod compression;
 mod connections;
 mod content_encoding;
+mod copy;
 mod doubles;
 mod encryption;
 mod envelope;

@@ -187,6 +187,8 @@ pub(super) fn route_with_roots<'a>(uri: &'a Uri, http: &config::Http) -> Result<
     let is_at_root = http.streams_at_root && !parameters.any(|parameter| parameter == &BUCKET_QUERY[1..]);
     let gives_way = match own {
         Ok(Route::InBucket(..)) | Err(_) => true,
+        // `/v1/copy` was a valid root before it became a route.
+        Ok(Route::Copy(_)) => true,
         Ok(Route::Bucket(_)) => is_at_root,
         Ok(_) => false,
     };
