@@ -5,9 +5,11 @@
 //! | file | holds |
 //! |---|---|
 //! | `transfer`, `selection` | the order of a transfer; the streams that it applies to |
-//! | `model` | what a source provides |
+//! | `pass`, `survey`, `lineage` | a copy between servers, with its plan; their listings; what is a copy of what |
+//! | `model`, `pieces`, `turn` | what a source provides; its division into writes; the bound on memory |
 //! | `server_source`, `server_stream`, `foreign` | a server as the source; one of its streams; opaque offsets |
-//! | `server_destination`, `relation`, `appender` | a server as the destination; existing streams; verified appends |
+//! | `server_destination`, `appender` | a server as the destination; verified writes |
+//! | `decision`, `relation` | what happens to an existing stream; how its data compares |
 //! | `subscriptions` | subscriptions and their positions |
 //! | `backup`, `erasure` | a backup as the source; the warning about erased data |
 //! | `archive` | the archive as source and destination |
@@ -18,10 +20,14 @@
 mod appender;
 pub mod archive;
 pub mod client;
+mod decision;
 pub mod erasure;
 mod foreign;
+mod lineage;
 mod messages;
 mod model;
+mod pass;
+mod pieces;
 mod relation;
 mod report;
 pub mod selection;
@@ -29,8 +35,10 @@ mod server_destination;
 mod server_source;
 mod server_stream;
 mod subscriptions;
+mod survey;
 pub mod text;
 mod transfer;
+mod turn;
 
 pub use client::failure::Failure;
 pub use client::remote::{Remote, Transport};
