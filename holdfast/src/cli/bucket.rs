@@ -5,7 +5,7 @@ use http::Request;
 use node::config::roots::BUCKET_QUERY;
 
 use super::{
-    IoStreams, ServerArgs, Variables,
+    ConfirmArgs, IoStreams, ServerArgs, Variables,
     client::Server,
     failure::Failure,
     listing::{self, Listing},
@@ -47,6 +47,8 @@ enum BucketCommand {
     Delete {
         /// Bucket name.
         bucket: String,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
 }
 
@@ -71,8 +73,12 @@ impl BucketCommand {
                 let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
                 retention.send(&server, &target, io).await
             }
-            Self::Delete { bucket } => {
+            Self::Delete { bucket, confirm } => {
                 let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
+                let action = format!("delete the bucket {bucket} at {}, if it is empty", server.url);
+                if !confirm.ask_if(false).approve_one(&server, action, None, io).await? {
+                    return Ok(());
+                }
                 manage::delete(&server, &target, io).await
             }
         };

@@ -205,6 +205,8 @@ enum StreamCommand {
         stream: String,
         #[command(flatten)]
         retention: RetentionChange,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Fold State Protocol events by type and key, and publish the result as a snapshot.
     Compact(compact::CompactArgs),
@@ -471,7 +473,11 @@ impl StreamCommand {
                 tail::tail(&server, &mut position, live, &mut printer).await
             }
             Self::Follow(args) => follow::follow(&server, args, io).await,
-            Self::Update { stream, retention } => retention.send(&server, &target(&stream)?, io).await,
+            Self::Update {
+                stream,
+                retention,
+                confirm,
+            } => retention.apply(&server, &target(&stream)?, confirm, io).await,
             Self::Compact(args) => compact::compact(&server, args, io).await,
             Self::Close { stream, reason } => manage::close(&server, &target(&stream)?, &reason, io).await,
             Self::Copy(args) => Box::pin(args.run(server, source_token, io)).await,

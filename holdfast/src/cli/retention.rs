@@ -4,7 +4,7 @@ use clap::Args;
 use http::{Request, Uri, request::Builder};
 
 use super::{
-    IoStreams,
+    ConfirmArgs, IoStreams,
     client::Server,
     failure::Failure,
     manage::{self, Done},
@@ -46,6 +46,30 @@ pub(super) struct RetentionChange {
 }
 
 impl RetentionChange {
+    /// Changes the retention of a stream, which trims it at once.
+    pub(super) async fn apply(
+        &self,
+        server: &Server,
+        target: &Uri,
+        confirm: ConfirmArgs,
+        io: &mut IoStreams,
+    ) -> Result<(), Failure> {
+        let limits = [(&self.retention_age, "seconds"), (&self.retention_bytes, "bytes")];
+        let limits = Vec::from_iter(limits.into_iter().filter_map(|(limit, unit)| {
+            let limit = limit.as_deref().filter(|limit| *limit != "none")?;
+            Some(format!("{limit} {unit}"))
+        }));
+        let action = match limits.is_empty() {
+            true => format!("remove a retention limit of {target}"),
+            false => format!("keep at most the last {} of {target}", limits.join(" and ")),
+        };
+        let confirm = confirm.ask_if(!limits.is_empty());
+        if !confirm.approve_one(server, action, Some(target), io).await? {
+            return Ok(());
+        }
+        self.send(server, target, io).await
+    }
+
     /// Changes the retention of the stream or bucket at `target`.
     pub(super) async fn send(&self, server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(), Failure> {
         let (age, bytes) = (self.retention_age.as_deref(), self.retention_bytes.as_deref());

@@ -37,7 +37,7 @@ use node::ids::{GroupId, NodeId};
 use serde_json::Value;
 
 use super::{
-    IoStreams, ServerArgs, Variables,
+    ConfirmArgs, IoStreams, ServerArgs, Variables,
     client::{Server, parse},
     failure::Failure,
     finish, retry,
@@ -86,8 +86,10 @@ enum ClusterCommand {
     /// node; the erasure continues if the command is interrupted.
     Erase {
         /// Show the latest erasure instead of starting one.
-        #[arg(long)]
+        #[arg(long, conflicts_with = "dry_run")]
         status: bool,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
         /// Wait for the erasure to complete, which is the default without --status.
         #[arg(long)]
         wait: bool,
@@ -231,7 +233,13 @@ async fn execute(
 ) -> Result<(), Failure> {
     let (order, confirmation) = match command {
         ClusterCommand::Status => return status::run(server, io).await,
-        ClusterCommand::Erase { status, wait } => return erase::run(server, status, wait || !status, io).await,
+        ClusterCommand::Erase { status, wait, confirm } => {
+            let action = format!("erase all deleted, trimmed and expired data at {}", server.url);
+            if !status && !confirm.approve_one(server, action, None, io).await? {
+                return Ok(());
+            }
+            return erase::run(server, status, wait || !status, io).await;
+        }
         ClusterCommand::Scrub { .. } => return scrub::run(server, io).await,
         ClusterCommand::RotateWebhookKey { wait } => return rotate_webhook_key(server, wait, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
