@@ -3,9 +3,17 @@
 use std::io::{BufRead, BufReader, Read};
 
 use clap::Args;
-use node_transfer::Plan;
+use http::{HeaderMap, Request, Uri};
+use node_transfer::{Plan, text::counted};
+use serde_json::json;
 
-use super::{IoStreams, failure::Failure, table::printable};
+use super::{
+    IoStreams,
+    client::{Server, header},
+    failure::Failure,
+    manage,
+    table::printable,
+};
 
 /// How many steps of a plan are printed without `--dry-run`, so that its summary stays on the screen.
 const STEPS_SHOWN: usize = 20;
@@ -52,9 +60,60 @@ impl ConfirmArgs {
         self.approve(plan, io)
     }
 
+    /// As [`Self::approve`], for a command line that names the one thing that it affects. A script gets no plan, and
+    /// sends no request for it. `action` ends with the stream in `target`, if there is one.
+    pub(super) async fn approve_one(
+        self,
+        server: &Server,
+        action: String,
+        target: Option<&Uri>,
+        io: &mut IoStreams,
+    ) -> Result<bool, Failure> {
+        if !self.dry_run && !self.asks(io) {
+            return Ok(true);
+        }
+        let mut summary = action;
+        if let Some(target) = target {
+            match manage::peek(server, Request::head(target)).await? {
+                Ok(head) => summary += &extent(head.headers()).unwrap_or_default(),
+                Err(failure) if failure.is_not_found() => {
+                    return Err(failure.with_message(format!("{target} not found; nothing changed")));
+                }
+                // The access token may permit the change, but no read.
+                Err(_) => {}
+            }
+        }
+        if self.dry_run && server.json {
+            return io.print(json!({ "ended": "dry_run", "plan": summary })).map(|()| false);
+        }
+        self.approve(
+            &Plan {
+                summary,
+                steps: Vec::new(),
+            },
+            io,
+        )
+    }
+
+    /// Omits the question for a plan that deletes no data.
+    pub(super) fn ask_if(self, deletes: bool) -> Self {
+        Self {
+            yes: self.yes || !deletes,
+            ..self
+        }
+    }
+
     fn asks(self, io: &IoStreams) -> bool {
         io.is_interactive && !self.yes && !self.dry_run
     }
+}
+
+/// The size of a stream, as the end of a sentence. Only the offsets of Holdfast count bytes.
+fn extent(headers: &HeaderMap) -> Option<String> {
+    let offset = |name| header(headers, name)?.parse::<u64>().ok();
+    header(headers, "stream-incarnation")?;
+    let len = offset("stream-next-offset")?.checked_sub(offset("stream-earliest-offset").unwrap_or(0))?;
+    Some(format!(", which has {}", counted(len, "byte")))
 }
 
 /// Reads the answer to a question from standard input, and fails unless it is yes.

@@ -77,6 +77,7 @@ impl Console for StandardError {
     fn notice(&self, notice: Notice<'_>) {
         match notice {
             Notice::Warning(warning) => self.streams().warn(printable(warning)),
+            Notice::Skipped(step) => drop(writeln!(self.streams().stderr, "would {}", printable(step))),
             Notice::Failed(failure) => failure.print(self.json, &mut self.streams().stderr),
             Notice::Retrying(_) | Notice::Progress(_) if self.json => {}
             Notice::Retrying(failure) => retry::announce(failure, &mut self.streams()),

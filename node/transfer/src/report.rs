@@ -22,6 +22,8 @@ pub enum Notice<'a> {
     Warning(&'a str),
     /// One stream, bucket or subscription has failed. The others continue.
     Failed(&'a Failure),
+    /// A step that a dry run leaves out. It continues "would".
+    Skipped(&'a str),
     /// A request is repeated.
     Retrying(&'a Failure),
     /// Replaces the previous progress. It is sent after every step, so most need not be shown.
@@ -65,10 +67,16 @@ pub struct Totals {
     pub unchanged: u64,
     /// Streams whose expiry time has passed.
     pub expired: u64,
+    /// Streams that were deleted after they were listed.
+    #[serde(skip)]
+    pub missing: u64,
     /// Streams that a mirror has deleted.
     pub deleted: u64,
     /// Streams, buckets and subscriptions that were not copied.
     pub failed: u64,
+    /// The kinds of state that were not copied.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<&'static str>,
 }
 
 impl fmt::Display for Totals {
@@ -120,7 +128,7 @@ impl Report {
             Copied::Unchanged => totals.unchanged += 1,
             Copied::Expired => totals.expired += 1,
             Copied::Deleted => totals.deleted += 1,
-            Copied::Missing => {}
+            Copied::Missing => totals.missing += 1,
         });
     }
 
@@ -137,6 +145,14 @@ impl Report {
     /// Reports something that is omitted, or that the user may not expect.
     pub fn warn(&self, warning: &str) {
         self.console.notice(Notice::Warning(warning));
+    }
+
+    /// Says once that a kind of state is not copied.
+    pub fn omit(&self, what: &'static str, why: &str) {
+        if !self.totals.borrow().omitted.contains(&what) {
+            self.totals.borrow_mut().omitted.push(what);
+            self.warn(&format!("{what} are omitted: {why}"));
+        }
     }
 
     /// What has been done so far.
@@ -171,7 +187,7 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(total) = self.total.get() {
-            let done = self.selected();
+            let done = self.selected() + self.totals.borrow().missing;
             write!(f, "{done} of {}: ", counted(total.max(done), "stream"))?;
         }
         write!(f, "{}", self.totals.borrow())

@@ -39,6 +39,10 @@ impl Selection {
                 bucket: bucket.to_owned(),
                 prefix: prefix.to_owned(),
             }),
+            None if !is_everything(text) && !text.is_empty() => Err(Failure::misused(format!(
+                "invalid prefix {text:?}: it must begin with a bucket and a slash, such as {0}/ or _default/{0}*",
+                text.trim_end_matches('*')
+            ))),
             _ => Err(Failure::misused(format!(
                 "invalid prefix {text:?}: it must begin with a bucket and a slash, such as chat/ or _default/log-*"
             ))),
@@ -68,6 +72,19 @@ impl Selection {
             Self::Prefix { bucket, prefix } => name.bucket() == bucket && name.name().starts_with(prefix),
             Self::Names(names) => names.contains_key(name),
         }
+    }
+
+    /// The error for a selection without streams.
+    pub fn no_match(&self) -> Failure {
+        let message = match self {
+            Self::All => "the source has no streams".to_owned(),
+            Self::Prefix { bucket, prefix } => format!("no stream matches the prefix {bucket}/{prefix}"),
+            Self::Names(names) => match names.keys().next() {
+                Some(name) => return no_such_stream(name).about(&name.path()),
+                None => "no stream is named".to_owned(),
+            },
+        };
+        Failure::refused("stream_not_found", message)
     }
 
     /// Whether a stream can be in both.
@@ -120,4 +137,13 @@ impl Selection {
 /// Whether the text is only wildcards, such as `*` or `*/*`.
 pub fn is_everything(text: &str) -> bool {
     text.contains('*') && text.chars().all(|character| matches!(character, '*' | '/'))
+}
+
+/// People often write `chat` for the prefix `chat/`.
+pub(crate) fn no_such_stream(name: &StreamName) -> Failure {
+    let message = format!(
+        "the source has no such stream; for all streams with this prefix, write {}/",
+        name.path()
+    );
+    Failure::refused("stream_not_found", message)
 }

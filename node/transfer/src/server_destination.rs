@@ -1,101 +1,230 @@
 //! A Holdfast cluster as the destination of a transfer.
 
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
+
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::TryStreamExt;
 use http::{Method, Request, StatusCode};
-use node::stream::StreamName;
+use node::{config::roots::BUCKET_QUERY, copy_api::CopyStatus, stream::StreamName};
 
-use super::{
-    BucketInfo, CHANGED, Copied, Destination, SnapshotInfo, SourceStream, StreamInfo, Transfer,
+use crate::{
+    BucketInfo, CHANGED, Copied, Destination, Failure, Limits, Notice, Remote, SnapshotInfo, SourceStream, StreamInfo,
+    Transfer,
     appender::Appender,
+    client::{remote::found, target},
     conflict,
-    relation::{self, Relation},
+    decision::{Action, Comparison, Extension, Mode},
+    lineage,
     server_source::bucket_retention,
     server_stream::ServerStream,
     subscriptions::{SubscriptionItem, SubscriptionWriter},
-};
-use crate::{
-    Failure, Remote,
-    client::{listing::Lister, remote::found, target},
+    transfer::CONFLICT,
+    turn::Turn,
 };
 
-/// How existing streams are treated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
-    /// They must not have anything that the source lacks.
-    Copy,
-    /// They are trimmed or replaced to match the source.
-    Mirror,
-    /// The source is a past state, so they may have continued.
-    Import,
-}
+/// What a copy without history lacks.
+pub(crate) const HISTORY: &str = "commit times, append boundaries, producers, Stream-Seq and idle timeouts";
+/// Why, if it is due to the source.
+pub(crate) const SOURCE_LACKS_HISTORY: &str = "only servers and archives of Holdfast 0.5 or later provide them";
+/// How far the clock of the destination may be ahead when it lets a new stream expire at once.
+const CLOCK_SKEW_MS: u64 = 60_000;
 
-pub(super) struct ServerDestination<'a> {
+pub(crate) struct ServerDestination<'a> {
     remote: &'a Remote,
     transfer: &'a Transfer,
     mode: Mode,
-    /// `--verify`.
-    verify: bool,
     subscriptions: SubscriptionWriter<'a>,
+    /// The streams that the approved plan of a mirror replaces.
+    pub(crate) replaceable: BTreeSet<StreamName>,
+    /// For an import: whether a bucket was absent before the first stream was created in it.
+    new_buckets: RefCell<BTreeMap<String, bool>>,
+    turn: Turn,
+}
+
+/// A source that exists, and its counterpart at the destination.
+pub(crate) struct Opened<'a> {
+    pub(crate) info: StreamInfo,
+    pub(crate) stream: ServerStream<'a>,
+    exists: bool,
 }
 
 impl<'a> ServerDestination<'a> {
-    pub(super) fn new(remote: &'a Remote, transfer: &'a Transfer, mode: Mode, verify: bool) -> Self {
-        let subscriptions = SubscriptionWriter::new(remote, transfer, mode == Mode::Mirror);
+    pub(crate) fn new(remote: &'a Remote, transfer: &'a Transfer, mode: Mode) -> Self {
         Self {
             remote,
             transfer,
             mode,
-            verify,
-            subscriptions,
+            subscriptions: SubscriptionWriter::new(remote, transfer, mode == Mode::Mirror),
+            replaceable: BTreeSet::new(),
+            new_buckets: RefCell::default(),
+            turn: Turn::default(),
         }
     }
 
-    /// Deletes the selected streams that the source does not have.
-    pub(super) async fn prune(&self, source: &Remote) -> Result<(), Failure> {
-        let Transfer {
-            selection,
-            renamed,
-            jobs,
-            report,
-            ..
-        } = self.transfer;
-        let prune = |name: StreamName| async move {
-            let mut original = ServerStream::new(source, source.stream_url(&renamed.map(&name, selection)?)?);
-            let mut stream = ServerStream::new(self.remote, self.remote.stream_url(&name)?);
-            if original.open().await?.is_some() || stream.open().await?.is_none() {
-                return Ok(());
-            }
-            if report.selected() == 0 {
-                return Err(conflict(
-                    "the source has no streams, so --mirror would delete all: check --from and --url",
-                ));
-            }
-            delete(&stream).await?;
-            report.warn(&format!("deleted {name}, which the source does not have"));
-            report.add(Copied::Deleted);
-            Ok(())
+    /// Records a stream that is known to be up to date.
+    pub(crate) fn skip(&self, name: &StreamName, source_incarnation: Option<u64>) {
+        self.subscriptions
+            .copied(name, source_incarnation.map(|token| token.to_string()).as_deref());
+        self.transfer.report.add(Copied::Unchanged);
+    }
+
+    /// Opens both sides; `None` if the source does not exist.
+    pub(crate) async fn open(
+        &self,
+        name: &StreamName,
+        source: &mut dyn SourceStream,
+    ) -> Result<Option<Opened<'a>>, Failure> {
+        // The destination is first, so that the source returns only what it lacks.
+        let mut stream = ServerStream::new(self.remote, self.remote.stream_url(name)?);
+        let exists = open(&mut stream).await?;
+        if let Some(token) = lineage::sole_source(stream.origin).filter(|_| !self.transfer.verify) {
+            source.resume(&StreamInfo {
+                incarnation: Some(token.to_string()),
+                ..stream.info.clone()
+            });
+        } else if !exists && self.transfer.dry_run {
+            source.skip_data();
+        }
+        let Some(info) = source.open().await? else {
+            return Ok(None);
         };
-        Lister::new(self.remote, renamed)?
-            .streams(self.remote)
-            .try_for_each_concurrent(*jobs, prune)
-            .await
+        if exists {
+            self.probe_origin(&mut stream, &info).await?;
+        }
+        Ok(Some(Opened { info, stream, exists }))
+    }
+
+    /// A server without the copy route shows neither origins nor producers.
+    async fn probe_origin(&self, stream: &mut ServerStream<'_>, info: &StreamInfo) -> Result<(), Failure> {
+        if let Some(token) = info
+            .token()
+            .filter(|_| stream.version().is_none() && stream.info.tail() > 0)
+            && Appender::new(stream, info, false, &self.transfer.report)
+                .wrote_last()
+                .await?
+        {
+            stream.origin = Some(lineage::plain_origin(token, CopyStatus::Partial));
+        }
+        Ok(())
+    }
+
+    /// What the destination needs. This changes nothing.
+    pub(crate) async fn decide(
+        &self,
+        opened: &mut Opened<'_>,
+        source: &mut dyn SourceStream,
+    ) -> Result<Action, Failure> {
+        // Also for a new stream, so that a dry run says what would be omitted.
+        let has_history = self.has_history(&opened.info).await?;
+        if !opened.exists {
+            return Ok(Action::Create);
+        }
+        let comparison = Comparison {
+            source,
+            info: &opened.info,
+            existing: &mut opened.stream,
+            mode: self.mode,
+            verify: self.transfer.verify,
+            has_history,
+        };
+        comparison.decide().await
+    }
+
+    /// Whether the history of this source can be copied. If not, the report says why.
+    async fn has_history(&self, info: &StreamInfo) -> Result<bool, Failure> {
+        let reason = match self.remote.capabilities().await? {
+            _ if info.writer.is_none() || info.identity().is_none() => SOURCE_LACKS_HISTORY,
+            None => "the destination needs Holdfast 0.5 or later, with the route /v1/copy",
+            Some(server) if !server.is_upgraded => "the destination needs log format 12: finish its upgrade",
+            Some(server) if !server.is_permitted => "setting them needs the permission `operate` at the destination",
+            Some(_) => return Ok(true),
+        };
+        self.transfer.report.omit(HISTORY, reason);
+        Ok(false)
+    }
+
+    async fn update(
+        &self,
+        name: &StreamName,
+        opened: &mut Opened<'_>,
+        source: &mut dyn SourceStream,
+    ) -> Result<Copied, Failure> {
+        let action = self.decide(opened, source).await?;
+        let Opened { info, stream, .. } = opened;
+        match action {
+            action if self.transfer.dry_run => Ok(self.describe(name, &action, info, &stream.info)),
+            Action::Create => self.create(name, stream, source, info).await,
+            Action::Extend(extension) => {
+                if extension.data {
+                    self.subscriptions.before_write(name).await?;
+                }
+                self.extend(stream, source, info, &extension).await
+            }
+            Action::Replace(reason) => {
+                // A busy source can outdate its copy at any time, but what clients wrote needs the user's approval.
+                if lineage::sole_source(stream.origin).is_none()
+                    && !stream.info.is_empty()
+                    && !self.replaceable.contains(name)
+                {
+                    return Err(conflict(format!(
+                        "the destination {reason}, which the plan did not show: repeat the command"
+                    )));
+                }
+                self.transfer.report.warn(&format!("replacing {name}, which {reason}"));
+                delete(stream).await?;
+                self.create(name, stream, source, info).await
+            }
+        }
+    }
+
+    /// Reports an action instead of carrying it out.
+    fn describe(&self, name: &StreamName, action: &Action, source: &StreamInfo, existing: &StreamInfo) -> Copied {
+        let (verb, start) = match action {
+            Action::Create => ("create", source.earliest_offset),
+            Action::Replace(_) => ("replace", source.earliest_offset),
+            Action::Extend(extension) if extension.is_change() => ("update", existing.tail()),
+            Action::Extend(_) => return Copied::Unchanged,
+        };
+        let report = &self.transfer.report;
+        report.console.notice(Notice::Skipped(&format!("{verb} {name}")));
+        report.add_bytes(source.tail_offset.map_or(0, |tail| tail - start) as usize);
+        Copied::Changed
     }
 
     async fn create(
         &self,
+        name: &StreamName,
         stream: &mut ServerStream<'_>,
         source: &mut dyn SourceStream,
         info: &StreamInfo,
     ) -> Result<Copied, Failure> {
+        if self.mode == Mode::Import {
+            self.note_bucket(name.bucket()).await?;
+            self.warn_of_retention(name, source, info).await?;
+        }
+        self.subscriptions.before_write(name).await?;
         let put = || info.add_to_put(Request::put(&stream.url)).header("content-length", 0);
-        let is_new = self.remote.call(put).await?.status() == StatusCode::CREATED;
+        let is_new = match self.remote.call(put).await {
+            Err(failure) if failure.code() == "stream_exists" => {
+                return Err(Failure::refused(CHANGED, "another client has created the destination"));
+            }
+            // A deleted stream keeps its name for as long as it has forks.
+            Err(failure) if self.mode == Mode::Import && matches!(failure.status(), Some(409 | 410)) => {
+                return Err(failure.with_hint("choose another name with --as"));
+            }
+            response => response?.status() == StatusCode::CREATED,
+        };
         if stream.open().await?.is_none() {
-            return Err(Failure::refused(
-                CHANGED,
-                "the destination expired or was deleted at once",
-            ));
+            return match self.is_expired(name, info, CLOCK_SKEW_MS) {
+                true => Ok(Copied::Expired),
+                false => Err(Failure::refused(
+                    CHANGED,
+                    "the destination expired or was deleted at once",
+                )),
+            };
         }
         if stream.info.tail_offset > Some(stream.info.earliest_offset) {
             return Err(Failure::refused(
@@ -110,56 +239,115 @@ impl<'a> ServerDestination<'a> {
             }
             return Err(Failure::unsupported("receiving this copy"));
         }
-        let result = self.extend(stream, source, info, true).await;
+        let everything = Extension {
+            // It may have inherited the default of its bucket.
+            retention: stream.info.retention != info.retention,
+            data: true,
+            snapshot: info.snapshot_offset.is_some(),
+            ..Extension::default()
+        };
+        let (created, result) = (
+            stream.info.token(),
+            self.extend(stream, source, info, &everything).await,
+        );
         // The next attempt may start at a later offset, which only a new stream can.
         if result.as_ref().is_err_and(|failure| failure.code() == CHANGED)
             && open(stream).await?
-            && (stream.info.tail() == info.earliest_offset || Appender::new(stream, info).is_copy().await?)
+            && stream.info.token() == created
         {
-            delete(stream).await?;
+            self.probe_origin(stream, info).await?;
+            if stream.info.tail() == info.earliest_offset || lineage::sole_source(stream.origin).is_some() {
+                delete(stream).await?;
+            }
         }
-        result.map(|_| Copied::Changed)
+        result
     }
 
-    /// Adds what a prefix of the source lacks. A stream that others have written keeps its retention.
+    /// Remembers whether a bucket exists, before its first stream creates it.
+    async fn note_bucket(&self, bucket: &str) -> Result<(), Failure> {
+        let is_whole = self.transfer.renamed.contains(&StreamName::of_bucket(bucket));
+        if is_whole && !self.new_buckets.borrow().contains_key(bucket) {
+            let is_new = bucket_retention(self.remote, bucket).await?.is_none();
+            // Of concurrent requests, only the first response certainly precedes every new stream.
+            self.new_buckets.borrow_mut().entry(bucket.to_owned()).or_insert(is_new);
+        }
+        Ok(())
+    }
+
+    /// Retention by age counts from the commit times, so it may delete the data of a past state at once.
+    async fn warn_of_retention(
+        &self,
+        name: &StreamName,
+        source: &mut dyn SourceStream,
+        info: &StreamInfo,
+    ) -> Result<(), Failure> {
+        if let Some(age) = info.retention.age_seconds
+            && self.has_history(info).await?
+            && let Some(oldest) = source.appends(info.earliest_offset).await?.first()
+            && self.transfer.clock.now_ms().saturating_sub(oldest.time_ms) / 1000 >= age
+        {
+            let warning = format!("{name}: its retention deletes the data that is older than {age} s at once");
+            self.transfer.report.warn(&warning);
+        }
+        Ok(())
+    }
+
+    /// Reports a stream whose expiry time is at most `margin_ms` away.
+    fn is_expired(&self, name: &StreamName, info: &StreamInfo, margin_ms: u64) -> bool {
+        let limit_ms = self.transfer.clock.now_ms() + margin_ms;
+        let is_past = |time: &&str| node::timestamp::parse(time).is_some_and(|ms| ms <= limit_ms);
+        let Some(time) = info.expires_at.as_deref().filter(is_past) else {
+            return false;
+        };
+        self.transfer
+            .report
+            .warn(&format!("{name} is skipped: it expired at {time}"));
+        true
+    }
+
     async fn extend(
         &self,
         stream: &mut ServerStream<'_>,
         source: &mut dyn SourceStream,
         info: &StreamInfo,
-        is_own: bool,
+        lacks: &Extension,
     ) -> Result<Copied, Failure> {
-        let sets_retention = is_own && stream.info.retention != info.retention;
-        if sets_retention {
+        if lacks.retention {
             let patch = || info.retention.add_to_patch(stream.request(Method::PATCH, &stream.url));
             self.remote.call(patch).await?;
             stream.info.retention = info.retention;
         }
         // Fetched first, because the source keeps only its newest snapshot.
-        let is_newer = info.snapshot_offset > stream.info.snapshot_offset;
-        let is_compared = (self.verify || !is_own) && info.snapshot_offset == stream.info.snapshot_offset;
-        let snapshot = if is_newer || is_compared {
+        let snapshot = if lacks.snapshot || lacks.snapshot_check {
             source.snapshot().await?
         } else {
             None
         };
-        let has_appended = Appender::new(stream, info).copy(source, &self.transfer.report).await?;
+        if lacks.data || lacks.writers || lacks.origin {
+            // The streams of a server take turns already, and waiting in two queues could deadlock.
+            let turn = if self.mode == Mode::Import {
+                self.turn.another()
+            } else {
+                Turn::default()
+            };
+            let has_history = self.has_history(info).await?;
+            Appender::new(stream, info, has_history, &self.transfer.report)
+                .copy(source, turn)
+                .await?;
+        }
         if let Some((snapshot, blob)) = snapshot {
             self.publish(stream, snapshot, blob).await?;
         }
-        // Only a snapshot permits a trim. Without one, the source was trimmed by retention, which the copy has too.
-        let trims = self.mode == Mode::Mirror
-            && stream.info.earliest_offset < info.earliest_offset
-            && stream.info.snapshot_offset >= Some(info.earliest_offset);
-        if trims {
+        if lacks.trim && stream.info.snapshot_offset >= Some(info.earliest_offset) {
             let url = stream.resource("retention", info.earliest_offset)?;
             self.remote
                 .call(|| stream.request(Method::PUT, &url).header("content-length", 0))
                 .await?;
         }
-        Ok(match sets_retention || has_appended || is_newer || trims {
-            true => Copied::Changed,
-            false => Copied::Unchanged,
+        Ok(if lacks.is_change() {
+            Copied::Changed
+        } else {
+            Copied::Unchanged
         })
     }
 
@@ -200,61 +388,58 @@ impl Destination for ServerDestination<'_> {
     }
 
     async fn stream(&self, name: &StreamName, source: &mut dyn SourceStream) -> Result<Copied, Failure> {
-        let report = &self.transfer.report;
-        let Some(info) = source.open().await? else {
+        let Some(mut opened) = self.open(name, source).await? else {
             return Ok(Copied::Missing);
         };
-        if let Some(time) = info
-            .expires_at
-            .as_deref()
-            .filter(|time| is_past(time, self.transfer.clock.now_ms()))
-        {
-            report.warn(&format!("{name} is skipped: it expired at {time}"));
+        if self.is_expired(name, &opened.info, 0) {
             return Ok(Copied::Expired);
         }
-        let mut stream = ServerStream::new(self.remote, self.remote.stream_url(name)?);
-        if !open(&mut stream).await? {
-            return self.create(&mut stream, source, &info).await;
-        }
-        let existing = stream.info.clone();
-        let is_copy = Appender::new(&stream, &info).is_copy().await?;
-        let relation = relation::relate((&mut *source, &info), (&mut stream, &existing), is_copy, self.verify).await?;
-        match (relation, self.mode) {
-            (Relation::Prefix, mode) => {
-                let is_own = is_copy || existing.tail() == existing.earliest_offset || mode == Mode::Mirror;
-                self.extend(&mut stream, source, &info, is_own).await
+        let can_expire = opened.info.ttl_seconds.is_some() || opened.info.expires_at.is_some();
+        let copied = match self.update(name, &mut opened, source).await {
+            Err(failure) if failure.code() == "stream_not_found" => {
+                let code = if can_expire { CHANGED } else { CONFLICT };
+                return Err(Failure::refused(
+                    code,
+                    "the destination expired or was deleted during the copy",
+                ));
             }
-            (Relation::Ahead, Mode::Import) => Ok(Copied::Unchanged),
-            // Also with `--mirror`: clients have probably moved there already, or the direction is wrong.
-            (Relation::Ahead, _) => Err(conflict(
-                "the destination has later writes than the source: to discard them, delete it",
-            )),
-            (Relation::Differs(reason), Mode::Mirror) => {
-                report.warn(&format!("replacing {name}, which {reason}"));
-                delete(&stream).await?;
-                self.create(&mut stream, source, &info).await
+            // A subscription of the destination writes its own events there.
+            Err(failure) if failure.code() == CONFLICT && self.subscriptions.is_wake_stream(name).await? => {
+                return Ok(Copied::Unchanged);
             }
-            (Relation::Differs(reason), Mode::Copy) => Err(conflict(format!(
-                "the destination {reason}: choose another name, or replace it with --mirror"
-            ))),
-            (Relation::Differs(reason), Mode::Import) => Err(conflict(format!(
-                "the destination {reason}: choose another name with --as, or delete it"
-            ))),
+            result => result?,
+        };
+        if copied != Copied::Expired {
+            self.subscriptions.copied(name, opened.info.incarnation.as_deref());
         }
+        Ok(copied)
     }
 
     async fn bucket(&self, BucketInfo { name, retention }: BucketInfo) -> Result<(), Failure> {
-        let url = target::existing_bucket(self.remote.url(), &name, "")?;
+        let url = target::existing_bucket(self.remote.url(), &name, BUCKET_QUERY)?;
+        let may_change = |existing: Limits| match self.mode {
+            Mode::Mirror => true,
+            Mode::Copy => existing.is_none(),
+            // Bringing back streams changes nothing else.
+            Mode::Import => self.new_buckets.borrow().get(&name) == Some(&true),
+        };
         let reason = match bucket_retention(self.remote, &name).await? {
             Some(existing) if existing == retention => return Ok(()),
-            Some(existing) if existing.is_none() || self.mode == Mode::Mirror => {
-                return self
-                    .remote
-                    .call(|| retention.add_to_patch(Request::patch(&url)))
-                    .await
-                    .map(drop);
+            Some(existing) if !may_change(existing) => "keeps its own default retention",
+            existing if self.transfer.dry_run => {
+                let verb = if existing.is_some() {
+                    "change the default retention of"
+                } else {
+                    "create"
+                };
+                let step = format!("{verb} the bucket {name}");
+                self.transfer.report.console.notice(Notice::Skipped(&step));
+                return Ok(());
             }
-            Some(_) => "keeps its own default retention",
+            Some(_) => {
+                let patch = || retention.add_to_patch(Request::patch(&url));
+                return self.remote.call(patch).await.map(drop);
+            }
             None => match self.remote.call(|| retention.add_to_put(Request::put(&url))).await {
                 Err(failure) if failure.code() == "bad_bucket" => {
                     "is skipped: it is empty, and only a stream can create it"
@@ -270,6 +455,10 @@ impl Destination for ServerDestination<'_> {
     async fn subscription(&self, item: SubscriptionItem) -> Result<(), Failure> {
         self.subscriptions.write(item).await
     }
+
+    async fn finish(&self) -> Result<(), Failure> {
+        self.subscriptions.finish().await
+    }
 }
 
 /// Returns whether the stream exists.
@@ -281,15 +470,11 @@ async fn open(stream: &mut ServerStream<'_>) -> Result<bool, Failure> {
 }
 
 /// Deletes a stream, unless it has changed since it was opened.
-async fn delete(stream: &ServerStream<'_>) -> Result<(), Failure> {
+pub(crate) async fn delete(stream: &ServerStream<'_>) -> Result<(), Failure> {
     let request = || {
         stream
             .request(Method::DELETE, &stream.url)
             .header("if-match", &stream.etag)
     };
     found(stream.remote.call(request).await).map(drop)
-}
-
-fn is_past(time: &str, now_ms: u64) -> bool {
-    node::timestamp::parse(time).is_some_and(|ms| ms <= now_ms)
 }

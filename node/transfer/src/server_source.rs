@@ -2,42 +2,58 @@
 
 use async_trait::async_trait;
 use http::Request;
+use node::{config::roots::BUCKET_QUERY, stream::StreamName};
 use serde_json::Value;
 
-use super::{
-    BucketInfo, Item, Limits, Selection, Source, Transfer, server_stream::ServerStream,
-    subscriptions::SubscriptionReader,
-};
 use crate::{
-    Failure, Remote,
+    Failure, Item, Limits, Remote, Selection, Source, Transfer,
     client::{
-        listing::{Listed, Lister},
         remote::{LINEARIZABLE, found},
         response, target,
     },
+    server_destination::{HISTORY, SOURCE_LACKS_HISTORY},
+    server_stream::ServerStream,
+    subscriptions::{Scope, SubscriptionReader},
+    survey::{Survey, Surveyor},
+    turn::Turn,
 };
 
 /// The selected streams of a server.
 pub struct ServerSource<'a> {
     remote: &'a Remote,
-    selection: &'a Selection,
-    lister: Lister,
-    subscriptions: SubscriptionReader,
+    transfer: &'a Transfer,
+    pub(crate) subscriptions: SubscriptionReader<'a>,
+    /// It is made after the positions were read, so that the result of every acknowledged job is listed.
+    pub(crate) survey: Option<Survey>,
+    turn: Turn,
 }
 
 impl<'a> ServerSource<'a> {
-    /// Checks the access to the selection.
+    /// The source of an export.
     pub async fn open(remote: &'a Remote, transfer: &'a Transfer) -> Result<Self, Failure> {
-        let selection = &transfer.selection;
-        if *selection == Selection::All {
+        Self::with_scope(remote, transfer, Scope::All).await
+    }
+
+    pub(crate) async fn with_scope(remote: &'a Remote, transfer: &'a Transfer, scope: Scope) -> Result<Self, Failure> {
+        if transfer.selection == Selection::All {
             require_full_access(remote).await?;
         }
         Ok(Self {
             remote,
-            selection,
-            lister: Lister::new(remote, selection)?,
-            subscriptions: SubscriptionReader::new(remote, transfer.subscriptions)?,
+            transfer,
+            subscriptions: SubscriptionReader::new(remote, transfer, scope),
+            survey: None,
+            turn: Turn::default(),
         })
+    }
+
+    /// A selected stream, which is not yet opened.
+    pub(crate) fn stream(&self, name: &StreamName) -> Result<ServerStream<'a>, Failure> {
+        let url = match &self.transfer.selection {
+            Selection::Names(names) => target::stream(self.remote.url(), &names[name])?,
+            _ => self.remote.stream_url(name)?,
+        };
+        Ok(ServerStream::source(self.remote, url, self.turn.another()))
     }
 }
 
@@ -60,7 +76,10 @@ async fn require_full_access(remote: &Remote) -> Result<(), Failure> {
 
 /// The default retention of a bucket, if it exists.
 pub(super) async fn bucket_retention(remote: &Remote, bucket: &str) -> Result<Option<Limits>, Failure> {
-    let url = target::with_query(&target::existing_bucket(remote.url(), bucket, "")?, &[LINEARIZABLE])?;
+    let url = target::with_query(
+        &target::existing_bucket(remote.url(), bucket, BUCKET_QUERY)?,
+        &[LINEARIZABLE],
+    )?;
     let response = found(remote.call(|| Request::get(&url)).await)?;
     Ok(response.map(|response| Limits::of(response.headers())))
 }
@@ -70,32 +89,29 @@ impl<'a> Source for ServerSource<'a> {
     type Stream = ServerStream<'a>;
 
     async fn next(&mut self) -> Result<Option<Item<Self::Stream>>, Failure> {
-        let remote = self.remote;
-        if let Some(item) = self.subscriptions.next_definition(remote).await? {
-            return Ok(Some(Item::Subscription(item)));
-        }
-        let explain = |failure: Failure| match failure.code() {
-            "no_list" => failure.with_hint("name its streams with --names"),
-            _ => failure,
-        };
-        while let Some(listed) = self.lister.next(remote).await.map_err(explain)? {
-            match listed {
-                Listed::Stream(name) => {
-                    let url = match self.selection {
-                        Selection::Names(names) => target::stream(remote.url(), &names[&name])?,
-                        _ => remote.stream_url(&name)?,
-                    };
-                    return Ok(Some(Item::Stream(name, ServerStream::new(remote, url))));
+        let survey = match &mut self.survey {
+            Some(survey) => survey,
+            none => {
+                if let Some(item) = self.subscriptions.next().await? {
+                    return Ok(Some(Item::Subscription(item)));
                 }
-                Listed::Bucket(name) => {
-                    if self.selection.map_bucket(&name, self.selection).is_some()
-                        && let Some(retention) = bucket_retention(remote, &name).await?
-                    {
-                        return Ok(Some(Item::Bucket(BucketInfo { name, retention })));
-                    }
-                }
+                let surveyor = Surveyor {
+                    transfer: self.transfer,
+                    from: self.remote,
+                    to: None,
+                    is_mirror: false,
+                };
+                none.insert(surveyor.survey().await?)
             }
+        };
+        if self.remote.capabilities().await?.is_none() || self.remote.has_old_node.get() {
+            let reason = format!("{SOURCE_LACKS_HISTORY}. Reading from this source also renews TTLs");
+            self.transfer.report.omit(HISTORY, &reason);
         }
-        Ok(self.subscriptions.next_positions(remote).await?.map(Item::Subscription))
+        let Some(name) = survey.pending.next() else {
+            return Ok(survey.buckets.pop_front().map(Item::Bucket));
+        };
+        let stream = self.stream(&name)?;
+        Ok(Some(Item::Stream(name, stream)))
     }
 }

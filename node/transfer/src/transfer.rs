@@ -3,14 +3,13 @@
 use std::{rc::Rc, sync::Arc};
 
 use async_trait::async_trait;
-use futures_util::{TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use net::clock::Clock;
 use node::stream::StreamName;
 
 use crate::{
-    BucketInfo, Console, Copied, Failure, Item, Plan, Remote, Report, Selection, ServerSource, Source, SourceStream,
-    SubscriptionItem,
-    server_destination::{Mode, ServerDestination},
+    BucketInfo, Console, Copied, Failure, Item, Notice, Plan, Remote, Report, Selection, Source, SourceStream,
+    SubscriptionItem, decision::Mode, pass::Pass, selection::no_such_stream, server_destination::ServerDestination,
     text::printable,
 };
 
@@ -22,6 +21,8 @@ pub(crate) const PIECE_BYTES: usize = 1 << 20;
 /// The code of a read that failed because the stream was trimmed, deleted or given a new snapshot after it was opened.
 pub(crate) const CHANGED: &str = "stream_changed";
 
+/// The code of a destination that a copy must not change.
+pub(crate) const CONFLICT: &str = "destination_differs";
 /// How often a stream is opened before [`CHANGED`] is final.
 const ATTEMPTS_MAX: u32 = 8;
 
@@ -36,6 +37,10 @@ pub trait Destination {
     async fn stream(&self, name: &StreamName, source: &mut dyn SourceStream) -> Result<Copied, Failure>;
     /// Stores a subscription, or some of its positions.
     async fn subscription(&self, item: SubscriptionItem) -> Result<(), Failure>;
+    /// Follows the last item, also if single streams have failed.
+    async fn finish(&self) -> Result<(), Failure> {
+        Ok(())
+    }
 }
 
 /// What to copy, and how. Dropping the future of an entry point interrupts it.
@@ -50,6 +55,8 @@ pub struct Transfer {
     pub verify: bool,
     /// `--dry-run`: a server as the destination gets no writes, and the report says what it would get.
     pub dry_run: bool,
+    /// `--allow-reverse`.
+    pub allow_reverse: bool,
     /// How many streams are copied at once.
     pub jobs: usize,
     /// Decides which streams have expired.
@@ -67,6 +74,7 @@ impl Transfer {
             subscriptions: false,
             verify: false,
             dry_run: false,
+            allow_reverse: false,
             jobs: DEFAULT_JOBS.into(),
             clock,
             report: Report::new(console),
@@ -75,54 +83,70 @@ impl Transfer {
 
     /// Adds to `to` what it lacks of `from`.
     pub async fn copy(&self, from: &Remote, to: &Remote) -> Result<(), Failure> {
-        let destination = ServerDestination::new(to, self, Mode::Copy, self.verify);
-        self.run(ServerSource::open(from, self).await?, &destination).await
+        Pass::prepare(self, from, to, Mode::Copy).await?.run().await
     }
 
-    /// Makes `to` equal to `from`. Nothing is deleted or replaced before `approve` has returned `true`.
+    /// Makes `to` equal to `from`. If that deletes data, nothing changes before `approve` has returned `true`.
     pub async fn mirror(
         &self,
         from: &Remote,
         to: &Remote,
         approve: &mut dyn FnMut(&Plan) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
-        let summary = format!("mirror {} to {}", from.url(), to.url());
-        if !approve(&Plan {
-            summary,
-            steps: Vec::new(),
-        })? {
-            return Ok(());
+        let mut pass = Pass::prepare(self, from, to, Mode::Mirror).await?;
+        let plan = pass.plan().await?;
+        self.report.console.notice(Notice::ProgressEnded);
+        if !plan.steps.is_empty() && !approve(&plan)? && !self.dry_run {
+            return Err(Failure::refused("not_confirmed", "nothing was changed"));
         }
-        let destination = ServerDestination::new(to, self, Mode::Mirror, self.verify);
-        self.run(ServerSource::open(from, self).await?, &destination).await?;
-        if !matches!(self.selection, Selection::Names(_)) {
-            destination.prune(from).await?;
-        }
-        Ok(())
+        pass.run().await
     }
 
     /// Adds to `to` what it lacks of a past state: an archive or a backup.
     pub async fn import(&self, source: impl Source, to: &Remote) -> Result<(), Failure> {
-        self.run(source, &ServerDestination::new(to, self, Mode::Import, self.verify))
-            .await
+        self.run(source, &ServerDestination::new(to, self, Mode::Import)).await
     }
 
     /// Passes the selected items of any source to any destination.
     pub async fn run(&self, mut source: impl Source, destination: &dyn Destination) -> Result<(), Failure> {
         let mut buckets = Vec::new();
         while let Some(item) = self.streams(&mut source, destination, &mut buckets).await? {
-            let subject = format!("subscription {}", item.id());
-            self.settle(destination, &subject, destination.subscription(item).await)?;
+            self.subscription(item, destination).await?;
         }
-        if self.report.selected() == 0 && buckets.is_empty() && self.selection != Selection::All {
-            let message = "the source has no such stream; a prefix ends in / or *";
-            return Err(Failure::refused("stream_not_found", message));
+        self.finish(buckets, destination).await
+    }
+
+    pub(crate) async fn subscription(
+        &self,
+        item: SubscriptionItem,
+        destination: &dyn Destination,
+    ) -> Result<(), Failure> {
+        let subject = format!("subscription {}", item.id());
+        self.settle(
+            destination,
+            &subject,
+            destination.subscription(item.selected(self)).await,
+        )
+    }
+
+    async fn finish(&self, buckets: Vec<BucketInfo>, destination: &dyn Destination) -> Result<(), Failure> {
+        if self.report.selected() == 0 {
+            // An empty bucket or cluster can be copied, and streams that were listed may have expired since.
+            if buckets.is_empty() && self.selection != Selection::All && self.report.totals().missing == 0 {
+                return Err(self.selection.no_match());
+            }
+            self.report.warn(&self.selection.no_match().to_string());
         }
         // Last, because some buckets can be created only with a stream.
-        for bucket in buckets {
+        let copy = |bucket: BucketInfo| async move {
             let subject = format!("bucket {}", bucket.name);
-            self.settle(destination, &subject, destination.bucket(bucket).await)?;
-        }
+            self.settle(destination, &subject, destination.bucket(bucket).await)
+        };
+        stream::iter(buckets)
+            .map(Ok)
+            .try_for_each_concurrent(self.jobs, copy)
+            .await?;
+        destination.finish().await?;
         self.report.check()
     }
 
@@ -144,11 +168,11 @@ impl Transfer {
                         let name = self.selection.map_bucket(&name, &self.renamed);
                         buckets.extend(name.map(|name| BucketInfo { name, retention }));
                     }
-                    Item::Subscription(item) if self.subscriptions => {
+                    Item::Subscription(item) => {
                         *last = Some(item);
                         break;
                     }
-                    Item::Stream(..) | Item::Subscription(_) => {}
+                    Item::Stream(..) => {}
                 }
             }
             Ok::<_, Failure>(None)
@@ -176,8 +200,7 @@ impl Transfer {
             match destination.stream(&new_name, stream).await {
                 Err(failure) if failure.code() == CHANGED && attempts < ATTEMPTS_MAX => attempts += 1,
                 Ok(Copied::Missing) if matches!(self.selection, Selection::Names(_)) => {
-                    let message = "the source has no such stream; a prefix ends in / or *";
-                    return Err(Failure::refused("stream_not_found", message));
+                    return Err(no_such_stream(name));
                 }
                 result => return result.map(|copied| self.report.add(copied)),
             }
@@ -188,11 +211,7 @@ impl Transfer {
     fn settle(&self, destination: &dyn Destination, subject: &str, result: Result<(), Failure>) -> Result<(), Failure> {
         let Err(failure) = result else { return Ok(()) };
         let failure = failure.about(&printable(subject));
-        let is_general = failure.is_transient()
-            || failure.is_never_reached()
-            || failure.status() == Some(401)
-            || failure.code() == "not_trusted";
-        if destination.is_atomic() || is_general {
+        if destination.is_atomic() || is_general(&failure) {
             return Err(failure);
         }
         self.report.fail(&failure);
@@ -200,7 +219,15 @@ impl Transfer {
     }
 }
 
+/// Whether other streams would fail in the same way.
+pub(crate) fn is_general(failure: &Failure) -> bool {
+    failure.is_transient()
+        || failure.is_never_reached()
+        || failure.status() == Some(401)
+        || failure.code() == "not_trusted"
+}
+
 /// The error for a destination that a copy must not change.
 pub(crate) fn conflict(message: impl Into<String>) -> Failure {
-    Failure::refused("destination_differs", message)
+    Failure::refused(CONFLICT, message)
 }

@@ -18,7 +18,7 @@ mod state;
 use clap::Args;
 
 use super::{
-    IoStreams,
+    ConfirmArgs, IoStreams,
     client::Server,
     decode::{json_member, json_messages},
     failure::Failure,
@@ -46,6 +46,8 @@ pub(super) struct CompactArgs {
     /// Discard the fields that the last write of an entity omits. Not for readers that merge updates, such as StreamDB.
     #[arg(long)]
     no_merge: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 pub(super) async fn compact(server: &Server, args: CompactArgs, io: &mut IoStreams) -> Result<(), Failure> {
@@ -66,6 +68,15 @@ pub(super) async fn compact(server: &Server, args: CompactArgs, io: &mut IoStrea
             has_trimmed: false,
         },
     };
+    let (action, trims) = match plan(offsets, compaction.goal) {
+        Plan::Nothing | Plan::Incomplete(_) => (format!("leave {url} unchanged"), false),
+        Plan::Trim(offset) => (format!("trim {url} up to its snapshot at {offset}"), true),
+        Plan::Publish(_) if args.trim => (format!("replace the events of {url} with a snapshot"), true),
+        Plan::Publish(_) => (format!("publish a snapshot of {url}"), false),
+    };
+    if !args.confirm.ask_if(trims).approve_one(server, action, None, io).await? {
+        return Ok(());
+    }
     match compaction.run(io).await {
         Ok(()) => compaction.report.print(&url, server.json, io),
         Err(failure) => Err(compaction.report.explain(failure)),

@@ -36,6 +36,9 @@ pub(in crate::cli) struct CopyArgs {
     /// Also delete, replace and trim the selected streams of the destination to match the source.
     #[arg(long)]
     mirror: bool,
+    /// With --mirror: continue although the source is a copy of the destination, to move back.
+    #[arg(long, requires = "mirror")]
+    allow_reverse: bool,
     #[arg(long, help = VERIFY_HELP)]
     verify: bool,
     #[command(flatten)]
@@ -54,6 +57,7 @@ impl CopyArgs {
         let selection = select(self.streams.as_deref(), self.names.as_deref())?;
         let transfer = Transfer {
             verify: self.verify,
+            allow_reverse: self.allow_reverse,
             dry_run: self.confirm.dry_run,
             ..self.common.transfer(selection, self.new_name.as_deref(), &server, io)?
         };
@@ -71,10 +75,6 @@ impl CopyArgs {
             false => Some(Server::of_source(&from, source_token)?.remote(transfer.report.console.clone())),
         };
         let source = other.as_ref().unwrap_or(&remote);
-        if source.url() == remote.url() && transfer.selection.overlaps(&transfer.renamed) {
-            let message = "source and destination overlap: give another new name, or another server in --from";
-            return Err(Failure::misused(message));
-        }
         if self.mirror {
             let mut approve = |plan: &Plan| self.confirm.approve_as(from.json, plan, io);
             transfer.mirror(source, &remote, &mut approve).await?;

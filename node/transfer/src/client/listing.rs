@@ -2,12 +2,18 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use http::{Request, Uri};
-use node::stream::StreamName;
+use net::rt::Quantum;
+use node::copy_api::Version;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{remote::LINEARIZABLE, response, target};
-use crate::{Failure, Remote, Selection};
+use crate::{Failure, Remote};
+
+/// Streams in a page.
+pub(crate) const PAGE: Quantum = Quantum::new(1..=1000);
 
 /// A paginated response.
 pub struct Pages {
@@ -18,6 +24,7 @@ pub struct Pages {
 }
 
 impl Pages {
+    /// Sends no request yet.
     pub fn new(url: Uri) -> Self {
         Self {
             url,
@@ -27,14 +34,22 @@ impl Pages {
         }
     }
 
-    pub async fn next(&mut self, remote: &Remote) -> Result<Option<Value>, Failure> {
+    async fn fetch(&self, remote: &Remote) -> Result<Option<Bytes>, Failure> {
         if !self.has_more {
             return Ok(None);
         }
         let mut query = vec![LINEARIZABLE];
         query.extend(self.after.as_deref().map(|after| ("after", after)));
         let url = target::with_query(&self.url, &query)?;
-        let page: Value = response::parse(remote.call(|| Request::get(&url)).await?.body())?;
+        Ok(Some(remote.call(|| Request::get(&url)).await?.into_body()))
+    }
+
+    /// `None` after the last page.
+    pub async fn next(&mut self, remote: &Remote) -> Result<Option<Value>, Failure> {
+        let Some(body) = self.fetch(remote).await? else {
+            return Ok(None);
+        };
+        let page: Value = response::parse(&body)?;
         if page["unavailable_groups"].get(0).is_some() {
             return Err(Failure::refused(
                 "no_leader",
@@ -42,14 +57,19 @@ impl Pages {
             ));
         }
         let next = page["next_cursor"].as_str().map(str::to_owned);
-        self.has_more = page["has_more"] == true;
+        self.advance(next, page["has_more"] == true)?;
+        Ok(Some(page))
+    }
+
+    fn advance(&mut self, next: Option<String>, has_more: bool) -> Result<(), Failure> {
+        self.has_more = has_more;
         if self.has_more && (next.is_none() || next == self.after) {
             return Err(Failure::invalid_response(
                 "the listing is incomplete: its cursor does not advance",
             ));
         }
         self.after = next;
-        Ok(Some(page))
+        Ok(())
     }
 
     /// The field `key` of the next entry of the arrays `list`.
@@ -67,69 +87,71 @@ impl Pages {
     }
 }
 
-pub enum Listed {
-    /// Precedes its streams.
-    Bucket(String),
-    Stream(StreamName),
+/// A stream in a listing.
+#[derive(Debug, Deserialize)]
+pub struct Entry {
+    /// Its name within the bucket.
+    pub stream_id: String,
+    #[serde(default)]
+    pub(crate) earliest_offset: u64,
+    /// Only on request, and not from earlier versions.
+    pub(crate) version: Option<Version>,
 }
 
-/// Enumerates a selection, with one page in memory.
-#[derive(Default)]
-pub struct Lister {
-    given: VecDeque<Listed>,
-    prefix: String,
-    buckets: Option<Pages>,
-    streams: Option<(String, Pages)>,
+/// Typed, because the last pass of a move spends most of its time on these pages.
+#[derive(Deserialize)]
+struct StreamPage {
+    streams: VecDeque<Entry>,
+    next_cursor: Option<String>,
+    #[serde(default)]
+    has_more: bool,
 }
 
-impl Lister {
-    pub fn new(remote: &Remote, selection: &Selection) -> Result<Self, Failure> {
-        let mut lister = Self::default();
-        match selection {
-            Selection::All => lister.buckets = Some(Pages::new(target::stream(remote.url(), "/cluster/buckets")?)),
-            Selection::Prefix { bucket, prefix } => {
-                lister.given.push_back(Listed::Bucket(bucket.clone()));
-                lister.prefix.clone_from(prefix);
-            }
-            Selection::Names(names) => lister.given.extend(names.keys().cloned().map(Listed::Stream)),
-        }
-        Ok(lister)
-    }
+/// The streams of a bucket that have a prefix, by name. A bucket that does not exist has none.
+pub struct StreamPages {
+    bucket: String,
+    pages: Pages,
+}
 
-    pub async fn next(&mut self, remote: &Remote) -> Result<Option<Listed>, Failure> {
-        if let Some((bucket, pages)) = &mut self.streams {
-            match pages.next_name(remote, "streams", "stream_id").await {
-                Ok(Some(name)) => return Ok(Some(Listed::Stream(StreamName::from_parts(bucket, &name)))),
-                Err(failure) if failure.code() != "bucket_not_found" => {
-                    return Err(failure.about(&format!("cannot list the bucket {bucket:?}")));
-                }
-                _ => self.streams = None,
-            }
-        }
-        let next = match &mut self.buckets {
-            Some(pages) => pages
-                .next_name(remote, "buckets", "bucket_id")
-                .await?
-                .map(Listed::Bucket),
-            None => self.given.pop_front(),
-        };
-        if let Some(Listed::Bucket(bucket)) = &next {
-            let url = target::existing_bucket(remote.url(), bucket, "/streams")?;
-            let url = target::with_query(&url, &[("prefix", &self.prefix)])?;
-            self.streams = Some((bucket.clone(), Pages::new(url)));
-        }
-        Ok(next)
-    }
-
-    /// The streams alone.
-    pub fn streams(self, remote: &Remote) -> impl futures_util::Stream<Item = Result<StreamName, Failure>> {
-        futures_util::stream::try_unfold(self, move |mut lister| async move {
-            while let Some(listed) = lister.next(remote).await? {
-                if let Listed::Stream(name) = listed {
-                    return Ok(Some((name, lister)));
-                }
-            }
-            Ok::<_, Failure>(None)
+impl StreamPages {
+    /// Sends no request yet.
+    pub fn new(remote: &Remote, bucket: &str, prefix: &str) -> Result<Self, Failure> {
+        let url = target::existing_bucket(remote.url(), bucket, "/streams")?;
+        let url = target::with_query(&url, &[("prefix", prefix), ("limit", &PAGE.get().to_string())])?;
+        Ok(Self {
+            bucket: bucket.to_owned(),
+            pages: Pages::new(url),
         })
     }
+
+    /// Asks for the version of each stream.
+    pub(crate) fn with_versions(mut self) -> Result<Self, Failure> {
+        self.pages.url = target::with_query(&self.pages.url, &[("versions", "true")])?;
+        Ok(self)
+    }
+
+    /// `None` after the last page.
+    pub async fn next(&mut self, remote: &Remote) -> Result<Option<VecDeque<Entry>>, Failure> {
+        let page: StreamPage = match self.pages.fetch(remote).await {
+            Ok(Some(body)) => response::parse(&body)?,
+            Err(failure) if failure.code() != "bucket_not_found" => {
+                return Err(failure
+                    .of_buckets()
+                    .about(&format!("cannot list the bucket {:?}", self.bucket)));
+            }
+            _ => return Ok(None),
+        };
+        self.pages.advance(page.next_cursor, page.has_more)?;
+        Ok(Some(page.streams))
+    }
+}
+
+/// The names of the buckets that the access token may read.
+pub(crate) async fn buckets(remote: &Remote) -> Result<Vec<String>, Failure> {
+    let mut pages = Pages::new(target::stream(remote.url(), "/cluster/buckets")?);
+    let mut names = Vec::new();
+    while let Some(name) = pages.next_name(remote, "buckets", "bucket_id").await? {
+        names.push(name);
+    }
+    Ok(names)
 }

@@ -1,6 +1,6 @@
 //! A server as the bulk commands use it: concurrent requests that are safe to repeat.
 
-use std::{rc::Rc, time::Duration};
+use std::{cell::Cell, rc::Rc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -8,8 +8,9 @@ use futures_util::{
     StreamExt,
     stream::{self, LocalBoxStream},
 };
-use http::{Response, Uri, request::Builder};
-use node::stream::StreamName;
+use http::{Request, Response, Uri, request::Builder};
+use node::{copy_api::Capabilities, stream::StreamName};
+use tokio::sync::OnceCell;
 
 use super::{retry::Attempts, target};
 use crate::{Console, Failure, Notice};
@@ -18,10 +19,19 @@ use crate::{Console, Failure, Notice};
 pub const LINEARIZABLE: (&str, &str) = ("consistency", "linearizable");
 
 /// How long a node may be silent before the next one is tried.
-const NODE_TIMEOUT: Duration = Duration::from_secs(25);
+pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The chunks of a response.
 pub type Body = LocalBoxStream<'static, Result<Bytes, Failure>>;
+
+/// An extension of a request: a transport need not buffer a response of more bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct ResponseLimit(pub usize);
+
+impl ResponseLimit {
+    /// The code of the failure for such a response.
+    pub const EXCEEDED: &str = "response_too_large";
+}
 
 /// Sends single requests to the nodes of one cluster.
 #[async_trait(?Send)]
@@ -35,7 +45,7 @@ pub trait Transport {
     /// [`Failure::response`] for a status other than 2xx, or else [`Failure::no_response`] or [`Failure::timeout`].
     async fn send(&self, request: Builder, body: Bytes, timeout: Duration) -> Result<Response<Bytes>, Failure>;
 
-    /// The same for a response that may be large, whose body is still to be read.
+    /// The same for a response of any length, which only other servers of the protocol send.
     async fn open(&self, request: Builder) -> Result<Response<Body>, Failure> {
         let response = self.send(request, Bytes::new(), NODE_TIMEOUT).await?;
         Ok(response.map(|body| stream::iter([Ok(body)]).boxed_local()))
@@ -50,18 +60,31 @@ pub trait Transport {
 /// A transport with retries.
 pub struct Remote {
     pub(crate) server: Box<dyn Transport>,
-    console: Rc<dyn Console>,
+    pub(crate) console: Rc<dyn Console>,
+    capabilities: OnceCell<Option<Capabilities>>,
+    /// During an upgrade: a read on the copy route has met a node of an earlier version.
+    pub(crate) has_old_node: Cell<bool>,
 }
 
 impl Remote {
     /// `console` is told of retries.
     pub fn new(server: Box<dyn Transport>, console: Rc<dyn Console>) -> Self {
-        Self { server, console }
+        Self {
+            server,
+            console,
+            capabilities: OnceCell::new(),
+            has_old_node: Cell::new(false),
+        }
     }
 
     /// The base of all URLs.
     pub fn url(&self) -> &str {
         self.server.url()
+    }
+
+    /// The server in messages, without any credentials of its URL.
+    pub(crate) fn origin(&self) -> String {
+        target::parse_url(self.url()).map_or_else(String::new, |url| target::origin(&url))
     }
 
     /// Sends an idempotent request, and repeats it after transient failures.
@@ -90,6 +113,20 @@ impl Remote {
     /// [`Self::send`] without a body.
     pub async fn call(&self, request: impl Fn() -> Builder) -> Result<Response<Bytes>, Failure> {
         self.send(request, Bytes::new()).await
+    }
+
+    /// `None` for a server without the copy routes: an earlier version, or another server of the protocol.
+    pub(crate) async fn capabilities(&self) -> Result<Option<&Capabilities>, Failure> {
+        let ask = || async {
+            let url = target::stream(self.url(), "/v1/copy")?;
+            match self.call(|| Request::get(&url)).await {
+                Ok(response) => Ok(serde_json::from_slice(response.body()).ok()),
+                // Servers reject an unknown path in many ways. Wrong credentials also fail the next request.
+                Err(failure) if failure.status().is_some() && !failure.is_transient() => Ok(None),
+                Err(failure) => Err::<Option<Capabilities>, Failure>(failure),
+            }
+        };
+        Ok(self.capabilities.get_or_try_init(ask).await?.as_ref())
     }
 
     /// The URL of a stream.
