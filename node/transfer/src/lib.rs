@@ -19,6 +19,7 @@
 
 mod appender;
 pub mod archive;
+pub mod backup;
 pub mod client;
 mod decision;
 pub mod erasure;

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use node_transfer::{DEFAULT_JOBS, Failure, Selection, Source, Transfer, archive::ArchiveWriter};
+use node_transfer::{DEFAULT_JOBS, Failure, Remote, Selection, Source, Transfer, archive::ArchiveWriter};
 
 use super::{RENAME_HELP, TransferArgs, summarize};
-use crate::cli::{ConfirmArgs, IoStreams, ServerArgs, Variables, client::Server};
+use crate::cli::{ConfirmArgs, IoStreams, ServerArgs, client::Server};
 
 /// Where a past state of streams is copied to.
 #[derive(Args, Debug)]
@@ -23,32 +23,27 @@ pub(in crate::cli) struct TargetArgs {
 }
 
 impl TargetArgs {
-    /// Copies the selected streams of the source that `open` returns, and returns the exit code.
-    pub(in crate::cli) async fn run<S: Source>(
-        self,
+    /// A transfer of the selected streams, without further options.
+    pub(in crate::cli) fn transfer(
+        &self,
         selection: &str,
-        open: impl AsyncFnOnce(&Selection) -> Result<S, Failure>,
-        variables: Variables,
-        io: IoStreams,
-    ) -> u8 {
-        let copy = async |server: Server, io: &mut IoStreams| {
-            let common = TransferArgs {
-                subscriptions: false,
-                jobs: DEFAULT_JOBS,
-            };
-            let mut transfer = common.transfer(Selection::parse(selection)?, self.rename.as_deref(), &server, io)?;
-            transfer.dry_run = self.confirm.dry_run;
-            let source = open(&transfer.selection).await?;
-            self.receive(&transfer, source, server, io).await
+        server: &Server,
+        io: &mut IoStreams,
+    ) -> Result<Transfer, Failure> {
+        let common = TransferArgs {
+            subscriptions: false,
+            jobs: DEFAULT_JOBS,
         };
-        self.server.run(variables, io, copy).await
+        let mut transfer = common.transfer(Selection::parse(selection)?, self.rename.as_deref(), server, io)?;
+        transfer.dry_run = self.confirm.dry_run;
+        Ok(transfer)
     }
 
     pub(in crate::cli) async fn receive(
         &self,
         transfer: &Transfer,
         source: impl Source,
-        server: Server,
+        remote: &Remote,
         io: &mut IoStreams,
     ) -> Result<(), Failure> {
         if let Some(file) = &self.archive {
@@ -59,8 +54,7 @@ impl TargetArgs {
                 archive.finish()?;
             }
         } else {
-            let remote = server.remote(transfer.report.console.clone());
-            transfer.import(source, &remote).await?;
+            transfer.import(source, remote).await?;
         }
         summarize(transfer, self.server.json, io)
     }
