@@ -25,7 +25,10 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("net", &["net/testkit"]),
     ("net/testkit", &["net"]),
     ("node/testkit", &["ci/harness", "net", "net/testkit", "node", "storage"]),
-    ("node/transfer", &["net", "net/testkit", "node", "storage"]),
+    (
+        "node/transfer",
+        &["net", "net/testkit", "node", "node/testkit", "storage"],
+    ),
     (
         "holdfast",
         &[

@@ -13,6 +13,7 @@
 //! | `subscriptions` | subscriptions and their positions |
 //! | `backup`, `erasure` | a backup as the source; the warning about erased data |
 //! | `archive` | the archive as source and destination |
+//! | `state` | what restores and transfers do to each kind of state |
 //! | `messages` | JSON arrays, and the stored form of their messages |
 //! | `report`, `text` | progress and summary; their wording |
 //! | `client` | requests, retries and errors, which all commands share |
@@ -35,6 +36,7 @@ pub mod selection;
 mod server_destination;
 mod server_source;
 mod server_stream;
+pub mod state;
 mod subscriptions;
 mod survey;
 pub mod text;

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use node_transfer::{DEFAULT_JOBS, Failure, Remote, Selection, Source, Transfer, archive::ArchiveWriter};
+use node_transfer::{DEFAULT_JOBS, Failure, Remote, Selection, Source, Transfer};
 
-use super::{RENAME_HELP, TransferArgs, summarize};
+use super::{RENAME_HELP, TransferArgs, archive, summarize};
 use crate::cli::{ConfirmArgs, IoStreams, ServerArgs, client::Server};
 
 /// Where a past state of streams is copied to.
@@ -47,12 +47,8 @@ impl TargetArgs {
         io: &mut IoStreams,
     ) -> Result<(), Failure> {
         if let Some(file) = &self.archive {
-            let archive = ArchiveWriter::create(file, &transfer.report)?;
-            transfer.run(source, &archive).await?;
-            archive.check_nothing_lost()?;
-            if !transfer.dry_run {
-                archive.finish()?;
-            }
+            // The data is older than the archive, so an import must assume that it precedes every erasure.
+            archive::write(file, None, source, transfer, io).await?;
         } else {
             transfer.import(source, remote).await?;
         }
