@@ -2,43 +2,31 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `container` | members and their checksums |
-//! | `reader`, `writer` | the archive as a source; as a destination |
+//! | `reader`, `stream`, `verify` | the archive as a source; one of its streams; which items are intact |
+//! | `writer`, `previous` | the archive as a destination; the archive that it replaces |
+//! | `member`, `record`, `checksum` | the format: names and limits of members; their JSON; their checksums |
+//! | `index`, `damage` | where the members are; what is wrong with them |
+//! | `tar_reader`, `tar_writer`, `compression` | the container |
+//! | `files`, `extent` | files, pipes, directories and links; bytes that may not fit in memory |
 
-mod container;
+mod checksum;
+mod compression;
+mod damage;
+mod extent;
+mod files;
+mod index;
+mod member;
+mod previous;
 mod reader;
-#[cfg(test)]
-mod tests;
+mod record;
+mod stream;
+mod tar_reader;
+mod tar_writer;
+mod verify;
 mod writer;
 
-use serde::{Deserialize, Serialize};
-
+pub use damage::OnDamage;
+pub use files::{is_stdin, is_stdout};
 pub use reader::Archive;
-pub use writer::ArchiveWriter;
-
-use super::StreamInfo;
-
-const VERSION: u64 = 1;
-
-/// The first member.
-const MANIFEST: &str = "holdfast-archive.json";
-
-/// The members of an item's directory. `DATA` and then `SNAPSHOT`, if there is one, follow `STREAM`.
-const BUCKET: &str = "bucket.json";
-const SUBSCRIPTION: &str = "subscription.json";
-const STREAM: &str = "stream.json";
-const DATA: &str = "data";
-const SNAPSHOT: &str = "snapshot";
-
-#[derive(Serialize, Deserialize)]
-struct Manifest {
-    version: u64,
-}
-
-#[derive(PartialEq, Eq, Serialize, Deserialize)]
-struct StreamRecord {
-    name: String,
-    #[serde(flatten)]
-    info: StreamInfo,
-    snapshot_content_type: Option<String>,
-}
+pub use stream::ArchivedStream;
+pub use writer::{ArchiveWriter, MemoryArchive};

@@ -1,139 +1,122 @@
 //! An archive as the source of a transfer. All of it is verified before any of it is used.
 
-use std::{fs::File, io, path::Path};
+use std::{
+    io::{self, Read},
+    path::Path,
+    rc::Rc,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use node::stream::{BLOB_BYTES_MAX, StreamName, subscription::SubscriptionId};
-use serde::de::DeserializeOwned;
 
 use super::{
-    BUCKET, DATA, MANIFEST, Manifest, SNAPSHOT, STREAM, SUBSCRIPTION, StreamRecord, VERSION,
-    container::{Extent, corrupt},
+    damage::{OnDamage, is_damage},
+    extent::Extent,
+    files,
+    stream::ArchivedStream,
+    tar_reader,
+    verify::Verified,
 };
 use crate::{
-    BucketInfo, Failure, Item, PIECE_BYTES, SnapshotInfo, Source, SourceStream, StreamInfo, SubscriptionItem, messages,
-    text::printable,
+    Failure, Item, Report, Selection, Source,
+    text::{counted, printable},
 };
 
-/// The largest JSON member: a subscription with the most explicit streams of the longest names.
-const JSON_BYTES_MAX: u64 = 24 << 20;
+const BAD_ARCHIVE: &str = "bad_archive";
 
-/// The items that are still to be read.
+/// The items of an archive that are still to be read. Clones share its index.
 #[derive(Clone)]
-pub struct Archive(Extent);
-
-pub struct ArchivedStream {
-    pub(super) record: StreamRecord,
-    pub(super) data: Extent,
-    snapshot: Option<(SnapshotInfo, Extent)>,
+pub struct Archive {
+    pub(super) verified: Rc<Verified>,
+    next: usize,
 }
 
 impl Archive {
-    #[expect(clippy::disallowed_methods, reason = "a file of the user")]
-    pub fn open(path: &Path) -> Result<Self, Failure> {
-        let opened = path.metadata().and_then(|metadata| match metadata.is_file() {
-            true => Self::verify(File::open(path)?),
-            false => Err(io::Error::other("an archive must be a regular file")),
-        });
-        opened.map_err(|error| {
-            Failure::refused(
-                "bad_archive",
-                printable(&format!("{}: {error}; nothing changed", path.display())),
-            )
-        })
+    /// Opens a tar file, a pipe or an unpacked directory; `-` is `stdin`. A pipe or a compressed file is first unpacked
+    /// into the temporary directory.
+    pub fn open(path: &Path, stdin: &mut dyn Read, on_damage: OnDamage) -> Result<Self, Failure> {
+        Self::open_in(path, stdin, &std::env::temp_dir(), on_damage)
     }
 
-    pub(super) fn verify(file: File) -> io::Result<Self> {
-        let whole = Extent::of(file)?;
-        if !MANIFEST
-            .as_bytes()
-            .starts_with(&whole.slice(0, MANIFEST.len() as u64).to_vec()?)
-        {
-            return Err(io::Error::other(
-                "not a Holdfast archive (if it is compressed, decompress it first)",
-            ));
-        }
-        // Before the checksums, which another version may store differently.
-        let Manifest { version } = parse(MANIFEST, &whole.clone().member()?.1)?;
-        if version != VERSION {
-            return Err(io::Error::other(format!(
-                "the archive has version {version}, and this binary reads only version {VERSION}"
-            )));
-        }
-        let mut archive = Self(whole.verified()?);
-        archive.0.member()?;
-        let mut rest = archive.clone();
-        while rest.item()?.is_some() {}
-        Ok(archive)
+    pub(super) fn open_in(
+        path: &Path,
+        stdin: &mut dyn Read,
+        scratch: &Path,
+        on_damage: OnDamage,
+    ) -> Result<Self, Failure> {
+        let name = if files::is_stdin(path) {
+            "standard input".into()
+        } else {
+            path.to_string_lossy()
+        };
+        Self::new(Verified::new(on_damage, |index| {
+            files::index(path, stdin, scratch, index)
+        }))
+        .map_err(|failure| failure.about(&printable(&name)))
     }
 
-    pub(super) fn item(&mut self) -> io::Result<Option<Item<ArchivedStream>>> {
-        if self.0.len == 0 {
-            return Ok(None);
-        }
-        let (path, content) = self.0.member()?;
-        let invalid_name = || corrupt(format_args!("invalid name in {path}"));
-        Ok(Some(match path.split_once('/') {
-            Some((_, BUCKET)) => {
-                let bucket: BucketInfo = parse(&path, &content)?;
-                if bucket.name.contains('/') || StreamName::flat(&bucket.name).is_err() {
-                    return Err(invalid_name());
-                }
-                Item::Bucket(bucket)
-            }
-            Some((_, SUBSCRIPTION)) => {
-                let item: SubscriptionItem = parse(&path, &content)?;
-                SubscriptionId::parse(item.id()).map_err(|_| invalid_name())?;
-                Item::Subscription(item)
-            }
-            Some((directory, STREAM)) => {
-                let record: StreamRecord = parse(&path, &content)?;
-                let name = StreamName::flat(&record.name).map_err(|_| invalid_name())?;
-                Item::Stream(name, self.stream(directory, record)?)
-            }
-            _ => return Err(corrupt(format_args!("unexpected member {path}"))),
+    /// Opens an intact archive without any access to the file system.
+    pub fn from_bytes(bytes: Bytes) -> Result<Self, Failure> {
+        let file = Extent::of_bytes(bytes);
+        Self::new(Verified::new(OnDamage::Reject, |index| {
+            tar_reader::index_file(file, None, index)
         }))
     }
 
-    fn stream(&mut self, directory: &str, record: StreamRecord) -> io::Result<ArchivedStream> {
-        let mismatch = |file| corrupt(format_args!("{directory}/{file} does not match {STREAM}"));
-        let mut member = |file| match self.0.member()? {
-            (path, content) if path.split_once('/') == Some((directory, file)) => Ok(content),
-            _ => Err(mismatch(file)),
-        };
-        let (info, data) = (&record.info, member(DATA)?);
-        let is_boundary = |offset: u64| -> io::Result<bool> {
-            Ok(match offset.checked_sub(info.earliest_offset) {
-                Some(len @ 1..) if info.is_json() => data.slice(len - 1, 1).to_vec()? == [messages::END],
-                len => len.is_some_and(|len| len <= data.len),
+    fn new(verified: io::Result<Verified>) -> Result<Self, Failure> {
+        verified
+            .map(|verified| Self {
+                verified: Rc::new(verified),
+                next: 0,
             })
-        };
-        let len = info.tail_offset.and_then(|tail| tail.checked_sub(info.earliest_offset));
-        if len != Some(data.len) || !is_boundary(info.tail())? {
-            return Err(mismatch(DATA));
-        }
-        let snapshot = match (info.snapshot_offset, record.snapshot_content_type.clone()) {
-            (None, None) => None,
-            (Some(offset), Some(content_type)) if is_boundary(offset)? => {
-                Some((SnapshotInfo { offset, content_type }, member(SNAPSHOT)?))
-            }
-            _ => return Err(mismatch(SNAPSHOT)),
-        };
-        if snapshot.as_ref().is_some_and(|(_, blob)| blob.len > BLOB_BYTES_MAX) {
-            return Err(mismatch(SNAPSHOT));
-        }
-        Ok(ArchivedStream { record, data, snapshot })
+            .map_err(|error| {
+                let failure = Failure::refused(BAD_ARCHIVE, printable(&format!("{error}; nothing changed")));
+                match is_damage(&error) {
+                    true => failure.with_hint("`holdfast import --salvage` imports the intact streams"),
+                    false => failure,
+                }
+            })
     }
-}
 
-fn parse<T: DeserializeOwned>(path: &str, content: &Extent) -> io::Result<T> {
-    if content.len > JSON_BYTES_MAX {
-        return Err(corrupt(format_args!("{path} exceeds {JSON_BYTES_MAX} bytes")));
+    /// When its export began, by the clock of that machine; `None` if the age of its data is unknown.
+    #[must_use]
+    pub fn exported_ms(&self) -> Option<u64> {
+        self.verified.manifest.exported_ms
     }
-    // The parser's message may quote a value of any length.
-    serde_json::from_slice(&content.to_vec()?)
-        .map_err(|error| corrupt(format_args!("{path}: {:.200}", error.to_string())))
+
+    /// How many of its intact streams are selected.
+    #[must_use]
+    pub fn count(&self, selection: &Selection) -> u64 {
+        let is_selected = |id| self.verified.name(id).is_ok_and(|name| selection.contains(&name));
+        self.verified
+            .streams()
+            .filter(|id| *selection == Selection::All || is_selected(*id))
+            .count() as u64
+    }
+
+    /// Reports everything that [`OnDamage::Salvage`] has skipped.
+    ///
+    /// # Errors
+    /// If there is anything, so that a salvage never passes for a complete import.
+    pub fn report_damage(&self, report: &Report) -> Result<(), Failure> {
+        let Verified { index, unverified, .. } = &*self.verified;
+        if *unverified > 0 {
+            let items = counted(*unverified, "complete item");
+            report.warn(&format!(
+                "{items} could not be verified: this archive of version 1 has lost its checksums"
+            ));
+        }
+        for finding in &index.damage.findings {
+            report.fail(&Failure::refused(BAD_ARCHIVE, printable(finding)));
+        }
+        if index.damage.omitted > 0 {
+            report.warn(&format!(
+                "the archive has {}",
+                counted(index.damage.omitted, "more error")
+            ));
+        }
+        report.check()
+    }
 }
 
 #[async_trait(?Send)]
@@ -141,27 +124,10 @@ impl Source for Archive {
     type Stream = ArchivedStream;
 
     async fn next(&mut self) -> Result<Option<Item<ArchivedStream>>, Failure> {
-        self.item().map_err(Failure::local)
-    }
-}
-
-#[async_trait(?Send)]
-impl SourceStream for ArchivedStream {
-    async fn open(&mut self) -> Result<Option<StreamInfo>, Failure> {
-        Ok(Some(self.record.info.clone()))
-    }
-
-    async fn read(&mut self, offset: u64) -> Result<Bytes, Failure> {
-        let piece = self
-            .data
-            .slice(offset - self.record.info.earliest_offset, PIECE_BYTES as u64);
-        piece.to_vec().map(Bytes::from).map_err(Failure::local)
-    }
-
-    async fn snapshot(&mut self) -> Result<Option<(SnapshotInfo, Bytes)>, Failure> {
-        let Some((info, blob)) = &self.snapshot else {
+        let Some(id) = self.verified.items.get(self.next) else {
             return Ok(None);
         };
-        Ok(Some((info.clone(), blob.to_vec().map_err(Failure::local)?.into())))
+        self.next += 1;
+        self.verified.load(*id).map(Some).map_err(Failure::local)
     }
 }
