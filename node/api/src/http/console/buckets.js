@@ -183,7 +183,7 @@ function deleteBucketButton(bucket) {
     title: "Delete this bucket?",
     content: element("p", {}, "This deletes the bucket ", element("strong", {}, userText(bucket)), " and its policy. It must be empty."),
     async submit() {
-      await send("DELETE", `/${encodeURIComponent(bucket)}`);
+      await send("DELETE", `/${encodeURIComponent(bucket)}?resource=bucket`);
       announce("Bucket deleted.");
       location.hash = "#/";
     },
