@@ -1,5 +1,6 @@
 //! `holdfast stream …` against a node in this process, and against another server (`reference`).
 
+mod archive;
 mod cluster;
 mod compact;
 mod input;
