@@ -6,6 +6,7 @@ use http::Response;
 use net::rng::RngSource;
 use node::config::Config;
 use node::copy_api::{self, Capabilities, CopySource, Import, Page, ProducerInfo, Version};
+use node::stream::{StreamName, group_of};
 use node_testkit::cluster::{EDGE, TestCluster};
 use serde_json::{Value, json};
 
@@ -234,6 +235,32 @@ fn many_appends_and_producers_are_paged() {
         let mut found = [first.producers.producers, second.producers.producers].concat();
         found.sort_by_key(|producer| producer.epoch);
         assert_eq!(found, producers);
+    });
+}
+
+#[test]
+fn a_listing_is_complete_if_one_group_has_far_more_than_its_share() {
+    with_server(async |server| {
+        let groups = server.node.groups().count();
+        let is_in_first = |name: &str| group_of(&StreamName::from_parts("chat", name), groups).0 == 0;
+        let names = (10_000..).map(|number| number.to_string());
+        let names: Vec<_> = names
+            .filter(|name| is_in_first(name) || name.ends_with("00"))
+            .take(130)
+            .collect();
+        for name in &names {
+            server.create(&format!("chat/{name}")).await;
+        }
+        for limit in [1, 100, 129, 130] {
+            let response = server
+                .call_at("GET", &format!("/chat/streams?limit={limit}"), &[], b"")
+                .await;
+            let listing: Value = serde_json::from_slice(response.body()).unwrap();
+            let listed = listing["streams"].as_array().unwrap().iter();
+            let listed: Vec<_> = listed.map(|stream| stream["stream_id"].as_str().unwrap()).collect();
+            assert_eq!(listed, names[..limit]);
+            assert_eq!(listing["has_more"], limit < names.len());
+        }
     });
 }
 

@@ -261,7 +261,7 @@ fn link_start(view: &GroupView, subscription: &Subscription, row: &StreamRow, si
 }
 
 /// The offset of the first append that was committed at `since_ms` or later, or else the tail.
-fn first_append_since(view: &GroupView, row: &StreamRow, since_ms: u64) -> io::Result<Offset> {
+pub fn first_append_since(view: &GroupView, row: &StreamRow, since_ms: u64) -> io::Result<Offset> {
     if row.created_ms >= since_ms {
         return Ok(Offset(0));
     }

@@ -176,9 +176,6 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
         ApiRequest::Append(stream, _) | ApiRequest::AppendOrCreate(stream, _) => {
             (Right::Append, Target::stream(stream))
         }
-        ApiRequest::CopyCapabilities => (Right::Read, Target::Any),
-        ApiRequest::CopyPage(stream, _) => (Right::Read, Target::stream(stream)),
-        ApiRequest::Import(stream) => (Right::Append, Target::stream(stream)),
         // A lower retention limit deletes data.
         ApiRequest::Delete(stream, _) | ApiRequest::SetRetention(stream, _) => (Right::Delete, Target::stream(stream)),
         ApiRequest::Read(stream, _) | ApiRequest::Head(stream, _) => (Right::Read, Target::stream(stream)),
@@ -186,6 +183,9 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             let first = read_permissions(&follow.query.selection).next();
             first.unwrap_or((Right::Read, Target::Any))
         }
+        ApiRequest::CopyCapabilities => (Right::Read, Target::Any),
+        ApiRequest::CopyPage(stream, _) => (Right::Read, Target::stream(stream)),
+        ApiRequest::Import(stream) => (Right::Append, Target::stream(stream)),
         ApiRequest::Snapshots(stream, request, _) => {
             let right = match request {
                 SnapshotRequest::Publish { .. } => Right::Append,

@@ -45,7 +45,7 @@ pub struct Origin {
 }
 
 /// An [`Origin`], as clients see it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyOrigin {
     /// As [`Origin::source`].
     pub source: CopySource,
@@ -56,7 +56,7 @@ pub struct CopyOrigin {
 }
 
 /// Identifies the state of a stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     /// Its incarnation token.
     pub incarnation: u64,
