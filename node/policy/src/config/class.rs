@@ -47,9 +47,12 @@ impl Config {
         let mut shared: BTreeMap<String, String> = shared
             .filter_map(|setting| Some((setting.key.to_owned(), setting.field.to_toml(self)?.to_string())))
             .collect();
-        // Its omission keeps the period from shrinking, so peers must tell that from a node without an S3 bucket.
-        if tiers && self.cold.backup_retention.is_none() {
-            shared.insert("cold.backup_retention".into(), "not set".into());
+        // Peers must tell an omission from 0s. A second key does that, since 0.4.0 declares both as 0s.
+        if tiers {
+            match self.cold.backup_retention {
+                Some(_) => shared.insert("cold.backup_retention.is_set".into(), "true".into()),
+                None => shared.insert("cold.backup_retention".into(), "\"0s\"".into()),
+            };
         }
         shared
     }
