@@ -138,6 +138,11 @@ async fn exit_reason(server: &Server) -> String {
     reason
 }
 
+fn scratch() -> Scratch {
+    let Environment { disk, index, clock, .. } = environment();
+    Scratch { disk, index, clock }
+}
+
 #[test]
 fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() {
     within(async {
@@ -275,8 +280,7 @@ fn a_backup_is_used_only_if_it_is_complete_and_of_the_same_generation() {
                 &config,
                 node.disk.clone(),
                 store.clone(),
-                0,
-                restore::Target::default(),
+                restore::Request::new(restore::Target::default(), 0, scratch),
                 &mut (),
             ))
             .await
@@ -377,7 +381,10 @@ fn a_cluster_sends_heartbeats_and_a_restore_waits_for_three_intervals_without_on
         wait_seconds: u64,
     }
     impl Progress for Running {
-        fn step(&mut self, _: &str, _: u64, of: u64) {
+        fn step(&mut self, what: &str, _: u64, of: u64) {
+            if !what.contains("heartbeats") {
+                return;
+            }
             self.wait_seconds = of;
             self.store
                 .put_if_absent(&self.heartbeat, Vec::new())
@@ -412,8 +419,7 @@ fn a_cluster_sends_heartbeats_and_a_restore_waits_for_three_intervals_without_on
             &config,
             environment().disk,
             store,
-            0,
-            restore::Target::default(),
+            restore::Request::new(restore::Target::default(), 0, scratch),
             &mut running,
         );
         let error = Box::pin(restoring).await.expect_err("the cluster runs");
