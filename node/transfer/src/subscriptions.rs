@@ -1,311 +1,122 @@
-//! Copies subscriptions. They are created and paused before the streams, so that copied data causes no wakes, and get
-//! their positions afterwards. They stay paused, because the source still delivers.
+//! Subscriptions in a transfer: finished jobs stay finished, and unfinished ones run.
+//!
+//! A worker writes its result before it acknowledges. So positions are read before the streams, and take effect after
+//! them: no job is acknowledged without its result, and none runs before the streams that it needs have arrived.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `reader`, `writer` | the source; the destination |
+//! | `definition` | creating a paused subscription |
+//! | `api`, `links` | reading a subscription; changing its positions |
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet, VecDeque},
-};
+mod api;
+mod definition;
+mod links;
+mod reader;
+mod writer;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-use http::{Method, Request};
-use node::stream::{StreamName, subscription::BATCH_MAX};
+use node::stream::{Offset, StreamName, subscription::BATCH_MAX};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
 
-use super::{SourceStream, Transfer, conflict, server_stream::ServerStream};
-use crate::{
-    Failure, Remote,
-    client::{listing::Pages, remote::found, target},
-};
+use crate::{Selection, Transfer};
+use definition::Definition;
 
-/// The fields of a subscription that are returned as they are set.
-const SETTINGS: [&str; 10] = [
-    "type",
-    "pattern",
-    "wake_stream",
-    "lease_ttl_ms",
-    "concurrency",
-    "max_streams",
-    "max_attempts",
-    "wake_on_close",
-    "fork_start",
-    "description",
-];
+pub(crate) use reader::{Scope, SubscriptionReader};
+pub(crate) use writer::SubscriptionWriter;
 
-#[derive(Debug, Serialize, Deserialize)]
+const EXPLICIT: &str = "explicit";
+
+/// A part of a subscription. Its JSON is part of the archive format.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SubscriptionItem {
+    /// Its settings. Only a transfer of all streams has them.
     Definition(Definition),
-    /// One page of them.
+    /// One page of its positions.
     Positions {
+        /// The subscription.
         id: String,
+        /// At most [`BATCH_MAX`].
         streams: Vec<Position>,
+        /// `None` if the source does not report them.
+        #[serde(default)]
+        fences: Option<Fences>,
     },
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Definition {
-    id: String,
-    settings: Map<String, Value>,
-    /// The explicit ones.
-    streams: Vec<String>,
-    starts_at_earliest: bool,
-    #[serde(skip)]
-    is_paused: bool,
-    /// The acknowledged offsets other than 0, by path.
-    #[serde(skip)]
-    acked: BTreeMap<String, u64>,
+/// The fences of the source. Copied streams may have them as their `Stream-Seq`, so new wakes need higher ones.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Fences {
+    /// Tells the subscription from others with its id.
+    created_at: String,
+    fence_epoch: u32,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+/// How far a subscription has processed a stream.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Position {
     path: String,
     link_type: String,
     acked_offset: String,
+    /// Version 0.4.0 reports neither this nor the next field.
+    #[serde(default)]
+    incarnation: Option<String>,
+    #[serde(default)]
+    close_acked: Option<bool>,
+}
+
+impl Position {
+    /// A position in whichever incarnation the source provides.
+    pub(crate) fn new(path: String, is_explicit: bool, acked: Offset, is_close_acked: bool) -> Self {
+        Self {
+            path,
+            link_type: if is_explicit { EXPLICIT } else { "glob" }.to_owned(),
+            acked_offset: acked.to_string(),
+            incarnation: None,
+            close_acked: Some(is_close_acked),
+        }
+    }
+
+    fn acked(&self) -> Option<u64> {
+        self.acked_offset.parse().ok()
+    }
+
+    fn stream(&self) -> Option<StreamName> {
+        StreamName::flat(&self.path).ok()
+    }
 }
 
 impl SubscriptionItem {
-    pub(super) fn id(&self) -> &str {
+    /// The items for these positions.
+    pub(crate) fn pages(id: &str, positions: &[Position], fences: Option<&Fences>) -> Vec<Self> {
+        let page = |streams: &[Position]| Self::Positions {
+            id: id.to_owned(),
+            streams: streams.to_vec(),
+            fences: fences.cloned(),
+        };
+        positions.chunks(BATCH_MAX).map(page).collect()
+    }
+
+    pub(crate) fn id(&self) -> &str {
         match self {
             Self::Definition(Definition { id, .. }) | Self::Positions { id, .. } => id,
         }
     }
-}
 
-fn pages(remote: &Remote, id: &str) -> Result<Pages, Failure> {
-    target::existing_subscription(remote.url(), id, "").map(Pages::new)
-}
-
-fn positions(page: &Value) -> Result<Vec<Position>, Failure> {
-    Vec::deserialize(&page["streams"]).map_err(|_| Failure::invalid_response("the subscription lacks its streams"))
-}
-
-async fn describe(remote: &Remote, id: &str) -> Result<Definition, Failure> {
-    let mut definition = Definition {
-        id: id.to_owned(),
-        ..Definition::default()
-    };
-    let mut pages = pages(remote, id)?;
-    while let Some(page) = pages.next(remote).await? {
-        let settings = SETTINGS
-            .into_iter()
-            .filter_map(|key| Some((key.to_owned(), page.get(key)?.clone())));
-        let webhook = page["webhook"]
-            .get("url")
-            .map(|url| ("webhook".to_owned(), json!({ "url": url })));
-        definition.settings = settings.chain(webhook).collect();
-        definition.starts_at_earliest = page["start"] == "earliest";
-        definition.is_paused = page["paused"] == true;
-        for position in positions(&page)? {
-            if let Ok(acked @ 1..) = position.acked_offset.parse::<u64>() {
-                definition.acked.insert(position.path.clone(), acked);
-            }
-            definition
-                .streams
-                .extend((position.link_type == "explicit").then_some(position.path));
-        }
-    }
-    Ok(definition)
-}
-
-pub(super) struct SubscriptionReader {
-    list: Option<Pages>,
-    /// Those whose positions are still to be read.
-    defined: VecDeque<(String, Pages)>,
-}
-
-impl SubscriptionReader {
-    pub(super) fn new(remote: &Remote, is_enabled: bool) -> Result<Self, Failure> {
-        let url = target::stream(remote.url(), "/cluster/subscriptions")?;
-        Ok(Self {
-            list: is_enabled.then(|| Pages::new(url)),
-            defined: VecDeque::new(),
-        })
-    }
-
-    pub(super) async fn next_definition(&mut self, remote: &Remote) -> Result<Option<SubscriptionItem>, Failure> {
-        while let Some(list) = &mut self.list
-            && let Some(id) = list.next_name(remote, "subscriptions", "id").await?
-        {
-            if let Some(definition) = found(describe(remote, &id).await)? {
-                let pages = pages(remote, &id)?;
-                self.defined.push_back((id, pages));
-                return Ok(Some(SubscriptionItem::Definition(definition)));
-            }
-        }
-        Ok(None)
-    }
-
-    pub(super) async fn next_positions(&mut self, remote: &Remote) -> Result<Option<SubscriptionItem>, Failure> {
-        while let Some((id, pages)) = self.defined.front_mut() {
-            if let Some(page) = found(pages.next(remote).await)?.flatten() {
-                return Ok(Some(SubscriptionItem::Positions {
-                    id: id.clone(),
-                    streams: positions(&page)?,
-                }));
-            }
-            self.defined.pop_front();
-        }
-        Ok(None)
-    }
-}
-
-pub(super) struct SubscriptionWriter<'a> {
-    remote: &'a Remote,
-    transfer: &'a Transfer,
-    may_replace: bool,
-    /// Those whose positions may be set.
-    defined: RefCell<BTreeSet<String>>,
-    /// The one whose positions are being set, as it was before.
-    current: RefCell<Definition>,
-}
-
-impl<'a> SubscriptionWriter<'a> {
-    pub(super) fn new(remote: &'a Remote, transfer: &'a Transfer, may_replace: bool) -> Self {
-        Self {
-            remote,
-            transfer,
-            may_replace,
-            defined: RefCell::default(),
-            current: RefCell::default(),
-        }
-    }
-
-    pub(super) async fn write(&self, item: SubscriptionItem) -> Result<(), Failure> {
-        match item {
-            SubscriptionItem::Definition(definition) => {
-                self.define(&definition).await?;
-                if self.defined.borrow().is_empty() {
-                    let warning = "copied subscriptions are paused: start each with `holdfast subscription resume`";
-                    self.transfer.report.warn(warning);
-                }
-                self.defined.borrow_mut().insert(definition.id);
-                Ok(())
-            }
-            SubscriptionItem::Positions { id, .. } if !self.defined.borrow().contains(&id) => Ok(()),
-            SubscriptionItem::Positions { id, streams } => {
-                let is_next = self.current.borrow().id != id;
-                if is_next {
-                    self.current.replace(describe(self.remote, &id).await?);
-                }
-                let positions = stream::iter(&streams).map(Ok);
-                positions
-                    .try_for_each_concurrent(self.transfer.jobs, |position| self.seek(&id, position))
-                    .await
-            }
-        }
-    }
-
-    async fn define(&self, wanted: &Definition) -> Result<(), Failure> {
-        let id = &wanted.id;
-        match found(describe(self.remote, id).await)? {
-            None => {}
-            Some(existing) if !existing.is_paused => {
-                return Err(conflict(
-                    "it is active at the destination: to overwrite its positions, pause it there",
-                ));
-            }
-            Some(existing) if existing.settings == wanted.settings => {
-                return self.link(wanted, &existing.streams).await;
-            }
-            Some(_) if self.may_replace => self.send(Method::DELETE, id, "", Value::Null).await?,
-            Some(_) => {
-                return Err(conflict(
-                    "it has another configuration at the destination: delete it there",
-                ));
-            }
-        }
-        self.create(wanted, "now").await?;
-        if !wanted.starts_at_earliest {
-            return Ok(());
-        }
-        // With `earliest`, existing data would be delivered before the pause.
-        if !describe(self.remote, id).await?.acked.is_empty() {
-            let warning = format!("subscription {id} gets start=now, because the destination has its streams already");
-            self.transfer.report.warn(&warning);
-            return Ok(());
-        }
-        self.send(Method::DELETE, id, "", Value::Null).await?;
-        self.create(wanted, "earliest").await
-    }
-
-    async fn create(&self, definition: &Definition, start: &str) -> Result<(), Failure> {
-        let first = &definition.streams[..definition.streams.len().min(BATCH_MAX)];
-        let mut body = Value::Object(definition.settings.clone());
-        body["start"] = start.into();
-        // A subscription whose streams were all removed can be created only with a temporary one.
-        let placeholder = ["holdfast-copy/placeholder".to_owned()];
-        let linked = if first.is_empty() && body["pattern"].is_null() {
-            &placeholder[..]
-        } else {
-            first
+    /// The item as the destination of a transfer gets it: with the selected streams, under their new names.
+    pub(crate) fn selected(self, transfer: &Transfer) -> Self {
+        let Transfer { selection, renamed, .. } = transfer;
+        let (id, streams, fences) = match self {
+            _ if *selection == Selection::All => return self,
+            Self::Definition(definition) => (definition.id.clone(), definition.initial_positions(), None),
+            Self::Positions { id, streams, fences } => (id, streams, fences),
         };
-        body["streams"] = json!(linked);
-        self.send(Method::PUT, &definition.id, "", body).await?;
-        self.send(Method::POST, &definition.id, "/pause", json!({})).await?;
-        self.link(definition, linked).await
-    }
-
-    /// Replaces the explicit streams.
-    async fn link(&self, definition: &Definition, linked: &[String]) -> Result<(), Failure> {
-        let (wanted, linked) = (BTreeSet::from_iter(&definition.streams), BTreeSet::from_iter(linked));
-        for path in linked.difference(&wanted) {
-            self.send(Method::DELETE, &definition.id, &format!("/streams/{path}"), Value::Null)
-                .await?;
-        }
-        for streams in Vec::from_iter(wanted.difference(&linked)).chunks(BATCH_MAX) {
-            self.send(Method::POST, &definition.id, "/streams", json!({ "streams": streams }))
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// The source may have advanced since its streams were copied, so the position is limited to the copied data.
-    async fn seek(&self, id: &str, position: &Position) -> Result<(), Failure> {
-        let (Ok(name), Ok(acked)) = (StreamName::flat(&position.path), position.acked_offset.parse::<u64>()) else {
-            return Err(Failure::invalid_response(&format!(
-                "invalid position of {:?}",
-                position.path
-            )));
+        let rename = |position: Position| {
+            let name = position.stream().filter(|name| selection.contains(name))?;
+            let path = selection.map(&name, renamed).ok()?.path();
+            Some(Position { path, ..position })
         };
-        let Some(info) = ServerStream::new(self.remote, self.remote.stream_url(&name)?)
-            .open()
-            .await?
-        else {
-            return Ok(());
-        };
-        // A seek cannot reach trimmed data. A position that is there already stays, so that its worker notices the gap.
-        let current = self.current.borrow().acked.get(&position.path).copied().unwrap_or(0);
-        if acked.max(current) < info.earliest_offset {
-            return Ok(());
-        }
-        let offset = if acked <= info.earliest_offset {
-            "-1".to_owned()
-        } else {
-            acked.min(info.tail()).to_string()
-        };
-        self.send(
-            Method::POST,
-            id,
-            "/seek",
-            json!({ "stream": position.path, "offset": offset }),
-        )
-        .await
-    }
-
-    async fn send(&self, method: Method, id: &str, suffix: &str, body: Value) -> Result<(), Failure> {
-        let url = target::existing_subscription(self.remote.url(), id, suffix)?;
-        let request = || {
-            Request::builder()
-                .method(&method)
-                .uri(&url)
-                .header("content-type", "application/json")
-        };
-        let body = if body.is_null() {
-            String::new()
-        } else {
-            body.to_string()
-        };
-        self.remote.send(request, body.into()).await.map(drop)
+        let streams = streams.into_iter().filter_map(rename).collect();
+        Self::Positions { id, streams, fences }
     }
 }
