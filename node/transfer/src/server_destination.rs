@@ -405,7 +405,7 @@ impl Destination for ServerDestination<'_> {
             }
             // A subscription of the destination writes its own events there.
             Err(failure) if failure.code() == CONFLICT && self.subscriptions.is_wake_stream(name).await? => {
-                return Ok(Copied::Unchanged);
+                Copied::Unchanged
             }
             result => result?,
         };
