@@ -39,6 +39,8 @@ struct Label {
 #[derive(PartialEq, Eq)]
 enum Evidence {
     Checksum,
+    /// `SHA256SUMS` does not confirm it, but its seal does.
+    Seal,
     /// A truncated archive of version 1 has no checksums.
     Completeness,
 }
@@ -61,12 +63,14 @@ impl Verified {
             .index
             .members
             .partition_point(|member| !member.id.part.is_of_item());
+        let mut has_needed_seal = false;
         while let Some(&Member { id, .. }) = archive.index.members.get(next) {
             let members = archive.index.item(id.item);
             next += members.len();
             match archive.check(members) {
                 Ok(evidence) => {
                     archive.items.push(id);
+                    has_needed_seal |= evidence == Evidence::Seal;
                     archive.unverified += u64::from(evidence == Evidence::Completeness);
                 }
                 Err(error) => {
@@ -74,6 +78,10 @@ impl Verified {
                     archive.index.damage.add(error)?;
                 }
             }
+        }
+        if has_needed_seal && archive.index.damage.findings.is_empty() {
+            let cause = format!("{} is wrong, but all items are intact", MemberId::CHECKSUMS);
+            archive.index.damage.add(corrupt(cause))?;
         }
         Ok(archive)
     }
@@ -142,7 +150,7 @@ impl Verified {
         let checksums = attachments.iter().map(|member| sha256(&index.content(member.id)?));
         let checksums = checksums.collect::<io::Result<Vec<_>>>().ok()?;
         let record = index.content(first.id).ok()?.to_vec().ok()?;
-        (is_own && is_sealed(&record, &checksums)).then_some(Evidence::Checksum)
+        (is_own && is_sealed(&record, &checksums)).then_some(Evidence::Seal)
     }
 
     /// What a user knows an item by, as far as its record is readable.
@@ -189,7 +197,7 @@ fn read_manifest(index: &mut Index, scanned: io::Result<()>) -> io::Result<Manif
         index.damage.add(error)?;
         manifest.exported_ms = None;
         // These may be the checksums of an archive inside a stream, so only seals count.
-        if index.has_gap {
+        if index.has_gap && manifest.id.is_some() {
             index.forget_checks();
         }
     }
