@@ -342,6 +342,7 @@ mod tests {
             "/cluster/status",
             "/cluster/x",
             "/v1/follow",
+            "/v1/copy/a",
             "/v1/x/y",
             "/v1/stream/%ff",
         ];
