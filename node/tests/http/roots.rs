@@ -104,6 +104,8 @@ fn a_single_segment_is_a_stream_unless_the_server_or_the_query_claims_it() {
             ("GET", "/chat", 200),
             ("GET", "/streams", 200),
             ("GET", "/", 200),
+            ("GET", "/v1/copy", 200),
+            ("GET", "/v1/copy/chat", 200),
             ("GET", "/__ds/jwks.json", 200),
             ("PUT", "/healthz", 405),
             ("PUT", "/openapi.json", 405),
