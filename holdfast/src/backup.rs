@@ -264,6 +264,7 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let running = async {
         let request = scratch.request(config, target, args.accept_loss);
         let progress = &mut ProgressReport::asking(args.confirm);
+        progress.scratch = Some(scratch.0.clone());
         let Some(disk) = disk.clone() else {
             let source = s3::open_read_only(&original).await?;
             let planning = Box::pin(restore::dry_run(config, source, request, args.clone, progress));
@@ -381,17 +382,26 @@ pub(crate) struct ProgressReport {
     /// The last step reported, and how much of it was done.
     last: Option<(String, u64)>,
     confirm: ConfirmArgs,
+    /// The directory of a rehearsal.
+    scratch: Option<PathBuf>,
 }
 
 impl ProgressReport {
     /// For a command that fences a cluster.
     pub(crate) fn asking(confirm: ConfirmArgs) -> Self {
-        Self { last: None, confirm }
+        Self {
+            confirm,
+            ..Self::default()
+        }
     }
 }
 
 impl Progress for ProgressReport {
     fn confirm(&mut self, plan: &dyn Display) -> bool {
+        // The rehearsal is over, and Ctrl-C at the question or in the wait after it would leave its data behind.
+        if let Some(scratch) = &self.scratch {
+            remove(scratch);
+        }
         let mut io = crate::standard_streams();
         // The command prints the same as its result.
         if !io.is_interactive || self.confirm.yes {

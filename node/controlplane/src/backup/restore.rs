@@ -112,7 +112,7 @@ pub async fn dry_run(
 ///
 /// # Errors
 /// When the cluster still runs, its backup is incomplete, or the directory or the configuration is unsuitable; see
-/// [`RestoreError`]. The cluster is not fenced then. It may be if the object store or the disk fails at the very end.
+/// [`RestoreError`]. Only after [`RestoreError::Interrupted`] may this call have fenced the cluster.
 pub async fn prepare(
     config: &Config,
     disk: Arc<dyn Disk>,
@@ -146,7 +146,12 @@ pub async fn prepare(
         (found, backup) = (current, listed);
     };
     membership.set_carried(carried).await.map_err(RestoreError::Carry)?;
-    take_over(&store, &membership, found, now_ms).await
+    take_over(&store, &membership, found, now_ms)
+        .await
+        .map_err(|error| match error {
+            RestoreError::Contended { .. } => error,
+            error => RestoreError::Interrupted(Box::new(error)),
+        })
 }
 
 /// The restored cluster continues the restorable period, unless its configuration shortens it.

@@ -79,6 +79,9 @@ pub enum RestoreError {
     /// The backup of a group has failed its verification.
     #[error("cannot restore group {group}: {cause}. Nothing was changed, and the old nodes can still be started")]
     Unusable { group: GroupId, cause: Box<Self> },
+    /// The object store or the disk has failed during or after the claim.
+    #[error("{0}. The old nodes may be fenced already; repeat the restore")]
+    Interrupted(Box<Self>),
     /// A rollback needs objects that are missing or corrupt.
     #[error(
         "the backup is incomplete: {}. Nothing was changed; choose another time, or pass `--accept-loss`",

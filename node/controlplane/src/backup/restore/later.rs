@@ -4,22 +4,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde::Deserialize;
-
 use super::replay::{replay_log, replay_state};
 use super::{BackupReader, Found, Progress, Request, RestoreError, registers, timestamp};
-use crate::admin_api::Erasure;
 use crate::cluster::Carried;
 use crate::config::Config;
 use crate::ids::GroupId;
 use crate::replication::Groups;
 use crate::stream::{StreamName, group_of};
-
-/// The part of the register of erasures that matters here.
-#[derive(Deserialize)]
-struct ErasureRecord {
-    erasure: Erasure,
-}
 
 /// The findings so far.
 struct Later<'a> {
@@ -108,10 +99,8 @@ impl Later<'_> {
 
     async fn read(&mut self, groups: &Groups) -> Result<(), RestoreError> {
         self.carried.revoked.extend(registers::revoked(groups).await?);
-        if let Some(line) = registers::read(groups, &StreamName::erasure()).await? {
-            let ErasureRecord { erasure } = serde_json::from_str(&line)?;
-            self.erased_ms = self.erased_ms.max(Some(erasure.began_ms));
-        }
+        let erasure = registers::erasure(groups).await?;
+        self.erased_ms = self.erased_ms.max(erasure.map(|record| record.erasure.began_ms));
         if let Some(line) = registers::read(groups, &StreamName::webhook_keys()).await? {
             self.carried.webhook_keys = Some(line);
         }

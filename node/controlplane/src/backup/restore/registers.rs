@@ -1,9 +1,11 @@
 //! The registers of groups that no node serves yet: reads them, and writes what is carried forward.
 
 use bytes::Bytes;
+use serde::Deserialize;
 
 use super::{FilledGroups, RestoreError};
 use crate::access::Revoked;
+use crate::admin_api::Erasure;
 use crate::cluster::Carried;
 use crate::replication::Groups;
 use crate::service::{register::Register, revocations::Stored};
@@ -32,6 +34,20 @@ pub(super) async fn revoked(groups: &Groups) -> Result<Revoked, RestoreError> {
         Some(line) => Ok(serde_json::from_str::<Stored>(&line)?.sha256),
         None => Ok(Revoked::new()),
     }
+}
+
+/// The part of the register of erasures that tells which deletions they cover.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ErasureRecord {
+    pub(super) erasure: Erasure,
+    pub(super) cuts: Vec<u64>,
+}
+
+/// The latest erasure, if one was requested.
+pub(super) async fn erasure(groups: &Groups) -> Result<Option<ErasureRecord>, RestoreError> {
+    let line = read(groups, &StreamName::erasure()).await?;
+    Ok(line.map(|line| serde_json::from_str(&line)).transpose()?)
 }
 
 /// Writes carried state. The reconciliation must follow, since it creates the registers' bucket if that is missing.
