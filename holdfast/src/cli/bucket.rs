@@ -5,8 +5,9 @@ use http::Request;
 use node::config::roots::BUCKET_QUERY;
 
 use super::{
-    ConfirmArgs, IoStreams, ServerArgs, Variables,
+    IoStreams, ServerArgs, Variables,
     client::Server,
+    confirm::{DryRunArgs, preview},
     failure::Failure,
     listing::{self, Listing},
     manage,
@@ -48,7 +49,7 @@ enum BucketCommand {
         /// Bucket name.
         bucket: String,
         #[command(flatten)]
-        confirm: ConfirmArgs,
+        plan: DryRunArgs,
     },
 }
 
@@ -73,11 +74,11 @@ impl BucketCommand {
                 let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
                 retention.send(&server, &target, io).await
             }
-            Self::Delete { bucket, confirm } => {
+            Self::Delete { bucket, plan } => {
                 let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
-                let action = format!("delete the bucket {bucket} at {}, if it is empty", server.url);
-                if !confirm.ask_if(false).approve_one(&server, action, None, io).await? {
-                    return Ok(());
+                if plan.dry_run {
+                    let action = format!("delete the bucket {bucket} at {}, if it is empty", server.url);
+                    return preview(&server, action, None, io).await;
                 }
                 manage::delete(&server, &target, io).await
             }

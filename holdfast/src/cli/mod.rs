@@ -206,7 +206,7 @@ enum StreamCommand {
         #[command(flatten)]
         retention: RetentionChange,
         #[command(flatten)]
-        confirm: ConfirmArgs,
+        plan: confirm::DryRunArgs,
     },
     /// Fold State Protocol events by type and key, and publish the result as a snapshot.
     Compact(compact::CompactArgs),
@@ -476,8 +476,11 @@ impl StreamCommand {
             Self::Update {
                 stream,
                 retention,
-                confirm,
-            } => retention.apply(&server, &target(&stream)?, confirm, io).await,
+                plan,
+            } => match plan.dry_run {
+                true => retention.preview(&server, &target(&stream)?, io).await,
+                false => retention.send(&server, &target(&stream)?, io).await,
+            },
             Self::Compact(args) => compact::compact(&server, args, io).await,
             Self::Close { stream, reason } => manage::close(&server, &target(&stream)?, &reason, io).await,
             Self::Copy(args) => Box::pin(args.run(server, source_token, io)).await,

@@ -4,8 +4,9 @@ use clap::Args;
 use http::{Request, Uri, request::Builder};
 
 use super::{
-    ConfirmArgs, IoStreams,
+    IoStreams,
     client::Server,
+    confirm,
     failure::Failure,
     manage::{self, Done},
     retry, units,
@@ -46,14 +47,8 @@ pub(super) struct RetentionChange {
 }
 
 impl RetentionChange {
-    /// Changes the retention of a stream, which trims it at once.
-    pub(super) async fn apply(
-        &self,
-        server: &Server,
-        target: &Uri,
-        confirm: ConfirmArgs,
-        io: &mut IoStreams,
-    ) -> Result<(), Failure> {
+    /// Prints what the change would do to a stream, which it trims at once.
+    pub(super) async fn preview(&self, server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(), Failure> {
         let limits = [(&self.retention_age, "seconds"), (&self.retention_bytes, "bytes")];
         let limits = Vec::from_iter(limits.into_iter().filter_map(|(limit, unit)| {
             let limit = limit.as_deref().filter(|limit| *limit != "none")?;
@@ -63,11 +58,7 @@ impl RetentionChange {
             true => format!("remove a retention limit of {target}"),
             false => format!("keep at most the last {} of {target}", limits.join(" and ")),
         };
-        let confirm = confirm.ask_if(!limits.is_empty());
-        if !confirm.approve_one(server, action, Some(target), io).await? {
-            return Ok(());
-        }
-        self.send(server, target, io).await
+        confirm::preview(server, action, Some(target), io).await
     }
 
     /// Changes the retention of the stream or bucket at `target`.

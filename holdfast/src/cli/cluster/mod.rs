@@ -234,8 +234,11 @@ async fn execute(
     let (order, confirmation) = match command {
         ClusterCommand::Status => return status::run(server, io).await,
         ClusterCommand::Erase { status, wait, confirm } => {
-            let action = format!("erase all deleted, trimmed and expired data at {}", server.url);
-            if !status && !confirm.approve_one(server, action, None, io).await? {
+            let plan = node_transfer::Plan {
+                summary: format!("erase all deleted, trimmed and expired data at {}", server.url),
+                steps: Vec::new(),
+            };
+            if !status && !confirm.approve_as(server.json, &plan, io)? {
                 return Ok(());
             }
             return erase::run(server, status, wait || !status, io).await;
