@@ -172,7 +172,7 @@ function createBucket() {
     }), "4 to 64 characters: lowercase letters, digits, _ and -"),
     action: "Create bucket",
     async submit(form) {
-      await send("PUT", `/${form.get("name")}`);
+      await send("PUT", `/${form.get("name")}?resource=bucket`);
       location.hash = pageOf("bucket", form.get("name"));
     },
   });
