@@ -3,7 +3,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `append`, `input`, `producer` | appends of standard input; how it is split; how it is sent exactly once |
-//! | `encoding`, `progress`, `rejection` | UTF-16 in that input; what was stored and skipped; the input line of a failure |
+//! | `progress`, `rejection` | what was stored and skipped; the input line of a failure |
 //! | `read`, `tail` | catch-up and live reads, resumed after a lost connection |
 //! | `follow` | live reads of several streams on one connection |
 //! | `source`, `printer` | the position of a read; its output |
@@ -39,7 +39,6 @@ mod compact;
 mod confirm;
 mod console;
 mod decode;
-mod encoding;
 mod follow;
 mod health;
 mod hints;
@@ -76,6 +75,7 @@ use std::{
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use crate::encoding;
 use crate::units::{self, past_time_ms};
 pub(crate) use backup::{AT_HELP, BackupNowArgs, DeletionsArgs, ExtractArgs, Replay};
 pub(crate) use bench::BenchArgs;
@@ -83,7 +83,6 @@ pub(crate) use bucket::BucketArgs;
 use client::Server;
 pub(crate) use cluster::ClusterArgs;
 pub(crate) use confirm::ConfirmArgs;
-pub(crate) use encoding::wide_encoding;
 use failure::Failure;
 pub(crate) use health::HealthArgs;
 use http::{Request, Uri, request::Builder};
