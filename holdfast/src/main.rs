@@ -9,6 +9,7 @@ mod check;
 mod cli;
 mod damage;
 mod demo;
+mod encoding;
 mod files;
 mod help;
 mod http_client;
@@ -157,7 +158,7 @@ enum BackupCommand {
         #[command(flatten)]
         replay: backup::ReplayArgs,
     },
-    /// Copy streams from the backup into a running cluster or an archive. Without --at, from the latest backup.
+    /// Copy streams from the backup into a running cluster or an archive. With --since, undo their deletion.
     Extract {
         #[command(flatten)]
         args: Box<cli::ExtractArgs>,

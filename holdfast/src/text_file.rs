@@ -4,7 +4,7 @@ use std::{fs, io, path::Path};
 
 use tracing::Level;
 
-use crate::{cli::wide_encoding, log::Notice, readings::WARNING};
+use crate::{encoding::wide_encoding, log::Notice, readings::WARNING};
 
 /// The text of a file, as [`decode`] returns it.
 #[expect(clippy::disallowed_methods, reason = "a file that the user names")]
@@ -102,7 +102,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_decoded_or_get_a_remedy(bytes in prop::string::bytes_regex(r"(?s-u)(\xff\xfe)?.{0,9}").unwrap()) {
+        fn every_error_has_a_remedy(bytes in prop::string::bytes_regex(r"(?s-u)(\xff\xfe)?.{0,9}").unwrap()) {
             prop_assert!(decode(&bytes).err().is_none_or(|error| error.to_string().ends_with("as UTF-8")));
         }
     }

@@ -115,7 +115,9 @@ async fn progress(server: &Server, report: &ClusterReport, operation: &Operation
     let done = report.groups.iter().filter(|group| group.as_wanted).count();
     let mut text = format!("{done} of {} groups are done", report.groups.len());
     // Only the new node knows how much it has received.
-    if let Some(node) = report.nodes.iter().find(|node| Some(node.node) == operation.node)
+    if operation.action != Action::Remove
+        && operation.action != Action::Drain
+        && let Some(node) = report.nodes.iter().find(|node| Some(node.node) == operation.node)
         && let Ok(target) = target::at_node(&server.url, &node.address, "/cluster/status")
         && let Ok(response) = server.call(Request::get(target), "").await
         && let Ok(NodeProgress { groups }) = parse(response.body())

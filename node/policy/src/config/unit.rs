@@ -73,7 +73,7 @@ pub fn has_unit(text: &str, unit: &str) -> bool {
     terms(text).any(|(_, found)| found == unit)
 }
 
-/// Removes thousands separators. A comma may be a decimal one, except before the words with which the console prints it.
+/// Removes thousands separators. A comma may be a decimal one, except before the units of the console.
 fn ungrouped(number: &str, unit: &str) -> Result<String, Ambiguity> {
     let groups: Vec<&str> = number.split(|c: char| c == ',' || c.is_whitespace()).collect();
     let is_clear = !number.contains(',') || ["days", "bytes"].contains(&unit);
@@ -129,7 +129,7 @@ const TIMES: [(&str, u128); 6] = [
     ("ns", 1),
 ];
 
-/// Parses a duration with its unit, or a sum such as "1m 30s". Units have any case, but `m` is a minute and `M` a month.
+/// Parses a duration, or a sum such as "1m 30s". Units have any case, but `m` is a minute and `M` a month.
 ///
 /// # Errors
 /// With the cause, if the text has several meanings.

@@ -20,7 +20,7 @@ pub(crate) fn wide_encoding(start: &[u8]) -> Option<&'static str> {
 }
 
 /// Removes a UTF-8 byte order mark.
-pub(super) fn without_bom(text: &[u8]) -> &[u8] {
+pub(crate) fn without_bom(text: &[u8]) -> &[u8] {
     text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 
