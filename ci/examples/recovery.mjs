@@ -1,7 +1,8 @@
 // The example chat-workers across an undo, a rollback and a move to another cluster.
 import assert from "node:assert/strict";
-import { rmSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 
 import { Server } from "./client.mjs";
 import { blocks, freePort, Program, until } from "./programs.mjs";
@@ -22,7 +23,9 @@ async function startObjectStore(root, env) {
   const endpoint = `http://127.0.0.1:${port}`;
   new Program(`ci/s3/moto ${port}`, root, env);
   await until(() => fetch(`${endpoint}/streams`, { method: "PUT" }).then(({ ok }) => ok, () => false), TIMEOUT_S);
-  const credentials = { access_key_id: "test", secret_access_key: "test" };
+  const secret = fileURLToPath(new URL("s3-secret", import.meta.url));
+  writeFileSync(secret, "test", { mode: 0o600 });
+  const credentials = { access_key_id: "test", secret_access_key: `file:${secret}` };
   return {
     cold: { backend: "s3", backup_retention: "1h" },
     s3: { bucket: "streams", endpoint, addressing: "path", region: "us-east-1", ...credentials },
