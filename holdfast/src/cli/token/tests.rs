@@ -32,7 +32,7 @@ fn file(content: &str) -> NamedTempFile {
 }
 
 fn content(path: &Path) -> String {
-    read(path).map_err(|failure| failure.message).expect("readable")
+    String::from_utf8(crate::reload::read_file(path).expect("readable")).expect("UTF-8")
 }
 
 fn scopes(flags: &str) -> Result<(Vec<String>, Vec<String>), String> {
