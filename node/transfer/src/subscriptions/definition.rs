@@ -98,7 +98,17 @@ impl Definition {
     }
 
     async fn create(&self, api: Api<'_>, transfer: &Transfer) -> Result<(), Failure> {
-        self.put(api, "now").await?;
+        // In one step where that is possible, so that an interrupted transfer leaves no running subscription.
+        if api
+            .remote
+            .capabilities()
+            .await?
+            .is_some_and(|server| server.is_upgraded)
+        {
+            let start = if self.starts_at_earliest { "earliest" } else { "now" };
+            return self.put(api, json!({ "start": start, "start_paused": true })).await;
+        }
+        self.put(api, json!({ "start": "now" })).await?;
         if !self.starts_at_earliest {
             return Ok(());
         }
@@ -111,13 +121,14 @@ impl Definition {
             return Ok(());
         }
         api.send(Method::DELETE, "", &Value::Null).await?;
-        self.put(api, "earliest").await
+        self.put(api, json!({ "start": "earliest" })).await
     }
 
-    async fn put(&self, api: Api<'_>, start: &str) -> Result<(), Failure> {
+    async fn put(&self, api: Api<'_>, mut body: Value) -> Result<(), Failure> {
         let first = &self.streams[..self.streams.len().min(BATCH_MAX)];
-        let mut body = Value::Object(self.settings.clone());
-        body["start"] = start.into();
+        for (key, value) in &self.settings {
+            body[key] = value.clone();
+        }
         // A subscription whose streams were all removed can be created only with a temporary one.
         let placeholder = ["holdfast-copy/placeholder".to_owned()];
         let linked = if first.is_empty() && body["pattern"].is_null() {
@@ -127,7 +138,9 @@ impl Definition {
         };
         body["streams"] = json!(linked);
         api.send(Method::PUT, "", &body).await?;
-        api.send(Method::POST, "/pause", &json!({})).await?;
+        if body["start_paused"] != true {
+            api.send(Method::POST, "/pause", &json!({})).await?;
+        }
         self.link(api, linked).await
     }
 

@@ -123,18 +123,21 @@ fn a_complete_export_moves_a_subscription_whose_fences_then_exceed_the_old_ones(
     with_site(async |old| {
         old.half_done().await;
         let (archive, new) = (old.export("*").await, Site::start(None).await);
-        for subscriptions in [false, true] {
+        let import = async |subscriptions| {
             let transfer = Transfer {
                 subscriptions,
                 ..new.transfer("*")
             };
-            Box::pin(transfer.import(archive.clone(), &new.remote())).await.unwrap();
-            new.assert_said(if subscriptions {
-                "are paused"
-            } else {
-                "add --subscriptions"
-            });
+            Box::pin(transfer.import(archive.clone(), &new.remote())).await
+        };
+        import(false).await.unwrap();
+        new.assert_said("add --subscriptions");
+        for requests in 0.. {
+            new.requests_left.set(requests);
+            let Err(failure) = import(true).await else { break };
+            assert_eq!(new.requests_left.get(), 0, "{failure}: {:?}", new.notices);
         }
+        assert_eq!(new.claim().await, None);
         new.script(&format!("POST {SUBSCRIPTION}/resume")).await;
         let wake = new.claim().await.unwrap();
         let epoch = |wake: &Value| wake["fence"].as_str().unwrap()[..9].to_owned();

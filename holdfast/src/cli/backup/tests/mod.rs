@@ -86,7 +86,6 @@ fn with_site(test: impl AsyncFnOnce(&Rc<Site>)) {
 impl Site {
     async fn start(retention: Option<Duration>) -> Rc<Self> {
         let (mut config, environment) = (single_node(), environment());
-        config.cluster.groups = Some(3);
         config.cold.backend = ColdBackend::S3;
         config.cold.backup_retention = retention;
         config.s3.bucket = Some("bucket".into());

@@ -97,6 +97,7 @@ async fn create(
         config,
         limits,
         triggers,
+        starts_paused,
         streams,
         warning,
     } = subscription_body::create(&body)?;
@@ -114,6 +115,7 @@ async fn create(
         config,
         limits,
         triggers,
+        starts_paused,
         streams,
         base_url: base_url.unwrap_or_default(),
         owner,

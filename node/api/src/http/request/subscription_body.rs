@@ -46,6 +46,7 @@ struct CreateBody {
     start: Option<String>,
     fork_start: Option<String>,
     wake_on_close: Option<bool>,
+    start_paused: Option<bool>,
 }
 
 /// The body of a PUT.
@@ -53,6 +54,7 @@ pub(in crate::http) struct Creation {
     pub(in crate::http) config: Config,
     pub(in crate::http) limits: PoolLimits,
     pub(in crate::http) triggers: Triggers,
+    pub(in crate::http) starts_paused: bool,
     pub(in crate::http) streams: Vec<StreamName>,
     /// Why the pattern is probably a mistake.
     pub(in crate::http) warning: Option<String>,
@@ -230,6 +232,7 @@ pub(in crate::http) fn create(body: &[u8]) -> Result<Creation, ApiError> {
         config,
         limits,
         triggers,
+        starts_paused: body.start_paused == Some(true),
         streams,
         warning,
     })

@@ -167,6 +167,8 @@ pub enum ControlAction {
         /// What to do with the link of each stream.
         steps: Vec<(StreamName, LinkStep)>,
     },
+    /// Since log format 12: `Create` with its fields, for a subscription that begins paused.
+    CreatePaused(CreateSubscription, PoolLimits, Origin, Triggers),
 }
 
 impl Subscription {
@@ -213,7 +215,7 @@ impl<S: RowSource> Transaction<'_, S> {
     ) -> Attempt<S> {
         match action {
             // The caller applies these.
-            ControlAction::Create { .. } | ControlAction::Upgrade => {}
+            ControlAction::Create { .. } | ControlAction::CreatePaused(..) | ControlAction::Upgrade => {}
             ControlAction::Pause { incarnation, .. }
             | ControlAction::Backfill { incarnation, .. }
             | ControlAction::Transfer { incarnation, .. }

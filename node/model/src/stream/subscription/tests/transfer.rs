@@ -1,6 +1,7 @@
 //! The links of streams that a transfer writes.
 
 use super::*;
+use crate::stream::versioned;
 
 const PATH: &str = "a/1";
 
@@ -73,4 +74,56 @@ fn only_set_moves_a_cursor_backwards_and_none_passes_the_tail() {
     cluster.step_link(LinkStep::Suspend);
     cluster.seek(PATH, 3);
     assert_eq!(cluster.claim().streams[0].acked, Offset(3));
+}
+
+#[test]
+fn transfers_keep_their_format_and_need_log_format_12() {
+    let cursor = CopiedCursor {
+        current: StreamTail {
+            incarnation: 5,
+            tail: Offset(7),
+        },
+        acked: Offset(6),
+        close: Some(Close::Acknowledged),
+    };
+    let steps = [
+        LinkStep::Suspend,
+        LinkStep::Cancel,
+        LinkStep::Release(Some(cursor)),
+        LinkStep::Set(cursor),
+    ];
+    let transfer = ControlAction::Transfer {
+        incarnation: 9,
+        wanted: Transfers {
+            round: 3,
+            fence_offset: 4,
+        },
+        steps: Vec::new(),
+    };
+    assert_eq!(
+        versioned::encode(1, &(&transfer, steps)),
+        [1, 8, 9, 3, 4, 0, 0, 1, 2, 1, 5, 7, 6, 1, 1, 3, 5, 7, 6, 1, 1]
+    );
+
+    let mut cluster = Cluster::default();
+    let create = ControlAction::CreatePaused(
+        pull(Some("a/*"), &[]),
+        PoolLimits::default(),
+        Origin::default(),
+        Triggers::default(),
+    );
+    assert_eq!(versioned::encode(1, &create)[1], 9);
+    cluster.act(Action::Control(create.clone()));
+    cluster.step_link(LinkStep::Suspend);
+    let control = cluster.row().control.expect("upgraded");
+    assert_eq!(versioned::encode(1, &control), [1, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 2, 0]);
+    let rows = [
+        SubscriptionRow::Subscription(Box::new(cluster.row())),
+        SubscriptionRow::Link(cluster.link_row(PATH).expect("suspended")),
+    ];
+    assert_eq!(rows.map(|row| row.log_format()), [12; 2]);
+    assert_eq!(
+        [transfer, create].map(|action| Action::Control(action).log_format()),
+        [12; 2]
+    );
 }
