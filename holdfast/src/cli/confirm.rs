@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read};
 
 use clap::Args;
-use http::{HeaderMap, Request, Uri};
+use http::{HeaderMap, Uri};
 use node_transfer::{Plan, text::counted};
 use serde_json::json;
 
@@ -60,52 +60,38 @@ impl ConfirmArgs {
         self.approve(plan, io)
     }
 
-    /// As [`Self::approve`], for a command line that names the one thing that it affects. A script gets no plan, and
-    /// sends no request for it. `action` ends with the stream in `target`, if there is one.
-    pub(super) async fn approve_one(
-        self,
-        server: &Server,
-        action: String,
-        target: Option<&Uri>,
-        io: &mut IoStreams,
-    ) -> Result<bool, Failure> {
-        if !self.dry_run && !self.asks(io) {
-            return Ok(true);
-        }
-        let mut summary = action;
-        if let Some(target) = target {
-            match manage::peek(server, Request::head(target)).await? {
-                Ok(head) => summary += &extent(head.headers()).unwrap_or_default(),
-                Err(failure) if failure.is_not_found() => {
-                    return Err(failure.with_message(format!("{target} not found; nothing changed")));
-                }
-                // The access token may permit the change, but no read.
-                Err(_) => {}
-            }
-        }
-        if self.dry_run && server.json {
-            return io.print(json!({ "ended": "dry_run", "plan": summary })).map(|()| false);
-        }
-        self.approve(
-            &Plan {
-                summary,
-                steps: Vec::new(),
-            },
-            io,
-        )
-    }
-
-    /// Omits the question for a plan that deletes no data.
-    pub(super) fn ask_if(self, deletes: bool) -> Self {
-        Self {
-            yes: self.yes || !deletes,
-            ..self
-        }
-    }
-
     fn asks(self, io: &IoStreams) -> bool {
         io.is_interactive && !self.yes && !self.dry_run
     }
+}
+
+// A command that names the one thing that it deletes does not ask: a script may run it many times from a terminal.
+#[derive(Args, Debug, Clone, Copy)]
+pub(super) struct DryRunArgs {
+    /// Print the plan, and change nothing.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+}
+
+/// Prints the plan of a dry run that has one step. `action` ends with `stream`, if there is one.
+pub(super) async fn preview(
+    server: &Server,
+    mut action: String,
+    stream: Option<&Uri>,
+    io: &mut IoStreams,
+) -> Result<(), Failure> {
+    if let Some(stream) = stream {
+        match manage::head(server, stream, io).await {
+            Ok(head) => action += &extent(head.headers()).unwrap_or_default(),
+            // The access token may permit the change, but no read.
+            Err(failure) if failure.status() == Some(403) => {}
+            Err(failure) => return Err(failure.of_existing()),
+        }
+    }
+    if server.json {
+        return io.print(json!({ "ended": "dry_run", "plan": action }));
+    }
+    writeln!(io.stderr, "would {}", printable(&action)).map_err(Failure::local)
 }
 
 /// The size of a stream, as the end of a sentence. Only the offsets of Holdfast count bytes.

@@ -31,12 +31,8 @@ pub(super) struct RemoveArgs {
 pub(super) async fn remove(server: Server, args: RemoveArgs, io: &mut IoStreams) -> Result<(), Failure> {
     let Some(prefix) = &args.prefix else {
         let target = target::stream(&server.url, &args.stream.unwrap_or_default())?;
-        if !args
-            .confirm
-            .approve_one(&server, format!("delete {target}"), Some(&target), io)
-            .await?
-        {
-            return Ok(());
+        if args.confirm.dry_run {
+            return confirm::preview(&server, format!("delete {target}"), Some(&target), io).await;
         }
         return manage::delete(&server, &target, io).await;
     };

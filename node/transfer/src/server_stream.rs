@@ -276,7 +276,7 @@ impl SourceStream for ServerStream<'_> {
         let Some(server) = remote.capabilities().await?.filter(|_| has_route) else {
             return self.open_plain().await;
         };
-        // Another path may lie below one of `http.roots`, and then does not show the name of its stream.
+        // Another path may lie below `http.stream_roots`, and then does not show the name of its stream.
         let is_named = self.url.path().contains("/v1/stream/");
         match self.open_page().await {
             Err(failure) if failure.status() == Some(410) => Ok(None),

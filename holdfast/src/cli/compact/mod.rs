@@ -18,8 +18,9 @@ mod state;
 use clap::Args;
 
 use super::{
-    ConfirmArgs, IoStreams,
+    IoStreams,
     client::Server,
+    confirm::{DryRunArgs, preview},
     decode::{json_member, json_messages},
     failure::Failure,
     target, units,
@@ -47,7 +48,7 @@ pub(super) struct CompactArgs {
     #[arg(long)]
     no_merge: bool,
     #[command(flatten)]
-    confirm: ConfirmArgs,
+    plan: DryRunArgs,
 }
 
 pub(super) async fn compact(server: &Server, args: CompactArgs, io: &mut IoStreams) -> Result<(), Failure> {
@@ -68,14 +69,14 @@ pub(super) async fn compact(server: &Server, args: CompactArgs, io: &mut IoStrea
             has_trimmed: false,
         },
     };
-    let (action, trims) = match plan(offsets, compaction.goal) {
-        Plan::Nothing | Plan::Incomplete(_) => (format!("leave {url} unchanged"), false),
-        Plan::Trim(offset) => (format!("trim {url} up to its snapshot at {offset}"), true),
-        Plan::Publish(_) if args.trim => (format!("replace the events of {url} with a snapshot"), true),
-        Plan::Publish(_) => (format!("publish a snapshot of {url}"), false),
-    };
-    if !args.confirm.ask_if(trims).approve_one(server, action, None, io).await? {
-        return Ok(());
+    if args.plan.dry_run {
+        let action = match plan(offsets, compaction.goal) {
+            Plan::Nothing | Plan::Incomplete(_) => format!("leave {url} unchanged"),
+            Plan::Trim(offset) => format!("trim {url} up to its snapshot at {offset}"),
+            Plan::Publish(_) if args.trim => format!("replace the events of {url} with a snapshot"),
+            Plan::Publish(_) => format!("publish a snapshot of {url}"),
+        };
+        return preview(server, action, None, io).await;
     }
     match compaction.run(io).await {
         Ok(()) => compaction.report.print(&url, server.json, io),

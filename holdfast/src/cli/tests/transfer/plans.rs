@@ -53,13 +53,17 @@ fn a_command_that_deletes_changes_nothing_in_a_dry_run_or_if_it_is_declined() {
             };
             let dry = run_intercepted(server, &format!("{line} --dry-run"), read_only).await;
             assert!(dry.code == 0 && dry.err.contains(plan), "{line}: {}", dry.err);
-            let (code, err) = server.answer(line, "n\n").await;
-            assert!(code == 1 && err.contains(plan), "{line}: {err}");
+            // A command that names its one stream does not ask.
+            let asks = line.contains("--mirror");
+            if asks {
+                let (code, err) = server.answer(line, "n\n").await;
+                assert!(code == 1 && err.contains(plan), "{err}");
+            }
             assert_eq!(state().await, before, "{line}");
-            assert_eq!(server.answer(line, "y\n").await.0, 0, "{line}");
+            assert_eq!(server.answer(line, if asks { "y\n" } else { "" }).await.0, 0, "{line}");
             assert_ne!(state().await, before, "{line}");
         }
-        assert_eq!(server.answer("rm next/new --yes", "").await.0, 0);
+        assert_eq!(server.answer("copy chat/ next/ --mirror --yes", "").await.0, 0);
     });
 }
 
