@@ -47,6 +47,7 @@ async fn copy(server: &Server, from: &str, to: &str) {
                 cluster: None,
                 incarnation: state.version.incarnation,
             },
+            created_at_ms: state.writer.created_at_ms,
             offset: page.offset,
             appends: page.appends,
             producers: if is_last { page.producers.producers } else { Vec::new() },
@@ -169,6 +170,33 @@ fn a_copy_through_a_node_without_replicas_fences_writers_and_is_listed_as_curren
         join(writing, reading).await;
         cluster.end().await;
     });
+}
+
+#[test]
+fn inherited_data_ages_from_the_creation_of_the_fork_in_its_copy_too() {
+    with_fixture(
+        |_| {},
+        async |fixture| {
+            let (server, mut source) = (&fixture.server, fixture.create("source", JSON).await);
+            fixture.append(&mut source, &["1"]).await;
+            fixture.advance_clock(100_000);
+            let fork = fixture.fork(&source, "fork", 2).await;
+            fixture.advance_clock(10_000);
+            server
+                .call_at("PATCH", "/chat", &[("stream-retention-age", "60")], b"")
+                .await;
+            for (from, to, data) in [(&source, "chat/a", ""), (&fork, "chat/b", "1\n")] {
+                copy(server, &from.path, to).await;
+                assert_eq!(page(server, to).await.1, data);
+            }
+            for (age, data) in [("20", "1\n"), ("5", "")] {
+                server
+                    .call("PATCH", "chat/b", &[("stream-retention-age", age)], b"")
+                    .await;
+                assert_eq!(page(server, "chat/b").await.1, data);
+            }
+        },
+    );
 }
 
 #[test]

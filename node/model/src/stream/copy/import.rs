@@ -24,6 +24,9 @@ const COPIED_PRODUCERS_MAX: u32 = 2 * PRODUCERS_MAX;
 pub struct Import {
     /// The sender vouches that the bytes before `offset` are those of this stream too.
     pub source: CopySource,
+    /// The source's [`WriterState::created_at_ms`], which retention needs before the last import.
+    #[serde(default)]
+    pub created_at_ms: u64,
     /// Where the appends begin: the tail that the sender expects.
     pub offset: u64,
     /// The appends, in order.
@@ -128,11 +131,12 @@ impl Evaluation<'_> {
         }
 
         let mut row = before.clone();
+        let created_ms = import.created_at_ms.min(self.now_ms);
         let new_appends: &[AppendInfo] = if has_new_data { &import.appends } else { &[] };
         let imported = Imported {
             appends: new_appends
                 .iter()
-                .map(|append| self.add_append(&mut row, *append))
+                .map(|append| self.add_append(&mut row, *append, created_ms))
                 .collect(),
             producers: self.merge_producers(&mut row, &import.producers)?,
         };
@@ -144,6 +148,9 @@ impl Evaluation<'_> {
             used_ms: 0,
         });
         origin.source.cluster = import.source.cluster.or(origin.source.cluster);
+        if created_ms > 0 {
+            origin.created_ms = created_ms;
+        }
         if let Some(finish) = &import.finish {
             self.finish_copy(&mut row, &mut origin, finish);
         } else if origin.status == CopyStatus::Complete && (has_new_data || !imported.producers.is_empty()) {
@@ -172,11 +179,12 @@ impl Evaluation<'_> {
         time_ms.min(self.now_ms).max(previous_ms)
     }
 
-    fn add_append(self, row: &mut StreamRow, append: AppendInfo) -> AppendInfo {
+    fn add_append(self, row: &mut StreamRow, append: AppendInfo, created_ms: u64) -> AppendInfo {
         let time_ms = self.write_time(row, append.time_ms);
         row.tail.0 += append.len;
         row.written_ms = time_ms;
-        row.add_mark(time_ms);
+        // What a fork inherits ages from the creation of the fork, and so must its copy.
+        row.add_mark(time_ms.max(created_ms));
         AppendInfo { time_ms, ..append }
     }
 
@@ -232,9 +240,6 @@ impl Evaluation<'_> {
         }
         if finish.last_write_at_ms > 0 {
             row.written_ms = self.write_time(row, finish.last_write_at_ms);
-        }
-        if finish.created_at_ms > 0 {
-            origin.created_ms = finish.created_at_ms.min(row.written_ms);
         }
         origin.used_ms = origin.used_ms.max(finish.last_use_at_ms);
         origin.status = CopyStatus::Complete;

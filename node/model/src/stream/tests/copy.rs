@@ -17,6 +17,7 @@ pub(super) fn import(offset: u64, appends: &[(&str, u64)]) -> Command {
             cluster: Some(1),
             incarnation: 2,
         },
+        created_at_ms: 0,
         offset,
         appends: appends
             .iter()
@@ -257,8 +258,9 @@ fn an_inconsistent_import_is_invalid() {
 fn an_import_and_its_origin_keep_their_formats() {
     let command = import(0, &[("a", 3)])
         .importing(|import| import.producers.push(producer_info("p", 4, 5)))
+        .importing(|import| import.created_at_ms = 6)
         .finishing(|finish| (finish.created_at_ms, finish.last_write_at_ms, finish.last_use_at_ms) = (6, 7, 8));
-    let op = b"\x14\x01\x01\x02\0\x01\x01\x03\x01\x01p\x04\x05\0\0\0\x01\0\0\0\0\0\x06\x07\x08\0";
+    let op = b"\x14\x01\x01\x02\x06\0\x01\x01\x03\x01\x01p\x04\x05\0\0\0\x01\0\0\0\0\0\x06\x07\x08\0";
     assert_eq!(
         (command.log_format(), postcard::to_stdvec(&command.op).unwrap()),
         (12, op.to_vec())
