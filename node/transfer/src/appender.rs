@@ -141,6 +141,7 @@ impl<'a> Appender<'a> {
             let is_last = end == self.source.tail();
             let import = Import {
                 source,
+                created_at_ms: self.source.writer.as_ref().map_or(0, |writer| writer.created_at_ms),
                 offset: self.tail,
                 appends: piece.appends.clone(),
                 producers: if is_last {

@@ -103,6 +103,13 @@ impl Comparison<'_, '_> {
     /// Why a copy that no client has written to cannot be continued. Without a mirror, replacing it must lose nothing.
     fn obsolescence(&self) -> Option<&'static str> {
         let (ours, theirs) = (self.info, &self.existing.info);
+        // A run that is interrupted before its first write leaves no origin.
+        let is_blank =
+            theirs.is_empty() && !theirs.closed && theirs.snapshot_offset.is_none() && self.status().is_none();
+        let has_same_settings = theirs.content_type == ours.content_type && theirs.retention == ours.retention;
+        if self.mode == Mode::Copy && is_blank && has_same_settings && theirs.tail() < ours.earliest_offset {
+            return Some("is empty, and starts before the source");
+        }
         lineage::sole_source(self.existing.origin)?;
         if !self.is_copy() {
             // Equal data may have another history. A restore changes the incarnation, but not the time of creation.

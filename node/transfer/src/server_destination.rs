@@ -158,6 +158,13 @@ impl<'a> ServerDestination<'a> {
             action if self.transfer.dry_run => Ok(self.describe(name, &action, info, &stream.info)),
             Action::Create => self.create(name, stream, source, info).await,
             Action::Extend(extension) => {
+                let is_plain_copy = stream.origin != stream.version().and_then(|version| version.origin);
+                if is_plain_copy && self.has_history(info).await? {
+                    let remedy = "to get them, delete those copies, and repeat the command";
+                    self.transfer
+                        .report
+                        .omit("the commit times of data from an earlier run without history", remedy);
+                }
                 if extension.data {
                     self.subscriptions.before_write(name).await?;
                 }
@@ -402,6 +409,10 @@ impl Destination for ServerDestination<'_> {
                     code,
                     "the destination expired or was deleted during the copy",
                 ));
+            }
+            // The next attempt sees whether that was its idle timeout or a client.
+            Err(failure) if failure.code() == "stream_closed" => {
+                return Err(Failure::refused(CHANGED, "the destination was closed during the copy"));
             }
             // A subscription of the destination writes its own events there.
             Err(failure) if failure.code() == CONFLICT && self.subscriptions.is_wake_stream(name).await? => {

@@ -90,6 +90,9 @@ fn a_server_without_the_copy_route_is_read_and_written_as_by_any_client() {
             assert!(err.contains(summary) && err.contains("are omitted"), "{err}");
             assert_eq!(server.http("GET a", "").await, server.http("GET b", "").await);
         }
+        server
+            .expect("copy a b", b"", 0, "an earlier run without history")
+            .await;
     });
 }
 
@@ -99,6 +102,8 @@ fn a_stream_that_retention_replaces_between_any_two_requests_is_copied_again_and
         server
             .http(&format!("PUT a {JSON} stream-retention-bytes=4"), "100")
             .await;
+        // As an interrupted run leaves it.
+        server.http(&format!("PUT b {JSON} stream-retention-bytes=4"), "").await;
         for _ in 0..2 {
             let append = async |_: usize, _: &mut String| {
                 server.http(&format!("POST a {JSON}"), "100").await;
