@@ -207,6 +207,34 @@ fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() 
 }
 
 #[test]
+fn a_recovery_keeps_a_revocation_that_only_the_file_of_another_directory_has() {
+    within(async {
+        let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
+        let mut servers = Vec::new();
+        for (config, node) in configs.iter().zip(&nodes) {
+            servers.push(Server::start(config.clone(), node.clone()).await);
+        }
+        for server in &servers {
+            until_status(server, "/readyz/cluster", 200).await;
+        }
+        let revoked = BTreeSet::from([node::access::Digest::of("leaked")]);
+        servers[1]
+            .node
+            .service()
+            .membership
+            .write_revocations(&revoked)
+            .await
+            .unwrap();
+        end(servers).await;
+        recover(&configs[0], &nodes[0], &[&nodes[1]], &[]).await.unwrap();
+        assert_eq!(
+            node::cluster::revocations_in(nodes[0].disk.clone()).await.unwrap(),
+            revoked
+        );
+    });
+}
+
+#[test]
 fn a_recovery_keeps_a_record_that_only_the_survivor_has_intact() {
     within(async {
         let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));

@@ -255,3 +255,27 @@ fn a_clock_step_is_reported_also_after_the_time_has_caught_up() {
         }
     });
 }
+
+#[test]
+fn one_member_alone_does_not_trim_at_a_snapshot() {
+    within(async {
+        let configure = |config: &mut Config| {
+            if config.server.node_id.0 == 1 {
+                config.http.on_snapshot = node::config::OnSnapshot::Trim;
+            }
+        };
+        let servers = three_in(environment, configure).await;
+        servers[0].create("demo/log").await;
+        servers[0].append("demo/log", DATA).await;
+        let path = format!("/demo/log/snapshot/{:020}", DATA.len());
+        assert!(
+            servers[0]
+                .call_at("PUT", &path, &[TEXT[0]], b"state")
+                .await
+                .status()
+                .is_success()
+        );
+        assert_eq!(servers[0].read("demo/log").await, DATA);
+        end(servers).await;
+    });
+}
