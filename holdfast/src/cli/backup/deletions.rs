@@ -93,6 +93,8 @@ impl DeletionsArgs {
             return Ok(());
         }
         table(rows).into_iter().try_for_each(|line| io.print(line))?;
+        // The summary goes to standard error, and must follow the table.
+        io.stdout.flush().map_err(Failure::local)?;
         self.summarize(history, deletions, io)
     }
 

@@ -131,8 +131,9 @@ impl Undo {
                 .origin
                 .as_ref()
                 .is_some_and(|origin| origin.status == CopyStatus::Partial);
+            let is_blank = deletion.bytes == 0 && stream.row.snapshot.is_none() && stream.row.closed.is_none();
             // What an interrupted undo or a client has left under the name was deleted to make room.
-            let is_stub = previous.is_some() && (deletion.bytes == 0 || (is_copy && is_partial));
+            let is_stub = previous.is_some() && (is_blank || (is_copy && is_partial));
             match kind {
                 DeletionKind::Trimmed => trimmed.push(stream),
                 // A rollback has undone it already.

@@ -82,6 +82,18 @@ fn a_recreated_stream_and_the_bucket_stay_as_they_are() {
 }
 
 #[test]
+fn a_last_incarnation_that_has_only_a_snapshot_is_not_passed_over() {
+    with_site(async |site| {
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("PUT a < 1; DELETE a; PUT a < 2; PUT /v1/snapshot/a?offset=2 < 7")
+            .await;
+        site.script("PUT /v1/retention/a?offset=2; DELETE a").await;
+        site.extract("a", since).await.unwrap();
+        assert_eq!(site.http("GET /v1/snapshot/a?offset=2", "").await, 7);
+    });
+}
+
+#[test]
 fn data_that_retention_has_removed_comes_back_without_the_age_limit() {
     with_site(async |site| {
         site.script("PUT log stream-retention-age=1 < 1").await;

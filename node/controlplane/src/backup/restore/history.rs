@@ -17,10 +17,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use serde::Deserialize;
-
 use super::{Extraction, RestoreError, registers};
-use crate::admin_api::Erasure;
 use crate::ids::GroupId;
 use crate::replication::{GroupView, Groups};
 use crate::stream::{REGISTRY_GROUP, Retention, StreamName, StreamRow, group_of};
@@ -80,14 +77,6 @@ pub(super) struct Part {
     pub(super) view: GroupView,
 }
 
-/// The part of the register of erasures that tells which deletions they cover.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ErasureRecord {
-    erasure: Erasure,
-    cuts: Vec<u64>,
-}
-
 /// The result of one or more replays. The caller [shuts it down](History::shutdown).
 #[derive(Default)]
 pub struct History {
@@ -102,7 +91,7 @@ pub struct History {
     sources: BTreeMap<(StreamName, u64), Vec<PastStream>>,
     cursors: cursors::Cursors,
     /// The last erasure of each generation.
-    erasures: BTreeMap<u64, ErasureRecord>,
+    erasures: BTreeMap<u64, registers::ErasureRecord>,
 }
 
 impl History {
@@ -197,8 +186,8 @@ impl History {
 
     /// Records the last erasure in these groups.
     pub(super) async fn read_erasure(&mut self, groups: &Groups, generation: u64) -> Result<(), RestoreError> {
-        if let Some(line) = registers::read(groups, &StreamName::erasure()).await? {
-            self.erasures.insert(generation, serde_json::from_str(&line)?);
+        if let Some(record) = registers::erasure(groups).await? {
+            self.erasures.insert(generation, record);
         }
         Ok(())
     }

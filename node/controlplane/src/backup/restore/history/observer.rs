@@ -179,7 +179,8 @@ impl Observer<'_> {
                 Some(known) => Some(*known),
                 None => {
                     let link = self.part.view.subscriptions(|rows, _| rows.link(id, stream));
-                    link.map_err(RestoreError::Index)?.map(|link| link.incarnation)
+                    let link = link.map_err(RestoreError::Index)?.filter(|link| !link.is_missing);
+                    link.map(|link| link.incarnation)
                 }
             };
             if incarnation.is_none() || (known.is_some() && known != incarnation) {
