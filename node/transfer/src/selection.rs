@@ -57,7 +57,8 @@ impl Selection {
             match StreamName::flat(path.as_deref().unwrap_or(text)) {
                 Ok(name) => Ok((name, text.to_owned())),
                 Err(_) if text.contains("://") => Err(Failure::misused(format!(
-                    "{text} is a URL: give the stream's name, and the server in --url (for the source of a copy, --from)"
+                    "{text} is a URL: give the stream's name, and the server in --url (for the source of a copy, \
+                     --from)"
                 ))),
                 Err(error) => Err(Failure::misused(format!("invalid name {text:?}: {error}"))),
             }
