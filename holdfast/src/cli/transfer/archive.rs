@@ -113,7 +113,7 @@ impl ImportArgs {
             } else {
                 OnDamage::Reject
             };
-            let archive = Archive::open(&self.file, &mut io.stdin, on_damage)?;
+            let archive = Archive::open(&self.file, &mut io.stdin, on_damage, &transfer.report)?;
             transfer.report.set_total(archive.count(&transfer.selection));
             let imported = self.import(archive.clone(), &transfer, server, io).await;
             // Afterwards, so that the intact streams are stored, also in another archive; and after a failure too,

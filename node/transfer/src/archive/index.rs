@@ -3,9 +3,11 @@
 //! A repacked archive has its members in any order, so they are indexed before any is used, at 24 bytes each.
 
 use std::{
+    fmt,
     fs::File,
     io::{self, BufRead, BufReader, Read},
     path::PathBuf,
+    rc::Rc,
 };
 
 use super::{
@@ -15,6 +17,7 @@ use super::{
     extent::Extent,
     member::{ItemId, MemberId, is_system_file},
 };
+use crate::{Console, Notice};
 
 /// Longer than any line of `SHA256SUMS`.
 const LINE_BYTES_MAX: u64 = 4096;
@@ -57,10 +60,11 @@ pub(super) struct Index {
     /// stream, which can itself hold an archive.
     pub(super) has_gap: bool,
     pub(super) damage: Damage,
+    console: Option<Rc<dyn Console>>,
 }
 
 impl Index {
-    pub(super) fn new(on_damage: OnDamage) -> Self {
+    pub(super) fn new(on_damage: OnDamage, console: Option<Rc<dyn Console>>) -> Self {
         Self {
             contents: Contents::Packed(Extent::of_bytes("")),
             compression: Compression::None,
@@ -68,6 +72,14 @@ impl Index {
             root: None,
             has_gap: false,
             damage: Damage::new(on_damage),
+            console,
+        }
+    }
+
+    /// A large archive is read for minutes before its first stream is copied.
+    pub(super) fn progress(&self, progress: fmt::Arguments<'_>) {
+        if let Some(console) = &self.console {
+            console.notice(Notice::Progress(&progress));
         }
     }
 
@@ -154,6 +166,7 @@ impl Index {
             if list.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
                 break;
             }
+            self.progress(format_args!("verifying member {number} of {}", self.members.len()));
             let listed = str::from_utf8(&line).ok().and_then(parse_line);
             if listed.is_some_and(|(_, path)| is_system_file(path)) {
                 continue;

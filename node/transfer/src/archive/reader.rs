@@ -13,6 +13,7 @@ use super::{
     damage::{OnDamage, is_damage},
     extent::Extent,
     files,
+    index::Index,
     stream::ArchivedStream,
     tar_reader,
     verify::Verified,
@@ -34,8 +35,8 @@ pub struct Archive {
 impl Archive {
     /// Opens a tar file, a pipe or an unpacked directory; `-` is `stdin`. A pipe or a compressed file is first unpacked
     /// into the temporary directory.
-    pub fn open(path: &Path, stdin: &mut dyn Read, on_damage: OnDamage) -> Result<Self, Failure> {
-        Self::open_in(path, stdin, &std::env::temp_dir(), on_damage)
+    pub fn open(path: &Path, stdin: &mut dyn Read, on_damage: OnDamage, report: &Report) -> Result<Self, Failure> {
+        Self::open_in(path, stdin, &std::env::temp_dir(), on_damage, report)
     }
 
     pub(super) fn open_in(
@@ -43,22 +44,22 @@ impl Archive {
         stdin: &mut dyn Read,
         scratch: &Path,
         on_damage: OnDamage,
+        report: &Report,
     ) -> Result<Self, Failure> {
         let name = if files::is_stdin(path) {
             "standard input".into()
         } else {
             path.to_string_lossy()
         };
-        Self::new(Verified::new(on_damage, |index| {
-            files::index(path, stdin, scratch, index)
-        }))
-        .map_err(|failure| failure.about(&printable(&name)))
+        let index = Index::new(on_damage, Some(report.console.clone()));
+        Self::new(Verified::new(index, |index| files::index(path, stdin, scratch, index)))
+            .map_err(|failure| failure.about(&printable(&name)))
     }
 
     /// Opens an intact archive without any access to the file system.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, Failure> {
         let file = Extent::of_bytes(bytes);
-        Self::new(Verified::new(OnDamage::Reject, |index| {
+        Self::new(Verified::new(Index::new(OnDamage::Reject, None), |index| {
             tar_reader::index_file(file, None, index)
         }))
     }

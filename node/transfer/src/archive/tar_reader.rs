@@ -203,6 +203,8 @@ impl Scanner<'_, '_> {
             Input::Sequential(_, spool) => spool.len,
         };
         while self.position < end {
+            self.index
+                .progress(format_args!("unpacked {} bytes of the archive", self.position));
             let piece = self.read((end - self.position).min(BUFFER_BYTES as u64))?;
             if piece.is_empty() {
                 let cause = format!("it ends inside {path:.200}, of {len} bytes; all later items are lost");

@@ -47,8 +47,7 @@ enum Evidence {
 
 impl Verified {
     /// Verifies the members that `scan` finds.
-    pub(super) fn new(on_damage: OnDamage, scan: impl FnOnce(&mut Index) -> io::Result<()>) -> io::Result<Self> {
-        let mut index = Index::new(on_damage);
+    pub(super) fn new(mut index: Index, scan: impl FnOnce(&mut Index) -> io::Result<()>) -> io::Result<Self> {
         let scanned = scan(&mut index);
         index.sort();
         let manifest = read_manifest(&mut index, scanned)?;
@@ -67,6 +66,10 @@ impl Verified {
         while let Some(&Member { id, .. }) = archive.index.members.get(next) {
             let members = archive.index.item(id.item);
             next += members.len();
+            archive.index.progress(format_args!(
+                "validating member {next} of {}",
+                archive.index.members.len()
+            ));
             match archive.check(members) {
                 Ok(evidence) => {
                     archive.items.push(id);

@@ -100,7 +100,7 @@ impl<'a> ArchiveWriter<'a> {
         // The lock comes first, so that no other export replaces the previous archive after it is read.
         let file = Replacement::begin(path).map_err(failed)?;
         let named = [by_name(&file.target)?, by_name(path)?];
-        let open = || Archive::open_in(path, &mut io::empty(), &file.directory(), OnDamage::Reject);
+        let open = || Archive::open_in(path, &mut io::empty(), &file.directory(), OnDamage::Reject, report);
         let previous = file.has_previous().map_err(failed)?.then(open).transpose();
         let previous = previous.map_err(|failure| failure.with_hint("to write a new archive, choose another file"))?;
         // A compressed archive stays so, whatever its name.

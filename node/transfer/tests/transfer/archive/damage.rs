@@ -121,7 +121,7 @@ fn an_oversized_or_foreign_member_is_named_before_it_is_read() {
     ] {
         let (header, mut content) = (header(kind, path, 1 << 40), io::repeat(b' ').take(1 << 20));
         let mut input = header.as_bytes().as_slice().chain(&mut content);
-        let error = Archive::open(Path::new("-"), &mut input, OnDamage::Reject)
+        let error = Archive::open(Path::new("-"), &mut input, OnDamage::Reject, &everything().report)
             .map(items)
             .unwrap_err()
             .to_string();

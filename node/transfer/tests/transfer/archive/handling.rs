@@ -1,9 +1,9 @@
 //! Archives as users handle them.
 
-use std::{fs, io, os::unix::fs::symlink, path::Path};
+use std::{cell::RefCell, fs, io, os::unix::fs::symlink, path::Path, rc::Rc};
 
 use node_transfer::{
-    Failure,
+    Console, Failure, Notice, Report,
     archive::{Archive, ArchiveWriter, MemoryArchive, OnDamage, is_stdout},
 };
 use proptest::{prelude::*, sample::select};
@@ -13,7 +13,7 @@ use super::{golden, gzip, header, items, members, pack_with_checksums, read, see
 use crate::client::everything;
 
 fn open(path: &Path) -> Vec<String> {
-    items(Archive::open(path, &mut io::empty(), OnDamage::Reject).unwrap())
+    items(Archive::open(path, &mut io::empty(), OnDamage::Reject, &everything().report).unwrap())
 }
 
 fn fill(writer: ArchiveWriter<'_>) -> Result<(), Failure> {
@@ -135,6 +135,32 @@ fn an_archive_passes_through_a_fifo() {
 }
 
 #[test]
+fn verification_shows_its_progress_with_a_total() {
+    struct Lines(RefCell<Vec<String>>);
+    impl Console for Lines {
+        fn notice(&self, notice: Notice<'_>) {
+            if let Notice::Progress(progress) = notice {
+                self.0.borrow_mut().push(progress.to_string());
+            }
+        }
+    }
+    let (lines, bytes) = (Rc::new(Lines(RefCell::default())), golden(2));
+    Archive::open(
+        Path::new("-"),
+        &mut &bytes[..],
+        OnDamage::Reject,
+        &Report::new(lines.clone()),
+    )
+    .unwrap();
+    assert!(
+        lines
+            .0
+            .take()
+            .contains(&format!("verifying member 2 of {}", members(&bytes).len()))
+    );
+}
+
+#[test]
 fn a_closed_pipe_fails_the_export() {
     struct Closed;
     impl io::Write for Closed {
@@ -160,7 +186,7 @@ fn an_unpacked_archive_is_read_and_verified() {
     assert_complete(open(&top));
     assert_complete(open(directory.path()));
     fs::remove_dir_all(top.join("00000003")).unwrap();
-    let error = Archive::open(&top, &mut io::empty(), OnDamage::Reject)
+    let error = Archive::open(&top, &mut io::empty(), OnDamage::Reject, &everything().report)
         .map(items)
         .unwrap_err()
         .to_string();

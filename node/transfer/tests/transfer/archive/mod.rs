@@ -25,6 +25,8 @@ use node_transfer::{
 };
 use ring::digest::{SHA256, digest};
 
+use crate::client::everything;
+
 /// Paths and contents.
 type Members = Vec<(String, Vec<u8>)>;
 
@@ -91,7 +93,7 @@ fn pack_with_checksums(mut members: Members) -> Vec<u8> {
 }
 
 fn piped(mut bytes: &[u8], on_damage: OnDamage) -> Result<Archive, Failure> {
-    Archive::open(Path::new("-"), &mut bytes, on_damage)
+    Archive::open(Path::new("-"), &mut bytes, on_damage, &everything().report)
 }
 
 fn ready<T>(future: impl Future<Output = Result<T, Failure>>) -> T {

@@ -29,7 +29,7 @@ async fn export(server: &Server, path: &Path) -> (Totals, Vec<String>) {
         .await
         .unwrap();
     writer.check_nothing_lost().and_then(|()| writer.finish()).unwrap();
-    let archive = Archive::open(path, &mut io::empty(), OnDamage::Reject).unwrap();
+    let archive = Archive::open(path, &mut io::empty(), OnDamage::Reject, &everything().report).unwrap();
     assert_eq!(archive.exported_ms(), Some(7));
     let mut items = items(archive);
     items.retain(|item| item.starts_with("chat/"));
