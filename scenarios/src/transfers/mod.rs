@@ -2,8 +2,8 @@
 //!
 //! | property | meaning |
 //! |---|---|
-//! | `transfer-fidelity` | after a successful command, a copy equals its source, except for what was reported as omitted |
-//! | `transfer-isolation` | the source, its TTLs, unselected streams and later writes at the destination are unchanged |
+//! | `transfer-fidelity` | after a successful command, a copy equals its source, except for reported omissions |
+//! | `transfer-isolation` | the source, its TTLs, unselected streams and later writes to a copy are unchanged |
 //! | `transfer-job-continuity` | after an undeletion, no acknowledged job is repeated, and no other is skipped |
 //! | `transfer-completion` | a command fails only during faults; afterwards it succeeds, and the remaining jobs run |
 
