@@ -1,7 +1,7 @@
 //! Indexes the members of a tar file in the v7, ustar, GNU or pax format.
 //!
-//! The iterator of the `tar` crate does not fit: it reads extension headers of any size into memory, and cannot continue
-//! after an invalid header.
+//! The iterator of the `tar` crate does not fit: it reads extension headers of any size into memory, and cannot
+//! continue after an invalid header.
 
 use std::{
     io::{self, BufReader, Read},
