@@ -150,6 +150,9 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             | AdminEndpoint::ReadyServing
             | AdminEndpoint::OpenApi => return None,
         },
+        ApiRequest::CopyCapabilities => (Right::Read, Target::Any),
+        ApiRequest::CopyPage(stream, _) => (Right::Read, Target::stream(stream)),
+        ApiRequest::Import(stream) => (Right::Append, Target::stream(stream)),
         // Each item is checked as a request of its own.
         ApiRequest::Batch(_) => (Right::Append, Target::Any),
         // The report names streams.
@@ -183,9 +186,6 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             let first = read_permissions(&follow.query.selection).next();
             first.unwrap_or((Right::Read, Target::Any))
         }
-        ApiRequest::CopyCapabilities => (Right::Read, Target::Any),
-        ApiRequest::CopyPage(stream, _) => (Right::Read, Target::stream(stream)),
-        ApiRequest::Import(stream) => (Right::Append, Target::stream(stream)),
         ApiRequest::Snapshots(stream, request, _) => {
             let right = match request {
                 SnapshotRequest::Publish { .. } => Right::Append,
