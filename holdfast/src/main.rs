@@ -9,9 +9,7 @@ mod check;
 mod cli;
 mod damage;
 mod demo;
-mod encoding;
 mod files;
-mod help;
 mod http_client;
 mod inspect;
 mod log;
@@ -21,7 +19,6 @@ mod pem;
 mod privacy;
 #[cfg(target_os = "linux")]
 mod process;
-mod readings;
 mod reconfigure;
 mod recover;
 mod reload;
@@ -30,7 +27,6 @@ mod restart;
 mod s3;
 mod serve;
 mod settings;
-mod text_file;
 mod tls;
 mod traces;
 mod units;
@@ -43,7 +39,7 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{FromArgMatches as _, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use cli::{
     BenchArgs, BucketArgs, ClusterArgs, ExportArgs, HealthArgs, ImportArgs, IoStreams, StreamArgs, SubscriptionArgs,
@@ -51,7 +47,7 @@ use cli::{
 };
 use log::Notice;
 use net::rt;
-use serve::ServeArgs;
+use settings::ConfigArgs;
 use tracing::Level;
 
 /// It returns memory to the system soon, so that an idle node is small.
@@ -69,12 +65,12 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Run a node. By default, it runs standalone, listens on 127.0.0.1:4437 and stores data in ./data.
-    Serve(ServeArgs),
-    /// Run a temporary cluster with streaming responses and a worker. Kill and restart its nodes from the prompt.
+    Serve(ConfigArgs),
+    /// Run a temporary cluster with example streams on this machine. Kill and restart its nodes from the prompt.
     Demo(demo::DemoArgs),
     /// `serve` for a node of the demo: it exits with its parent.
     #[command(hide = true)]
-    DemoNode(ServeArgs),
+    DemoNode(ConfigArgs),
     /// Create, append to, read and follow streams on any Durable Streams server.
     Stream(StreamArgs),
     /// Write streams of a running server to a tar archive.
@@ -158,7 +154,7 @@ enum BackupCommand {
         #[command(flatten)]
         replay: backup::ReplayArgs,
     },
-    /// Copy streams from the backup into a running cluster or an archive. With --since, undo their deletion.
+    /// Copy streams from the backup into a running cluster or an archive. Without --at, from the latest backup.
     Extract {
         #[command(flatten)]
         args: Box<cli::ExtractArgs>,
@@ -212,19 +208,12 @@ fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
 fn main() -> ExitCode {
     log::install_panic_hook();
     settings::detect_log_format();
-    let code = match parse() {
+    let code = match Cli::try_parse() {
         Ok(cli) => run(cli.command),
         Err(error) => report_usage(&error),
     };
     log::flush();
     code
-}
-
-fn parse() -> Result<Cli, clap::Error> {
-    let mut command = help::command();
-    let matches = command.try_get_matches_from_mut(std::env::args_os())?;
-    readings::print(&command, &matches);
-    Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }
 
 fn run(command: Command) -> ExitCode {
@@ -253,7 +242,7 @@ fn run(command: Command) -> ExitCode {
         }
         Command::Token(command) => command.run().and_then(print),
         Command::Serve(args) => {
-            args.settings.warn_of_ignored_file();
+            args.warn_of_ignored_file();
             serve::serve(args)
         }
         Command::Demo(args) => demo::run(&args),
@@ -320,7 +309,6 @@ fn standard_streams() -> IoStreams {
         stdout: Box::new(io::BufWriter::new(io::stdout())),
         stderr: Box::new(io::stderr()),
         show_progress: io::stderr().is_terminal() && !io::stdout().is_terminal(),
-        is_interactive: io::stdin().is_terminal() && io::stderr().is_terminal(),
     }
 }
 

@@ -26,17 +26,12 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("net/testkit", &["net"]),
     ("node/testkit", &["ci/harness", "net", "net/testkit", "node", "storage"]),
     (
-        "node/transfer",
-        &["net", "net/testkit", "node", "node/testkit", "storage"],
-    ),
-    (
         "holdfast",
         &[
             "ci/harness",
             "net",
             "node",
             "node/testkit",
-            "node/transfer",
             "storage",
             "storage/rocks",
             "storage/s3",
@@ -44,7 +39,7 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ),
     ("sim", &["net", "node", "storage", "storage/rocks", "storage/s3"]),
     ("jepsen", &["ci/harness"]),
-    ("scenarios", &["jepsen", "net", "node", "node/transfer", "sim"]),
+    ("scenarios", &["jepsen", "net", "node", "sim"]),
     ("ci", &["ci/harness"]),
     ("ci/harness", &[]),
     ("ci/compilers", &[]),
@@ -74,14 +69,7 @@ fn dependency_rules() -> BTreeMap<&'static str, Vec<&'static str>> {
 
 /// The crates that run in production.
 fn product() -> Vec<&'static str> {
-    let others = vec![
-        "holdfast",
-        "net",
-        "node/transfer",
-        "storage",
-        "storage/rocks",
-        "storage/s3",
-    ];
+    let others = vec!["holdfast", "net", "storage", "storage/rocks", "storage/s3"];
     [node_crates(), others].concat()
 }
 
@@ -365,8 +353,8 @@ fn lints_for_determinism_are_lifted_only_in_production_implementations() {
         "holdfast/src/cli/subscription/process.rs",
         "holdfast/src/cli/tests/",
         "holdfast/src/cli/token.rs",
-        "node/transfer/src/archive/",
-        "holdfast/src/cli/transfer/",
+        "holdfast/src/cli/transfer/archive/",
+        "holdfast/src/cli/transfer/commands.rs",
         "holdfast/src/demo/nodes.rs",
         "holdfast/src/inspect.rs",
         "holdfast/src/log/",

@@ -28,7 +28,6 @@ impl Notices {
             stdout: Box::new(io::sink()),
             stderr: Box::new(self.clone()),
             show_progress: false,
-            is_interactive: false,
         }
     }
 }

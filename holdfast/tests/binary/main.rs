@@ -11,9 +11,7 @@ mod golden;
 mod init;
 mod privacy;
 mod stderr;
-mod temporary;
 mod traces;
-mod values;
 
 use std::{
     ffi::OsStr,

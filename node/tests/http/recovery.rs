@@ -138,11 +138,6 @@ async fn exit_reason(server: &Server) -> String {
     reason
 }
 
-fn scratch() -> Scratch {
-    let Environment { disk, index, clock, .. } = environment();
-    Scratch { disk, index, clock }
-}
-
 #[test]
 fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() {
     within(async {
@@ -203,34 +198,6 @@ fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() 
 
         recover(&configs[2], three, &[], &[]).await.unwrap();
         rejects(config, one, &[three], &[], "only one of it and this node's directory").await;
-    });
-}
-
-#[test]
-fn a_recovery_keeps_a_revocation_that_only_the_file_of_another_directory_has() {
-    within(async {
-        let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
-        let mut servers = Vec::new();
-        for (config, node) in configs.iter().zip(&nodes) {
-            servers.push(Server::start(config.clone(), node.clone()).await);
-        }
-        for server in &servers {
-            until_status(server, "/readyz/cluster", 200).await;
-        }
-        let revoked = BTreeSet::from([node::access::Digest::of("leaked")]);
-        servers[1]
-            .node
-            .service()
-            .membership
-            .write_revocations(&revoked)
-            .await
-            .unwrap();
-        end(servers).await;
-        recover(&configs[0], &nodes[0], &[&nodes[1]], &[]).await.unwrap();
-        assert_eq!(
-            node::cluster::revocations_in(nodes[0].disk.clone()).await.unwrap(),
-            revoked
-        );
     });
 }
 
@@ -308,7 +275,8 @@ fn a_backup_is_used_only_if_it_is_complete_and_of_the_same_generation() {
                 &config,
                 node.disk.clone(),
                 store.clone(),
-                restore::Request::new(restore::Target::default(), 0, scratch),
+                0,
+                restore::Target::default(),
                 &mut (),
             ))
             .await
@@ -409,10 +377,7 @@ fn a_cluster_sends_heartbeats_and_a_restore_waits_for_three_intervals_without_on
         wait_seconds: u64,
     }
     impl Progress for Running {
-        fn step(&mut self, what: &str, _: u64, of: u64) {
-            if !what.contains("heartbeats") {
-                return;
-            }
+        fn step(&mut self, _: &str, _: u64, of: u64) {
             self.wait_seconds = of;
             self.store
                 .put_if_absent(&self.heartbeat, Vec::new())
@@ -447,7 +412,8 @@ fn a_cluster_sends_heartbeats_and_a_restore_waits_for_three_intervals_without_on
             &config,
             environment().disk,
             store,
-            restore::Request::new(restore::Target::default(), 0, scratch),
+            0,
+            restore::Target::default(),
             &mut running,
         );
         let error = Box::pin(restoring).await.expect_err("the cluster runs");

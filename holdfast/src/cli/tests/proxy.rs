@@ -43,8 +43,7 @@ pub(super) async fn run_intercepted(
                 Delivery::Truncated => response.len() - 8,
                 Delivery::Lost => 0,
             };
-            // The command may have dropped a response that is too large.
-            let _ = client.write_all(&response[..len]).await;
+            client.write_all(&response[..len]).await.unwrap();
         }
     };
     let command = run_command(&url, line, b"", Output::default());

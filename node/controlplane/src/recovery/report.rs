@@ -184,8 +184,7 @@ impl fmt::Display for Report {
         write!(
             f,
             "May be lost: writes that other nodes acknowledged after these entries. Unconfirmed entries are kept, although their clients \
-             may have received no response.\nTTLs restart. Streams past their expiry time, and data past its retention, \
-             expire at once."
+             may have received no response."
         )?;
         for group in self
             .groups

@@ -17,7 +17,6 @@ use crate::{
     stream::{IncarnationToken, Offset, ReadPlan, ReadPosition, StreamRow, plan},
 };
 use backward::{Page, Selection};
-pub(super) use since::wait_for_history;
 
 pub(super) const QUERIES: &[Handler] = &[Handler::of::<since::FirstSince>()];
 
@@ -43,7 +42,7 @@ impl Reader {
             ..
         } = selecting.unwrap_or_default();
         if since_ms.is_some() {
-            wait_for_history(&view, deadline).await?;
+            since::wait_for_history(&view, deadline).await?;
             identity.has_history = true;
         }
         let Held { view, row, holds } = match selecting {

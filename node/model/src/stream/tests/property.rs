@@ -2,7 +2,6 @@
 
 use proptest::prelude::*;
 
-use super::copy::{import, producer_info};
 use super::*;
 
 fn producer() -> impl Strategy<Value = Option<(String, u64, u64)>> {
@@ -31,7 +30,7 @@ fn content_type() -> impl Strategy<Value = String> {
 }
 
 /// Any command, likely enough to be accepted.
-pub(super) fn any_command() -> impl Strategy<Value = Command> {
+fn any_command() -> impl Strategy<Value = Command> {
     let create =
         (content_type(), prop::bool::weighted(0.1), condition()).prop_map(|(content_type, closed, if_match)| {
             Op::Create(Create {
@@ -70,25 +69,8 @@ pub(super) fn any_command() -> impl Strategy<Value = Command> {
     })
 }
 
-pub(super) fn any_history() -> impl Strategy<Value = Vec<Command>> {
+fn any_history() -> impl Strategy<Value = Vec<Command>> {
     prop::collection::vec(any_command(), 1..60)
-}
-
-fn any_import() -> impl Strategy<Value = Command> {
-    let finish = prop::option::of((prop::bool::weighted(0.1), prop::option::of("[a-c]{0,2}")));
-    let appends = prop::collection::vec((Just("i"), 0..20_000_u64), 0..3);
-    (0..4_u64, appends, producer(), finish).prop_map(|(offset, appends, producer, finish)| {
-        let producer = producer.map(|(id, epoch, seq)| producer_info(&id, epoch, seq));
-        let command = import(offset, &appends).importing(|import| import.producers.extend(producer));
-        match finish {
-            Some(fields) => command.finishing(|finish| (finish.closed, finish.stream_seq) = fields),
-            None => command,
-        }
-    })
-}
-
-fn history_with_imports() -> impl Strategy<Value = Vec<Command>> {
-    prop::collection::vec(prop_oneof![2 => any_command(), 1 => any_import()], 1..90)
 }
 
 /// A stream after some history.
@@ -118,7 +100,7 @@ fn image(state: &TestStream) -> Vec<ImageRow> {
 proptest! {
     /// `TestStream::apply` asserts that bytes are stored at the tail; this test, that the row has the right tail.
     #[test]
-    fn offsets_only_grow_and_bytes_never_change(history in history_with_imports()) {
+    fn offsets_only_grow_and_bytes_never_change(history in any_history()) {
         let mut state = TestStream::default();
         for command in &history {
             let before = state.clone();
@@ -137,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn refused_and_duplicate_commands_change_nothing(history in history_with_imports(), last in any_command()) {
+    fn refused_and_duplicate_commands_change_nothing(history in any_history(), last in any_command()) {
         let state = after(&history);
         let transition = state.evaluate(&last);
         if matches!(transition.outcome, Outcome::Refused(_) | Outcome::Duplicate { .. } | Outcome::Exists { .. } | Outcome::AlreadyClosed { .. }) {
@@ -147,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn a_producers_retry_is_a_duplicate(history in history_with_imports(), between in any_history()) {
+    fn a_producers_retry_is_a_duplicate(history in any_history(), between in any_history()) {
         let mut state = after(&history);
         let mut retry = append("retry").by("retrier", 0, 0);
         if !matches!(state.apply(&retry), Outcome::Appended { .. }) {
@@ -174,7 +156,7 @@ proptest! {
     }
 
     #[test]
-    fn closed_stays_closed(history in history_with_imports(), more in any_history()) {
+    fn closed_stays_closed(history in any_history(), more in any_history()) {
         let mut state = after(&history);
         let Some(row) = state.row.clone().filter(|row| row.closed.is_some()) else { return Ok(()) };
         for command in &more {
@@ -187,7 +169,7 @@ proptest! {
     }
 
     #[test]
-    fn the_groups_time_never_goes_back(history in history_with_imports()) {
+    fn the_groups_time_never_goes_back(history in any_history()) {
         let mut state = TestStream::default();
         for command in &history {
             let before = state.last_now_ms;
@@ -198,7 +180,7 @@ proptest! {
 
     /// Rows restored from a snapshot, and then the rest of the log, give the same state as the whole log.
     #[test]
-    fn a_restored_snapshot_is_equivalent_to_the_log(history in history_with_imports(), rest in any_history()) {
+    fn a_restored_snapshot_is_equivalent_to_the_log(history in any_history(), rest in any_history()) {
         let mut state = after(&history);
         let mut restored = TestStream { row: None, producer_states: BTreeMap::new(), ..state.clone() };
         for row in decode_rows(&encode_rows(&image(&state))).expect("just encoded") {
@@ -221,7 +203,7 @@ proptest! {
     }
 
     #[test]
-    fn commands_and_outcomes_read_back(history in history_with_imports()) {
+    fn commands_and_outcomes_read_back(history in any_history()) {
         let mut state = TestStream::default();
         for command in history {
             let (meta, body) = command.encode();
@@ -234,7 +216,7 @@ proptest! {
 
     #[test]
     fn no_bytes_make_decoding_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        for version in [None, Some(1), Some(2), Some(4), Some(5), Some(6), Some(12)] {
+        for version in [None, Some(1), Some(2), Some(5), Some(6)] {
             let bytes: Vec<u8> = version.into_iter().chain(bytes.iter().copied()).collect();
             let _ = Command::decode(&bytes, Bytes::new());
             let _ = (Outcome::decode(&bytes), StreamRow::decode(&bytes), ProducerState::decode(&bytes), decode_rows(&bytes));

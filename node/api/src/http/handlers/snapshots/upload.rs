@@ -167,9 +167,7 @@ impl Upload<'_> {
             len: self.len,
             content_type,
             digest: std::mem::take(&mut self.digest).finalize().into(),
-            // A trim is final, so the setting of one node does not suffice.
-            trim: self.cx.node.config.http.on_snapshot == OnSnapshot::Trim
-                && self.cx.node.membership.is_agreed("http.on_snapshot"),
+            trim: self.cx.node.config.http.on_snapshot == OnSnapshot::Trim,
         };
         let mut publish = self.command(SnapshotOp::Publish(publish), Bytes::new());
         publish.options.lifecycle.records_snapshot = self.cx.node.membership.log_format() >= LOG_FORMAT_ENDINGS;

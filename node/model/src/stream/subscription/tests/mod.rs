@@ -10,7 +10,6 @@ mod model;
 mod pattern;
 mod pool;
 mod pool_model;
-mod transfer;
 mod wake;
 
 use std::collections::{BTreeMap, BTreeSet};
