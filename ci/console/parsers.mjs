@@ -49,6 +49,9 @@ async function violations() {
     expect(Number.isSafeInteger(offset) && /^\d{4}-/.test(time.toJSON()), input);
   }
   for (const input of ["9".repeat(25), "9999-12-31 23:59-14:00"]) expect(parsePosition(input, 1e12) === undefined, input);
+  for (const input of ["3 minutes ago", "180S", "2001-09-09T02:43:40+0100"]) {
+    expect(parsePosition(input, 1e12)?.time.getTime() === 1e12 - 180_000, input);
+  }
   return found;
 }
 

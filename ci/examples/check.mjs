@@ -10,6 +10,7 @@ import { chat } from "./chat.mjs";
 import { Server } from "./client.mjs";
 import { perUserStreams } from "./per-user-streams.mjs";
 import { blocks, freePort, killAll, Program, until } from "./programs.mjs";
+import { chatRecovery } from "./recovery.mjs";
 import { responses } from "./responses.mjs";
 import { chatWorkers, webhookReceiver } from "./subscriptions.mjs";
 
@@ -338,6 +339,7 @@ try {
     "per-user-streams": (folder) => perUserStreams({ folder, guide: join(docs, "per-user-streams.md"), env, open, shows }),
     "webhook-receiver": (folder) => webhookReceiver({ folder, env }),
     "chat-workers": (folder) => chatWorkers({ folder, env }),
+    "chat-recovery": () => chatRecovery({ root: join(docs, ".."), folder: example("chat-workers"), env }),
   };
   const due = selected.filter((name) => name in withOwnNodes);
   const runDue = () => Promise.all(due.splice(0).map((name) => check(name, () => withOwnNodes[name](example(name)))));

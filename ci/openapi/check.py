@@ -368,6 +368,8 @@ def wakes() -> Iterator[str]:
     call("GET", "/status", 200, {})
     call("POST", "/resume", 204, {})
     call("POST", "/seek", 200, {"stream": "openapi/log", "offset": "now"})
+    call("GET", "/positions", 200, {})
+    call("POST", "/positions", 200, {"streams": [{"path": "openapi/log", "action": "release"}]})
     call("PATCH", "", 204, {"concurrency": 2})
     requests.delete(url, timeout=10)
     config = {"type": "webhook", "streams": ["openapi/log"], "webhook": WEBHOOK}

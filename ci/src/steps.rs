@@ -76,6 +76,10 @@ pub const STEPS: &[Step] = &[
         .installs(&["ci/monitoring/run install"]),
     Step::new("examples", "examples, clients and guides", |shell| script(shell, "ci/examples/run")).needs(SERVER).after(&["console"]).in_background()
         .installs(&["ci/examples/run install"]),
+    Step::new("chat-recovery", "the example chat-workers across an undo, a rollback and a move", chat_recovery)
+        .needs(SERVER).after(&["examples"]).in_background()
+        .only_in_full(&["ci/examples/recovery.mjs", "examples/chat-workers/"])
+        .installs(&["ci/examples/run install", "ci/s3/moto install"]),
     Step::new("typescript", "the packed TypeScript client with three nodes that are killed, in Node.js and a browser", |shell| script(shell, "ci/typescript/run")).needs(SERVER).after(&["examples"]).in_background()
         .installs(&["ci/typescript/run install"]),
     Step::new("ecosystem", "the official state package, and the requests of Electric Agents and the official proxy", |shell| script(shell, "ci/ecosystem/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
@@ -93,10 +97,10 @@ pub const STEPS: &[Step] = &[
     Step::new("client-runtimes", "the same suite in Bun, Deno and workerd", client_runtimes).needs(SERVER).after(&["tools", "clients"]).in_background()
         .only_in_full(&["clients/typescript/src/"]).installs(&["ci/clients/run install bun deno workerd"]),
     // Its browser tests time out on a busy machine, and cannot be changed.
-    Step::new("compatibility", "the guides, examples and TypeScript client of the previous release", |shell| script(shell, "ci/compatibility")).needs(SERVER).after(&["tools", "clients", "client-runtimes", "packages", "kubernetes", "stores", "examples", "typescript", "python-faults"]).in_background()
+    Step::new("compatibility", "the guides, examples and TypeScript client of the previous release", |shell| script(shell, "ci/compatibility")).needs(SERVER).after(&["tools", "clients", "client-runtimes", "packages", "kubernetes", "stores", "examples", "chat-recovery", "typescript", "python-faults"]).in_background()
         .only_in_full(&["ci/compatibility", "clients/typescript/src/"]).installs(&["ci/compatibility install"]),
     // It fills disks as fast as it can, so only simulations run beside it.
-    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "typescript", "ecosystem", "python", "python-faults", "compatibility"]).in_background()
+    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "chat-recovery", "typescript", "ecosystem", "python", "python-faults", "compatibility"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
         .only_in_full(&["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),
@@ -231,6 +235,10 @@ fn stores(shell: &Shell) -> Result<()> {
     let shell = with_server(shell)?;
     let shell = shell.with("KILL9", builds::test_binary(&shell, "--test", "kill9")?);
     shell.run(&["ci/s3/stores"])
+}
+
+fn chat_recovery(shell: &Shell) -> Result<()> {
+    with_server(shell)?.run(&["ci/examples/run", "chat-recovery"])
 }
 
 fn cluster(shell: &Shell) -> Result<()> {

@@ -30,8 +30,10 @@ async function answer({ value, offset }, job) {
   const chunks = closeReason === "complete" ? await holdfast.read(response, { signal: job.signal }) : [];
   const reply = { answer: chunks.map((chunk) => chunk.value).join(""), closeReason, to: offset, by: name };
   // The reply must not go to a room that was recreated meanwhile.
-  const room = holdfast.stream(job.stream, { headers: { "stream-incarnation": offset.split("~")[1] } });
-  await room.append(JSON.stringify(reply), { key: offset, signal: job.signal });
+  const [position, incarnation] = offset.split("~");
+  const room = holdfast.stream(job.stream, { headers: { "stream-incarnation": incarnation } });
+  // The key omits the incarnation, which changes when the room is restored or copied together with its keys.
+  await room.append(JSON.stringify(reply), { key: position, signal: job.signal });
 }
 
 const shutdown = new AbortController();

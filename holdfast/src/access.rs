@@ -14,8 +14,9 @@ use node::{
 use crate::{
     Failure,
     http_client::{self, Client, Proxies},
-    reload::{Source, text},
+    reload::Source,
     settings,
+    text_file::decode,
 };
 
 /// Loads and validates the rules and keys, and adds their files to `sources`. Does not use the network.
@@ -38,7 +39,7 @@ pub(crate) fn load(config: &config::Access, sources: &mut Vec<Source>) -> Result
             "access rules",
             vec![("access.rules", path.into())],
             move |files| {
-                access.set_rules(Rules::parse(text(&files[0])?)?);
+                access.set_rules(Rules::parse(&decode(&files[0])?)?);
                 Ok(())
             },
         )?);
@@ -56,7 +57,7 @@ pub(crate) fn load(config: &config::Access, sources: &mut Vec<Source>) -> Result
             sources.push(Source::open(
                 "JWT keys",
                 vec![("access.jwt_keys", path.into())],
-                move |files| Ok(access.set_keys(text(&files[0])?)?),
+                move |files| Ok(access.set_keys(&decode(&files[0])?)?),
             )?);
         }
         None => {}

@@ -1,6 +1,7 @@
 //! `holdfast restore` and `holdfast backup verify`: restore a lost cluster from its bucket, and check that it could be.
 
 use std::{
+    fmt::Display,
     fs,
     io::{self, IsTerminal, Write as _},
     path::{Path, PathBuf},
@@ -10,15 +11,16 @@ use std::{
 use clap::Args;
 use net::clock::{Clock as _, SystemClock};
 use net::rt;
-use node::backup::restore::{self, Progress, Scratch, Target, Verified, timestamp};
+use node::backup::restore::{self, Progress, Request, Scratch, Target, Verified, timestamp};
 use node::config::{Checked, ColdBackend, Config};
 use node::identity::UniqueId;
+use node_transfer::Plan;
 use storage::local::LocalDisk;
 use tracing::Level;
 
 use crate::{
     Failure,
-    cli::{AT_HELP, Replay},
+    cli::{AT_HELP, ConfirmArgs, Replay},
     log::{self, Notice},
     print, print_json, s3,
     serve::{CLOSE_TIMEOUT, StopSignals, open_index},
@@ -36,6 +38,15 @@ pub(crate) struct RestoreArgs {
     /// The original is only read, and may be running.
     #[arg(long)]
     clone: bool,
+    /// With --at, continue although objects are missing or corrupt.
+    #[arg(long)]
+    accept_loss: bool,
+    /// Directory in which the restore is rehearsed, which must not exist. Default: one in the data directory, or with
+    /// --dry-run in the system's temporary directory.
+    #[arg(long, value_name = "DIR")]
+    scratch: Option<PathBuf>,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
@@ -88,23 +99,10 @@ impl ReplayArgs {
         checked.config.cold.backend = ColdBackend::S3;
         let cluster = self.source.cluster()?;
         start_log(&checked)?;
-        let temporary = || std::env::temp_dir().join(format!("holdfast-backup-{:016x}", rt::random_u64()));
-        let scratch = self.scratch.unwrap_or_else(temporary);
-        if exists(&scratch) {
-            let message = format!(
-                "scratch directory {} already exists; specify a new path",
-                scratch.display()
-            );
-            return Err(Failure::refused(message));
-        }
+        let scratch = ScratchDirectory::new(self.scratch)?;
         let running = async {
-            let (config, scratch) = (checked.config, scratch.clone());
+            let (config, scratch) = (checked.config, scratch.0.clone());
             let cold = s3::open_read_only(&config.s3).await?;
-            let mut stop = StopSignals::new().map_err(Failure::refused)?;
-            let interrupted = async {
-                stop.recv().await;
-                Err(Failure::failed("interrupted"))
-            };
             let replay = Replay {
                 config: config.clone(),
                 cold,
@@ -112,13 +110,61 @@ impl ReplayArgs {
                 scratch: Box::new(move |number: u64| open_scratch(&config, &scratch.join(number.to_string()))),
                 progress: Box::new(ProgressReport::default()),
             };
-            rt::race(Box::pin(command(replay)), interrupted).await.into_inner()
+            until_signal(command(replay)).await
         };
-        let result = rt::block_on_and_shut_down(running, CLOSE_TIMEOUT).map_err(Failure::failed);
-        if exists(&scratch) {
-            remove(&scratch);
+        rt::block_on_and_shut_down(running, CLOSE_TIMEOUT).map_err(Failure::failed)?
+    }
+}
+
+/// Fails after a stop signal, so that the caller can clean up.
+async fn until_signal<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let mut stop = StopSignals::new().map_err(Failure::refused)?;
+    let interrupted = async {
+        stop.recv().await;
+        Err(Failure::failed("interrupted"))
+    };
+    rt::race(Box::pin(work), interrupted).await.into_inner()
+}
+
+/// A directory that is removed when this is dropped: it holds stream data.
+struct ScratchDirectory(PathBuf);
+
+impl ScratchDirectory {
+    /// Without a path, it is in the system's temporary directory.
+    fn new(path: Option<PathBuf>) -> Result<Self, Failure> {
+        let temporary = || std::env::temp_dir().join(format!("holdfast-backup-{:016x}", rt::random_u64()));
+        let path = path.unwrap_or_else(temporary);
+        if exists(&path) {
+            let message = format!(
+                "scratch directory {} already exists; specify a new path",
+                path.display()
+            );
+            return Err(Failure::refused(message));
         }
-        result?
+        Ok(Self(path))
+    }
+
+    /// A restore that is rehearsed here.
+    fn request(&self, config: &Config, target: Target, accepts_loss: bool) -> Request {
+        let (config, path) = (config.clone(), self.0.clone());
+        let open = move || {
+            // Frees the space of the previous replay, or of an interrupted restore.
+            remove(&path);
+            let opened = open_scratch(&config, &path.join(format!("{:016x}", rt::random_u64())));
+            opened.map_err(|failure| io::Error::other(failure.message))
+        };
+        Request {
+            target,
+            now_ms: SystemClock.now_ms(),
+            scratch: Box::new(open),
+            accepts_loss,
+        }
+    }
+}
+
+impl Drop for ScratchDirectory {
+    fn drop(&mut self) {
+        remove(&self.0);
     }
 }
 
@@ -205,24 +251,42 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         (original.bucket, original.prefix) = (Some(bucket), (!prefix.is_empty()).then_some(prefix));
     }
     start_log(&checked)?;
-    let _handover = crate::ownership::Handover::of(&config.server.data_dir);
-    let found = rt::block_on(async {
-        let disk = Arc::new(LocalDisk::open(Path::new(&config.server.data_dir)).map_err(Failure::refused)?);
+    let (data_dir, dry_run) = (Path::new(&config.server.data_dir), args.confirm.dry_run);
+    let _handover = (!dry_run).then(|| crate::ownership::Handover::of(data_dir));
+    // Its lock also covers the scratch directory within it.
+    let disk = (!dry_run).then(|| LocalDisk::open(data_dir).map(Arc::new));
+    let disk = disk.transpose().map_err(Failure::refused)?;
+    let scratch = match args.scratch {
+        // That volume has the space, and may be the only writable one.
+        None if !dry_run => ScratchDirectory(data_dir.join("rehearsal")),
+        path => ScratchDirectory::new(path)?,
+    };
+    let running = async {
+        let request = scratch.request(config, target, args.accept_loss);
+        let progress = &mut ProgressReport::asking(args.confirm);
+        progress.scratch = Some(scratch.0.clone());
+        let Some(disk) = disk.clone() else {
+            let source = s3::open_read_only(&original).await?;
+            let planning = Box::pin(restore::dry_run(config, source, request, args.clone, progress));
+            return until_signal(async { planning.await.map_err(Failure::refused) }).await;
+        };
         let cold = s3::open(&config.s3).await?;
-        let (now_ms, progress) = (SystemClock.now_ms(), &mut ProgressReport::default());
         let prepared = if args.clone {
             let source = s3::open_read_only(&original).await?;
-            restore::prepare_clone(config, disk, source, cold, now_ms, target, progress).await
+            Box::pin(restore::prepare_clone(config, disk, source, cold, request, progress)).await
         } else {
-            restore::prepare(config, disk, cold, now_ms, target, progress).await
+            Box::pin(restore::prepare(config, disk, cold, request, progress)).await
         };
         prepared.map_err(Failure::refused)
-    })
-    .map_err(Failure::failed)??;
+    };
+    let found = rt::block_on_and_shut_down(running, CLOSE_TIMEOUT).map_err(Failure::failed)??;
     if args.json {
         return print_json(&found);
     }
     print(format_args!("{found}\n"))?;
+    if dry_run {
+        return print("Dry run: nothing was changed.");
+    }
     let advice = if args.clone {
         "The clone's subscriptions are paused; check their webhook URLs before you resume them. It uses only the \
          objects below its own cluster id."
@@ -272,7 +336,9 @@ pub(crate) fn exists(path: &Path) -> bool {
     reason = "the whole folder belongs to this process, and its disk is closed"
 )]
 fn remove(scratch: &Path) {
-    if let Err(error) = fs::remove_dir_all(scratch) {
+    if exists(scratch)
+        && let Err(error) = fs::remove_dir_all(scratch)
+    {
         let message = format!("failed to remove the scratch directory {}: {error}", scratch.display());
         Notice::new(Level::WARN, "scratch_left", message).print();
     }
@@ -315,9 +381,46 @@ fn print_result(verified: &Verified) -> Result<(), Failure> {
 pub(crate) struct ProgressReport {
     /// The last step reported, and how much of it was done.
     last: Option<(String, u64)>,
+    confirm: ConfirmArgs,
+    /// The directory of a rehearsal.
+    scratch: Option<PathBuf>,
+}
+
+impl ProgressReport {
+    /// For a command that fences a cluster.
+    pub(crate) fn asking(confirm: ConfirmArgs) -> Self {
+        Self {
+            confirm,
+            ..Self::default()
+        }
+    }
 }
 
 impl Progress for ProgressReport {
+    fn confirm(&mut self, plan: &dyn Display) -> bool {
+        // The rehearsal is over, and Ctrl-C at the question or in the wait after it would leave its data behind.
+        if let Some(scratch) = &self.scratch {
+            remove(scratch);
+        }
+        let mut io = crate::standard_streams();
+        // The command prints the same as its result.
+        if !io.is_interactive || self.confirm.yes {
+            return true;
+        }
+        // Not as steps, of which only the first are shown: the warnings follow a line for each group.
+        let _ = writeln!(io.stderr, "{plan}");
+        let summary = "replace the cluster by this state; its other data directories can never be started again".into();
+        self.confirm
+            .approve(
+                &Plan {
+                    summary,
+                    steps: Vec::new(),
+                },
+                &mut io,
+            )
+            .is_ok()
+    }
+
     fn step(&mut self, what: &str, done: u64, of: u64) {
         let last_done = self
             .last
@@ -333,7 +436,8 @@ impl Progress for ProgressReport {
             let end = if done >= of { "\n" } else { "" };
             // The work doesn't depend on its report.
             let _ = write!(stderr, "\r{what}: {done} of {of}{end}").and_then(|()| stderr.flush());
-        } else if last_done.is_none() || done >= of {
+        } else if done >= of || last_done.is_none_or(|last| last * 4 / of < done * 4 / of && of > 16) {
+            // A log gets the start, the end, and each quarter of a long step.
             let message = format!("{what}: {done} of {of}");
             Notice::new(Level::INFO, "progress", &message).print_as(message);
         }

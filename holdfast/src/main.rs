@@ -9,7 +9,9 @@ mod check;
 mod cli;
 mod damage;
 mod demo;
+mod encoding;
 mod files;
+mod help;
 mod http_client;
 mod inspect;
 mod log;
@@ -19,6 +21,7 @@ mod pem;
 mod privacy;
 #[cfg(target_os = "linux")]
 mod process;
+mod readings;
 mod reconfigure;
 mod recover;
 mod reload;
@@ -27,6 +30,7 @@ mod restart;
 mod s3;
 mod serve;
 mod settings;
+mod text_file;
 mod tls;
 mod traces;
 mod units;
@@ -39,7 +43,7 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{Parser, Subcommand};
+use clap::{FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use cli::{
     BenchArgs, BucketArgs, ClusterArgs, ExportArgs, HealthArgs, ImportArgs, IoStreams, StreamArgs, SubscriptionArgs,
@@ -47,7 +51,7 @@ use cli::{
 };
 use log::Notice;
 use net::rt;
-use settings::ConfigArgs;
+use serve::ServeArgs;
 use tracing::Level;
 
 /// It returns memory to the system soon, so that an idle node is small.
@@ -65,12 +69,12 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Run a node. By default, it runs standalone, listens on 127.0.0.1:4437 and stores data in ./data.
-    Serve(ConfigArgs),
-    /// Run a temporary cluster with example streams on this machine. Kill and restart its nodes from the prompt.
+    Serve(ServeArgs),
+    /// Run a temporary cluster with streaming responses and a worker. Kill and restart its nodes from the prompt.
     Demo(demo::DemoArgs),
     /// `serve` for a node of the demo: it exits with its parent.
     #[command(hide = true)]
-    DemoNode(ConfigArgs),
+    DemoNode(ServeArgs),
     /// Create, append to, read and follow streams on any Durable Streams server.
     Stream(StreamArgs),
     /// Write streams of a running server to a tar archive.
@@ -154,7 +158,7 @@ enum BackupCommand {
         #[command(flatten)]
         replay: backup::ReplayArgs,
     },
-    /// Copy streams from the backup into a running cluster or an archive. Without --at, from the latest backup.
+    /// Copy streams from the backup into a running cluster or an archive. With --since, undo their deletion.
     Extract {
         #[command(flatten)]
         args: Box<cli::ExtractArgs>,
@@ -208,12 +212,19 @@ fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
 fn main() -> ExitCode {
     log::install_panic_hook();
     settings::detect_log_format();
-    let code = match Cli::try_parse() {
+    let code = match parse() {
         Ok(cli) => run(cli.command),
         Err(error) => report_usage(&error),
     };
     log::flush();
     code
+}
+
+fn parse() -> Result<Cli, clap::Error> {
+    let mut command = help::command();
+    let matches = command.try_get_matches_from_mut(std::env::args_os())?;
+    readings::print(&command, &matches);
+    Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }
 
 fn run(command: Command) -> ExitCode {
@@ -242,7 +253,7 @@ fn run(command: Command) -> ExitCode {
         }
         Command::Token(command) => command.run().and_then(print),
         Command::Serve(args) => {
-            args.warn_of_ignored_file();
+            args.settings.warn_of_ignored_file();
             serve::serve(args)
         }
         Command::Demo(args) => demo::run(&args),
@@ -309,6 +320,7 @@ fn standard_streams() -> IoStreams {
         stdout: Box::new(io::BufWriter::new(io::stdout())),
         stderr: Box::new(io::stderr()),
         show_progress: io::stderr().is_terminal() && !io::stdout().is_terminal(),
+        is_interactive: io::stdin().is_terminal() && io::stderr().is_terminal(),
     }
 }
 

@@ -18,6 +18,7 @@ use storage_rocks::RocksIndex;
 use crate::{
     Failure,
     backup::{ProgressReport, exists, read_quietly},
+    cli::ConfirmArgs,
     no_runtime,
     ownership::Handover,
     print, print_json, s3,
@@ -28,9 +29,8 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct RecoverArgs {
-    /// Report what would be kept and what may be lost, without changing anything.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
     /// The data directory of another surviving member, whose node is stopped. Each group is recovered from its most recent copy.
     /// Can be repeated.
     #[arg(long, value_name = "DIR")]
@@ -59,17 +59,17 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     let _handovers: Vec<_> = used.map(Handover::of).collect();
     let others = args.from.iter().map(|path| open_other(path));
     let request = Request {
-        dry_run: args.dry_run,
+        dry_run: args.confirm.dry_run,
         others: others.collect::<Result<_, _>>()?,
         accepted_losses: args.accept_loss.into_iter().map(GroupId).collect(),
     };
-    let prepared = rt::block_on_and_shut_down(prepare(config, request), CLOSE_TIMEOUT);
+    let prepared = rt::block_on_and_shut_down(prepare(config, request, args.confirm), CLOSE_TIMEOUT);
     let report = prepared.map_err(no_runtime(Failure::failed))??;
     if args.json {
         return print_json(&report);
     }
     print(format_args!("{report}\n"))?;
-    if args.dry_run {
+    if args.confirm.dry_run {
         return print("Dry run: nothing was changed.");
     }
     print(format_args!(
@@ -123,7 +123,7 @@ fn read_index(directory: &Path) -> Result<Arc<dyn Index>, Failure> {
     Ok(Arc::new(index.map_err(Failure::refused)?))
 }
 
-async fn prepare(config: &Config, request: Request) -> Result<Report, Failure> {
+async fn prepare(config: &Config, request: Request, confirm: ConfirmArgs) -> Result<Report, Failure> {
     let directory = Path::new(&config.server.data_dir);
     // Opening it would create it.
     if !exists(directory) {
@@ -146,6 +146,6 @@ async fn prepare(config: &Config, request: Request) -> Result<Report, Failure> {
         rng: RngSource::from_os(),
         clock: Arc::new(SystemClock),
     };
-    let prepared = recovery::prepare(config, site, request, &mut ProgressReport::default()).await;
+    let prepared = recovery::prepare(config, site, request, &mut ProgressReport::asking(confirm)).await;
     prepared.map_err(Failure::refused)
 }

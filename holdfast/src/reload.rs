@@ -15,8 +15,6 @@ pub(crate) enum FileError {
     InlinePem,
     #[error("{} cannot be read: {error}", .path.display())]
     Read { path: PathBuf, error: io::Error },
-    #[error("the file is not UTF-8: save it as UTF-8")]
-    NotUtf8,
 }
 
 /// Why the files of a [`Source`] are not applied.
@@ -106,13 +104,4 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, FileError> {
         path: path.to_owned(),
         error,
     })
-}
-
-/// Text of a file, without a byte order mark.
-///
-/// # Errors
-/// If it is not UTF-8.
-pub(crate) fn text(content: &[u8]) -> Result<&str, FileError> {
-    let text = str::from_utf8(content).map_err(|_| FileError::NotUtf8)?;
-    Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }

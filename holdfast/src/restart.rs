@@ -61,6 +61,8 @@ enum CheckError {
     },
     #[error("{} is not a Holdfast binary", .0.display())]
     NotHoldfast(PathBuf),
+    #[error("the node runs with --temporary, so a restart would delete its data")]
+    Temporary,
     #[error("server.data_dir has changed from {from} to {to}, and a rolling restart does not move data")]
     DataDirChanged { from: String, to: String },
     #[error("{key}: cannot listen on {address}: {error}")]
@@ -76,11 +78,16 @@ pub(crate) struct NextStart {
     pub(crate) binary: PathBuf,
     pub(crate) args: ConfigArgs,
     pub(crate) running: Config,
+    /// Whether the data directory ends with this process.
+    pub(crate) is_temporary: bool,
 }
 
 impl RestartCheck for NextStart {
     fn run(&self) -> BoxFuture<'_, Result<String, RestartCheckError>> {
         Box::pin(async move {
+            if self.is_temporary {
+                return Err(CheckError::Temporary.into());
+            }
             let version = self
                 .output("version", Command::new(&self.binary).arg("version"))
                 .await?;

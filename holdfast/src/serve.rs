@@ -2,6 +2,7 @@
 
 use std::{future, io, path::Path, sync::Arc, time::Duration};
 
+use clap::Args;
 use net::{
     clock::SystemClock,
     encryption::Encryption,
@@ -25,6 +26,7 @@ use storage::{
     local::{LocalColdStore, LocalDisk},
 };
 use storage_rocks::RocksIndex;
+use tempfile::TempDir;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::Level;
 
@@ -44,8 +46,34 @@ use crate::{
 /// How long the tasks that remain after the shutdown may take to close files. A lookup of a host that is gone takes longer, and isn't waited for.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) fn serve(args: ConfigArgs) -> Result<(), Failure> {
+/// Arguments of `holdfast serve`.
+#[derive(Args)]
+pub(crate) struct ServeArgs {
+    #[command(flatten)]
+    pub(crate) settings: ConfigArgs,
+    /// Store data in a new temporary directory, and delete it on exit. For tests and development.
+    #[arg(long, conflicts_with_all = ["data_dir", "join"])]
+    temporary: bool,
+}
+
+pub(crate) fn serve(
+    ServeArgs {
+        settings: mut args,
+        temporary,
+    }: ServeArgs,
+) -> Result<(), Failure> {
+    // Only this guard deletes anything, and only the directory that it has created.
+    let directory = temporary.then(|| TempDir::with_prefix("holdfast-")).transpose();
+    let directory = directory
+        .map_err(|error| Failure::refused(format!("--temporary: {error}; set TMPDIR to a writable directory")))?;
+    if let Some(directory) = &directory {
+        let path = directory.path().to_str();
+        args = args.with_data_dir(path.ok_or_else(|| Failure::refused("--temporary: TMPDIR is not UTF-8"))?);
+    }
     let checked = args.read()?;
+    if temporary {
+        check_self_contained(&checked.config)?;
+    }
     start_log(&checked)?;
     // Without /proc the node still runs, and a rolling restart fails its check.
     let binary = restart::installed_binary().unwrap_or_else(|_| "/proc/self/exe".into());
@@ -53,11 +81,24 @@ pub(crate) fn serve(args: ConfigArgs) -> Result<(), Failure> {
         binary: binary.clone(),
         args,
         running: checked.config,
+        is_temporary: temporary,
     };
     match rt::block_on_and_shut_down(run(next_start), CLOSE_TIMEOUT).map_err(no_runtime(Failure::refused))?? {
         Ended::Stopped => Ok(()),
+        // The next process would silently serve another, empty directory.
+        Ended::StartAgain if temporary => Err(Failure::failed("a node with --temporary cannot restart")),
         Ended::StartAgain => Err(restart::start_again(&binary)),
     }
+}
+
+/// A temporary node must leave nothing behind: neither a vote that peers rely on, nor objects beside a real backup.
+fn check_self_contained(config: &Config) -> Result<(), Failure> {
+    let shared = match config.cold.backend {
+        _ if config.cluster.is_some() => "a cluster: remove the cluster settings, or run `holdfast demo`",
+        ColdBackend::S3 => "an S3 bucket: set cold.backend = \"local\"",
+        ColdBackend::None | ColdBackend::Local => return Ok(()),
+    };
+    Err(Failure::refused(format!("--temporary cannot be used with {shared}")))
 }
 
 /// How a node has ended.

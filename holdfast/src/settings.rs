@@ -3,16 +3,17 @@
 use std::{
     env,
     ffi::{OsStr, OsString},
-    fs,
     net::{Ipv4Addr, SocketAddr},
     path::{self, Path, PathBuf},
 };
 
 use clap::Args;
-use node::config::{Checked, Config, ConfigProblem, LogFormat, Overrides, SECRET_FILE_PREFIX, URSULA_PREFIXES};
+use node::config::{
+    Checked, Config, ConfigProblem, Location, LogFormat, Overrides, SECRET_FILE_PREFIX, URSULA_PREFIXES,
+};
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 
-use crate::{Failure, cli::Variables, log};
+use crate::{Failure, cli::Variables, log, text_file};
 
 /// The configuration of a node, as flags.
 #[derive(Args, Clone)]
@@ -58,6 +59,15 @@ pub(crate) struct ConfigArgs {
 /// The flags that `--join` implies, unless there is a file or their variable is set.
 const JOIN_DEFAULTS: [(&str, &str); 2] = [("--cluster-name", "holdfast"), ("--bootstrap-node-id", "1")];
 
+/// The variables by which `durable-streams-server` chooses where data is stored, with their replacements.
+const FOREIGN_VARIABLES: [(&str, &str); 2] = [
+    ("DS_STORAGE__MODE", "data is kept on disk, unless you pass --temporary"),
+    (
+        "DS_STORAGE__DATA_DIR",
+        "set HOLDFAST_SERVER_DATA_DIR, or pass --data-dir",
+    ),
+];
+
 /// A path that begins with this is relative to the directory of the configuration file.
 const CONFIG_DIR: &str = "{config_dir}";
 
@@ -94,6 +104,12 @@ impl ConfigArgs {
     /// With this file, unless `--config` names one.
     pub(crate) fn or_file(mut self, file: Option<PathBuf>) -> Self {
         self.config = self.config.or(file);
+        self
+    }
+
+    /// As with `--data-dir`.
+    pub(crate) fn with_data_dir(mut self, directory: &str) -> Self {
+        self.data_dir = Some(directory.to_owned());
         self
     }
 
@@ -146,22 +162,11 @@ pub(crate) fn start_log(checked: &Checked) -> Result<(), Failure> {
 }
 
 /// The configuration in effect: defaults, then the file, then the environment, then flags.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the only module that reads the configuration file"
-)]
 fn read(file: Option<&Path>, overrides: &Overrides, set_log_format: fn(LogFormat)) -> Result<Checked, Failure> {
-    let unreadable = |file: &Path, reason: &dyn std::fmt::Display| {
-        Failure::refused(format!("{} cannot be read: {reason}", file.display()))
+    let read = |file: &Path| {
+        text_file::read(file).map_err(|error| Failure::refused(format!("{} cannot be read: {error}", file.display())))
     };
-    let text = match file {
-        Some(file) => {
-            let bytes = fs::read(file).map_err(|error| unreadable(file, &error))?;
-            let text = String::from_utf8(bytes);
-            Some(text.map_err(|_| unreadable(file, &"it is not UTF-8; save it as UTF-8"))?)
-        }
-        None => None,
-    };
+    let text = file.map(read).transpose()?;
     let mut checked = Config::read(text.as_deref(), variables()?, overrides).map_err(|refused| {
         set_log_format(refused.log_format);
         let problems = refused.problems.iter().map(ConfigProblem::to_string);
@@ -171,6 +176,13 @@ fn read(file: Option<&Path>, overrides: &Overrides, set_log_format: fn(LogFormat
     })?;
     set_log_format(checked.config.log.format);
     expand_paths(&mut checked.config, file)?;
+    for (name, replacement) in FOREIGN_VARIABLES {
+        checked.warnings.extend(variable(name).map(|_| ConfigProblem {
+            location: Location::Variable(name.to_owned()),
+            key: String::new(),
+            message: format!("this variable of durable-streams-server is ignored: {replacement}"),
+        }));
+    }
     Ok(checked)
 }
 
@@ -328,13 +340,12 @@ pub(crate) fn secret_warnings(config: &Config) -> Vec<String> {
 }
 
 /// As [`resolved`], but with any trailing newline.
-#[expect(clippy::disallowed_methods, reason = "a file that the configuration names")]
 pub(crate) fn resolved_verbatim(key: &str, text: &str) -> Result<String, Failure> {
     if let Some(path) = text.strip_prefix(SECRET_FILE_PREFIX) {
         let unreadable = |error| Failure::refused(format!("{key}: {path} cannot be read: {error}"));
-        let content = fs::read_to_string(path).map_err(unreadable)?;
+        let content = text_file::read_secret(Path::new(path)).map_err(unreadable)?;
         // Not verbatim: no earlier version has used the bytes that an editor adds.
-        return Ok(without_newline(content.trim_start_matches('\u{feff}').to_owned()));
+        return Ok(without_newline(content));
     }
     let Some(name) = text.strip_prefix('$') else {
         return Ok(text.to_owned());

@@ -1,12 +1,20 @@
 //! Numbers, durations, times and sizes on the command line.
 
 use std::{
+    ops::Range,
     str::FromStr,
     time::{Duration, UNIX_EPOCH},
 };
 
 use net::clock::{Clock, SystemClock};
-use node::config::{parse_size, parse_time};
+use node::{
+    config::{Ambiguity, parse_duration, parse_size, parse_timestamp},
+    timestamp,
+};
+pub(crate) use node_transfer::text::counted;
+
+/// The years 2001 to 2099. A number in this range is a Unix time: as an age, it would exceed 31 years.
+const UNIX_SECONDS: Range<u64> = 1_000_000_000..4_102_444_800;
 
 /// The largest number that the protocol's headers carry.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
@@ -28,8 +36,20 @@ pub(crate) enum UnitError {
     Zero,
     #[error("must be greater than 0; use none to remove the limit")]
     ZeroForNone,
-    #[error("expected a duration such as 90s, 15m, 1h or 7d, or an RFC 3339 timestamp such as 2026-07-01T12:00:00Z")]
+    #[error(
+        "expected a duration such as 15m or 7d, an RFC 3339 timestamp such as 2026-07-01T12:00:00Z, or a Unix time"
+    )]
     Time,
+    #[error("expected an RFC 3339 timestamp such as 2026-07-01T12:00:00Z, or a Unix time")]
+    Timestamp,
+    #[error(transparent)]
+    Ambiguous(Ambiguity),
+}
+
+impl UnitError {
+    fn or_cause(self, cause: Option<Ambiguity>) -> Self {
+        cause.map_or(self, Self::Ambiguous)
+    }
 }
 
 /// Parses a count or an id.
@@ -50,41 +70,75 @@ where
 
 /// Parses whole seconds: `90`, `90s`, `1h30m`, `7d`.
 pub(crate) fn seconds(text: &str) -> Result<u64, UnitError> {
-    let with_unit = || {
-        let duration = parse_time(text)?;
-        (duration.subsec_nanos() == 0).then_some(duration.as_secs())
-    };
-    let seconds = number(text)
-        .ok()
-        .or_else(with_unit)
-        .filter(|seconds| *seconds <= NUMBER_MAX);
-    seconds.ok_or(UnitError::Duration)
+    let duration = duration(text)?;
+    let is_valid = duration.subsec_nanos() == 0 && duration.as_secs() <= NUMBER_MAX;
+    is_valid.then_some(duration.as_secs()).ok_or(UnitError::Duration)
 }
 
 /// Parses whole seconds, or any duration with units.
 pub(crate) fn duration(text: &str) -> Result<Duration, UnitError> {
-    let plain = number(text).ok().map(Duration::from_secs);
-    plain.or_else(|| parse_time(text)).ok_or(UnitError::Duration)
+    let duration = number(text).map(Duration::from_secs).or_else(|_| parse_duration(text));
+    duration.map_err(|cause| UnitError::Duration.or_cause(cause))
 }
 
-/// Turns a duration before now into an RFC 3339 timestamp. A timestamp is passed on for the server to validate.
-pub(crate) fn past_time(text: &str) -> Result<String, UnitError> {
-    if text.contains(':') {
+/// Parses a Unix time in seconds, milliseconds, microseconds or nanoseconds, which differ in their number of digits.
+pub(crate) fn unix_time_ms(text: &str) -> Option<u64> {
+    let text = text.trim().trim_start_matches('@');
+    if !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+        return None;
+    }
+    let mut readings = ["s", "ms", "us", "ns"]
+        .into_iter()
+        .flat_map(|unit| parse_duration(&format!("{text}{unit}")));
+    let time = readings.find(|time| UNIX_SECONDS.contains(&time.as_secs()))?;
+    // Rounded up, like the fraction of a timestamp.
+    time.as_nanos().div_ceil(1_000_000).try_into().ok()
+}
+
+/// Parses a timestamp, a Unix time or an HTTP date.
+fn absolute_ms(text: &str) -> Result<u64, Option<Ambiguity>> {
+    let http_date = || {
+        // The obsolete form without a zone is also how `ctime` prints local time.
+        let date = Some(text.trim()).filter(|date| date.ends_with("GMT"))?;
+        let time = httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()?;
+        Some(time.as_secs() * 1000)
+    };
+    parse_timestamp(text).or_else(|cause| unix_time_ms(text).or_else(http_date).ok_or(cause))
+}
+
+/// Parses an absolute time into RFC 3339.
+pub(crate) fn time(text: &str) -> Result<String, UnitError> {
+    // Another server may compare the text with that of an earlier request.
+    if timestamp::parse(text).is_some() {
         return Ok(text.to_owned());
     }
-    let ago_ms = seconds(text).map_err(|_| UnitError::Time)?.saturating_mul(1000);
-    let time = UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms().saturating_sub(ago_ms));
-    Ok(humantime::format_rfc3339_millis(time).to_string())
+    absolute_ms(text)
+        .map(timestamp::format)
+        .map_err(|cause| UnitError::Timestamp.or_cause(cause))
 }
 
-/// As [`past_time`], in Unix milliseconds.
+/// Parses an absolute time, or an age such as `15m` or `3 minutes ago`, into Unix milliseconds.
 pub(crate) fn past_time_ms(text: &str) -> Result<u64, UnitError> {
-    node::timestamp::parse(&past_time(text)?).ok_or(UnitError::Time)
+    time_before(text, SystemClock.now_ms())
 }
 
-/// Formats a count: `1 stream`, `2 streams`.
-pub(crate) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+/// As [`past_time_ms`], in RFC 3339.
+pub(crate) fn past_time(text: &str) -> Result<String, UnitError> {
+    past_time_ms(text).map(timestamp::format)
+}
+
+fn time_before(text: &str, now_ms: u64) -> Result<u64, UnitError> {
+    let text = text.trim();
+    if ["now", "just now"].iter().any(|word| word.eq_ignore_ascii_case(text)) {
+        return Ok(now_ms);
+    }
+    match (absolute_ms(text), duration(text.strip_suffix("ago").unwrap_or(text))) {
+        (Ok(ms), _) => Ok(ms),
+        (_, Ok(age)) => Ok(now_ms.saturating_sub(age.as_millis().try_into().unwrap_or(u64::MAX))),
+        // The space in an invalid timestamp is no thousands separator.
+        (Err(None), Err(error @ UnitError::Ambiguous(_))) if !text.contains(':') => Err(error),
+        (Err(cause), _) => Err(UnitError::Time.or_cause(cause)),
+    }
 }
 
 /// Parses a retention age.
@@ -94,8 +148,14 @@ pub(crate) fn positive_seconds(text: &str) -> Result<u64, UnitError> {
 
 /// Parses a size: `4096`, `64KiB`, `1.5GB`.
 pub(crate) fn bytes(text: &str) -> Result<u64, UnitError> {
-    let bytes = number(text).ok().or_else(|| parse_size(text));
-    bytes.filter(|bytes| *bytes <= NUMBER_MAX).ok_or(UnitError::Size)
+    let bytes = number(text).or_else(|_| parse_size(text));
+    let bytes = bytes.map_err(|cause| UnitError::Size.or_cause(cause))?;
+    (bytes <= NUMBER_MAX).then_some(bytes).ok_or(UnitError::Size)
+}
+
+/// Parses the size of one read.
+pub(crate) fn read_bytes(text: &str) -> Result<u32, UnitError> {
+    u32::try_from(positive_bytes(text)?).map_err(|_| UnitError::Range(1, u32::MAX.into()))
 }
 
 /// Parses a retention size.
@@ -112,7 +172,51 @@ fn positive(number: u64) -> Result<u64, UnitError> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    const NOW_MS: u64 = 1_782_864_000_000;
+
+    #[test]
+    fn every_printed_time_can_be_pasted() {
+        for (text, age_ms) in [
+            ("just now", 0),
+            ("1 second ago", 1000),
+            ("3 minutes ago", 180_000),
+            ("1,234 days ago", 1234 * 86_400_000),
+            ("12s ago", 12_000),
+            ("2026-07-01T00:59:59.886+01:00", 114),
+            ("Wed, 01 Jul 2026 00:00:00 GMT", 0),
+            ("@1782863999", 1000),
+            ("90", 90_000),
+            ("9999999999", NOW_MS),
+        ] {
+            assert_eq!(time_before(text, NOW_MS), Ok(NOW_MS - age_ms), "{text}");
+        }
+        for text in ["", "ago", "2026-02-30 12:00Z", "Wed Jul  1 00:00:00 2026"] {
+            assert_eq!(time_before(text, NOW_MS), Err(UnitError::Time), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_time_is_the_same_in_every_notation(seconds in UNIX_SECONDS, fraction in 0..1000_u64) {
+            let ms = seconds * 1000 + fraction;
+            let scaled = [1, 1000, 1_000_000].map(|factor| (ms * factor).to_string());
+            for text in scaled.into_iter().chain([format!("{seconds}.{fraction:03}"), timestamp::format(ms)]) {
+                prop_assert_eq!(time_before(&text, NOW_MS), Ok(ms));
+                prop_assert_eq!(time(&text), Ok(timestamp::format(ms)));
+            }
+        }
+
+        #[test]
+        fn any_text_is_rejected_or_becomes_a_timestamp(text in "@?[0-9.]{0,25}[smy]?( ago)?|\\PC{0,30}") {
+            if let Ok(ms) = time_before(&text, NOW_MS) {
+                prop_assert_eq!(timestamp::parse(&timestamp::format(ms)), Some(ms));
+            }
+        }
+    }
 
     #[test]
     fn durations_are_whole_seconds() {

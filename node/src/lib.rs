@@ -11,7 +11,7 @@ pub use node_api::traces;
 use node_api::{http, listener};
 use node_controlplane::{admin, control_tasks};
 pub use node_controlplane::{backup, operations, recovery};
-pub use node_dataplane::{admin_api, service};
+pub use node_dataplane::{admin_api, copy_api, service};
 pub use node_membership::{cluster, identity, peer};
 pub use node_model::{ids, lock_labels, stream, timestamp};
 pub use node_policy::{access, config, decision_row, webhook};

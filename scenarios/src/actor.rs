@@ -49,6 +49,8 @@ actors! {
     Batches "batches_writes" "batching writes",
     /// The cost of each kind of request is measured before the clients start.
     Costs "measures_costs" "measuring costs first",
+    /// Copies, mirrors, exports, imports and undeletes streams.
+    Copier "copier" "copier",
 }
 
 /// Writes each actor as `key = true`.

@@ -202,7 +202,7 @@ async fn search(cluster: &Cluster, report: &Erasure, subjects: &[Subject]) -> Re
 
 /// What an erasure has left in backups must disappear after their retention, without another erasure.
 async fn outlast_backups(cluster: &Cluster, mut report: Erasure, subjects: &[Subject]) -> Result<(), Failure> {
-    let retention = cluster.shape().config.cold.backup_retention;
+    let retention = cluster.shape().config.cold.backup_retention.unwrap_or_default();
     if report.remains.backup_until_ms.take().is_none() || retention > PERIOD_MAX || !cluster.has_right_clocks() {
         return Ok(());
     }

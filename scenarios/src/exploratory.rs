@@ -96,6 +96,7 @@ scenarios! {
     "cluster-restore": "all nodes and disks are lost, and the cluster is restored from the object store";
     "backup-retention": "copies of the backup are restored to random times, while leaders change and machines lose power";
     "point-in-time-restore": "the cluster is stopped, restored to a wrong time, and restored again";
+    "transfers": "streams are copied, mirrored, exported, imported and undeleted beside writers and a worker";
     "concurrent-restores": "two operators restore a lost cluster concurrently; one must be rejected";
     "cluster-loss-under-load": "all nodes are lost under load, and the cluster is restored to an earlier state";
     #[cfg(feature = "sdk")]

@@ -16,6 +16,7 @@
 //! | `tenants` | a client that checks permissions, token expiry and quotas |
 //! | `extended_reads` | clients that check paging, commit times, resumption and `/v1/follow` |
 //! | `subscribers` | the subscription workload of `jepsen`, with its webhook receiver on the simulated network |
+//! | `transfers` | an operator who copies, exports, imports and undeletes streams |
 //! | [`names`] | current and original names of scenarios and properties |
 //! | [`exemptions`] | why checks are skipped |
 //! | [`engine`] | the engines that run the simulation |
@@ -59,6 +60,7 @@ pub mod shrink;
 mod subscribers;
 pub mod table;
 mod tenants;
+mod transfers;
 pub mod transport;
 
 pub use rare_events::names as rare_event_names;

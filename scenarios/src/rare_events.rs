@@ -23,6 +23,8 @@ pub(crate) struct Evidence<'a> {
     pub object_reads: u64,
     /// Compressed objects and backup files.
     pub compressed_puts: u64,
+    /// What the copier has checked.
+    pub copier: crate::transfers::Counts,
 }
 
 /// The event that a node has deleted its replica of a group.
@@ -87,6 +89,10 @@ const ALL: &[RareEvent] = &[
         e.logged("snapshot_upload_abandoned")
     }),
     ("drain timed out", |e| e.logged("drain_timeout")),
+    ("copy interrupted", |e| e.copier.interrupted),
+    ("faithful copy compared", |e| e.copier.faithful),
+    ("deletion undone from the backup", |e| e.copier.undone),
+    ("jobs resumed after an undeletion", |e| e.copier.resumed),
 ];
 
 /// The point of an upgrade.
@@ -227,6 +233,7 @@ mod tests {
             rare: Rare::default(),
             object_reads: 0,
             compressed_puts: 0,
+            copier: crate::transfers::Counts::default(),
         });
         assert_eq!(counted.len(), ALL.len(), "events that never happened are named, too");
         counted.into_iter().filter(|(_, times)| *times > 0).collect()

@@ -3,7 +3,7 @@
 //!
 //! After the response to a revocation, no request with that token succeeds on a node that has confirmed it. If only one
 //! node has not, a linearizable read also fails there from its next start on. In the end all nodes reject the token.
-//! A restore or a forced recovery may lose the earlier revocations.
+//! A rollback may lose only revocations that were not backed up. All nodes enforce the others from their start on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -85,7 +85,7 @@ struct Pending {
 struct Progress {
     /// Whatever the outcome was.
     requested: BTreeSet<usize>,
-    /// Since the last rollback.
+    /// Unless a rollback may have lost them.
     acknowledged: BTreeMap<usize, Vec<Pending>>,
     /// The number of rollbacks.
     era: usize,
@@ -318,7 +318,11 @@ impl Revocations {
         let mut progress = self.progress.lock().expect("a panic ends the run");
         let era = self.cluster.rollbacks().len();
         if std::mem::replace(&mut progress.era, era) != era {
-            progress.acknowledged.clear();
+            let kept = self.cluster.backed_up_revocations();
+            progress
+                .acknowledged
+                .retain(|number, _| kept.contains(&Digest::of(&token(*number))));
+            progress.acknowledged.values_mut().for_each(Vec::clear);
         }
         progress
     }

@@ -95,6 +95,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         rare,
         object_reads,
         compressed_puts: cluster.compressed_puts(),
+        copier: record.copier,
     });
     let coverage = coverage_of(&cluster, &history, &record, &rare_events, guarantees);
     // Calls show when they failed. All other failures have a time of their own.

@@ -26,12 +26,17 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("net/testkit", &["net"]),
     ("node/testkit", &["ci/harness", "net", "net/testkit", "node", "storage"]),
     (
+        "node/transfer",
+        &["net", "net/testkit", "node", "node/testkit", "storage"],
+    ),
+    (
         "holdfast",
         &[
             "ci/harness",
             "net",
             "node",
             "node/testkit",
+            "node/transfer",
             "storage",
             "storage/rocks",
             "storage/s3",
@@ -39,7 +44,7 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ),
     ("sim", &["net", "node", "storage", "storage/rocks", "storage/s3"]),
     ("jepsen", &["ci/harness"]),
-    ("scenarios", &["jepsen", "net", "node", "sim"]),
+    ("scenarios", &["jepsen", "net", "node", "node/transfer", "sim"]),
     ("ci", &["ci/harness"]),
     ("ci/harness", &[]),
     ("ci/compilers", &[]),
@@ -69,7 +74,14 @@ fn dependency_rules() -> BTreeMap<&'static str, Vec<&'static str>> {
 
 /// The crates that run in production.
 fn product() -> Vec<&'static str> {
-    let others = vec!["holdfast", "net", "storage", "storage/rocks", "storage/s3"];
+    let others = vec![
+        "holdfast",
+        "net",
+        "node/transfer",
+        "storage",
+        "storage/rocks",
+        "storage/s3",
+    ];
     [node_crates(), others].concat()
 }
 
@@ -353,8 +365,8 @@ fn lints_for_determinism_are_lifted_only_in_production_implementations() {
         "holdfast/src/cli/subscription/process.rs",
         "holdfast/src/cli/tests/",
         "holdfast/src/cli/token.rs",
-        "holdfast/src/cli/transfer/archive/",
-        "holdfast/src/cli/transfer/commands.rs",
+        "node/transfer/src/archive/",
+        "holdfast/src/cli/transfer/",
         "holdfast/src/demo/nodes.rs",
         "holdfast/src/inspect.rs",
         "holdfast/src/log/",

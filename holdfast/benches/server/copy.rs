@@ -1,9 +1,11 @@
 //! `holdfast stream copy` against plain appends, and the memory of the transfer commands at two amounts of data.
+//! The last pass of a move against its first.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http::Request;
 use serde_json::json;
 
@@ -53,6 +55,44 @@ pub(crate) async fn copy(arrays: usize) {
             json!({ "command": command, "peak_kib": [small, large], "ratio": ratio }),
         );
     }
+}
+
+/// Each round moves a bucket of short streams, appends to one in a hundred, and moves it again.
+pub(crate) async fn last_pass(streams: usize) {
+    let folder = tempfile::tempdir().expect("a directory");
+    let servers = ["old", "new"].map(|name| processes::start(folder.path(), name, 1, "").remove(0));
+    let (old, new) = (servers[0].url(), servers[1].url());
+    let mut ratios = Vec::new();
+    for round in 0..ROUNDS {
+        let prefix = format!("round-{round}/");
+        let (base, pass) = (
+            format!("{old}/v1/stream/{prefix}"),
+            ["stream", "copy", &prefix, "--mirror", "--from", &old, "--url", &new],
+        );
+        write_each("PUT", &base, (0..streams).collect()).await;
+        let (first, _) = run(&pass).await;
+        write_each("POST", &base, (0..streams).step_by(100).collect()).await;
+        let (last, _) = run(&pass).await;
+        ratios.push(last.div_duration_f64(first));
+    }
+    report_ratio("last-pass", "time relative to the first pass", quartiles(ratios));
+}
+
+/// Writes 1 KiB to each of the numbered streams.
+async fn write_each(method: &str, base: &str, numbers: Vec<usize>) {
+    let write = async |numbers: &[usize]| {
+        let client = load::connection();
+        for number in numbers {
+            let request = Request::builder()
+                .method(method)
+                .uri(format!("{base}{number}"))
+                .header("content-type", "text/plain");
+            load::send(&client, request, Bytes::from_static(&[b'x'; 1024]))
+                .await
+                .expect("the write succeeds");
+        }
+    };
+    join_all(numbers.chunks(numbers.len().div_ceil(32)).map(write)).await;
 }
 
 async fn append(server: &str, stream: &str, arrays: usize) -> Duration {

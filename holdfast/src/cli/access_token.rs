@@ -10,6 +10,7 @@ use http::HeaderValue;
 use net::rt::Mutex;
 
 use super::failure::Failure;
+use crate::text_file;
 
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
@@ -60,10 +61,12 @@ impl AccessToken {
 fn read(path: &Path) -> io::Result<(HeaderValue, bool)> {
     let file = File::open(path)?;
     let is_regular = file.metadata()?.is_file();
-    let text = io::read_to_string(file.take(FILE_BYTES_MAX + 1))?;
-    if text.len() as u64 > FILE_BYTES_MAX {
+    let mut bytes = Vec::new();
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("exceeds {FILE_BYTES_MAX} bytes")));
     }
+    let text = text_file::decode(&bytes)?;
     Ok((parse(&text)?.ok_or_else(|| io::Error::other("is empty"))?, is_regular))
 }
 

@@ -22,7 +22,14 @@ impl ImpliedScheme {
     /// # Errors
     /// If the address is invalid, or a guess could send the token over a network without TLS.
     pub(super) fn complete(self, address: &str) -> Result<String, Failure> {
-        let address = address.trim();
+        // The address of a page of the console ends in a fragment. It would swallow the path of every request, and so
+        // would a query.
+        let address = address.split('#').next().unwrap_or_default().trim();
+        if let Some((server, _)) = address.split_once('?') {
+            return Err(Failure::misused(format!(
+                "the URL of a server takes no query: remove what follows {server}"
+            )));
+        }
         let invalid = || {
             Failure::misused(format!(
                 "invalid URL {address:?}: expected HOST:PORT, http://HOST:PORT or https://HOST:PORT"
@@ -77,6 +84,8 @@ mod tests {
             ("a.test:443", false, true, Ok("https://a.test:443")),
             ("http://a.test", true, true, Ok("http://a.test")),
             ("a.test:1", false, true, Err("write https://a.test:1")),
+            ("http://a.test/#/streams?x", false, false, Ok("http://a.test/")),
+            ("http://a.test?x=1", false, false, Err("takes no query")),
             ("a.test:99999", false, false, Err("expected HOST:PORT")),
             ("http:/a.test", false, false, Err("expected HOST:PORT")),
             ("ftp://a.test", false, false, Err("expected HOST:PORT")),

@@ -2,10 +2,12 @@
 
 use clap::{Args, Subcommand};
 use http::Request;
+use node::config::roots::BUCKET_QUERY;
 
 use super::{
     IoStreams, ServerArgs, Variables,
     client::Server,
+    confirm::{DryRunArgs, preview},
     failure::Failure,
     listing::{self, Listing},
     manage,
@@ -46,6 +48,8 @@ enum BucketCommand {
     Delete {
         /// Bucket name.
         bucket: String,
+        #[command(flatten)]
+        plan: DryRunArgs,
     },
 }
 
@@ -63,15 +67,19 @@ impl BucketCommand {
         let result = match self {
             Self::List(names) => listing::buckets(&server, names, io).await,
             Self::Create { bucket, retention } => {
-                let target = target::bucket(&server.url, &bucket, "")?;
+                let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
                 manage::create(&server, &target, || retention.add_to(Request::put(&target)), io).await
             }
             Self::Update { bucket, retention } => {
-                let target = target::bucket(&server.url, &bucket, "")?;
+                let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
                 retention.send(&server, &target, io).await
             }
-            Self::Delete { bucket } => {
-                let target = target::bucket(&server.url, &bucket, "")?;
+            Self::Delete { bucket, plan } => {
+                let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
+                if plan.dry_run {
+                    let action = format!("delete the bucket {bucket} at {}, if it is empty", server.url);
+                    return preview(&server, action, None, io).await;
+                }
                 manage::delete(&server, &target, io).await
             }
         };

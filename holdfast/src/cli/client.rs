@@ -10,15 +10,16 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, StatusCode, Uri, header, request::Builder};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
     client::legacy::{self, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
 use net::rt::{self, Mutex};
+use node_transfer::client::remote::ResponseLimit;
+pub(super) use node_transfer::client::response::{header, is_json, is_true, next_offset, parse};
 use rustls::ClientConfig;
-use serde::de::DeserializeOwned;
 
 use super::{
     ServerArgs, Variables, access_token::AccessToken, address::ImpliedScheme, failure::Failure, hints, nodes::Nodes,
@@ -161,12 +162,19 @@ impl Server {
     /// Sends a request and reads a successful response whole.
     pub(super) async fn call(&self, request: Builder, body: impl Into<Bytes>) -> Result<Response<Bytes>, Failure> {
         let is_safe = request.method_ref().is_some_and(http::Method::is_safe);
+        let limit = request.extensions_ref().and_then(|all| all.get::<ResponseLimit>());
+        let limit = limit.map_or(RESPONSE_BYTES_MAX, |limit| limit.0);
+        let too_large = || Failure::refused(ResponseLimit::EXCEEDED, "the response does not fit in memory");
         let (head, mut body) = self.open(request, body).await?.into_parts();
-        let mut whole = Vec::new();
+        let (mut whole, announced) = (Vec::new(), body.size_hint().lower());
+        // A buffer that grows by doubling needs up to three times its content.
+        if announced > limit as u64 || whole.try_reserve_exact(announced as usize).is_err() {
+            return Err(too_large());
+        }
         loop {
             match next_chunk(&mut body).await {
-                Ok(Some(chunk)) if whole.len() + chunk.len() <= RESPONSE_BYTES_MAX => whole.extend_from_slice(&chunk),
-                Ok(Some(_)) => return Err(Failure::invalid_response("the response exceeds 1 GiB")),
+                Ok(Some(chunk)) if whole.len() + chunk.len() <= limit => whole.extend_from_slice(&chunk),
+                Ok(Some(_)) => return Err(too_large()),
                 Ok(None) => return Ok(Response::from_parts(head, whole.into())),
                 Err(failure) if is_safe => return Err(failure),
                 Err(failure) => return Err(Failure::no_response(false, failure)),
@@ -356,43 +364,4 @@ fn http_client(tls: ClientConfig) -> HttpClient {
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_TIMEOUT)
         .build(connector)
-}
-
-/// Decodes the JSON body of a response.
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(body).map_err(|error| {
-        let defect = if error.is_data() {
-            "has unexpected fields"
-        } else {
-            "is not JSON"
-        };
-        Failure::invalid_response(&format!(
-            "the response {defect}: check that --url points to a Holdfast node"
-        ))
-    })
-}
-
-/// A header's value, if it is text.
-pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    headers.get(name)?.to_str().ok()
-}
-
-/// Whether a header says `true`.
-pub(super) fn is_true(headers: &HeaderMap, name: &str) -> bool {
-    header(headers, name) == Some("true")
-}
-
-/// Whether a response is about a stream of JSON messages.
-pub(super) fn is_json(headers: &HeaderMap) -> bool {
-    header(headers, "content-type").is_some_and(node::stream::is_json) || header(headers, "stream-mode") == Some("json")
-}
-
-/// Where the stream continues after this response.
-pub(super) fn next_offset(headers: &HeaderMap) -> Result<String, Failure> {
-    let offset = header(headers, "stream-next-offset").map(str::to_owned);
-    offset.ok_or_else(|| {
-        Failure::invalid_response(
-            "the response lacks Stream-Next-Offset: check that --url names a Durable Streams server",
-        )
-    })
 }

@@ -70,8 +70,10 @@ impl Done {
         headers: &HeaderMap,
         io: &mut IoStreams,
     ) -> Result<(), Failure> {
+        let target = target.to_string();
+        let target = target.trim_end_matches(node::config::roots::BUCKET_QUERY);
         if server.json {
-            let mut object = json_object([("ended", self.ended), ("url", &target.to_string())], headers);
+            let mut object = json_object([("ended", self.ended), ("url", target)], headers);
             if self.unchanged.is_some() {
                 object["changed"] = false.into();
             }

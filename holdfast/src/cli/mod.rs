@@ -3,13 +3,14 @@
 //! | file | holds |
 //! |---|---|
 //! | `append`, `input`, `producer` | appends of standard input; how it is split; how it is sent exactly once |
-//! | `encoding`, `progress`, `rejection` | UTF-16 in that input; what was stored and skipped; the input line of a failure |
+//! | `progress`, `rejection` | what was stored and skipped; the input line of a failure |
 //! | `read`, `tail` | catch-up and live reads, resumed after a lost connection |
 //! | `follow` | live reads of several streams on one connection |
 //! | `source`, `printer` | the position of a read; its output |
 //! | `manage`, `bucket`, `retention`, `listing` | create, update, close, delete, inspect and list streams and buckets |
 //! | `transfer`, `remove` | copy, export and import; delete by prefix |
-//! | `selection`, `remote`, `notices` | the streams of those commands; their requests and listings; shared standard error |
+//! | `remote`, `console`, `notices` | the transport of those commands; their progress; shared standard error |
+//! | `confirm` | the plan, `--dry-run` and the question before data is deleted or replaced |
 //! | `compact` | folds State Protocol events into a snapshot |
 //! | `subscription` | manages subscriptions; runs a worker |
 //! | `cluster` | nodes of a cluster, and operations on it |
@@ -18,10 +19,10 @@
 //! | `health` | whether a node can serve clients |
 //! | `token` | manages tokens; needs no server |
 //! | `client`, `nodes`, `retry`, `tls`, `access_token` | HTTP; failover; backoff; certificates; the bearer token |
-//! | `target`, `decode`, `table` | URLs; JSON arrays and server-sent events; columns |
+//! | `decode`, `table` | JSON arrays and server-sent events; columns |
 //! | `address`, `wildcard` | server addresses without a scheme; `*` in names and prefixes |
 //! | `token_scope` | the warning about an access token that leaves its cluster |
-//! | `failure`, `hints` | errors and their exit codes; their messages |
+//! | `hints` | messages about certificates. Other errors, and URLs, are in [`node_transfer::client`] |
 //!
 //! Exit codes: 0 success; 1 rejected, with the server's code and message; 2 usage error; 3 unknown outcome. Standard output gets the
 //! stream data, standard error everything else, unless `--json` is given.
@@ -35,9 +36,9 @@ mod bucket;
 mod client;
 mod cluster;
 mod compact;
+mod confirm;
+mod console;
 mod decode;
-mod encoding;
-mod failure;
 mod follow;
 mod health;
 mod hints;
@@ -55,12 +56,10 @@ mod remote;
 mod remove;
 mod retention;
 mod retry;
-mod selection;
 mod source;
 mod subscription;
 mod table;
 mod tail;
-mod target;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -72,21 +71,23 @@ mod wildcard;
 use std::{
     io::{Read, Write},
     path::PathBuf,
-    time::{Duration, UNIX_EPOCH},
 };
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use crate::encoding;
 use crate::units::{self, past_time_ms};
 pub(crate) use backup::{AT_HELP, BackupNowArgs, DeletionsArgs, ExtractArgs, Replay};
 pub(crate) use bench::BenchArgs;
 pub(crate) use bucket::BucketArgs;
 use client::Server;
 pub(crate) use cluster::ClusterArgs;
+pub(crate) use confirm::ConfirmArgs;
 use failure::Failure;
 pub(crate) use health::HealthArgs;
 use http::{Request, Uri, request::Builder};
 use net::clock::{Clock, SystemClock};
+use node_transfer::client::{failure, target};
 use printer::{Columns, Printer};
 use retention::{RetentionArgs, RetentionChange};
 use source::{Position, WindowArgs};
@@ -203,6 +204,8 @@ enum StreamCommand {
         stream: String,
         #[command(flatten)]
         retention: RetentionChange,
+        #[command(flatten)]
+        plan: confirm::DryRunArgs,
     },
     /// Fold State Protocol events by type and key, and publish the result as a snapshot.
     Compact(compact::CompactArgs),
@@ -237,13 +240,13 @@ struct CreateArgs {
     /// With a media type that ends in +json: store JSON messages, as for application/json.
     #[arg(long, value_parser = ["json"])]
     mode: Option<String>,
-    /// Delete the stream when it has not been read or written for this long: seconds, or 15m, 1h, 7d.
+    /// Delete the stream when it has not been read or written for this long: seconds, or 15min, 1h, 7d.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds, conflicts_with = "expires_at")]
     ttl: Option<u64>,
-    /// Delete the stream at this time (RFC 3339), such as 2026-07-01T12:00:00Z.
-    #[arg(long, value_name = "TIME")]
+    /// Delete the stream at this time: a timestamp such as 2026-07-01T12:00:00Z, or a Unix time.
+    #[arg(long, value_name = "TIME", value_parser = units::time)]
     expires_at: Option<String>,
-    /// Close the stream as abandoned when it has not been written for this long: seconds, or 15m, 1h, 7d.
+    /// Close the stream as abandoned when it has not been written for this long: seconds, or 15min, 1h, 7d.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
     idle_timeout: Option<u64>,
     #[command(flatten)]
@@ -256,11 +259,8 @@ struct CreateArgs {
 impl CreateArgs {
     /// Why the stream may not be what was intended.
     fn warnings(&self) -> impl Iterator<Item = String> {
-        let deadline = self
-            .expires_at
-            .as_deref()
-            .and_then(|time| humantime::parse_rfc3339(time).ok());
-        let now = UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms());
+        let deadline = self.expires_at.as_deref().and_then(node::timestamp::parse);
+        let now = SystemClock.now_ms();
         let expiry = match deadline {
             _ if self.ttl == Some(0) => Some("--ttl is 0, so the stream expires at once; omit it for no expiry"),
             Some(deadline) if deadline <= now => Some("--expires-at is in the past, so the stream expires at once"),
@@ -377,6 +377,8 @@ pub(crate) struct IoStreams {
     pub(crate) stderr: Box<dyn Write>,
     /// Whether long transfers report their progress on standard error.
     pub(crate) show_progress: bool,
+    /// Whether a person can answer a question: standard input and standard error are a terminal.
+    pub(crate) is_interactive: bool,
 }
 
 impl IoStreams {
@@ -470,7 +472,14 @@ impl StreamCommand {
                 tail::tail(&server, &mut position, live, &mut printer).await
             }
             Self::Follow(args) => follow::follow(&server, args, io).await,
-            Self::Update { stream, retention } => retention.send(&server, &target(&stream)?, io).await,
+            Self::Update {
+                stream,
+                retention,
+                plan,
+            } => match plan.dry_run {
+                true => retention.preview(&server, &target(&stream)?, io).await,
+                false => retention.send(&server, &target(&stream)?, io).await,
+            },
             Self::Compact(args) => compact::compact(&server, args, io).await,
             Self::Close { stream, reason } => manage::close(&server, &target(&stream)?, &reason, io).await,
             Self::Copy(args) => Box::pin(args.run(server, source_token, io)).await,

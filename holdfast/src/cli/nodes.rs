@@ -47,9 +47,9 @@ impl Nodes {
 
     /// A URL of the first node, at another one; `None` for the URL of another server.
     pub(super) fn at(&self, node: usize, url: &Uri) -> Option<Uri> {
-        let first = target::stream(self.url(0), "/").ok()?.to_string();
+        let first = target::stream(target::base(self.url(0)), "/").ok()?.to_string();
         let path = url.to_string().strip_prefix(&first)?.to_owned();
-        target::stream(self.url(node), &format!("/{path}")).ok()
+        target::stream(target::base(self.url(node)), &format!("/{path}")).ok()
     }
 }
 

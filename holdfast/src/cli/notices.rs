@@ -28,6 +28,7 @@ impl Notices {
             stdout: Box::new(io::sink()),
             stderr: Box::new(self.clone()),
             show_progress: false,
+            is_interactive: false,
         }
     }
 }

@@ -6,6 +6,7 @@ use http::{Request, Uri, request::Builder};
 use super::{
     IoStreams,
     client::Server,
+    confirm,
     failure::Failure,
     manage::{self, Done},
     retry, units,
@@ -14,7 +15,7 @@ use super::{
 /// The retention of a new stream, or the policy of a new bucket.
 #[derive(Args, Debug)]
 pub(super) struct RetentionArgs {
-    /// Trim appends that are older than this: seconds, or 15m, 1h, 7d.
+    /// Trim appends that are older than this: seconds, or 15min, 1h, 7d.
     #[arg(long, value_name = "DURATION", value_parser = units::positive_seconds)]
     retention_age: Option<u64>,
     /// Trim the oldest appends of a stream beyond this size: bytes, or 64KiB, 100MiB, 10GB.
@@ -37,7 +38,7 @@ impl RetentionArgs {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub(super) struct RetentionChange {
-    /// Trim appends that are older than this: seconds, or 15m, 1h, 7d; none removes the limit.
+    /// Trim appends that are older than this: seconds, or 15min, 1h, 7d; none removes the limit.
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| or_none(text, units::positive_seconds))]
     retention_age: Option<String>,
     /// Trim the oldest appends of a stream beyond this size: bytes, or 64KiB, 100MiB, 10GB; none removes the limit.
@@ -46,6 +47,20 @@ pub(super) struct RetentionChange {
 }
 
 impl RetentionChange {
+    /// Prints what the change would do to a stream, which it trims at once.
+    pub(super) async fn preview(&self, server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(), Failure> {
+        let limits = [(&self.retention_age, "seconds"), (&self.retention_bytes, "bytes")];
+        let limits = Vec::from_iter(limits.into_iter().filter_map(|(limit, unit)| {
+            let limit = limit.as_deref().filter(|limit| *limit != "none")?;
+            Some(format!("{limit} {unit}"))
+        }));
+        let action = match limits.is_empty() {
+            true => format!("remove a retention limit of {target}"),
+            false => format!("keep at most the last {} of {target}", limits.join(" and ")),
+        };
+        confirm::preview(server, action, Some(target), io).await
+    }
+
     /// Changes the retention of the stream or bucket at `target`.
     pub(super) async fn send(&self, server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(), Failure> {
         let (age, bytes) = (self.retention_age.as_deref(), self.retention_bytes.as_deref());
@@ -67,7 +82,7 @@ impl RetentionChange {
 
 /// The header value for a limit or for `none`.
 fn or_none(text: &str, parse: fn(&str) -> Result<u64, units::UnitError>) -> Result<String, units::UnitError> {
-    if text.eq_ignore_ascii_case("none") {
+    if text.trim().eq_ignore_ascii_case("none") {
         return Ok("none".to_owned());
     }
     match parse(text) {

@@ -18,7 +18,7 @@ pub(super) struct WindowArgs {
     #[arg(long, short = 'n', value_name = "N", conflicts_with = "offset")]
     #[arg(value_parser = units::between(1_u32, 100_000))]
     last: Option<u32>,
-    /// Start at a time: a duration before now, such as 15m or 1h, or an RFC 3339 timestamp.
+    /// Start at a time: a duration before now, such as 15m or 1h, an RFC 3339 timestamp, or a Unix time.
     #[arg(long, value_name = "TIME", conflicts_with = "offset", value_parser = units::past_time)]
     since: Option<String>,
 }

@@ -1,5 +1,7 @@
 //! Text in columns, for terminals.
 
+pub(super) use node_transfer::text::printable;
+
 /// Aligns the cells of rows in columns. The last cell of a row does not widen its column.
 pub(super) fn table(rows: Vec<Vec<String>>) -> Vec<String> {
     let width = |column: usize| {
@@ -14,13 +16,4 @@ pub(super) fn table(rows: Vec<Vec<String>>) -> Vec<String> {
         cells.join("   ").trim_end().to_owned()
     };
     rows.iter().map(line).collect()
-}
-
-/// Escapes the control characters in text that other users chose, so that it cannot add lines or control the terminal.
-pub(super) fn printable(text: &str) -> String {
-    let escaped = text.chars().map(|character| match character.is_control() {
-        true => character.escape_default().to_string(),
-        false => character.to_string(),
-    });
-    escaped.collect()
 }

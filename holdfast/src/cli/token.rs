@@ -7,7 +7,7 @@ mod sign;
 
 use std::{
     fmt::Display,
-    fs::{self, File},
+    fs::File,
     io::{self, Read as _},
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
@@ -20,7 +20,7 @@ use node::access::{NewToken, RevokeError, Revoked, Rules, SECRET_BYTES, Secret, 
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tracing::Level;
 
-use crate::{Failure, log::Notice};
+use crate::{Failure, log::Notice, text_file};
 use create::CreateArgs;
 use revoke::RevokeArgs;
 use sign::SignArgs;
@@ -77,6 +77,9 @@ fn create(args: &CreateArgs) -> Result<String, Failure> {
     // Checked alone first, so that an invalid command creates no file.
     Rules::parse(&entry).map_err(Failure::refused)?;
     edit(&args.file, true, |before| {
+        if Rules::parse(before).is_ok_and(|rules| rules.digest_of(&args.name).is_some()) {
+            return Err(RevokeError::NameTaken(args.name.clone()));
+        }
         let separator = if before.is_empty() || before.ends_with('\n') {
             ""
         } else {
@@ -100,16 +103,22 @@ fn list(args: &ListArgs) -> Result<String, Failure> {
 
 fn revoke(args: &RevokeArgs) -> Result<String, Failure> {
     let file = args.file.as_ref().ok_or_else(|| Failure::refused("pass --file"))?;
+    let mut warnings = Vec::new();
     edit(file, false, |before| {
         if !args.force
             && let Ok(rules) = Rules::parse(before)
             && let Some(token) = rules.digest_of(&args.name)
             && rules.is_last_admin(token, &Revoked::new(), SystemClock.now_ms())
         {
-            return Err(RevokeError::LastAdmin(args.name.clone()));
+            // No error: this is how the token is replaced, and whoever can edit the file can add another.
+            warnings.push(format!(
+                "{:?} was the last token with the permission operate; add one with `holdfast token create`",
+                args.name
+            ));
         }
         without_token(before, &args.name)
     })?;
+    warn(warnings);
     Ok(format!(
         "revoked token {:?} in {}; deploy the updated file to every node",
         args.name,
@@ -120,7 +129,8 @@ fn revoke(args: &RevokeArgs) -> Result<String, Failure> {
 fn sign(args: &SignArgs) -> Result<String, Failure> {
     let key = match (&args.secret_file, &args.key) {
         (Some(path), _) => {
-            let secret = Secret::new(&read(path)?).map_err(|error| cannot(path, "used", error))?;
+            let text = text_file::read_secret(path).map_err(|error| cannot(path, "read", error))?;
+            let secret = Secret::new(&text).map_err(|error| cannot(path, "used", error))?;
             SigningKey::from_secret(&secret)
         }
         (None, Some(path)) => SigningKey::from_pem(&read(path)?).map_err(|error| cannot(path, "used", error))?,
@@ -147,9 +157,8 @@ fn cannot(path: &Path, what: &str, error: impl Display) -> Failure {
     Failure::refused(format!("{} cannot be {what}: {error}", path.display()))
 }
 
-#[expect(clippy::disallowed_methods, reason = "a file that the command line names")]
 fn read(path: &Path) -> Result<String, Failure> {
-    fs::read_to_string(path).map_err(|error| cannot(path, "read", error))
+    text_file::read(path).map_err(|error| cannot(path, "read", error))
 }
 
 /// Changes a rule file under a lock, if the result is valid.
@@ -168,12 +177,16 @@ fn edit(path: &Path, create: bool, change: impl FnOnce(&str) -> Result<String, R
         Err(error) if error.kind() != io::ErrorKind::Unsupported => return Err(cannot(path, "locked", error)),
         _ => {}
     }
-    let mut before = String::new();
-    file.read_to_string(&mut before)
-        .map_err(|error| cannot(path, "read", error))?;
+    let mut bytes = Vec::new();
+    let before = file.read_to_end(&mut bytes).and_then(|_| text_file::decode(&bytes));
+    let mut before = before.map_err(|error| cannot(path, "read", error))?;
+    // With its byte order mark, the beginning of a UTF-8 file need not be rewritten. UTF-16 becomes UTF-8.
+    if bytes.starts_with("\u{feff}".as_bytes()) {
+        before.insert(0, '\u{feff}');
+    }
     let after = change(&before).map_err(|error| cannot(path, "changed", error))?;
     Rules::parse(&after).map_err(|error| cannot(path, "changed", error))?;
-    overwrite(&file, before.as_bytes(), after.as_bytes()).map_err(|error| cannot(path, "written", error))
+    overwrite(&file, &bytes, after.as_bytes()).map_err(|error| cannot(path, "written", error))
 }
 
 /// Writes the changed part at once. Shorter content is padded with blank lines first, so that the file is also valid before it is truncated.

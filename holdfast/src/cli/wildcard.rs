@@ -1,11 +1,8 @@
 //! `*` in names. The server takes it literally, but people type `rooms/*` for the prefix `rooms/`.
 
-use super::IoStreams;
+pub(super) use node_transfer::selection::is_everything;
 
-/// Whether the text is only wildcards, such as `*` or `*/*`.
-pub(super) fn is_everything(text: &str) -> bool {
-    text.contains('*') && text.chars().all(|character| matches!(character, '*' | '/'))
-}
+use super::IoStreams;
 
 /// Removes trailing wildcards from a prefix, and warns of any other.
 pub(super) fn prefix<'a>(text: &'a str, io: &mut IoStreams) -> &'a str {

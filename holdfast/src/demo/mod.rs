@@ -3,10 +3,15 @@
 //! | file | holds |
 //! |---|---|
 //! | `nodes` | the processes and their data |
-//! | `traffic` | the example streams, and their writer |
+//! | `responses`, `worker` | streaming responses; the subscription that summarizes them |
+//! | `traffic` | streams that never end |
+//! | `client` | the requests of those three, with failover |
 
+mod client;
 mod nodes;
+mod responses;
 mod traffic;
+mod worker;
 
 use std::{
     future::{self, Future},
@@ -20,6 +25,7 @@ use net::rt::{self, Either, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{Failure, no_runtime, print};
+use client::Client;
 use nodes::Nodes;
 pub(crate) use nodes::exit_with_parent;
 use traffic::Rounds;
@@ -112,10 +118,10 @@ impl Demo {
         let (count, directory) = (self.nodes.addresses.len(), self.nodes.directory().display());
         print(format_args!("Starting a cluster, with data and logs in {directory} …"))?;
         (1..=count).try_for_each(|node| self.nodes.start(node))?;
-        drop(rt::spawn(
-            "traffic",
-            traffic::write(self.nodes.addresses.clone(), self.rounds.clone()),
-        ));
+        let client = || Client::new(&self.nodes.addresses);
+        drop(rt::spawn("traffic", traffic::write(client(), self.rounds.clone())));
+        drop(rt::spawn("responses", responses::write(client())));
+        drop(rt::spawn("worker", worker::run(client())));
         let deadline = Instant::now() + START_TIMEOUT;
         while self.rounds.get() == 0 {
             (1..=count).try_for_each(|node| self.nodes.check_running(node))?;
@@ -130,9 +136,12 @@ impl Demo {
             print(format_args!("  node {node}  console at http://{address}/"))?;
         }
         print(format_args!(
-            "\nThe demo appends to chat/lobby, jobs/build and sensors/temperature. Try this in another terminal:\n\n  \
+            "\nResponses stream into responses/, word by word, and some fail. A worker writes a summary of each to\n\
+             summaries/. chat/lobby, jobs/build and sensors/temperature never end. Try this in another terminal:\n\n  \
              export HOLDFAST_URL={}\n  \
-             holdfast stream tail chat/lobby\n  \
+             holdfast stream follow --prefix responses/\n  \
+             holdfast stream read responses/0002\n  \
+             holdfast subscription status summarizer\n  \
              curl -N 'http://{}/v1/stream/jobs/build?tail=3&live=sse'\n\n\
              Then type \"kill 1\" here, and watch the writes continue.\n{COMMANDS}",
             self.nodes.urls(),

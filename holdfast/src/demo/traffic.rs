@@ -1,7 +1,6 @@
-//! The example streams of the demo, and the client that appends to them.
+//! The streams of the demo that never end. Their appends show whether the cluster accepts writes.
 
 use std::{
-    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -9,11 +8,10 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-use http::Request;
-use http_body_util::Full;
-use net::{rt, serve::Client};
+use net::rt;
 use serde_json::json;
+
+use super::client::Client;
 
 /// Each stream with its content type, and its message in a round.
 type Example = (&'static str, &'static str, fn(u64) -> String);
@@ -30,8 +28,6 @@ const EXAMPLES: [Example; 3] = [
 ];
 
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of rounds that are acknowledged. A round is one append to every stream.
 #[derive(Clone, Default)]
@@ -47,29 +43,12 @@ impl Rounds {
     }
 }
 
-/// Appends for ever, exactly once, and uses the next node whenever one fails.
-pub(super) async fn write(nodes: Vec<SocketAddr>, rounds: Rounds) {
-    let client: Client = Client::default();
-    let mut node = 0;
+/// Appends for ever.
+pub(super) async fn write(mut client: Client, rounds: Rounds) {
     for round in 0.. {
         for (stream, content_type, message) in EXAMPLES {
-            loop {
-                let request = Request::post(format!("http://{}/v1/stream/{stream}", nodes[node]))
-                    .header("content-type", content_type)
-                    .header("stream-create", "true")
-                    .header("producer-id", "demo")
-                    .header("producer-epoch", 0)
-                    .header("producer-seq", round)
-                    .body(Full::new(Bytes::from(message(round))));
-                let Ok(request) = request else { return };
-                match client.call(request, REQUEST_TIMEOUT).await {
-                    Ok(response) if response.status().is_success() => break,
-                    // The user has closed or recreated the stream.
-                    Ok(response) if response.status().is_client_error() => break,
-                    Ok(_) | Err(_) => node = (node + 1) % nodes.len(),
-                }
-                rt::sleep(RETRY_PAUSE).await;
-            }
+            let headers = [("content-type", content_type), ("stream-create", "true")];
+            client.append(stream, round, &headers, &message(round)).await;
         }
         rounds.0.fetch_add(1, Ordering::Relaxed);
         rt::sleep(ROUND_PAUSE).await;

@@ -3,11 +3,10 @@
 //! | file | holds |
 //! |---|---|
 //! | `exchange`, `proxy` | one request on one connection; the choice of a proxy |
-//! | `redirect`, `headers`, `verifier` | redirects, `Retry-After` and certificate verification, shared with the commands |
+//! | `redirect`, `verifier` | redirects and certificate verification, shared with the commands |
 
 mod error;
 mod exchange;
-pub(crate) mod headers;
 #[cfg(test)]
 pub(crate) mod mock;
 mod proxy;
@@ -26,6 +25,8 @@ use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 
 pub(crate) use error::RequestError;
+pub(crate) use node_transfer::client::headers;
+pub(crate) use node_transfer::client::target::{host_and_port, origin, parse_url};
 pub(crate) use proxy::Proxies;
 
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -125,27 +126,6 @@ impl Client {
         *self.tls.acquire() = Some(config.clone());
         Ok(config)
     }
-}
-
-/// Parses an absolute `http://` or `https://` URL.
-pub(crate) fn parse_url(text: &str) -> Option<Uri> {
-    let url: Uri = text.trim().parse().ok()?;
-    let has_host = url.host().is_some_and(|host| !host.is_empty());
-    let after_host = host_and_port(&url).strip_prefix(url.host()?)?;
-    // `Uri` treats an invalid port as absent, which would select the default port.
-    let has_valid_port = after_host.is_empty() || url.port_u16().is_some();
-    (matches!(url.scheme_str(), Some("http" | "https")) && has_host && has_valid_port).then_some(url)
-}
-
-/// The authority of a URL without its credentials.
-fn host_and_port(url: &Uri) -> &str {
-    let authority = url.authority().map_or("", |authority| authority.as_str());
-    authority.rsplit('@').next().unwrap_or(authority)
-}
-
-/// Scheme, host and port, for messages.
-pub(crate) fn origin(url: &Uri) -> String {
-    format!("{}://{}", url.scheme_str().unwrap_or("http"), host_and_port(url))
 }
 
 /// `Authorization` for a URL with `user:password@`.

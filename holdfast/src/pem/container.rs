@@ -3,6 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::error::Defect;
+use crate::text_file;
 
 /// The beginning of the object identifiers of PKCS #7 content types.
 const PKCS7: &[u8] = &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07];
@@ -36,7 +37,8 @@ impl Block {
 
 /// Detects the format of a file.
 pub(super) fn open(file: &[u8]) -> Result<Container<'_>, Defect> {
-    let text = text(file);
+    // DER is no text, and the comments around PEM blocks may be in any code page.
+    let text = text_file::decode(file).unwrap_or_else(|_| String::from_utf8_lossy(file).into_owned());
     let blocks = blocks(&text);
     if !blocks.is_empty() {
         return Ok(Container::Pem(blocks));
@@ -57,19 +59,6 @@ pub(super) fn open(file: &[u8]) -> Result<Container<'_>, Defect> {
             Ok(Container::Der(&file[..file.len() - rest.len()]))
         }
         _ => Err(Defect::UnknownFormat),
-    }
-}
-
-/// Decodes UTF-16, which PowerShell writes, by its byte order mark, and anything else as UTF-8.
-fn text(file: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    match file {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(file).into_owned(),
     }
 }
 

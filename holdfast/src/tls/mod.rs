@@ -4,6 +4,7 @@
 
 mod configs;
 mod error;
+pub(crate) mod secret_text;
 mod shared_secret;
 mod validation;
 
@@ -16,7 +17,7 @@ use net::{
     encryption::{Encryption, Remote},
     rt::{Mutex, TcpStream},
 };
-use node::config::{ClientCaExempt, Config, PlainConnections};
+use node::config::{ClientCaExempt, Cluster, Config, PlainConnections};
 use rustls::{CertificateError, ClientConfig, ServerConfig, pki_types::ServerName, server::Acceptor};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
@@ -55,22 +56,15 @@ struct Active {
 /// Loads and validates certificates and keys. Their files join `sources`.
 pub(crate) fn open(config: &Config, sources: &mut Vec<Source>) -> Result<Option<Arc<dyn Encryption>>, Failure> {
     let (tls, cluster) = (&config.tls, config.cluster.clone().unwrap_or_default());
-    let keys = |key: &str, text: Option<&str>| -> Result<Option<SecretKeys>, Failure> {
-        let Some(text) = text else { return Ok(None) };
-        let keys = SecretKeys::new(&resolved_verbatim(key, text)?);
-        keys.map(Some)
-            .map_err(|error| Failure::refused(format!("{key}: {error}")))
-    };
-    let current = keys("cluster.secret", cluster.secret.as_deref())?;
-    let previous = keys("cluster.previous_secret", cluster.previous_secret.as_deref())?;
-    let encrypts_nodes = cluster.ca.is_some() || current.is_some();
+    let secrets = secrets(&cluster)?;
+    let encrypts_nodes = cluster.ca.is_some() || secrets.is_some();
     if tls.certificate.is_none() && !encrypts_nodes {
         return Ok(None);
     }
     let accepts_plain = |plain: PlainConnections| plain == PlainConnections::Accept;
     let opened = Arc::new(Tls {
         active: Mutex::default(),
-        secrets: current.map(|current| Arc::new(Secrets { current, previous })),
+        secrets: secrets.map(Arc::new),
         plain_clients: tls.certificate.is_none() || accepts_plain(tls.plain),
         plain_nodes: !encrypts_nodes || accepts_plain(cluster.plain),
         admits_uncertified: tls.client_ca_exempt != ClientCaExempt::None,
@@ -99,6 +93,30 @@ pub(crate) fn open(config: &Config, sources: &mut Vec<Source>) -> Result<Option<
         })?);
     }
     Ok(Some(opened))
+}
+
+/// The keys of `cluster.secret`, and of the previous secret in it or in `cluster.previous_secret`.
+fn secrets(cluster: &Cluster) -> Result<Option<Secrets>, Failure> {
+    const CURRENT: &str = "cluster.secret";
+    const PREVIOUS: &str = "cluster.previous_secret";
+    let keys = |key, text: &str| SecretKeys::new(text).map_err(|error| Failure::refused(format!("{key}: {error}")));
+    let Some(setting) = &cluster.secret else {
+        return Ok(None);
+    };
+    let text = resolved_verbatim(CURRENT, setting)?;
+    let (current, included) = secret_text::split(&text);
+    let current = keys(CURRENT, current)?;
+    let previous = match (included, &cluster.previous_secret) {
+        (None, None) => None,
+        (Some(included), None) => Some(keys(CURRENT, included)?),
+        (None, Some(setting)) => Some(keys(PREVIOUS, &resolved_verbatim(PREVIOUS, setting)?)?),
+        (Some(_), Some(_)) => {
+            return Err(Failure::refused(format!(
+                "{CURRENT} includes a previous secret already: remove {PREVIOUS}"
+            )));
+        }
+    };
+    Ok(Some(Secrets { current, previous }))
 }
 
 impl Tls {
@@ -163,8 +181,10 @@ impl Encryption for Tls {
     fn warnings(&self) -> Vec<String> {
         let mut warnings = self.of_certificate(|own| own.warnings.clone()).unwrap_or_default();
         if self.secrets.as_ref().is_some_and(|secrets| secrets.previous.is_some()) {
-            warnings
-                .push("cluster.previous_secret is still accepted: remove it when all nodes have the new one".into());
+            warnings.push(format!(
+                "{}: remove it when all nodes have the new one, or run `holdfast cluster rotate-secret --finish`",
+                secret_text::ACCEPTS_PREVIOUS
+            ));
         }
         warnings
     }

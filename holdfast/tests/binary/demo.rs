@@ -103,6 +103,13 @@ fn writes_continue_while_nodes_are_killed_and_restarted_and_nothing_remains() {
         "{steps:?}"
     );
 
+    for (number, ended, words) in [("0001", "complete", 18), ("0002", "failed", 8)] {
+        let summary = format!("{{\"response\":\"responses/{number}\",\"ended\":\"{ended}\",\"words\":{words}}}\n");
+        eventually(&format!("the worker has written {summary}"), || {
+            run(&["stream", "read", &format!("summaries/{number}"), "--url", &demo.urls]).stdout == summary.as_bytes()
+        });
+    }
+
     demo.enter("quit", "Stopped all nodes");
     assert!(demo.process.wait().unwrap().success());
     assert_eq!(demo.is_listening(), [false; 3]);

@@ -219,7 +219,15 @@ const WRITES: &[&str] = &[
     "PUT /v1/stream/branches/a stream-forked-from:/v1/stream/text = own",
     "PUT /v1/stream/retried content-type:text/plain",
     "POST /v1/stream/retried stream-claim:true stream-seq:2",
+    "PUT /v1/stream/copied content-type:application/json",
+    IMPORT,
 ];
+
+const IMPORT: &str = concat!(
+    r#"POST /v1/copy/copied = {"source":{"cluster":1,"incarnation":2},"offset":0,"appends":[[2,1000],[4,2000]],"#,
+    r#""producers":[{"id":"p","epoch":2,"seq":1,"next_offset":6,"closed":false}],"finish":{"stream_seq":"5"}}"#,
+    "\n1\n2\n3\n",
+);
 
 const BRANCHES: &str = concat!(
     "PUT /v1/stream/__ds/subscriptions/branches content-type:application/json = ",
@@ -285,6 +293,10 @@ const READS: &[&str] = &[
     BRANCHES,
     "GET /v1/stream/retried?offset=-1",
     "POST /v1/stream/retried content-type:text/plain stream-seq:1 = fenced",
+    "GET /v1/stream/copied?envelope=true",
+    "POST /v1/stream/copied content-type:application/json stream-seq:4 = 4",
+    "POST /v1/stream/copied content-type:application/json producer-id:p producer-epoch:1 producer-seq:0 = 4",
+    IMPORT,
     "GET /v1/stream/answer?offset=-1",
     "GET /v1/stream/joined?envelope=true",
     "GET /v1/stream/joined?tail=3",

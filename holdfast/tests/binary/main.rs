@@ -11,7 +11,9 @@ mod golden;
 mod init;
 mod privacy;
 mod stderr;
+mod temporary;
 mod traces;
+mod values;
 
 use std::{
     ffi::OsStr,

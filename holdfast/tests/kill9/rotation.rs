@@ -16,8 +16,6 @@ use super::{
     process::{Finished, authorities, builder, ensure, eventually, holdfast, holdfast_with, run},
 };
 
-const NEW_SECRET: &str = "$KILL9_CLUSTER_SECRET";
-
 /// A user of the command line.
 #[derive(Clone)]
 struct User {
@@ -47,6 +45,11 @@ impl User {
             token: signed.assert(0, &[]).stdout.clone(),
             ..self.clone()
         }
+    }
+
+    async fn rotate_secret(&self, directory: &Path, flags: &str) -> Finished {
+        let command = format!("cluster rotate-secret --dir {}{flags}", directory.display());
+        self.run(0, &command, "").await
     }
 
     async fn until_healthy(&self) {
@@ -113,6 +116,21 @@ async fn renew_certificates(directory: &Path, servers: &[Server]) {
     }
 }
 
+/// Adds a new cluster secret. One node gets the two secrets as two settings, as without the files of `init`.
+async fn begin_rotation(admin: &User, directory: &Path, by_settings: &mut Server, old_secret: &str) {
+    admin.rotate_secret(directory, "").await.assert(0, &[]);
+    let too_early = admin.rotate_secret(directory, " --finish").await;
+    too_early.assert(1, &["does not run with the new secret"]);
+    let both = fs::read_to_string(directory.join("node1/cluster.secret")).unwrap();
+    let file = directory.join("new.secret");
+    fs::write(&file, both.lines().next().unwrap()).unwrap();
+    let new_secret = format!("file:{}", file.display());
+    by_settings
+        .settings
+        .set("cluster.secret", &new_secret)
+        .set("cluster.previous_secret", old_secret);
+}
+
 /// Three members and a further node, none of them running, and their administrator.
 async fn init(directory: &Path) -> (Vec<Server>, User) {
     let (builder, dir) = (builder(directory.parent().unwrap()), directory.to_str().unwrap());
@@ -149,7 +167,9 @@ fn all_credentials_are_replaced_under_load() {
         let directory = root.path().join("cluster");
         let (mut servers, admin) = init(&directory).await;
         let mut outsider = servers.pop().unwrap();
-        let old_secret = outsider.settings.get("cluster.secret").unwrap().to_owned();
+        let old_secret = root.path().join("old.secret");
+        fs::copy(directory.join("node1/cluster.secret"), &old_secret).unwrap();
+        let old_secret = format!("file:{}", old_secret.display());
         let files = ["old", "new"].map(|name| root.path().join(name));
         let (old_user, new_user) = (
             admin.with_jwt(&files[0], "o").await,
@@ -191,11 +211,8 @@ fn all_credentials_are_replaced_under_load() {
             assert_rejected(&mut outsider, "$KILL9_OTHER_SECRET").await;
             progress().await;
             renew_certificates(&directory, &servers).await;
+            begin_rotation(&admin, &directory, &mut servers[0], &old_secret).await;
             for server in &mut servers {
-                server
-                    .settings
-                    .set("cluster.secret", NEW_SECRET)
-                    .set("cluster.previous_secret", &old_secret);
                 server
                     .settings
                     .set("access.jwt_secret", &new_jwt)
@@ -209,6 +226,7 @@ fn all_credentials_are_replaced_under_load() {
             progress().await;
             user.set(&new_user);
             progress().await;
+            admin.rotate_secret(&directory, " --finish").await.assert(0, &[]);
             for server in &mut servers {
                 server
                     .settings

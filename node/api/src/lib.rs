@@ -13,7 +13,7 @@ pub mod listener;
 pub mod traces;
 
 use node_controlplane::{admin, backup, operations};
-use node_dataplane::{admin_api, service};
+use node_dataplane::{admin_api, copy_api, service};
 use node_membership::{identity, peer};
 use node_model::{stream, timestamp};
 use node_policy::{access, budget, config};

@@ -58,6 +58,11 @@ impl<K: Hash + Eq, V> SizedLru<K, V> {
         Some((key, value))
     }
 
+    /// Changes the bound. As after an insertion, the caller takes the excess out.
+    pub(crate) fn set_size_max(&mut self, size_max: usize) {
+        self.size_max = size_max;
+    }
+
     /// The sum of all sizes.
     pub(crate) fn size(&self) -> usize {
         self.size

@@ -303,7 +303,25 @@ Holdfast percent-decodes the path of a stream, and the reference server does not
 
 The reference server does not support `If-Match`.
 
+A read with `cursor` but no position gets 400 `missing_offset`, [unless cursors carry offsets](from-ursula.md#cursors). The reference server returns the whole stream.
+
 Both servers are less strict than the protocol about the `Content-Type` of a repeated create and of an append: they ignore parameters.
 `fetch` adds `charset=UTF-8` to every text, so a page could otherwise not append to a stream that was created as `text/plain`. Bytes are
 stored as sent, so a parameter changes none of them.
+
+## Paths and storage
+
+`durable-streams-server` is a server of the protocol in Rust. [Ursula](from-ursula.md) has its own page.
+
+| other server | Holdfast |
+|---|---|
+| the reference server has a stream at every path, as in `PUT /my-stream` | that creates a bucket, unless [`http.streams_at_root`](api.md#stream-roots) is set. The server's own routes stay reserved |
+| in the reference server, `/a` and `/v1/stream/a` are two streams | all roots serve the same streams |
+| both keep data in memory by default | data is always on disk; [`serve --temporary`](configuration.md#temporary-data) deletes it at exit |
+| `durable-streams-server` reads variables that start with `DS_` | they have no effect; the next rows name their replacements |
+| `DS_STORAGE__MODE`, `DS_STORAGE__DATA_DIR` | `--temporary` for the mode `memory`; `server.data_dir`. The stored files are incompatible: [copy the streams](copy.md) |
+| `DS_SERVER__PORT`, `DS_HTTP__STREAM_BASE_PATH`, `DS_HTTP__CORS_ORIGINS` | `server.listen`, `http.stream_roots`, `http.cors_origin` |
+| `DS_SERVER__LONG_POLL_TIMEOUT_SECS`, `DS_SERVER__SSE_RECONNECT_INTERVAL_SECS` | `http.long_poll_timeout`, `http.sse_lifetime` |
+| `DS_TLS__CERT_PATH`, `DS_TLS__KEY_PATH` | `tls.certificate`, `tls.key` |
+| `DS_LIMITS__MAX_MEMORY_BYTES`, `DS_LIMITS__MAX_STREAM_BYTES` | no equivalent; see [quotas](security.md#limits) and [retention](retention.md) |
 ";

@@ -8,6 +8,7 @@
 //! | `pages`, `envelope` | the last records, earlier pages and `since`; messages with offsets and commit times |
 //! | `follow` | several streams on one connection |
 //! | `state_offsets`, `roots` | State Protocol events with offsets; further prefixes of stream URLs |
+//! | `ursula` | cursors, fields and headers that Ursula's clients expect |
 //! | `identity` | readers of a stream that is recreated |
 //! | `write_options` | incarnations as preconditions, JSON mode, creation on append, idle timeouts, changes of retention |
 //! | `batch` | writes to many streams in one request |
@@ -18,12 +19,14 @@
 //! | `invalid_requests`, `unusual_data` | malformed requests; data that looks like events |
 //! | `buckets`, `forks`, `snapshots` | these resources |
 //! | `subscriptions`, `webhook_keys` | pull-wake and webhook subscriptions; the keys that sign webhooks |
+//! | `copy` | reads for a copy, and imports |
 //! | `expiry` | expiry and retention |
 //! | `cold_data`, `tiering` | data in an object store; single rounds of tiering and garbage collection |
 //! | `cold_traffic` | requests and bytes of the object store; compression |
 //! | `backup` | the audit of the object store, empty nodes on a used store, and restored copies |
 //! | `access`, `quotas` | rights and limits |
 //! | `authorization` | private responses, missing permissions, and the end of a live read's authorization |
+//! | `slow_uploads` | authorization at the end of a request body |
 //! | `permissions`, `own_permissions` | exact names and templates; the permissions of a request's token |
 //! | `cluster` | three nodes that answer alike |
 //! | `placement`, `placement_live` | clusters with more nodes than replicas; live reads on a node without the replica |
@@ -48,6 +51,7 @@ mod cold_traffic;
 mod compression;
 mod connections;
 mod content_encoding;
+mod copy;
 mod doubles;
 mod encryption;
 mod envelope;
@@ -74,6 +78,7 @@ mod recovery;
 mod revocations;
 mod roots;
 mod shared_events;
+mod slow_uploads;
 mod snapshots;
 mod stalled_readers;
 mod state_offsets;
@@ -81,6 +86,7 @@ mod storage_faults;
 mod subscriptions;
 mod tiering;
 mod unusual_data;
+mod ursula;
 mod webhook_keys;
 mod write_options;
 

@@ -138,6 +138,11 @@ async fn exit_reason(server: &Server) -> String {
     reason
 }
 
+fn scratch() -> Scratch {
+    let Environment { disk, index, clock, .. } = environment();
+    Scratch { disk, index, clock }
+}
+
 #[test]
 fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() {
     within(async {
@@ -198,6 +203,34 @@ fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() 
 
         recover(&configs[2], three, &[], &[]).await.unwrap();
         rejects(config, one, &[three], &[], "only one of it and this node's directory").await;
+    });
+}
+
+#[test]
+fn a_recovery_keeps_a_revocation_that_only_the_file_of_another_directory_has() {
+    within(async {
+        let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
+        let mut servers = Vec::new();
+        for (config, node) in configs.iter().zip(&nodes) {
+            servers.push(Server::start(config.clone(), node.clone()).await);
+        }
+        for server in &servers {
+            until_status(server, "/readyz/cluster", 200).await;
+        }
+        let revoked = BTreeSet::from([node::access::Digest::of("leaked")]);
+        servers[1]
+            .node
+            .service()
+            .membership
+            .write_revocations(&revoked)
+            .await
+            .unwrap();
+        end(servers).await;
+        recover(&configs[0], &nodes[0], &[&nodes[1]], &[]).await.unwrap();
+        assert_eq!(
+            node::cluster::revocations_in(nodes[0].disk.clone()).await.unwrap(),
+            revoked
+        );
     });
 }
 
@@ -275,8 +308,7 @@ fn a_backup_is_used_only_if_it_is_complete_and_of_the_same_generation() {
                 &config,
                 node.disk.clone(),
                 store.clone(),
-                0,
-                restore::Target::default(),
+                restore::Request::new(restore::Target::default(), 0, scratch),
                 &mut (),
             ))
             .await
@@ -377,7 +409,10 @@ fn a_cluster_sends_heartbeats_and_a_restore_waits_for_three_intervals_without_on
         wait_seconds: u64,
     }
     impl Progress for Running {
-        fn step(&mut self, _: &str, _: u64, of: u64) {
+        fn step(&mut self, what: &str, _: u64, of: u64) {
+            if !what.contains("heartbeats") {
+                return;
+            }
             self.wait_seconds = of;
             self.store
                 .put_if_absent(&self.heartbeat, Vec::new())
@@ -412,8 +447,7 @@ fn a_cluster_sends_heartbeats_and_a_restore_waits_for_three_intervals_without_on
             &config,
             environment().disk,
             store,
-            0,
-            restore::Target::default(),
+            restore::Request::new(restore::Target::default(), 0, scratch),
             &mut running,
         );
         let error = Box::pin(restoring).await.expect_err("the cluster runs");

@@ -1,4 +1,4 @@
-//! `http.stream_roots`: further prefixes of the same streams and subscriptions.
+//! `http.stream_roots` and `http.streams_at_root`: further prefixes of the same streams and subscriptions.
 
 use node::config::{Config, WriteRouting};
 use serde_json::json;
@@ -72,6 +72,64 @@ fn permissions_apply_to_the_stream_whatever_the_root() {
                 let path = format!("{root}/inbox/{name}");
                 assert_eq!(ask(server, &ann, method, &path, b"").await.0, status, "{method} {path}");
             }
+        }
+    });
+}
+
+fn at_root(config: &mut Config) {
+    config.http.streams_at_root = true;
+}
+
+#[test]
+fn a_single_segment_is_a_stream_unless_the_server_or_the_query_claims_it() {
+    with_config(at_root, async |server: &Server| {
+        for name in ["chat", "a", "My.Stream", "streams", "room/1", "x/y/z"] {
+            let path = format!("/{name}");
+            let created = server.call_at("PUT", &path, &TEXT, b"one").await;
+            assert_eq!(
+                header(created.headers(), "location"),
+                format!("http://{}{path}", server.node.address())
+            );
+            server.call_at("POST", &path, &TEXT, b"two").await;
+            server
+                .call_at("PUT", &format!("{path}-fork"), &[("stream-forked-from", &path)], b"")
+                .await;
+            assert_eq!(server.read(&format!("{name}-fork")).await, "onetwo");
+        }
+        for (method, path, status) in [
+            ("PUT", "/chat?resource=bucket", 201),
+            ("GET", "/chat/streams", 200),
+            ("DELETE", "/chat?resource=bucket", 204),
+            ("DELETE", "/streams?resource=bucket", 404),
+            ("GET", "/chat", 200),
+            ("GET", "/streams", 200),
+            ("GET", "/", 200),
+            ("GET", "/v1/copy", 200),
+            ("GET", "/v1/copy/chat", 200),
+            ("GET", "/__ds/jwks.json", 200),
+            ("PUT", "/healthz", 405),
+            ("PUT", "/openapi.json", 405),
+            ("PUT", "/cluster", 404),
+            ("PUT", "/v1/x", 404),
+        ] {
+            assert_eq!(
+                server.call_at(method, path, &[], b"").await.status(),
+                status,
+                "{method} {path}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_stream_at_the_root_has_the_permissions_of_the_default_bucket() {
+    with_environment(ruled(""), at_root, async |server: &Server| {
+        for (scope, status) in [("create:chat", 403), ("create:=_default/chat", 201)] {
+            assert_eq!(
+                ask(server, &jwt("ann", scope), "PUT", "/chat", b"").await.0,
+                status,
+                "{scope}"
+            );
         }
     });
 }

@@ -16,6 +16,9 @@ const RECORD_BYTES: u64 = 280;
 /// The JSON around the body of an item, and its line in the response. In bytes.
 const ITEM_BYTES: u64 = 200;
 
+/// The line of JSON before the data of a page of `/v1/copy`. In bytes.
+const PAGE_HEAD_BYTES: usize = 900;
+
 /// The steps of the engine for a request, for a message, and for an entry on one replica.
 const REQUEST_STEPS: u64 = 12;
 const MESSAGE_STEPS: u64 = 4;
@@ -46,6 +49,8 @@ pub(super) struct Kind {
     pub(super) headers: &'static [(&'static str, &'static str)],
     /// The bytes of its body.
     pub(super) body: usize,
+    /// If it is an import: the appends among which its body is divided.
+    pub(super) appends: usize,
     /// If it is a batch: the streams among which its body is divided.
     pub(super) items: &'static [&'static str],
     /// The bytes of stream data in its response.
@@ -70,6 +75,7 @@ const NOTHING: Kind = Kind {
     line: "",
     headers: &[],
     body: 0,
+    appends: 0,
     items: &[],
     data: 0,
     after: None,
@@ -216,6 +222,23 @@ pub(super) const KINDS: &[Kind] = &[
         entries: 2,
         stream: None,
         ..APPEND
+    },
+    Kind {
+        line: "GET /v1/copy/cost-read?producers=",
+        data: RECORDS * SMALL + PAGE_HEAD_BYTES,
+        queries: 5,
+        index_reads: 10,
+        ..READ
+    },
+    Kind {
+        line: "POST /v1/copy/cost-#",
+        after: Some("PUT /v1/stream/cost-#"),
+        body: RECORDS * SMALL,
+        appends: RECORDS,
+        entries: 1,
+        barriers: 1,
+        queries: 1,
+        ..NOTHING
     },
 ];
 

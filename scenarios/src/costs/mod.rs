@@ -14,7 +14,7 @@ use jepsen::client::batch;
 use jepsen::transport::Transport;
 use net::serve::Client;
 use node::ids::GroupId;
-use node::stream::{StreamName, group_of};
+use node::stream::{LOG_FORMAT_ATTEMPTS, StreamName, group_of};
 use rand::RngExt;
 use serde_json::{Value, json};
 use sim::cluster::Cluster;
@@ -67,7 +67,8 @@ pub(crate) async fn measure(cluster: &Cluster, clock: &SimTransport) -> Result<(
     let (mut rng, nodes) = (cluster.random_stream("costs"), cluster.deployed());
     meter.prepare(nodes[0]).await?;
     meter.measure_idle().await?;
-    for kind in KINDS {
+    let has_imports = cluster.shape().config.raft.log_format >= u64::from(LOG_FORMAT_ATTEMPTS);
+    for kind in KINDS.iter().filter(|kind| kind.appends == 0 || has_imports) {
         meter.measure(kind, nodes[rng.random_range(0..nodes.len())]).await?;
     }
     Ok(())
@@ -75,6 +76,10 @@ pub(crate) async fn measure(cluster: &Cluster, clock: &SimTransport) -> Result<(
 
 /// The content type and the body of a request.
 fn body_of(kind: &Kind) -> (&'static str, String) {
+    if let Some(len) = kind.body.checked_div(kind.appends) {
+        let import = json!({ "source": { "incarnation": 1 }, "offset": 0, "appends": vec![[len, 1]; kind.appends] });
+        return (BYTES, format!("{import}\n{}", ".".repeat(kind.body)));
+    }
     if kind.items.is_empty() {
         return (BYTES, ".".repeat(kind.body));
     }

@@ -119,7 +119,7 @@ impl Execution {
 
     /// Waits until nothing is left of abandoned forks and deleted subscriptions, nor unreferenced in the object store; whether that was so in time.
     pub(super) async fn leaves_nothing_behind(&self) -> bool {
-        let retention = self.cluster.shape().config.cold.backup_retention;
+        let retention = self.cluster.shape().config.cold.backup_retention.unwrap_or_default();
         let checks: [(_, Pending, _); 4] = [
             ("no-storage-leaks", Cluster::leftover, FREED_WITHIN),
             ("no-fork-leaks", Cluster::leaked_fork_state, CLEAN_WITHIN),

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{self, Either};
+use futures_util::future::{self, Either, TryFutureExt};
 use jepsen::client::Client;
 use jepsen::history::{History, Recorder};
 use jepsen::subscriptions::FINISHES_WITHIN;
@@ -25,7 +25,7 @@ use crate::revocations::{self, Revocations};
 use crate::scenario::Loss;
 use crate::tenants::{self, Tenants};
 use crate::transport::{Batches, SimTransport};
-use crate::{audit, costs, erasure, subscribers};
+use crate::{audit, costs, erasure, subscribers, transfers};
 
 mod backup_history;
 mod convergence;
@@ -74,6 +74,8 @@ pub(crate) struct Record {
     transfers: Transfers,
     /// How much the extended readers have checked.
     pub(crate) extended_reads: extended_reads::Counts,
+    /// How much the copier has checked.
+    pub(crate) copier: transfers::Counts,
     /// What the subscribers have found, once they have finished.
     pub(crate) subscribers: subscribers::Report,
     /// The transport of each client.
@@ -170,6 +172,7 @@ impl Execution {
         }
         let tenants = tenants::are_configured(&self.cluster.shape().config).then(|| self.spawn_tenants());
         let eraser = self.has(Actor::Eraser).then(|| self.spawn_eraser());
+        let copier = self.has(Actor::Copier).then(|| self.spawn_copier());
         if self.has(Actor::ExtendedReaders) {
             clients.push(self.spawn_extended_readers(has_long_records));
         }
@@ -190,6 +193,7 @@ impl Execution {
         if has_recovered
             && self.finish(clients, STOPS_WITHIN).await
             && self.finish(tenants, tenants::FINISHES_WITHIN).await
+            && self.finish(copier, transfers::FINISHES_WITHIN + DEADLINE).await
             && self.finish(eraser, erasure::FINISHES_WITHIN).await
             && self.finish(subscribers, FINISHES_WITHIN + STOPS_WITHIN).await
             && self.check_the_end(&mut manager).await
@@ -256,6 +260,14 @@ impl Execution {
     fn spawn_eraser(&self) -> JoinHandle<()> {
         let run = erasure::run(self.cluster.clone(), self.transport(), self.state.clone());
         self.spawn_checked("eraser", run)
+    }
+
+    fn spawn_copier(&self) -> JoinHandle<()> {
+        let run = transfers::run(self.cluster.clone(), self.transport(), self.state.clone());
+        let record = self.record.clone();
+        // The commands are not `Send`, and a simulation has one thread.
+        let run = fragile::Fragile::new(Box::pin(run));
+        self.spawn_checked("copier", run.map_ok(move |counts| lock(&record).copier = counts))
     }
 
     fn spawn_extended_readers(&self, has_long_records: bool) -> JoinHandle<()> {

@@ -1,5 +1,4 @@
-//! `import-fidelity`: streams are created at an offset and written as `holdfast stream copy` does. They must behave as
-//! if the data before that offset had been trimmed.
+//! `import-fidelity`: a stream that is created at an offset behaves as if the data before it had been trimmed.
 
 use http::StatusCode;
 use rand::RngExt;
@@ -18,7 +17,7 @@ const LOST: &str = "Stream-Snapshot-Lost";
 const IMPORTS_MAX: usize = 4;
 
 /// The kinds of requests in [`Client::check_import_rejection`].
-const REJECTIONS: u32 = 9;
+const REJECTIONS: u32 = 8;
 
 /// A stream whose creation was acknowledged.
 pub(super) struct Import {
@@ -28,9 +27,6 @@ pub(super) struct Import {
     has_lost_snapshot: bool,
     start: u64,
     tail: u64,
-    etag: String,
-    /// The next append was sent, and its outcome is unknown.
-    is_pending: bool,
 }
 
 /// A State Protocol event that names its offset, without the line feed that ends it.
@@ -55,24 +51,6 @@ impl Import {
         let content_type = if self.is_json { "application/json" } else { "text/plain" };
         Call::to(IMPORT, method, &self.stream).body(content_type, body)
     }
-
-    fn post(&self, end: u64, etag: &str, body: String) -> Call {
-        self.write("POST", body)
-            .header("Producer-Id", "copy")
-            .header("Producer-Epoch", end.to_string())
-            .header("Producer-Seq", "0")
-            .header("If-Match", etag)
-    }
-
-    fn acknowledge(&mut self, reply: &Reply, end: u64) -> CheckResult {
-        expect(
-            reply,
-            reply.status.is_success() && reply.offset("Stream-Next-Offset")? == end,
-        )?;
-        self.etag = reply.header("ETag").unwrap_or_default().to_owned();
-        (self.tail, self.is_pending) = (end, false);
-        Ok(())
-    }
 }
 
 fn expect(reply: &Reply, is_expected: bool) -> CheckResult {
@@ -85,14 +63,12 @@ impl Client {
         let epoch = self.epoch();
         imports.retain(|import| import.epoch == epoch);
         let at = self.rng.random_range(0..IMPORTS_MAX);
-        let Some(import) = imports.get_mut(at) else {
+        let Some(import) = imports.get(at) else {
             imports.push(self.begin_import().await?);
             return Ok(());
         };
         let result = match self.rng.random_range(0..16) {
-            _ if import.is_pending => self.append_import(import).await,
-            0..5 => self.append_import(import).await,
-            5..10 => self.read_import(import, &import.stream).await,
+            0..10 => self.read_import(import, &import.stream).await,
             10..13 => {
                 let kind = self.rng.random_range(0..REJECTIONS);
                 self.check_import_rejection(import, kind).await
@@ -111,8 +87,7 @@ impl Client {
     }
 
     pub(super) async fn import_conclusively(&mut self) -> CheckResult {
-        let mut import = self.begin_import().await?;
-        self.append_import(&mut import).await?;
+        let import = self.begin_import().await?;
         for kind in 0..REJECTIONS {
             self.check_import_rejection(&import, kind).await?;
         }
@@ -122,43 +97,22 @@ impl Client {
     async fn begin_import(&mut self) -> CheckResult<Import> {
         let number = self.observations().next_number();
         let start = self.one_of(&[1, 777, 1 << 32, 1 << 52]);
-        let mut import = Import {
+        let import = Import {
             stream: format!("{BUCKET}/import-{number}"),
             epoch: self.epoch(),
             is_json: self.rng.random_bool(0.5),
             has_lost_snapshot: self.rng.random_bool(0.5),
             start,
-            tail: start,
-            etag: String::new(),
-            is_pending: false,
+            tail: start + self.one_of(&[0, 2, 5]) * record_len(),
         };
-        let end = start + self.one_of(&[0, 0, 2]) * record_len();
         let put = import
-            .write("PUT", import.content(start, end))
+            .write("PUT", import.content(start, import.tail))
             .header(START, start.to_string())
             .header(LOST, import.has_lost_snapshot.to_string());
         let reply = self.call_any(put).await?;
         expect(&reply, reply.status == StatusCode::CREATED)?;
-        import.acknowledge(&reply, end)?;
+        expect(&reply, reply.offset("Stream-Next-Offset")? == import.tail)?;
         Ok(import)
-    }
-
-    /// Appends, and then checks that the append is recognized without being repeated.
-    async fn append_import(&mut self, import: &mut Import) -> CheckResult {
-        let end = import.tail + record_len();
-        import.is_pending = true;
-        let reply = self
-            .call_any(import.post(end, &import.etag, import.content(import.tail, end)))
-            .await?;
-        import.acknowledge(&reply, end)?;
-        let probe = import
-            .post(end, "\"never\"", String::new())
-            .header("Stream-Closed", "true");
-        let reply = self.call_any(probe).await?;
-        expect(
-            &reply,
-            reply.status == StatusCode::NO_CONTENT && reply.header("Stream-Closed").is_none(),
-        )
     }
 
     async fn read_import(&mut self, import: &Import, stream: &str) -> CheckResult {
@@ -200,13 +154,7 @@ impl Client {
                 400,
             ),
             5 => (import.write("POST", record(0)).header(START, "1"), 400),
-            6 => (
-                import
-                    .post(import.tail + 1, "\"never\"", String::new())
-                    .header("Stream-Closed", "true"),
-                412,
-            ),
-            7 => {
+            6 => {
                 let target = format!("/v1/bootstrap/{}?consistency=linearizable", import.stream);
                 (
                     Call::new(IMPORT, "HEAD", target),

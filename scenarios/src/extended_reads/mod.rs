@@ -14,7 +14,7 @@
 //! | `create-on-append-idempotence` | the appends of producers that race to create a stream are stored exactly once |
 //! | `stream-ending` | a stream with an idle timeout always ends, with the right reason, and is never abandoned early |
 //! | `create-close-at-most-once` | a repeat by the server neither revives a deleted stream nor closes or deletes a recreated one |
-//! | `import-fidelity` | a stream that is created at an offset behaves as a trimmed one, and a copy's appends are stored once |
+//! | `import-fidelity` | a stream that is created at an offset behaves as a trimmed one |
 //! | `one-answer-per-response` | a rank has one owner, a fenced attempt neither begins nor closes, a closed or forked stream is never discarded, and an answer is that of one attempt |
 //! | `fork-start` | with `fork_start`, wakes list all of a fork's own data, and none that it inherits |
 //! | `fence-monotonicity` | the fences of a subscription increase, also across its recreation and a restore |

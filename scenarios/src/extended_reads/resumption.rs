@@ -52,7 +52,7 @@ impl Reader {
         }
     }
 
-    fn call(&self, mode: Mode, more: &str) -> Call {
+    fn call(&self, mode: Mode, more: &str, cursor_suffices: bool) -> Call {
         let proof = |protection| self.proof.as_deref().filter(|_| self.protection == protection);
         let offset = match (&self.progress, proof(Protection::QualifiedOffset)) {
             (_, Some(qualified)) => qualified.to_owned(),
@@ -69,7 +69,10 @@ impl Reader {
             Mode::LongPoll => "&live=long-poll",
             Mode::Sse(_) => "&live=sse",
         };
-        let target = format!("{}?offset={offset}{live}{cursor}{qualified}{more}", self.stream);
+        let target = match proof(Protection::Cursor).filter(|_| cursor_suffices) {
+            Some(cursor) => format!("{}?cursor={cursor}{live}{more}", self.stream),
+            None => format!("{}?offset={offset}{live}{cursor}{qualified}{more}", self.stream),
+        };
         Call::to(RESUMPTION, "GET", &target)
             .header_if("Stream-Incarnation", proof(Protection::Header))
             .header_if("Last-Event-ID", proof(Protection::LastEventId))
@@ -140,7 +143,8 @@ impl Client {
 
     /// Sends the reader's next request, and returns the status of the response.
     async fn resume(&mut self, reader: &mut Reader, mode: Mode, more: &str) -> CheckResult<StatusCode> {
-        let (node, call) = (self.any_node(), reader.call(mode, more));
+        let cursor_suffices = self.cluster.shape().config.http.offset_in_cursors && self.rng.random_bool(0.7);
+        let (node, call) = (self.any_node(), reader.call(mode, more, cursor_suffices));
         if let Mode::Sse(span_ms) = mode {
             let mut events = self.open(node, call).await?;
             if self.is_resumed(reader, &events.head)? {

@@ -26,7 +26,8 @@ const LINKS_MAX: u32 = 100;
 pub(super) const DEFERRAL_PER_STEP: Duration = Duration::from_micros(40);
 
 /// The waiters and the connections that an actor uses on one node.
-const DEMANDS: [(Actor, u64, u64); 6] = [
+const DEMANDS: [(Actor, u64, u64); 7] = [
+    (Actor::Copier, 0, 25),
     (Actor::Eraser, 0, 25),
     (Actor::ExtendedReaders, 50, 90),
     (Actor::Subscribers, 10, 50),
@@ -128,7 +129,8 @@ pub(super) fn reconcile(scenario: &mut Scenario) {
     let http = &mut shape.config.http;
     // Forks must be abandoned within the run.
     let has_forkers = clients.iter().any(|group| group.kind == WorkloadKind::Forkers);
-    if has_forkers || has_tenants || actors.contains(&Actor::ExtendedReaders) || actors.contains(&Actor::Eraser) {
+    let forking = [Actor::ExtendedReaders, Actor::Eraser, Actor::Copier];
+    if has_forkers || has_tenants || forking.iter().any(|actor| actors.contains(actor)) {
         http.request_deadline = millis(3000);
     }
     // Tight limits must still suffice for all clients.

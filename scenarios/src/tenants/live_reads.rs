@@ -1,8 +1,9 @@
 //! `live-read-authorization`: a reader's authorization ends during a live read, and then a marker is appended.
+//! An upload with the same token ends after that.
 
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use jepsen::transport::{Piece, Transport};
 use node::access::{NewToken, Right, without_token};
 use sim::clock::EPOCH_MS;
@@ -38,11 +39,11 @@ const READS: [&str; 4] = [
 ];
 
 /// The rule for the reader's token.
-fn token_rule(right: Right, expires_ms: Option<u64>) -> String {
+fn token_rule(rights: &[Right], expires_ms: Option<u64>) -> String {
     let token = NewToken {
         name: NAME,
         token: TOKEN,
-        rights: &[right],
+        rights,
         on: &["feed/log".to_owned()],
         expires_ms,
     };
@@ -61,7 +62,7 @@ impl Tenants {
         self.succeed(&format!("PUT {STREAM}"), &[], "").await?;
         let now_ms = EPOCH_MS + self.transport.now_ns() / 1_000_000;
         let expires_ms = (ending == Ending::Expiry).then_some(now_ms + AUTHORIZED_MS);
-        self.install_rules(&token_rule(Right::Read, expires_ms))?;
+        self.install_rules(&token_rule(&[Right::Read, Right::Append], expires_ms))?;
         let mut received = String::new();
         let read = async {
             match line.ends_with("long-poll") {
@@ -69,7 +70,7 @@ impl Tenants {
                 false => self.read_events(line, &mut received).await,
             }
         };
-        let (read, appended) = join(read, self.end_and_append(ending, &marker)).await;
+        let (read, appended, uploaded) = join3(read, self.end_and_append(ending, &marker), self.upload(ending)).await;
         if ending == Ending::Expiry && !self.has_true_clock() {
             return Err(CheckError::Inconclusive("the node's clock was changed".to_owned()));
         }
@@ -78,7 +79,19 @@ impl Tenants {
                 "after {ending:?}, a reader received {received:?}"
             )));
         }
-        read.and(appended)
+        uploaded.and(read).and(appended)
+    }
+
+    /// Fails if an append succeeds whose body ends after the authorization.
+    async fn upload(&self, ending: Ending) -> CheckResult {
+        let append = request(TOKEN, &format!("POST {STREAM}"), &[], "late");
+        let pause = Duration::from_millis(AUTHORIZED_MS) + GRACE;
+        match self.transport.call_slowly(self.node, append, pause, DEADLINE).await {
+            Ok(response) if response.status().is_success() => {
+                Err(CheckError::Violation(format!("after {ending:?}, an upload was stored")))
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn end_and_append(&self, ending: Ending, marker: &str) -> CheckResult {
@@ -86,11 +99,11 @@ impl Tenants {
         match ending {
             Ending::Expiry => {}
             Ending::Revocation => {
-                let rules = token_rule(Right::Read, None);
+                let rules = token_rule(&[Right::Read], None);
                 let revoked = without_token(&rules, NAME).map_err(|error| CheckError::Violation(error.to_string()))?;
                 self.install_rules(&revoked)?;
             }
-            Ending::PermissionRemoved => drop(self.install_rules(&token_rule(Right::Append, None))?),
+            Ending::PermissionRemoved => drop(self.install_rules(&token_rule(&[Right::Create], None))?),
         }
         self.cluster.sleep(GRACE).await;
         self.succeed(&format!("POST {STREAM}"), &[], marker).await.map(drop)

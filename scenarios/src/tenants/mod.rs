@@ -3,7 +3,7 @@
 //! | property | meaning |
 //! |---|---|
 //! | `permissions-enforced` | a request succeeds exactly if its token permits it, on every route: scopes, templates, forks, trims, closes and leases |
-//! | `live-read-authorization` | a live read returns no data that is appended after its token has expired or was revoked |
+//! | `live-read-authorization` | after a token's authorization ends, its live read returns no new data, and its upload fails |
 //! | `quota-accuracy` | every kind of quota accepts what fits, and when full rejects only what would increase its usage |
 //! | `rate-limit-accuracy` | the limits on requests, bytes and live readers admit what they allow, and no more |
 

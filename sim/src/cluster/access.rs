@@ -13,6 +13,10 @@ pub const USER: &str = "of the users";
 /// The token of the operator.
 pub const OPERATOR: &str = "of the operator";
 
+/// The token of a faithful copy, with every permission.
+pub const COPIER: &str = "of the copier";
+/// The token for the source of a copy.
+pub const READER: &str = "of the source of a copy";
 /// The token of a monitoring system.
 pub const WATCHER: &str = "of the watcher";
 
@@ -57,6 +61,13 @@ pub fn rules() -> String {
         token("modest", MODEST, &all, &[]),
         token("watcher", WATCHER, &[Right::Metrics], &[]),
         token("operator", OPERATOR, &[Right::Operate], &[]),
+        token(
+            "copier",
+            COPIER,
+            &[&all[..], &[Right::Metrics, Right::Operate]].concat(),
+            &[],
+        ),
+        token("copy-source", READER, &[Right::Read], &[]),
         token("stranger", "of a stranger", &all, &elsewhere),
     ]
     .concat()

@@ -3,16 +3,21 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use node::Node;
+use node::access::Revoked;
 use node::backup::restore::{Deletions, Extraction, RestoreError, Scratch, Target, prepare_clone};
 use node::backup::{BackupFiles, back_up_now};
+use node::config::Config;
+use node::identity::UniqueId;
 use node::ids::GroupId;
 use node::replication::GroupView;
 use node::stream::{Offset, StreamName, StreamRow};
 use rand::RngExt;
 use rand::seq::IteratorRandom;
+use storage::cold::ColdStore;
 
 use super::fault::Fault;
 use super::{Cluster, Exemption};
@@ -43,6 +48,10 @@ pub(super) struct BackupHistory {
     has_purged: bool,
     /// The last entry of each group in the last restore to a time.
     pub(super) rewound_to: BTreeMap<GroupId, u64>,
+    /// The revocations that are known to be backed up.
+    revoked: Revoked,
+    /// When all nodes were lost, until the restore is complete.
+    pub(super) lost_ms: Option<u64>,
 }
 
 /// The streams of a group. What forks inherit is omitted: a restore reconciles it with other groups.
@@ -73,11 +82,12 @@ impl Cluster {
     /// Whether `cold.backup_retention` is set. The cluster may get its S3 bucket later.
     #[must_use]
     pub fn retains_backups(&self) -> bool {
-        !self.0.shape.config.cold.backup_retention.is_zero()
+        self.0.shape.config.cold.backup_retention > Some(Duration::ZERO)
     }
 
     /// Adds the state of a replica to the model, if no other has reached it.
     pub(super) fn record_group_state(&self, node: &Node, group: GroupId) {
+        self.check_restarted_ttls(node, group);
         if !self.retains_backups() {
             return;
         }
@@ -110,11 +120,11 @@ impl Cluster {
         self.state().backups.began_ms.insert(0, began_ms);
     }
 
-    /// Asks a node for a backup. If it succeeds, the backup must have everything that was applied before.
-    pub async fn check_backup_on_request(&self) {
+    /// Asks a node for a backup, and returns whether it succeeded. It must then have all that was applied before.
+    pub async fn check_backup_on_request(&self) -> bool {
         let id = self.rng().random_range(1..=self.0.shape.nodes);
         let Some(node) = self.machine(id).node().filter(|_| !self.is_restoring()) else {
-            return;
+            return false;
         };
         let applied = self.highest_applied();
         let request = async move { back_up_now(node.service()).await };
@@ -125,13 +135,23 @@ impl Cluster {
             .await
         {
             self.expect_backed_up(&applied, "a requested backup");
+            return true;
         }
+        false
     }
 
     /// Stops all nodes of a healthy cluster, which must complete its backup.
     pub async fn stop_as_planned(&self) {
         let (nodes, applied) = (self.0.shape.nodes, self.highest_applied());
         let (first, pause_ms) = (self.draw(0, nodes.into()) as u32, self.draw(0, 200));
+        if let Some(node) = self
+            .machine(self.storage_members()[0])
+            .node()
+            .filter(|_| self.has_intact_store())
+        {
+            let revoked = Revoked::clone(&node.access().revoked());
+            self.state().backups.revoked = revoked;
+        }
         for nth in 0..nodes {
             self.stop(1 + (first + nth) % nodes);
             self.sleep(Duration::from_millis(pause_ms)).await;
@@ -140,6 +160,12 @@ impl Cluster {
             self.sleep(POLL_INTERVAL).await;
         }
         self.expect_backed_up(&applied, "a planned stop");
+    }
+
+    /// The tokens that must stay revoked after any restore.
+    #[must_use]
+    pub fn backed_up_revocations(&self) -> Revoked {
+        self.state().backups.revoked.clone()
     }
 
     fn expect_backed_up(&self, applied: &BTreeMap<u32, u64>, event: &str) {
@@ -151,7 +177,7 @@ impl Cluster {
     }
 
     /// Whether the cluster has a backup that no other program is deleting, and no diverged replica has written.
-    fn has_intact_store(&self) -> bool {
+    pub(super) fn has_intact_store(&self) -> bool {
         let has_lost_objects = !self.state().lifecycle.vanished.is_empty();
         self.has_backup() && !has_lost_objects && !self.may_have_diverged()
     }
@@ -180,9 +206,30 @@ impl Cluster {
         (from_ms <= end_ms && self.has_full_period()).then(|| self.draw(from_ms, end_ms))
     }
 
+    /// The configuration, a copy of the store and the cluster id for an undo; `None` unless the restorable period has
+    /// every time from this one on.
+    pub async fn backup_since(&self, since_ms: u64) -> Option<(Config, Arc<dyn ColdStore>, Option<UniqueId>)> {
+        let store = self.copy_of_store().await;
+        let search = self.deletions_in(&store).await.ok()?;
+        let is_covered = search.has_period
+            && search.since_ms < since_ms
+            && search.gaps.iter().all(|(_, (_, to_ms))| *to_ms < since_ms);
+        let (config, target) = self.restore_arguments(None);
+        let store: Arc<dyn ColdStore> = store.mount();
+        (is_covered && self.has_intact_store() && self.has_full_period()).then_some((config, store, target.cluster))
+    }
+
     /// The time whose retention ends now.
     fn expired_ms(&self) -> u64 {
-        self.true_time_ms() - self.0.shape.config.cold.backup_retention.as_millis() as u64
+        self.true_time_ms()
+            - self
+                .0
+                .shape
+                .config
+                .cold
+                .backup_retention
+                .unwrap_or_default()
+                .as_millis() as u64
     }
 
     async fn deletions_in(&self, store: &SimulatedColdStore) -> Result<Deletions, RestoreError> {
@@ -268,8 +315,7 @@ impl Cluster {
                 self.scratch().disk,
                 store.mount(),
                 source.mount(),
-                to_ms,
-                target,
+                self.restore_request(target, to_ms),
                 &mut (),
             )
             .await?;
@@ -356,7 +402,9 @@ impl Cluster {
         .await
     }
 
-    fn scratch(&self) -> Scratch {
+    /// An empty disk and index, outside of the cluster.
+    #[must_use]
+    pub fn scratch(&self) -> Scratch {
         let (rng, events) = (
             self.0.control.rng().fork("scratch"),
             EventSink::for_host(&self.0.control, HostId::WORLD),
@@ -375,8 +423,6 @@ async fn read_all(restored: &Extraction, name: &StreamName, row: &StreamRow) -> 
     while offset < row.tail {
         offset = Offset(offset.0 + restored.read(name, row, offset).await?.len() as u64);
     }
-    if let Some(snapshot) = &row.snapshot {
-        restored.read_snapshot(name, snapshot).await?;
-    }
+    restored.read_snapshot(name, row).await?;
     Ok(())
 }

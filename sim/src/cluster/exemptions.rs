@@ -142,6 +142,14 @@ exemptions! {
         "A restore or forced recovery may undo any write of the eraser, which deletes all its streams and erases again.",
     ErasureBeforeLateWrite "erasure-before-late-write"
         "A write with an unknown outcome may be stored after an erasure has begun. The next erasure must remove it.",
+    TransferAcrossRollback "transfer-across-rollback"
+        "A restore, a forced recovery or a clock jump of a year may remove the copier's streams, so it begins anew.",
+    TransferBeforeLateCreation "transfer-before-late-creation"
+        "A PUT with an unknown outcome may create a stream again after it was deleted or has expired.",
+    CopyWithWrongClocks "copy-with-wrong-clocks"
+        "A copy gets no commit time that is in the future of its group, so times are compared only with right clocks.",
+    UndoWithoutBackup "undo-without-backup"
+        "If a backup fails, or a deletion may be outside of the restorable period, the copier imports an export.",
     ReadCheckInterrupted "read-check-interrupted"
         "A check of the extended readers that a failure interrupts is abandoned. Each must succeed at the end of the run.",
     FollowedReadDelay "followed-read-delay"

@@ -3,17 +3,21 @@
 use std::time::Duration;
 
 use futures_util::future;
-use node::backup::restore;
+use node::Node;
+use node::backup::{BackupFiles, restore};
 use node::config::Config;
 use node::identity::UniqueId;
-use node::stream::LOG_FORMAT;
+use node::ids::GroupId;
+use node::stream::{LOG_FORMAT, LOG_FORMAT_ATTEMPTS};
 use rand::RngExt;
+use storage::cold::ColdStore;
 
 use super::Cluster;
 use crate::cluster::fault::{Fault, Target};
 use crate::disk::SimulatedDisk;
 use crate::engine::{Down, HostId};
 use crate::events::EventSink;
+use crate::invariant::Violation;
 
 /// How often the first node is prepared.
 const TRIES: u32 = 20;
@@ -33,6 +37,7 @@ impl Cluster {
         let first = self.storage_nodes()[0];
         self.change_deployment(|deployment| deployment.bootstrap_node = first);
         self.forget_members();
+        self.state().backups.lost_ms = Some(self.true_time_ms());
         self.0
             .control
             .tell(HostId::WORLD, 0x105, format_args!("all nodes are lost"));
@@ -57,6 +62,55 @@ impl Cluster {
         config.raft.log_format = LOG_FORMAT.into();
         let cluster = self.state().clusters.id().map(UniqueId);
         (config, restore::Target { cluster, at_ms })
+    }
+
+    pub(super) fn restore_request(&self, target: restore::Target, now_ms: u64) -> restore::Request {
+        let cluster = self.clone();
+        restore::Request::new(target, now_ms, move || cluster.scratch())
+    }
+
+    /// Restores a copy of the store with a truncated state. That must fail before anything is written.
+    async fn check_failed_restore(&self) -> Option<()> {
+        let (store, (config, target)) = (self.copy_of_store().await, self.restore_arguments(None));
+        let (objects, before) = (store.objects(), store.objects().keys());
+        let files = BackupFiles::among(target.cluster?.0, before.clone());
+        let key = GroupId::all(self.0.shape.groups).find_map(|group| {
+            let key = files.chain(group).state.pop()?.key;
+            let ends_file = key.rsplit('/').next()?.starts_with(&format!("s{:x}.", group.0));
+            ends_file.then_some(key)
+        })?;
+        let bytes = objects.get_range(&key, 0..u64::MAX).await.ok()?;
+        objects.delete(&key).await.ok()?;
+        objects
+            .put_if_absent(&key, vec![bytes.slice(..bytes.len() - 1)])
+            .await
+            .ok()?;
+        let request = self.restore_request(target, self.true_time_ms());
+        let prepared = restore::prepare(&config, self.scratch().disk, store.mount(), request, &mut ()).await;
+        let because = format!("the cluster was fenced, although {key} is corrupt");
+        (prepared.is_ok() || objects.keys() != before)
+            .then(|| self.record_violation(Violation::new("verification-before-fencing", because)))
+    }
+
+    /// Once the restoring node serves, no TTL counts from before the loss.
+    pub(super) fn check_restarted_ttls(&self, node: &Node, group: GroupId) {
+        let Some(lost_ms) = self.state().backups.lost_ms else {
+            return;
+        };
+        let (membership, view) = (&node.service().membership, node.groups().view(group));
+        let has_restored = membership.restored().is_some() && membership.status().bootstrapped;
+        if !has_restored || membership.log_format() < LOG_FORMAT_ATTEMPTS || !self.has_right_clocks() {
+            return;
+        }
+        let now_ms = view.now_ms();
+        // An index that fails is checked again.
+        let _scanned = view.each_stream(|name, row| {
+            if row.lifetime.ttl_ms().is_some() && !row.is_expired(now_ms) && row.last_used_ms < lost_ms {
+                let because = format!("the TTL of {name} counts from {}, before the restore", row.last_used_ms);
+                self.record_violation(Violation::new("ttl-restart", because));
+            }
+            Ok(())
+        });
     }
 
     /// The cluster has ended. The members of the one that succeeds it may have the same ids.
@@ -90,13 +144,14 @@ impl Cluster {
     pub async fn prepare_restore_to(&self, at_ms: Option<u64>) -> Result<(), String> {
         let target = restore::Target { cluster: None, at_ms };
         let first = self.machine(self.deployment().bootstrap_node);
+        Box::pin(self.check_failed_restore()).await;
         let mut error = String::new();
         for attempt in 0..TRIES {
             self.0.control.boot(first.host);
             let (config, disk, clock) = (self.config(first.id), first.disk.mount(), first.clock.mount());
-            let cold = self.mount_cold(clock.clone());
+            let (request, cold) = (self.restore_request(target, clock.now_ms()), self.mount_cold(clock));
             let preparing = self.0.control.spawn_on(first.host, "restore", async move {
-                restore::prepare(&config, disk, cold, clock.now_ms(), target, &mut ()).await
+                restore::prepare(&config, disk, cold, request, &mut ()).await
             });
             // Now and then the machine loses power in between.
             let dies = self.rng().random_bool(0.2) && attempt + 5 < TRIES;
@@ -159,10 +214,10 @@ impl Cluster {
         let clock = self.0.machines[0].clock.mount();
         let (config, now_ms) = (self.restore_arguments(None).0, clock.now_ms());
         let cold = self.mount_cold(clock);
-        let disk = disk.mount();
+        let (disk, request) = (disk.mount(), self.restore_request(restore::Target::default(), now_ms));
         let host = self.0.clients[client % self.0.clients.len()];
         let preparing = self.0.control.spawn_on(host, "restore elsewhere", async move {
-            restore::prepare(&config, disk, cold, now_ms, restore::Target::default(), &mut ()).await
+            restore::prepare(&config, disk, cold, request, &mut ()).await
         });
         match preparing.await {
             Ok(Ok(found)) => Ok(found.generation),
@@ -204,5 +259,6 @@ impl Cluster {
     /// The restore is complete: from now on, what is committed must be on the disks of a majority.
     pub fn finish_restore(&self) {
         self.state().restoring = false;
+        self.state().backups.lost_ms = None;
     }
 }

@@ -9,7 +9,7 @@ use node::admin_api::{Erasure, ErasurePhase, NameList};
 use super::{POLL_INTERVAL, get, parse, print_json, printable, retry, show, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
-pub(super) async fn run(server: &Server, only_status: bool, io: &mut IoStreams) -> Result<(), Failure> {
+pub(super) async fn run(server: &Server, only_status: bool, wait: bool, io: &mut IoStreams) -> Result<(), Failure> {
     let target = url(server, "erasure")?;
     let request = || {
         if only_status {
@@ -22,7 +22,8 @@ pub(super) async fn run(server: &Server, only_status: bool, io: &mut IoStreams) 
     let mut body = response.map_err(|failure| failure.of_new_route("erasure"))?.into_body();
     let mut erasure: Erasure = parse(&body)?;
     let (number, mut shown) = (erasure.requested, String::new());
-    while !only_status && !erasure.completes(number) {
+    // Number 0: none was ever requested.
+    while wait && number > 0 && !erasure.completes(number) {
         rt::sleep(POLL_INTERVAL).await;
         let line = match get(server, "erasure").await {
             Ok(response) => {

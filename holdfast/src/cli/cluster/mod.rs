@@ -6,6 +6,7 @@
 //! | `status` | nodes, groups and the verdict on their health |
 //! | `placement` | moves in progress, balance, and the settings that `set` changes |
 //! | `order` | warnings, confirmation and submission of operations |
+//! | `wait` | the progress and the end of an operation |
 //! | `repeat` | requests for a state that the cluster already has |
 //! | `erase` | erasure of deleted data |
 //! | `scrub` | verification of all journals |
@@ -17,9 +18,9 @@ mod placement;
 mod repeat;
 mod scrub;
 mod status;
+mod wait;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
     io::{self, IsTerminal, Write as _},
     time::{Duration, UNIX_EPOCH},
 };
@@ -27,23 +28,23 @@ use std::{
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::{Request, Uri};
-use net::rt;
-use node::admin_api::{
-    Accepted, Action, AdminRequest, ClusterReport, NodeProgress, Operation, OperationList, OperationState, Rotation,
+use net::{
+    clock::{Clock as _, SystemClock},
+    rt,
 };
+use node::admin_api::{Accepted, AdminRequest, Operation, OperationList, OperationState, Rotation};
 use node::ids::{GroupId, NodeId};
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    IoStreams, ServerArgs, Variables,
+    ConfirmArgs, IoStreams, ServerArgs, Variables,
     client::{Server, parse},
     failure::Failure,
     finish, retry,
     table::{printable, table},
     target, units,
 };
-use order::Confirmation;
+use order::{Confirmation, Waiting};
 use placement::Setting;
 
 /// How often an operation or a scrub is polled.
@@ -65,6 +66,8 @@ enum Command {
     /// Renew the certificates and keys that init wrote, or add a name to them. Keeps the previous files. Sends no
     /// requests.
     Renew(init::renew::RenewArgs),
+    /// Add a new cluster secret to the files that init wrote. After a rolling restart, --finish removes the old one.
+    RotateSecret(init::rotate::RotateArgs),
     #[command(flatten)]
     Request(ClusterCommand),
 }
@@ -74,19 +77,30 @@ enum ClusterCommand {
     /// Show nodes, groups, placement and fault tolerance. Exits with 0 only if all nodes are reachable, caught up and healthy.
     Status,
     /// Verify the journals of all nodes, and repair corrupt records. Exits with 1 if corruption remains or a node was not verified.
-    Scrub,
+    Scrub {
+        /// Wait for the result, which is the default of this command.
+        #[arg(long = "wait")]
+        _wait: bool,
+    },
     /// Remove deleted, trimmed and expired data from all disks and objects, and list what remains. Waits for every
     /// node; the erasure continues if the command is interrupted.
     Erase {
         /// Show the latest erasure instead of starting one.
-        #[arg(long)]
+        #[arg(long, conflicts_with = "dry_run")]
         status: bool,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+        /// Wait for the erasure to complete, which is the default without --status.
+        #[arg(long)]
+        wait: bool,
     },
     /// Replace a node's lost data directory with its new, empty one, and rebuild it from its peers.
     Replace {
         /// The node's `server.node_id`.
         #[arg(value_parser = units::number::<NodeId>)]
         node: NodeId,
+        #[command(flatten)]
+        waiting: Waiting,
     },
     /// Move leadership and votes away from a node, and its replicas if other nodes can take them. It keeps serving requests.
     Drain {
@@ -101,6 +115,8 @@ enum ClusterCommand {
         /// The node's `server.node_id`.
         #[arg(value_parser = units::number::<NodeId>)]
         node: NodeId,
+        #[command(flatten)]
+        waiting: Waiting,
     },
     /// Move a node's replicas away, and remove it from the cluster permanently. Its data directory cannot rejoin.
     Remove {
@@ -121,6 +137,8 @@ enum ClusterCommand {
         /// The new leader's `server.node_id`.
         #[arg(long, value_name = "NODE", value_parser = units::number::<NodeId>)]
         to: NodeId,
+        #[command(flatten)]
+        waiting: Waiting,
     },
     /// Move one replica of a group to another node.
     Move {
@@ -157,7 +175,11 @@ enum ClusterCommand {
     },
     /// Publish a new key for webhook signatures. It signs after 10 minutes, and the old key is withdrawn 15 minutes later.
     /// Until it signs, a repeated command changes nothing.
-    RotateWebhookKey,
+    RotateWebhookKey {
+        /// Wait until the new key signs.
+        #[arg(long)]
+        wait: bool,
+    },
     /// List operations, or wait for, pause, resume or cancel one.
     Operations {
         #[command(flatten)]
@@ -194,6 +216,7 @@ impl ClusterArgs {
         let json = self.server.json;
         let result = match (self.command, self.server.server(variables, &mut io)) {
             (Command::Init(args), _) => init::run(&args, json, &mut io.stdout).await,
+            (Command::RotateSecret(args), server) => init::rotate::run(&args, server, json, &mut io).await,
             (Command::Renew(args), _) => init::renew::run(&args, json, &mut io.stdout),
             (Command::Request(command), Ok(server)) => execute(&server, command, is_interactive, &mut io).await,
             (Command::Request(_), Err(failure)) => Err(failure),
@@ -210,39 +233,51 @@ async fn execute(
 ) -> Result<(), Failure> {
     let (order, confirmation) = match command {
         ClusterCommand::Status => return status::run(server, io).await,
-        ClusterCommand::Erase { status } => return erase::run(server, status, io).await,
-        ClusterCommand::Scrub => return scrub::run(server, io).await,
-        ClusterCommand::RotateWebhookKey => return rotate_webhook_key(server, io).await,
+        ClusterCommand::Erase { status, wait, confirm } => {
+            let plan = node_transfer::Plan {
+                summary: format!("erase all deleted, trimmed and expired data at {}", server.url),
+                steps: Vec::new(),
+            };
+            if !status && !confirm.approve_as(server.json, &plan, io)? {
+                return Ok(());
+            }
+            return erase::run(server, status, wait || !status, io).await;
+        }
+        ClusterCommand::Scrub { .. } => return scrub::run(server, io).await,
+        ClusterCommand::RotateWebhookKey { wait } => return rotate_webhook_key(server, wait, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
-        ClusterCommand::Replace { node } => (AdminRequest::Replace { node }, None),
-        ClusterCommand::Activate { node } => (AdminRequest::Activate { node }, None),
-        ClusterCommand::Transfer { group, to } => (AdminRequest::Transfer { group, node: to }, None),
-        ClusterCommand::Drain { node, confirmation } => (AdminRequest::Drain { node }, Some(confirmation)),
+        ClusterCommand::Replace { node, waiting } => {
+            return order::submit(server, &AdminRequest::Replace { node }, waiting, io).await;
+        }
+        ClusterCommand::Activate { node, waiting } => {
+            return order::submit(server, &AdminRequest::Activate { node }, waiting, io).await;
+        }
+        ClusterCommand::Transfer { group, to, waiting } => {
+            return order::submit(server, &AdminRequest::Transfer { group, node: to }, waiting, io).await;
+        }
+        ClusterCommand::Drain { node, confirmation } => (AdminRequest::Drain { node }, confirmation),
         ClusterCommand::Remove {
             node,
             lost,
             confirmation,
-        } => (AdminRequest::Remove { node, lost }, Some(confirmation)),
+        } => (AdminRequest::Remove { node, lost }, confirmation),
         ClusterCommand::Move {
             group,
             from,
             to,
             confirmation,
-        } => (AdminRequest::Move { group, from, to }, Some(confirmation)),
+        } => (AdminRequest::Move { group, from, to }, confirmation),
         ClusterCommand::Set {
             setting: Setting::Voters(voters),
             confirmation,
-        } => (AdminRequest::Set { voters }, Some(confirmation)),
+        } => (AdminRequest::Set { voters }, confirmation),
         ClusterCommand::Restart {
             nodes,
             to,
             confirmation,
-        } => (AdminRequest::Restart { nodes, version: to }, Some(confirmation)),
+        } => (AdminRequest::Restart { nodes, version: to }, confirmation),
     };
-    match confirmation {
-        Some(confirmation) => order::check_and_submit(server, &order, &confirmation, is_interactive, io).await,
-        None => order::submit(server, &order, io).await,
-    }
+    order::check_and_submit(server, &order, &confirmation, is_interactive, io).await
 }
 
 fn url(server: &Server, path: &str) -> Result<Uri, Failure> {
@@ -265,7 +300,7 @@ fn size(bytes: u64) -> String {
     format!("{:.1} {name}", bytes as f64 / unit as f64)
 }
 
-async fn rotate_webhook_key(server: &Server, io: &mut IoStreams) -> Result<(), Failure> {
+async fn rotate_webhook_key(server: &Server, wait: bool, io: &mut IoStreams) -> Result<(), Failure> {
     let target = url(server, "rotate-webhook-key")?;
     let published = repeat::published_keys(server).await?;
     let response = retry::call(server, || Request::post(&target), io).await;
@@ -276,10 +311,18 @@ async fn rotate_webhook_key(server: &Server, io: &mut IoStreams) -> Result<(), F
     if published.contains(&rotation.kid) {
         io.warn("this rotation was already in progress; nothing changed");
     }
+    let time = |ms| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms));
+    if wait {
+        let line = format!("waiting until {}", time(rotation.signs_from_ms));
+        show(server, line, &mut String::new(), io)?;
+        rt::sleep(Duration::from_millis(
+            rotation.signs_from_ms.saturating_sub(SystemClock.now_ms()),
+        ))
+        .await;
+    }
     if server.json {
         return print_json(&body, io);
     }
-    let time = |ms| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms));
     io.print(format_args!(
         "key {} is published, and signs from {}\nkey {} is withdrawn at {}",
         rotation.kid,
@@ -309,7 +352,7 @@ fn describe_operation(number: u64, operation: &Operation) -> String {
 
 async fn control_operation(server: &Server, control: &Control, io: &mut IoStreams) -> Result<(), Failure> {
     let change = match *control {
-        Control { wait: Some(number), .. } => return wait(server, number, io).await,
+        Control { wait: Some(number), .. } => return wait::wait(server, number, None, io).await,
         Control {
             pause: Some(number), ..
         } => Some((number, "pause", "paused", OperationState::Paused)),
@@ -350,69 +393,6 @@ async fn control_operation(server: &Server, control: &Control, io: &mut IoStream
     lines.try_for_each(|line| io.print(line))
 }
 
-/// The operations of a [`ClusterReport`] as the server sent them, for `--json`.
-#[derive(Deserialize)]
-struct RawOperations {
-    operations: BTreeMap<u64, Value>,
-}
-
-/// Waits for the end of an operation, and fails over to other nodes while the given one is unavailable.
-async fn wait(server: &Server, number: u64, io: &mut IoStreams) -> Result<(), Failure> {
-    let given = url(server, "nodes")?;
-    // The first is polled.
-    let mut urls = VecDeque::from([given.clone()]);
-    let mut shown = String::new();
-    loop {
-        let body = match server.call(Request::get(&urls[0]), "").await {
-            Ok(response) => response.into_body(),
-            // Another node's advertised address may be unusable from here, or missing from its certificate.
-            Err(failure) if failure.is_unreachable() || failure.is_transient() || urls[0] != given => {
-                if urls.len() == 1 {
-                    show(server, format!("holdfast: {failure}; retrying"), &mut shown, io)?;
-                }
-                urls.rotate_left(1);
-                rt::sleep(POLL_INTERVAL).await;
-                continue;
-            }
-            Err(failure) => return Err(failure),
-        };
-        let report: ClusterReport = parse(&body)?;
-        let addresses = report.nodes.iter().map(|node| &node.address);
-        let others = addresses.filter_map(|address| target::at_node(&server.url, address, "/cluster/nodes").ok());
-        urls.truncate(1);
-        for url in others.chain([given.clone()]) {
-            if !urls.contains(&url) {
-                urls.push_back(url);
-            }
-        }
-        let Some(operation) = report.operations.get(&number) else {
-            if report.verdict.is_some_and(|verdict| !verdict.writes_available) {
-                // Without a quorum the node may not know it.
-                rt::sleep(POLL_INTERVAL).await;
-                continue;
-            }
-            return Err(Failure::refused(
-                "operation_not_found",
-                format!("operation {number} not found"),
-            ));
-        };
-        if operation.state == OperationState::Done {
-            return match server.json {
-                true => io.print(&parse::<RawOperations>(&body)?.operations[&number]),
-                false => io.print(describe_operation(number, operation)),
-            };
-        }
-        if operation.state != OperationState::Running {
-            return Err(Failure::refused(
-                "operation_not_done",
-                describe_operation(number, operation),
-            ));
-        }
-        show(server, progress(server, &report, operation).await, &mut shown, io)?;
-        rt::sleep(POLL_INTERVAL).await;
-    }
-}
-
 /// Prints a line of progress unless it is the one that was `shown` last.
 fn show(server: &Server, line: String, shown: &mut String, io: &mut IoStreams) -> Result<(), Failure> {
     if line != *shown && !server.json {
@@ -420,34 +400,4 @@ fn show(server: &Server, line: String, shown: &mut String, io: &mut IoStreams) -
         *shown = line;
     }
     Ok(())
-}
-
-/// The progress of the open operation.
-async fn progress(server: &Server, report: &ClusterReport, operation: &Operation) -> String {
-    if operation.action == Action::Restart {
-        let current = operation.turn.map(|turn| format!("; restarting node {}", turn.node));
-        return format!(
-            "nodes restarted: {}{}",
-            operation.restarted.len(),
-            current.unwrap_or_default()
-        );
-    }
-    // A replacement rebuilds the replicas of a node in place.
-    if operation.action != Action::Replace
-        && let Some(moving) = report.placement.as_ref().and_then(placement::progress)
-    {
-        return moving;
-    }
-    let done = report.groups.iter().filter(|group| group.as_wanted).count();
-    let mut text = format!("{done} of {} groups are done", report.groups.len());
-    // Only the new node knows how much it has received.
-    if let Some(node) = report.nodes.iter().find(|node| Some(node.node) == operation.node)
-        && let Ok(target) = target::at_node(&server.url, &node.address, "/cluster/status")
-        && let Ok(response) = server.call(Request::get(target), "").await
-        && let Ok(NodeProgress { groups }) = parse(response.body())
-    {
-        let received: u64 = groups.iter().map(|group| group.snapshot_bytes).sum();
-        text += &format!(", node {} has received {} MiB", node.node, received >> 20);
-    }
-    text
 }

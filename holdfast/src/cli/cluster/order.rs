@@ -5,9 +5,9 @@ use std::io::{BufRead, BufReader, Write as _};
 use bytes::Bytes;
 use clap::Args;
 use http::{Request, Response};
-use node::admin_api::{Accepted, AdminRequest, Checked};
+use node::admin_api::{Accepted, AdminRequest, Checked, ClusterReport};
 
-use super::{parse, print_json, repeat, url};
+use super::{get, parse, print_json, repeat, show, url, wait::wait};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
 /// Options of the orders that can reduce fault tolerance.
@@ -19,6 +19,16 @@ pub(super) struct Confirmation {
     /// Do not prompt for confirmation after a warning. There is no prompt without a terminal.
     #[arg(long, short = 'y')]
     yes: bool,
+    #[command(flatten)]
+    waiting: Waiting,
+}
+
+/// The option of all orders.
+#[derive(Args, Debug, Clone, Copy)]
+pub(super) struct Waiting {
+    /// Wait for the operation to finish, and show its progress. Exits with 1 if it fails, or is paused or cancelled.
+    #[arg(long)]
+    wait: bool,
 }
 
 /// Checks an order, and submits it unless that is a dry run or the operator declines.
@@ -32,7 +42,9 @@ pub(super) async fn check_and_submit(
     let response = match post(server, "operations/check", order).await {
         Ok(response) => response,
         // An earlier version cannot check.
-        Err(failure) if failure.is_not_found() && !confirmation.dry_run => return submit(server, order, io).await,
+        Err(failure) if failure.is_not_found() && !confirmation.dry_run => {
+            return submit(server, order, confirmation.waiting, io).await;
+        }
         Err(failure) => return Err(failure.of_new_route("--dry-run")),
     };
     let Checked { warnings } = parse(response.body())?;
@@ -51,19 +63,34 @@ pub(super) async fn check_and_submit(
     if asks && !confirm(io).map_err(Failure::local)? {
         return Err(Failure::refused("not_confirmed", "not confirmed; nothing was changed"));
     }
-    submit(server, order, io).await
+    submit(server, order, confirmation.waiting, io).await
 }
 
-pub(super) async fn submit(server: &Server, order: &AdminRequest, io: &mut IoStreams) -> Result<(), Failure> {
+pub(super) async fn submit(
+    server: &Server,
+    order: &AdminRequest,
+    waiting: Waiting,
+    io: &mut IoStreams,
+) -> Result<(), Failure> {
+    // The other nodes must be known first: the operation may stop this one at once.
+    let before: Option<ClusterReport> = match waiting.wait {
+        true => Some(parse(&get(server, "nodes").await?)?),
+        false => None,
+    };
     let repeated = repeat::of_order(server, order).await?;
     let response = post(server, "operations", order).await?;
     if let Some(repeated) = repeated {
         io.warn(repeated);
     }
+    let Accepted { operation: number, .. } = parse(response.body())?;
+    if waiting.wait {
+        let line = format!("operation {number} is running, and continues if this command is interrupted");
+        show(server, line, &mut String::new(), io)?;
+        return wait(server, number, before.as_ref(), io).await;
+    }
     if server.json {
         return print_json(response.body(), io);
     }
-    let Accepted { operation: number, .. } = parse(response.body())?;
     io.print(format_args!(
         "operation {number} is running in the background; follow it with: holdfast cluster operations --wait {number}"
     ))

@@ -20,6 +20,7 @@ use clap::Args;
 use super::{
     IoStreams,
     client::Server,
+    confirm::{DryRunArgs, preview},
     decode::{json_member, json_messages},
     failure::Failure,
     target, units,
@@ -46,6 +47,8 @@ pub(super) struct CompactArgs {
     /// Discard the fields that the last write of an entity omits. Not for readers that merge updates, such as StreamDB.
     #[arg(long)]
     no_merge: bool,
+    #[command(flatten)]
+    plan: DryRunArgs,
 }
 
 pub(super) async fn compact(server: &Server, args: CompactArgs, io: &mut IoStreams) -> Result<(), Failure> {
@@ -66,6 +69,15 @@ pub(super) async fn compact(server: &Server, args: CompactArgs, io: &mut IoStrea
             has_trimmed: false,
         },
     };
+    if args.plan.dry_run {
+        let action = match plan(offsets, compaction.goal) {
+            Plan::Nothing | Plan::Incomplete(_) => format!("leave {url} unchanged"),
+            Plan::Trim(offset) => format!("trim {url} up to its snapshot at {offset}"),
+            Plan::Publish(_) if args.trim => format!("replace the events of {url} with a snapshot"),
+            Plan::Publish(_) => format!("publish a snapshot of {url}"),
+        };
+        return preview(server, action, None, io).await;
+    }
     match compaction.run(io).await {
         Ok(()) => compaction.report.print(&url, server.json, io),
         Err(failure) => Err(compaction.report.explain(failure)),

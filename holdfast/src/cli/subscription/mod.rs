@@ -28,6 +28,7 @@ use serde_json::{Value, json};
 use super::{
     IoStreams, ServerArgs, Variables,
     client::{Server, parse},
+    confirm::{DryRunArgs, preview},
     failure::Failure,
     manage::{self, Done},
     retry,
@@ -131,6 +132,8 @@ enum SubscriptionCommand {
     Delete {
         /// Subscription id.
         id: String,
+        #[command(flatten)]
+        plan: DryRunArgs,
     },
     /// Claim wakes, pipe the pending data of each stream to a command, and acknowledge it if the command succeeds.
     Work(work::WorkArgs),
@@ -218,9 +221,17 @@ impl CreateArgs {
     }
 }
 
-async fn delete(server: &Server, id: &str, io: &mut IoStreams) -> Result<(), Failure> {
+async fn delete(server: &Server, id: &str, plan: DryRunArgs, io: &mut IoStreams) -> Result<(), Failure> {
     let target = target::subscription(&server.url, id, "")?;
     let before = manage::peek(server, Request::get(&target)).await?;
+    if plan.dry_run {
+        let action = match before {
+            Ok(_) => format!("delete {target} with its acknowledged offsets"),
+            Err(failure) if failure.is_not_found() => format!("delete nothing: {target} does not exist"),
+            Err(failure) => return Err(failure),
+        };
+        return preview(server, action, None, io).await;
+    }
     let response = retry::call(server, || Request::delete(&target), io).await?;
     let done = Done::new("deleted").unchanged_if(before.is_err_and(|failure| failure.is_not_found()), "not found");
     done.report(server, &target, response.headers(), io)
@@ -257,7 +268,7 @@ impl SubscriptionArgs {
             SubscriptionCommand::Pause { id } => Change::of(&server, &id, io).pause(true).await,
             SubscriptionCommand::Resume { id } => Change::of(&server, &id, io).pause(false).await,
             SubscriptionCommand::EndWake { id, generation } => Change::of(&server, &id, io).end_wake(generation).await,
-            SubscriptionCommand::Delete { id } => delete(&server, &id, io).await,
+            SubscriptionCommand::Delete { id, plan } => delete(&server, &id, plan, io).await,
             SubscriptionCommand::Work(args) => {
                 work::work(&server, args, stop_requests().map_err(Failure::local)?, io).await
             }

@@ -67,7 +67,7 @@ pub(super) struct WorkArgs {
     #[arg(long, value_name = "CODE", value_parser = units::between(1_u32, 255))]
     pub(super) park_on: Option<u32>,
     /// Give a command about this many bytes, and at least one message, so that streams with a backlog take turns.
-    #[arg(long, value_name = "N", value_parser = units::between(1, u32::MAX))]
+    #[arg(long, value_name = "SIZE", value_parser = units::read_bytes)]
     pub(super) max_bytes: Option<u32>,
     /// Command and its arguments. It gets the data on standard input, and the stream's name in SUBSCRIPTION_STREAM.
     #[arg(last = true, required = true, value_name = "COMMAND")]

@@ -31,6 +31,7 @@ async fn run(node: &Node, line: &str, typed: Option<&str>) -> Finished {
         stdout: Box::new(out.clone()),
         stderr: Box::new(err.clone()),
         show_progress: false,
+        is_interactive: false,
     };
     let variables = Variables {
         url: Some(format!("http://{}", node.address())),
@@ -133,9 +134,9 @@ fn a_drain_down_to_two_voters_warns_before_it_acts() {
             assert_eq!(text(&run(&nodes[0], "operations", None).await), "");
         }
         // A script is not asked.
-        let drained = run(&nodes[0], "drain 3", None).await;
+        let drained = run(&nodes[0], "drain 3 --wait", None).await;
         assert!(drained.code == 0 && drained.err.starts_with(warning), "{}", drained.err);
-        assert_eq!(run(&nodes[0], "operations --wait 1", None).await.code, 0);
+        assert_eq!(drained.out, b"operation 1   drain 3   done\n");
         let status = until_status(&nodes[2], "healthy: tolerates no failure").await;
         assert!(text(&status).contains("warning: fewer than three nodes vote"));
 

@@ -1,5 +1,6 @@
 //! `holdfast stream …` against a node in this process, and against another server (`reference`).
 
+mod archive;
 mod cluster;
 mod compact;
 mod input;
@@ -143,6 +144,7 @@ async fn run_with_token(url: &str, token: Option<&str>, line: &str, input: &[u8]
         stdout: Box::new(out.clone()),
         stderr: Box::new(err.clone()),
         show_progress: false,
+        is_interactive: false,
     };
     let variables = Variables {
         url: Some(url.to_owned()),
@@ -250,6 +252,7 @@ fn a_closed_output_is_no_failure() {
             stdout: Box::new(Closed),
             stderr: Box::new(err.clone()),
             show_progress: false,
+            is_interactive: false,
         };
         let url = format!("http://{}", server.config.server.listen);
         let variables = Variables {
@@ -351,7 +354,6 @@ fn hints_name_commands_and_flags() {
             ("create /missing/a", "`holdfast bucket create`"),
             ("bucket delete chat", "`holdfast stream rm --prefix BUCKET/`"),
             ("create chat/m -t text", "`holdfast stream info`"),
-            ("create chat/n --expires-at tomorrow", "--expires-at"),
             ("append chat/m -t text", "application/json: correct or omit -t"),
             ("append chat/m --producer p", "epoch 5: use a higher --epoch"),
             ("read chat/m --offset 99", "--offset is past the end"),

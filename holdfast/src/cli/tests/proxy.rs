@@ -43,7 +43,8 @@ pub(super) async fn run_intercepted(
                 Delivery::Truncated => response.len() - 8,
                 Delivery::Lost => 0,
             };
-            client.write_all(&response[..len]).await.unwrap();
+            // The command may have dropped a response that is too large.
+            let _ = client.write_all(&response[..len]).await;
         }
     };
     let command = run_command(&url, line, b"", Output::default());

@@ -37,17 +37,7 @@ fn a_read_starts_at_a_count_or_a_time() {
         let envelope: Value = serde_json::from_str(&text(server, "read j -n 1 --offsets --json").await).unwrap();
         let time = envelope["time"].as_str().expect("a commit time");
         assert_eq!(text(server, "read j -n 1 --timestamps").await, format!("{time} 3\n"));
-        for (line, expected) in [
-            ("read t --timestamps", "need a JSON stream"),
-            ("read j --since 12:00", "invalid --since"),
-        ] {
-            let failed = server.run(line, b"").await;
-            assert!(
-                failed.code == 1 && failed.err.contains(expected),
-                "{line}: {}",
-                failed.err
-            );
-        }
+        server.expect("read t --timestamps", b"", 1, "need a JSON stream").await;
     });
 }
 

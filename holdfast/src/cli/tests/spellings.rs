@@ -22,6 +22,28 @@ fn a_server_address_needs_no_scheme() {
 }
 
 #[test]
+fn a_server_url_may_end_in_the_root_of_streams() {
+    with_server(async |server| {
+        let url = format!("--url http://{}/v1/stream/", server.config.server.listen);
+        for line in [
+            "create rooms/a",
+            "create /rooms/b/c",
+            "bucket list",
+            "copy rooms/a rooms/d",
+        ] {
+            server.succeed(&format!("{line} {url}"), b"").await;
+        }
+        server
+            .expect(&format!("create e {url}rooms"), b"", 2, "part of a stream name")
+            .await;
+        assert_eq!(
+            server.succeed(&format!("ls --all {url}"), b"").await,
+            b"rooms/a\nrooms/b/c\nrooms/d\n"
+        );
+    });
+}
+
+#[test]
 fn a_trailing_wildcard_is_a_prefix() {
     with_server(async |server| {
         for name in ["rooms/a1", "rooms/b", "other"] {

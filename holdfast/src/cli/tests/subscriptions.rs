@@ -54,6 +54,7 @@ impl<'a> Fixture<'a> {
             stdout: Box::new(out.clone()),
             stderr: Box::new(err.clone()),
             show_progress: false,
+            is_interactive: false,
         };
         let variables = Variables {
             url: Some(format!("http://{}", self.server.config.server.listen)),

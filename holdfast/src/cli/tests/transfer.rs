@@ -1,5 +1,8 @@
 //! `stream copy`, `export`, `import` and `stream rm --prefix`.
 
+mod history;
+mod plans;
+
 use std::{sync::Arc, time::Duration};
 
 use http::Request;
@@ -200,7 +203,8 @@ fn lost_responses_duplicate_nothing_and_a_repeat_reads_no_data() {
         assert_eq!(first.code, 0, "{}", first.err);
         assert_eq!(server.http("GET a", "").await, server.http("GET b", "").await);
         let second = run_intercepted(server, "copy a b", async |_, head| {
-            assert!(!head.starts_with("GET"), "{head}");
+            assert!(head.starts_with("GET") && !head.contains("snapshot=true"), "{head}");
+            assert!(!head.contains("/copy/a?") || head.contains("offset=6&"), "{head}");
             Delivery::Whole
         });
         assert_eq!(second.await.code, 0);
@@ -210,10 +214,12 @@ fn lost_responses_duplicate_nothing_and_a_repeat_reads_no_data() {
 #[test]
 fn concurrent_changes_restart_or_stop_a_copy() {
     with_server(async |server| {
-        server.http("PUT a", "abcdef").await;
+        // The second append is on the second page.
+        server.http("PUT a", any_bytes().repeat(2)).await;
+        server.succeed("append a", b"abcdef").await;
         let trimmed = run_intercepted(server, "copy a b", async |_, head| {
-            if head.starts_with("GET /v1/stream/a?offset=0") {
-                server.snapshot_and_trim("a", 2).await;
+            if head.starts_with("GET /v1/copy/a?offset=1400000") {
+                server.snapshot_and_trim("a", 1_400_002).await;
             }
             Delivery::Whole
         });
@@ -298,14 +304,20 @@ fn another_server_is_read_by_its_own_offsets_and_gets_no_token() {
             )
         };
         let last = page("y\nStream-Up-To-Date: true", "[ 22, 333 ]");
-        let responses = vec![page("y", ""), page("x", "[1]"), last[..last.len() - 3].to_vec(), last];
+        let responses = vec![
+            response("404 Not Found", ""),
+            page("y", ""),
+            page("x", "[1]"),
+            last[..last.len() - 3].to_vec(),
+            last,
+        ];
         let other = MockServer::start(None, responses).await;
         let line = format!("copy /logs/a --from {}", other.address);
         let copied = run_with_token(&server.base(), Some("secret"), &line, b"", Output::default()).await;
         assert_eq!(copied.code, 0, "{}", copied.err);
         assert_eq!(server.succeed("read logs/a", b"").await, b"1\n22\n333\n");
         let requests = other.requests();
-        assert!(requests[3].starts_with("get /logs/a?offset=x ") && !requests.concat().contains("secret"));
+        assert!(requests[4].starts_with("get /logs/a?offset=x ") && !requests.concat().contains("secret"));
 
         let (plain, tls) = (server.base(), server.base().replace("http", "https"));
         for line in [format!("read {plain}/logs/a"), format!("read logs/a --url {plain}")] {

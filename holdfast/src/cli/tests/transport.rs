@@ -70,6 +70,7 @@ fn an_order_goes_to_the_next_node_after_a_503_but_not_after_an_unknown_outcome()
                 stdout: Box::new(io::sink()),
                 stderr: Box::new(io::sink()),
                 show_progress: false,
+                is_interactive: false,
             };
             let variables = Variables {
                 url: Some(format!("http://{},http://{}", first.address, second.address)),
@@ -111,6 +112,7 @@ fn a_wait_fails_over_with_tls_and_skips_untrusted_nodes() {
             stdout: Box::new(io::sink()),
             stderr: Box::new(err.clone()),
             show_progress: false,
+            is_interactive: false,
         };
         let variables = Variables {
             url: Some(format!("https://{}", first.address)),
@@ -227,6 +229,7 @@ fn an_unreachable_server_is_reported_before_any_input_arrives() {
         stdout: Box::new(io::sink()),
         stderr: Box::new(err.clone()),
         show_progress: false,
+        is_interactive: false,
     };
     let variables = Variables {
         url: Some(format!("http://{address}")),

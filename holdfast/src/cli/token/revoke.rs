@@ -21,7 +21,7 @@ pub(crate) struct RevokeArgs {
     /// Rule file (access.rules) to change. No request is sent.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["url", "json"])]
     pub(crate) file: Option<PathBuf>,
-    /// Remove even the last token of the file that has the permission operate.
+    /// Do not warn when removing the last token of the file that has the permission operate.
     #[arg(long, requires = "file")]
     pub(super) force: bool,
     #[command(flatten)]

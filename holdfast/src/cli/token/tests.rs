@@ -32,7 +32,7 @@ fn file(content: &str) -> NamedTempFile {
 }
 
 fn content(path: &Path) -> String {
-    read(path).map_err(|failure| failure.message).expect("readable")
+    String::from_utf8(crate::reload::read_file(path).expect("readable")).expect("UTF-8")
 }
 
 fn scopes(flags: &str) -> Result<(Vec<String>, Vec<String>), String> {
@@ -120,8 +120,10 @@ fn tokens_are_created_listed_and_revoked() {
     let access = Access::closed(None);
     access.set_rules(Rules::parse(&content(path)).expect("valid rules"));
     assert!(access.grant(Some(&ann), 0).is_err() && access.grant(Some(&admin), 0).is_ok());
-    let error = run("revoke admin --file", path).expect_err("the last admin token");
-    assert!(error.contains("last token with the permission operate"), "{error}");
+    run("revoke admin --file", path).expect("the only admin is removed");
+    let replaced = run("create admin --rights operate --file", path).expect("its name is free");
+    access.set_rules(Rules::parse(&content(path)).expect("valid rules"));
+    assert!(access.grant(Some(&admin), 0).is_err() && access.grant(Some(&replaced), 0).is_ok());
     run("revoke admin --force --file", path).expect("revoked");
     assert_eq!(content(path), original);
 }

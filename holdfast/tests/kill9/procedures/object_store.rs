@@ -64,6 +64,21 @@ fn a_deleted_stream_is_listed_and_extracted_from_the_backup() {
         node.responds("/shelf/chat", 404, "").await;
         extract(deletion["last_intact"].as_str().unwrap()).await.assert(0, &[]);
         assert_eq!(node.get("/shelf/chat").await, Ok((200, "hello".to_owned())));
+
+        write(node, "DELETE", "chat", &[], "").await;
+        node.offline("backup deletions shelf")
+            .await
+            .assert(0, &["did you mean the prefix shelf/"]);
+        node.offline("backup deletions shelf/")
+            .await
+            .assert(0, &["extract 'shelf/' --since"]);
+        let undo = format!("backup extract shelf/ --since 1h --url {url}");
+        node.offline(&format!("{undo} --dry-run"))
+            .await
+            .assert(0, &["would extract 1 stream"]);
+        node.responds("/shelf/chat", 404, "").await;
+        node.offline(&undo).await.assert(0, &["copied 1 stream"]);
+        assert_eq!(node.get("/shelf/chat").await, Ok((200, "hello".to_owned())));
     });
 }
 

@@ -103,7 +103,7 @@ impl Limits {
         }
     }
 
-    fn too_large(&self) -> ApiError {
+    pub(super) fn too_large(&self) -> ApiError {
         let max_bytes = self.max_bytes;
         ErrorCode::BodyTooLarge
             .with_message(format!(

@@ -46,7 +46,7 @@ error_codes! {
     BadOffset = 400 "bad_offset",
     /// the offset is beyond the tail, which is in `Stream-Next-Offset`
     OffsetBeyondTail = 400 "offset_beyond_tail",
-    /// a live read has none of `offset`, `tail` and `since`
+    /// a live read, or one with a `cursor` that carries no offset, has none of `offset`, `tail` and `since`
     MissingOffset = 400 "missing_offset",
     /// `live` is not `long-poll`, `sse` or `false`, or a live read is combined with `offset=snapshot`
     BadLive = 400 "bad_live",
@@ -92,6 +92,8 @@ error_codes! {
     BadFollow = 400 "bad_follow",
     /// the body of `POST /v1/append`, or a field of an item, is invalid
     BadBatch = 400 "bad_batch",
+    /// the body of `POST /v1/copy/{path}` is invalid
+    BadImport = 400 "bad_import",
     /// a fork header is invalid, or requires another header that is missing
     BadFork = 400 "bad_fork",
     /// the sub-offset is beyond the end of its append: count from a later offset

@@ -62,21 +62,56 @@ enum InvalidBody {
 /// 400 or 413 for a body that is not JSON or exceeds a limit, 503 if the copy exceeds the budget.
 pub(super) async fn read(body: Bytes, limits: Limits, held: &mut Reservation) -> Result<Bytes, ApiError> {
     held.grow(body.len()).await?;
-    let read = if body.len() <= BLOCKING_FROM_BYTES.get() {
-        messages(&body, limits)
+    let messages = parse(body, limits, messages).await?;
+    held.shrink_to(messages.len());
+    Ok(messages)
+}
+
+/// Checks that bytes are messages as [`read`] stores them. They may be of many appends, so their number is not limited.
+///
+/// # Errors
+/// As [`read`].
+pub(super) async fn check_stored(stored: Bytes, limits: Limits, held: &mut Reservation) -> Result<(), ApiError> {
+    // The budget is only certain to hold the largest body twice, which was sent without its last line feed.
+    let len = stored.len().saturating_sub(1);
+    held.shrink_to(len);
+    held.grow(len).await?;
+    parse(stored, limits, check_lines).await?;
+    held.shrink_to(len);
+    Ok(())
+}
+
+async fn parse<T: Send + 'static>(
+    body: Bytes,
+    limits: Limits,
+    parser: impl FnOnce(&Bytes, Limits) -> Result<T, InvalidBody> + Send + 'static,
+) -> Result<T, ApiError> {
+    let parsed = if body.len() <= BLOCKING_FROM_BYTES.get() {
+        parser(&body, limits)
     } else {
-        let parsing = rt::blocking(move || messages(&body, limits));
+        let parsing = rt::blocking(move || parser(&body, limits));
         let failed =
             |error| ErrorCode::Internal.with_message(format!("failed to parse the body: {error}; nothing was stored"));
         parsing.await.map_err(failed)?
     };
-    match read {
-        Ok(messages) => {
-            held.shrink_to(messages.len());
-            Ok(messages)
+    parsed.map_err(|invalid| error(invalid, limits))
+}
+
+fn check_lines(stored: &Bytes, limits: Limits) -> Result<(), InvalidBody> {
+    for (index, line) in stored.split_inclusive(|byte| *byte == END).enumerate() {
+        let line = stored.slice_ref(line);
+        // Only inside another array is an array one message.
+        let body = if line.starts_with(b"[") {
+            render(&line, true, true)
+        } else {
+            line.clone()
+        };
+        if messages(&body, limits)? != line {
+            let because = format!("line {} of the data is not one message without whitespace", index + 1);
+            return Err(InvalidBody::Invalid(because));
         }
-        Err(invalid) => Err(error(invalid, limits)),
     }
+    Ok(())
 }
 
 fn error(invalid: InvalidBody, limits: Limits) -> ApiError {
@@ -256,6 +291,28 @@ mod tests {
                 ),
                 "{body:?}"
             );
+        }
+    }
+
+    #[test]
+    fn only_the_stored_form_passes_as_stored() {
+        let is_stored = |text: &'static str| check_lines(&Bytes::from(text), WIDE).is_ok();
+        for text in ["", "1\n", "[]\n[1,[2]]\n{\"a\":\" \"}\n"] {
+            assert!(is_stored(text), "{text:?}");
+        }
+        for text in [
+            "1",
+            "[1]",
+            "[1]]",
+            "\n",
+            "1\r\n",
+            " [1]\n",
+            "[1],2\n",
+            "[1\n2]\n",
+            "{ }\n",
+            "\u{feff}1\n",
+        ] {
+            assert!(!is_stored(text), "{text:?}");
         }
     }
 

@@ -97,10 +97,15 @@ pub(super) fn since(text: &str) -> Result<u64, ApiError> {
 
 /// The value of `envelope`, which may be absent.
 pub(super) fn envelope(text: Option<&str>) -> Result<bool, ApiError> {
+    flag("envelope", text)
+}
+
+/// The value of a boolean parameter, which may be absent.
+pub(super) fn flag(name: &str, text: Option<&str>) -> Result<bool, ApiError> {
     match text {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
-        Some(_) => Err(ErrorCode::BadQuery.with_message("envelope must be true or false")),
+        Some(_) => Err(ErrorCode::BadQuery.with_message(format!("{name} must be true or false"))),
     }
 }
 

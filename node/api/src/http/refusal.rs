@@ -52,6 +52,8 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
                  appends first"
             ))
             .with_field("expected", *expected)
+            // Ursula's name.
+            .with_field("expected_seq", *expected)
             .with_field("received", *received)
             .with_header(PRODUCER_EXPECTED_SEQ, (*expected).into())
             .with_header(PRODUCER_RECEIVED_SEQ, (*received).into()),
@@ -78,6 +80,7 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
             Field::StreamSeq => "Stream-Seq is too long",
             Field::ProducerId => "Producer-Id is empty or too long",
             Field::ProducerNumber => "Producer-Epoch and Producer-Seq must not exceed 2^53-1",
+            Field::Import => "the import exceeds a limit",
         }),
         Refusal::Full => {
             ErrorCode::StreamFull.with_message("stream has reached the maximum offset; continue in a new stream")
@@ -140,8 +143,8 @@ pub(super) fn lifecycle_unsupported(_: UpgradeUnfinished) -> ApiError {
 /// The same for the headers of log format 12.
 pub(super) fn attempts_unsupported(_: UpgradeUnfinished) -> ApiError {
     ErrorCode::UpgradeUnfinished.with_message(
-        "Stream-Claim and Stream-Discard are not supported until all nodes are upgraded and raft.log_format permits \
-         format 12; nothing was changed",
+        "Stream-Claim, Stream-Discard and imports are not supported until all nodes are upgraded and raft.log_format \
+         permits format 12; nothing was changed",
     )
 }
 
@@ -242,7 +245,7 @@ impl ApiError {
     }
 
     /// Adds the end of the stream, if there is one, so that a client can go on without another request.
-    fn with_position<'a>(self, position: impl Into<Option<&'a StreamPosition>>) -> Self {
+    pub(super) fn with_position<'a>(self, position: impl Into<Option<&'a StreamPosition>>) -> Self {
         let Some(position) = position.into() else {
             return self;
         };

@@ -5,6 +5,7 @@
 
 mod batch;
 mod buckets;
+mod copy;
 mod follow;
 pub(super) mod follow_body;
 mod forks;
@@ -39,7 +40,7 @@ use super::{
 };
 use crate::{
     config::Config,
-    service::listing::Listing,
+    service::{copy::PageRequest, listing::Listing},
     stream::{Append, Create, Delete, ForkRequest, StreamName, subscription::SubscriptionId},
 };
 use listing::listing;
@@ -83,6 +84,12 @@ pub(super) enum ApiRequest {
     Head(StreamName, HeadRequest),
     /// Anything about its snapshots, with the incarnation that the client expects.
     Snapshots(StreamName, SnapshotRequest, Expected),
+    /// GET or HEAD of `/v1/copy`.
+    CopyCapabilities,
+    /// GET or HEAD of a stream for a copy.
+    CopyPage(StreamName, PageRequest),
+    /// POST of the next part of a copy.
+    Import(StreamName),
     /// GET of many streams as one event stream.
     Follow(Box<FollowRequest>),
     /// POST of the same, for the streams in its body.
@@ -116,6 +123,7 @@ impl ApiRequest {
             | Self::Bucket(..)
             | Self::List(..)
             | Self::Batch(_)
+            | Self::CopyCapabilities
             | Self::Follow(_)
             | Self::FollowPositions(_)
             | Self::Subscription(..)
@@ -129,6 +137,8 @@ impl ApiRequest {
             | Self::Delete(stream, _)
             | Self::Read(stream, _)
             | Self::Head(stream, _)
+            | Self::CopyPage(stream, _)
+            | Self::Import(stream)
             | Self::Snapshots(stream, ..) => Some(stream),
         }
     }
@@ -195,7 +205,7 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
     if method == Method::OPTIONS {
         return Ok(ApiRequest::Preflight);
     }
-    let stream = match route_with_roots(uri.path(), &config.http.stream_roots)? {
+    let stream = match route_with_roots(uri, &config.http)? {
         Route::Stream(path) => stream_at(&path)?,
         Route::InBucket(bucket, name) => stream_in(bucket, &name)?,
         Route::SubResource(bucket, name, resource) => {
@@ -212,6 +222,16 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
         }
         Route::Reserved(ReservedPath::Keys) if method == Method::GET || method == Method::HEAD => {
             return Ok(ApiRequest::WebhookKeys);
+        }
+        Route::Copy(path) => {
+            return match *method {
+                Method::GET | Method::HEAD => Ok(ApiRequest::CopyPage(stream_at(&path)?, copy::page(uri)?)),
+                Method::POST => stream_at(&path).map(ApiRequest::Import),
+                _ => Err(not_allowed("GET, HEAD, POST, OPTIONS")),
+            };
+        }
+        Route::CopyCapabilities if method == Method::GET || method == Method::HEAD => {
+            return Ok(ApiRequest::CopyCapabilities);
         }
         Route::Subscriptions => return listing(method, uri).map(ApiRequest::ListSubscriptions),
         Route::Follow if method == Method::GET => {
@@ -237,7 +257,7 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
             return Ok(ApiRequest::Cluster(path));
         }
         Route::Permissions if method == Method::GET || method == Method::HEAD => return Ok(ApiRequest::Permissions),
-        Route::Admin(_) | Route::Permissions | Route::Reserved(ReservedPath::Keys) => {
+        Route::Admin(_) | Route::Permissions | Route::CopyCapabilities | Route::Reserved(ReservedPath::Keys) => {
             return Err(not_allowed("GET, HEAD, OPTIONS"));
         }
     };
@@ -247,12 +267,15 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
         start_offset(method, headers)?;
     }
     Ok(match *method {
-        Method::GET => ApiRequest::Read(stream, read::read(uri, headers, config.http.state_offsets)?),
+        Method::GET => {
+            let read = read::read(&stream, uri, headers, config.http.state_offsets)?;
+            ApiRequest::Read(stream, read)
+        }
         Method::HEAD => ApiRequest::Head(stream, read::head(uri, headers)?),
         Method::POST if write::creates_missing(headers)? => ApiRequest::AppendOrCreate(stream, write::append(headers)?),
         Method::POST => ApiRequest::Append(stream, write::append(headers)?),
         Method::PATCH => ApiRequest::SetRetention(stream, write::retention(headers)?),
-        Method::PUT => match forks::request(headers, &config.http.stream_roots)? {
+        Method::PUT => match forks::request(headers, &config.http)? {
             Some(request) => ApiRequest::Fork(stream, request),
             None => ApiRequest::Create(stream, write::create(headers)?),
         },

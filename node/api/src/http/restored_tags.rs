@@ -23,12 +23,17 @@ pub(super) fn names_a_tag(headers: &HeaderMap) -> bool {
     values.any(|value| value.as_bytes().contains(&b'"'))
 }
 
+/// A quoted tag with the suffix.
+pub(super) fn qualified(tag: &str, restore: Restore) -> Option<String> {
+    Some(format!("{}{}\"", tag.strip_suffix('"')?, suffix(restore)))
+}
+
 /// Adds the suffix to the tag of a response.
 pub(super) fn qualify(headers: &mut HeaderMap, restore: Restore) {
     let tag = headers
         .get(header::ETAG)
-        .and_then(|tag| tag.to_str().ok()?.strip_suffix('"'));
-    if let Some(Ok(qualified)) = tag.map(|tag| HeaderValue::try_from(format!("{tag}{}\"", suffix(restore)))) {
+        .and_then(|tag| qualified(tag.to_str().ok()?, restore));
+    if let Some(Ok(qualified)) = tag.map(HeaderValue::try_from) {
         headers.insert(header::ETAG, qualified);
     }
 }

@@ -9,7 +9,7 @@ mod subscriptions;
 
 use std::borrow::Cow;
 
-use http::request::Parts;
+use http::{Uri, request::Parts};
 use percent_encoding::percent_decode_str;
 
 pub(super) use cluster::ClusterPath;
@@ -21,8 +21,8 @@ use super::{
 };
 use crate::{
     config::{
-        Config,
-        roots::{self, SERVER_SEGMENTS, is_bucket_name},
+        self, Config,
+        roots::{self, BUCKET_QUERY, SERVER_SEGMENTS, is_bucket_name},
     },
     stream::StreamName,
 };
@@ -36,6 +36,10 @@ pub(super) enum Route<'a> {
     Resource(Resource, Cow<'a, str>),
     /// `/v1/stream/__ds/…`
     Reserved(ReservedPath<'a>),
+    /// `/v1/copy`
+    CopyCapabilities,
+    /// `/v1/copy/{path}`, the path as above.
+    Copy(Cow<'a, str>),
     /// `/v1/follow`
     Follow,
     /// `/v1/append`
@@ -143,12 +147,16 @@ pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
             return Ok(Route::Resource(resource, decoded(rest)?));
         }
     }
+    if let Some(rest) = path.strip_prefix("/v1/copy/") {
+        return decoded(rest).map(Route::Copy);
+    }
     if let Some(file) = ConsoleFile::at(path) {
         return Ok(Route::Console(file));
     }
     match path {
         FOLLOW_PATH => Ok(Route::Follow),
         BATCH_PATH => Ok(Route::Batch),
+        "/v1/copy" => Ok(Route::CopyCapabilities),
         "/healthz" => Ok(Route::Admin(AdminEndpoint::Health)),
         "/readyz" | "/readyz/local" => Ok(Route::Admin(AdminEndpoint::ReadyLocal)),
         "/readyz/cluster" => Ok(Route::Admin(AdminEndpoint::ReadyCluster)),
@@ -167,14 +175,25 @@ pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
     }
 }
 
-/// As [`route`], with these further roots. They take only paths that have no route, and `/{bucket}/{stream}`: below the root `/`, that
-/// names the same stream.
+/// As [`route`], with the configured roots. They take only paths that have no route, and `/{bucket}/{stream}`: below
+/// the root `/`, that names the same stream. `http.streams_at_root` is that root, and also takes `/{bucket}`.
 ///
 /// # Errors
 /// As [`route`].
-pub(super) fn route_with_roots<'a>(path: &'a str, roots: &[String]) -> Result<Route<'a>, ApiError> {
+pub(super) fn route_with_roots<'a>(uri: &'a Uri, http: &config::Http) -> Result<Route<'a>, ApiError> {
+    let path = uri.path();
     let own = route(path);
-    let (Ok(Route::InBucket(..)) | Err(_), Some(rest)) = (&own, roots::strip(roots, path)) else {
+    let mut parameters = uri.query().into_iter().flat_map(|query| query.split('&'));
+    let is_at_root = http.streams_at_root && !parameters.any(|parameter| parameter == &BUCKET_QUERY[1..]);
+    let gives_way = match own {
+        Ok(Route::InBucket(..)) | Err(_) => true,
+        // `/v1/copy` was a valid root before it became a route.
+        Ok(Route::Copy(_)) => true,
+        Ok(Route::Bucket(_)) => is_at_root,
+        Ok(_) => false,
+    };
+    let rest = roots::strip(&http.stream_roots, path).or_else(|| path.strip_prefix('/').filter(|_| is_at_root));
+    let Some(rest) = rest.filter(|_| gives_way) else {
         return own;
     };
     let first = rest.split('/').next().unwrap_or_default();
@@ -271,7 +290,7 @@ fn bad_bucket() -> ApiError {
 
 /// The bucket of a request to `/{bucket}/{stream}`, where it must exist already.
 pub(super) fn bucket_of<'a>(head: &'a Parts, config: &Config) -> Option<&'a str> {
-    match route_with_roots(head.uri.path(), &config.http.stream_roots) {
+    match route_with_roots(&head.uri, &config.http) {
         Ok(Route::InBucket(bucket, _)) => Some(bucket),
         _ => None,
     }
@@ -293,8 +312,9 @@ mod tests {
 
     #[test]
     fn roots_serve_streams_and_hide_no_route() {
-        let roots = ["/", "/db", "/v1/streams"].map(str::to_owned);
-        let with_roots = |path: &str| format!("{:?}", route_with_roots(path, &roots));
+        let mut http = Config::default().http;
+        http.stream_roots = ["/", "/db", "/v1/streams"].map(str::to_owned).into();
+        let with_roots = |path: &str| format!("{:?}", route_with_roots(&path.parse().unwrap(), &http));
         for root in ["", "/db", "/v1/streams"] {
             for rest in [
                 "chat/a",
@@ -322,6 +342,7 @@ mod tests {
             "/cluster/status",
             "/cluster/x",
             "/v1/follow",
+            "/v1/copy/a",
             "/v1/x/y",
             "/v1/stream/%ff",
         ];

@@ -15,7 +15,10 @@ use net::{clock::Clock, rng::RngSource, rt};
 use super::{
     admission::NotAdmitted,
     audit::{Action, AuditRecord},
-    authorization::{Credentials, RequestContext, TokenSource, authorize, avoid_forbidden_for_producers, identify},
+    authorization::{
+        AuthorizedBody, Credentials, Recheck, RequestContext, TokenSource, authorize, avoid_forbidden_for_producers,
+        identify,
+    },
     connection::Origin,
     console,
     cors::AllowedOrigins,
@@ -260,6 +263,14 @@ impl Http {
             }),
         };
         let qualified = handlers::wants_qualified(&cx, &head.uri, &request).await?;
+        let recheck = context.recheck.clone();
+        let body = AuthorizedBody {
+            body,
+            recheck: recheck.as_deref(),
+            node: &self.cx.node,
+            clock: &self.clock,
+            head,
+        };
         let received = AtomicU64::new(0);
         let counted = CountedRequest {
             body,
@@ -267,6 +278,10 @@ impl Http {
         };
         let pipeline = || ItemPipeline::boxed(self, origin);
         let mut result = handlers::handle(&cx, head, &mut context, request, counted, pipeline).await;
+        if let Some(denial) = recheck.as_deref().and_then(Recheck::denial) {
+            debug_assert!(result.is_err(), "no handler acts on a body that broke off");
+            result = Err(denied(denial));
+        }
         if let Some(record) = cx.audit.take() {
             record.finish(result.as_ref().map_or_else(|error| error.status, Response::status));
         }

@@ -28,7 +28,12 @@ pub use ready::{answer_reach, ready_cluster, ready_local, ready_serving, unready
 pub(crate) use warnings::expiry_warnings;
 pub use warnings::{credential_warnings, warnings};
 
-use crate::{ids::GroupId, replication::TierSizes, service::Service};
+use crate::{
+    ids::{GroupId, NodeId},
+    replication::{Leader, TierSizes},
+    service::Service,
+    stream::REGISTRY_GROUP,
+};
 
 /// The answer of an endpoint: whether all is well, and the body.
 pub struct Report {
@@ -48,6 +53,8 @@ pub fn health() -> Report {
 struct Status {
     version: &'static str,
     advertise: String,
+    /// The leader of group 0, for programs that expect one leader per cluster.
+    leader_id: Option<NodeId>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -73,6 +80,11 @@ pub fn status(service: &Service, process: &ProcessSource) -> Report {
     let status = Status {
         version: env!("CARGO_PKG_VERSION"),
         advertise: service.config.advertised().to_owned(),
+        leader_id: match service.groups.leader(REGISTRY_GROUP) {
+            Leader::ThisNode => Some(service.config.server.node_id),
+            Leader::Other { node } => Some(node.node()),
+            Leader::Unknown => None,
+        },
         warnings: [warnings(service), process.warnings()].concat(),
         revoked_tokens: service.access.revoked_names(),
         node: service.status(),

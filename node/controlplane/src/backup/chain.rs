@@ -200,6 +200,14 @@ impl BackupFiles {
         states.find(|state| state.generation == generation && Some(state.name.index) > chain.end())
     }
 
+    /// Whether this generation has entries that a chain does not reach, because a file before them is missing.
+    pub(super) fn has_log_after(&self, group: GroupId, generation: u64, chain: &Chain) -> bool {
+        let files = self.files.iter().filter(|file| file.generation == generation);
+        files.flat_map(|file| &file.sections).any(|(of, holds)| {
+            *of == group && matches!(holds, SectionContent::Log { to, .. } if Some(*to) > chain.end())
+        })
+    }
+
     /// Whether a restore from one of these states, or from the newest of any group, reads one of these files.
     pub(super) fn needs_any(&self, kept: &BTreeMap<GroupId, &StoredState>, keys: &[String]) -> bool {
         let earliest = kept

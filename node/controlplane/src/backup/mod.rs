@@ -6,6 +6,7 @@
 //! | `worker::audit` | whether the store still has what was written |
 //! | `format`, `section` | the format of its files, and of their sections |
 //! | `retention`, `worker::history` | the restorable period, and the objects and files that it needs |
+//! | `period` | the length of that period, by the settings of all members |
 //! | `worker::purge` | removes older files ahead of schedule |
 //! | `on_demand`, `worker::shutdown` | a backup on request; the last one of a node that stops |
 //! | `chain` | what can be restored, by the names of the files |
@@ -16,6 +17,7 @@ mod chain;
 mod format;
 mod heartbeat;
 mod on_demand;
+mod period;
 pub mod restore;
 mod retention;
 mod section;
@@ -25,5 +27,6 @@ pub use chain::{BackupFiles, Chain, Piece};
 pub use format::{Head, Section, SectionContent, StateName, backup_frames, backup_head, file_key, file_prefix};
 pub(crate) use heartbeat::send_heartbeats;
 pub use on_demand::{BackupNowError, answer_back_up, back_up_now};
+pub(crate) use period::retention_of;
 pub(crate) use retention::{GroupRetention, retained_from_now};
 pub(crate) use worker::{back_up_before_stop, back_up_groups};

@@ -1,8 +1,8 @@
 //! Restore of a cluster that lost all its nodes, from its backup in the object store.
 //!
-//! [`prepare`] makes sure that the cluster is lost, takes its objects over, and notes in an empty data directory what
-//! the node is to restore. The node then bootstraps a cluster like any other, except that it fills the groups from the
-//! backup (`replay`). The other nodes receive them by replication.
+//! [`prepare`] rehearses the restore, makes sure that the cluster is lost, takes its objects over, and notes in an
+//! empty data directory what the node is to restore. The node then bootstraps a cluster like any other, except that it
+//! fills the groups from the backup (`replay`). The other nodes receive them by replication.
 //!
 //! | file | holds |
 //! |---|---|
@@ -12,9 +12,14 @@
 //! | `extract` | reads the streams of a backup |
 //! | `found` | the clusters in a bucket, and up to when their groups are backed up |
 //! | `guard` | keeps empty nodes from bootstrapping a new cluster over their backup |
+//! | `later`, `registers` | find what a rollback must not undo; write it to the restored groups |
+//! | `lifetimes` | restarts TTLs, and finds what expires at once |
+//! | `history` | a replayed backup, with what was deleted on the way |
 //! | `offline` | groups that run without a node |
 //! | `reader` | reads a backup |
+//! | `rehearsal` | tries a restore in a scratch directory, before anything is fenced |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
+//! | `silence` | shows that a cluster no longer runs |
 //! | `timeline` | the restorable period, and the entry that corresponds to a time |
 //! | `verify` | checks that a backup is complete and undamaged |
 
@@ -24,46 +29,57 @@ mod error;
 mod extract;
 mod found;
 mod guard;
+mod history;
+mod later;
+mod lifetimes;
 pub(crate) mod offline;
 mod reader;
+mod registers;
+mod rehearsal;
 mod replay;
+mod silence;
 mod timeline;
 mod verify;
 
+use std::fmt::Display;
 use std::sync::Arc;
-use std::time::Duration;
 
-use net::rt;
 use storage::cold::ColdStore;
 use storage::disk::Disk;
 
 use crate::config::Config;
-use crate::objects::{HEARTBEATS_MISSED, Options, Owner, Store};
+use crate::objects::{Owner, Store};
 use crate::{
-    cluster::{ClusterMembership, IdentityError, MembershipSettings, Mismatch},
+    cluster::{Carried, ClusterMembership, IdentityError, MembershipSettings, Mismatch},
     config::GROUPS_DEFAULT,
     identity::{RestorePlan, RestoredCluster, UniqueId},
 };
 
 pub use clone::prepare_clone;
-pub use deletions::{Deletion, DeletionKind, Deletions};
+pub use deletions::Deletions;
 pub use error::RestoreError;
 pub use extract::Extraction;
 pub use found::{Found, GroupFound, Target, timestamp};
+pub use history::{Deletion, DeletionKind, History, Keep, PastCursor, PastStream};
 pub(crate) use reader::BackupReader;
+pub use rehearsal::Request;
 pub use replay::RestoringBootstrap;
-pub(crate) use replay::{
-    FilledGroups, add_members, last_object_term, reconcile_and_report, replay_as_leader, replay_backup,
-};
+pub(crate) use replay::{FilledGroups, add_members, last_object_term, make_ready, replay_as_leader, replay_backup};
+pub(crate) use silence::Silence;
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
-/// The longest pause between two checks for a heartbeat.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How often a backup is rehearsed that changes meanwhile.
+const REHEARSALS_MAX: u32 = 4;
 
 /// Receives progress reports.
 pub trait Progress: Send {
     /// `done` steps out of `of` are finished.
     fn step(&mut self, what: &str, done: u64, of: u64);
+
+    /// Whether to carry out a plan that fences a cluster. Nothing has been changed yet.
+    fn confirm(&mut self, _plan: &dyn Display) -> bool {
+        true
+    }
 }
 
 /// Ignores them.
@@ -71,40 +87,90 @@ impl Progress for () {
     fn step(&mut self, _: &str, _: u64, _: u64) {}
 }
 
+/// Reports what [`prepare`] would do, or [`prepare_clone`] if `is_clone`. The cluster may be running.
+///
+/// # Errors
+/// As they would fail, except for the data directory.
+pub async fn dry_run(
+    config: &Config,
+    cold: Arc<dyn ColdStore>,
+    request: Request,
+    is_clone: bool,
+    progress: &mut dyn Progress,
+) -> Result<Found, RestoreError> {
+    let settings = bootstrap_settings(config)?;
+    let (mut found, backup) = found::open(config, cold, request.target, request.now_ms, progress).await?;
+    check_settings(&settings, found.cluster, found.groups.len() as u32)?;
+    if !is_clone {
+        check_retention(config, &backup, &mut found).await?;
+    }
+    rehearsal::rehearse(config, &backup, &request, &mut found, progress).await?;
+    Ok(found)
+}
+
 /// Prepares an empty data directory for the node that restores a cluster. The node is then started like any other.
 ///
 /// # Errors
 /// When the cluster still runs, its backup is incomplete, or the directory or the configuration is unsuitable; see
-/// [`RestoreError`]. Nothing is changed then, except that a generation may have been claimed.
+/// [`RestoreError`]. Only after [`RestoreError::Interrupted`] may this call have fenced the cluster.
 pub async fn prepare(
     config: &Config,
     disk: Arc<dyn Disk>,
     cold: Arc<dyn ColdStore>,
-    now_ms: u64,
-    target: Target,
+    request: Request,
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
-    let store = Arc::new(Store::new(cold, Options::of(&config.cold)));
-    let settings = bootstrap_settings(config)?;
-    let cluster = found::choose(&store, target.cluster).await?;
-    store.set_cluster(cluster.0);
-    let (last, owner) = found::owner(&store, cluster).await?;
-    let membership = open_directory(disk, settings, cluster, owner.groups).await?;
-    if target.at_ms.is_some() {
-        // Reports a wrong time without the wait for heartbeats.
-        found::found(&store, cluster, &owner, target.at_ms, now_ms, &mut ()).await?;
-        config.cold.retention().ok_or(RestoreError::LaterHistoryNotKept)?;
+    let (settings, now_ms) = (bootstrap_settings(config)?, request.now_ms);
+    let (mut found, mut backup) = found::open(config, cold.clone(), request.target, now_ms, progress).await?;
+    let (store, cluster, generation) = (backup.store.clone(), found.cluster, found.generation);
+    let membership = open_directory(disk, settings, cluster, found.groups.len() as u32).await?;
+    membership.may_restore()?;
+    let silence = Silence::begin(&store, cluster).await?;
+    let mut rehearsals = 1..REHEARSALS_MAX;
+    let carried: Carried = loop {
+        check_retention(config, &backup, &mut found).await?;
+        let carried = rehearsal::rehearse(config, &backup, &request, &mut found, progress).await?;
+        if !progress.confirm(&found) {
+            return Err(RestoreError::Cancelled);
+        }
+        silence.wait(progress).await?;
+        // A node that was still stopping may have added a file, even one with a revocation.
+        let (current, listed) = found::open(config, cold.clone(), request.target, now_ms, &mut ()).await?;
+        if current.generation != generation {
+            return Err(RestoreError::Contended { cluster });
+        }
+        if listed.backup_files == backup.backup_files && current.groups == found.groups {
+            break carried;
+        }
+        rehearsals.next().ok_or(RestoreError::StillWriting { cluster })?;
+        (found, backup) = (current, listed);
+    };
+    membership.set_carried(carried).await.map_err(RestoreError::Carry)?;
+    take_over(&store, &membership, found, now_ms)
+        .await
+        .map_err(|error| match error {
+            RestoreError::Contended { .. } => error,
+            error => RestoreError::Interrupted(Box::new(error)),
+        })
+}
+
+/// The restored cluster continues the restorable period, unless its configuration shortens it.
+async fn check_retention(config: &Config, backup: &BackupReader, found: &mut Found) -> Result<(), RestoreError> {
+    let Some(configured) = config.cold.backup_retention else {
+        return Ok(());
+    };
+    if configured.is_zero() && found.at_ms.is_some() {
+        return Err(RestoreError::LaterHistoryNotKept);
     }
-    take_over(
-        store,
-        &membership,
-        cluster,
-        (last, owner),
-        target.at_ms,
-        now_ms,
-        progress,
-    )
-    .await
+    let periods = backup.stored_periods(found.groups.len() as u32).await?;
+    let stored = periods.values().filter_map(|period| period.length).max();
+    if let Some(stored) = stored.filter(|stored| *stored > configured) {
+        let [from, to] = [stored, configured].map(humantime::format_duration);
+        found.warnings.push(format!(
+            "`cold.backup_retention` shortens the restorable period from {from} to {to}; omit it to keep the history"
+        ));
+    }
+    Ok(())
 }
 
 /// The settings of this node, which must be the bootstrap node.
@@ -126,19 +192,22 @@ async fn open_directory(
     cluster: UniqueId,
     stored: u32,
 ) -> Result<ClusterMembership, RestoreError> {
-    // The other nodes of the restored cluster have only their configuration to go by.
-    let groups = match settings.groups {
-        None if settings.cluster_name.is_empty() => stored,
-        configured => configured.unwrap_or(GROUPS_DEFAULT),
-    };
-    check_groups(cluster, stored, groups)?;
-    settings.groups = Some(groups);
+    check_settings(&settings, cluster, stored)?;
+    settings.groups = Some(stored);
     ClusterMembership::open(disk, settings)
         .await
         .map_err(|error| match error {
             IdentityError::Mismatch(Mismatch::OtherGroups { .. }) => RestoreError::ForeignDirectory,
             error => error.into(),
         })
+}
+
+fn check_settings(settings: &MembershipSettings, cluster: UniqueId, stored: u32) -> Result<(), RestoreError> {
+    // The other nodes of the restored cluster have only their configuration to go by.
+    match settings.groups {
+        None if settings.cluster_name.is_empty() => Ok(()),
+        configured => check_groups(cluster, stored, configured.unwrap_or(GROUPS_DEFAULT)),
+    }
 }
 
 fn check_groups(cluster: UniqueId, stored: u32, configured: u32) -> Result<(), RestoreError> {
@@ -152,74 +221,33 @@ fn check_groups(cluster: UniqueId, stored: u32, configured: u32) -> Result<(), R
     }
 }
 
-/// Succeeds the last owner of a cluster that no longer runs, and records the restore in the data directory.
+/// Fences a cluster that no longer runs, and records the restore of its verified backup in the data directory.
 async fn take_over(
-    store: Arc<Store>,
+    store: &Arc<Store>,
     membership: &ClusterMembership,
-    cluster: UniqueId,
-    (last, owner): (u64, Owner),
-    at_ms: Option<u64>,
+    mut found: Found,
     now_ms: u64,
-    progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
-    membership.may_restore()?;
-    wait_for_silence(&store, cluster, progress).await?;
-    let found = found::found(&store, cluster, &owner, at_ms, now_ms, progress).await?;
     let ours = Owner {
         data: membership.status().data.0,
         cluster_name: membership.status().cluster_name,
-        groups: owner.groups,
+        groups: found.groups.len() as u32,
         at_ms: now_ms,
     };
-    let generation = last + 1;
+    let (cluster, generation) = (found.cluster, found.generation + 1);
     if !store.claim_generation(cluster.0, generation, &ours).await? {
         return Err(RestoreError::Contended { cluster });
     }
-    // Again, because the lost cluster may have written until its nodes ended.
-    let later = found::found(&store, cluster, &ours, at_ms, now_ms, &mut ()).await?;
+    if found.at_ms.is_none() {
+        // Again, because the lost cluster may have written until its nodes ended.
+        found.groups = found::found(store, cluster, &ours, None, now_ms, &mut ()).await?.groups;
+    }
     let plan = RestorePlan {
-        ends: later.ends.clone(),
+        ends: found.ends.clone(),
         is_clone: false,
     };
     membership
         .restore(RestoredCluster { cluster, generation }, plan)
         .await?;
-    Ok(Found {
-        generation,
-        cluster_name: found.cluster_name,
-        ..later
-    })
-}
-
-/// Waits as long as a running cluster needs for several heartbeats.
-pub(crate) async fn wait_for_silence(
-    store: &Store,
-    cluster: UniqueId,
-    progress: &mut dyn Progress,
-) -> Result<(), RestoreError> {
-    let heartbeats = || store.heartbeats(cluster.0);
-    let Some((known, heartbeat)) = heartbeats().await? else {
-        return Ok(());
-    };
-    let wait = Duration::from_millis(heartbeat.every_ms).max(Duration::from_millis(100)) * HEARTBEATS_MISSED;
-    let began = rt::Instant::now();
-    loop {
-        let waited = began.elapsed();
-        progress.step(
-            "checking for heartbeats of a running cluster",
-            waited.min(wait).as_secs(),
-            wait.as_secs(),
-        );
-        // Any new one, not only the last: an earlier cluster may have left one behind that sorts after all others.
-        let new = heartbeats()
-            .await?
-            .and_then(|(names, _)| names.into_iter().find(|name| !known.contains(name)));
-        if let Some(heartbeat) = new {
-            return Err(RestoreError::StillRunning { cluster, heartbeat });
-        }
-        if waited >= wait {
-            return Ok(());
-        }
-        rt::sleep(CHECK_EVERY.min(wait - waited)).await;
-    }
+    Ok(Found { generation, ..found })
 }

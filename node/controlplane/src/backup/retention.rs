@@ -4,16 +4,21 @@
 //! restorable period. The leader advances that before anything is deleted that an earlier time needs, so a restore
 //! can rely on it. A group without a record has only its latest backup.
 //!
+//! The length of the period is in the name of a second object, which earlier versions ignore.
+//!
 //! ```text
 //! CLUSTER/group-0003/retention-START-SEQUENCE
+//! CLUSTER/group-0003/retention-period-MILLISECONDS
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt::Instant;
 use serde::{Deserialize, Serialize};
 
+use super::period;
 use crate::admin::clocks::clock_ahead_of;
 use crate::ids::GroupId;
 use crate::objects::{
@@ -44,9 +49,9 @@ struct Record {
 }
 
 /// The result of a purge whose rest has just become garbage, and waits for the end of its retention.
-pub(crate) fn retained_from_now(service: &Service) -> Purged {
+pub(crate) fn retained_from_now(service: &Service, group: GroupId) -> Purged {
     let cold = &service.config.cold;
-    let delay = cold.backup_retention + 3 * cold.sweep_every + cold.grace;
+    let delay = period::retention_of(service, group) + 3 * cold.sweep_every + cold.grace;
     Purged::Retained {
         until_ms: service.groups.wall_clock_ms() + delay.as_millis() as u64,
     }
@@ -60,6 +65,15 @@ async fn slowest_clock_ms(service: &Service) -> u64 {
     own_ms.saturating_add_signed(offsets.into_iter().flatten().fold(0, i64::min))
 }
 
+/// The period of a group, as the object store has it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoredPeriod {
+    /// `None` if it has not begun.
+    pub(super) start_ms: Option<u64>,
+    /// Zero if there is no period, and `None` for one that 0.4.0 began.
+    pub(super) length: Option<Duration>,
+}
+
 /// The retention of one group.
 pub(crate) struct GroupRetention<'a> {
     pub(crate) store: &'a Store,
@@ -68,14 +82,23 @@ pub(crate) struct GroupRetention<'a> {
 }
 
 impl GroupRetention<'_> {
-    /// The start of the restorable period, if there is one.
-    pub(super) async fn start_ms(&self) -> Result<Option<u64>, StoreError> {
-        let names = self.store.names(&self.prefix(), None).await?;
-        Ok(self.versions(&names).last().map(|version| version.start_ms))
+    /// Lists the period.
+    pub(super) async fn stored(&self) -> Result<StoredPeriod, StoreError> {
+        Ok(self.stored_in(&self.store.names(&self.prefix(), None).await?))
+    }
+
+    fn stored_in(&self, names: &[String]) -> StoredPeriod {
+        let start_ms = self.versions(names).last().map(|version| version.start_ms);
+        let length = self
+            .lengths(names)
+            .pop_last()
+            .or(start_ms.is_none().then_some(Duration::ZERO));
+        StoredPeriod { start_ms, length }
     }
 
     /// Begins the period. Every member must support it: earlier versions delete objects regardless.
-    pub(super) async fn begin(&self, start_ms: u64) -> Result<(), StoreError> {
+    pub(super) async fn begin(&self, start_ms: u64, length: Duration) -> Result<(), StoreError> {
+        self.put_length(length).await?;
         self.put(Version { start_ms, sequence: 0 }, &Record::default())
             .await
             .map(drop)
@@ -90,18 +113,25 @@ impl GroupRetention<'_> {
         garbage: BTreeMap<ObjectId, bool>,
     ) -> Result<BTreeSet<ObjectId>, StoreError> {
         let versions = self.versions(names);
-        let Some(&current) = versions.last() else {
+        if versions.is_empty() && self.lengths(names).is_empty() {
             return Ok(BTreeSet::new());
-        };
+        }
         let is_ours = |data| service.membership.is_member_directory(data);
         let generation = self.store.generation(self.cluster, is_ours).await?;
+        let period_ms = self.update_length(service, names).await?.as_millis() as u64;
         let now_ms = service.groups.now_ms(self.group);
-        // A start in the future is from a wrong clock. The backup worker begins a new period.
-        let period_ms = service.config.cold.retention().map(|period| period.as_millis() as u64);
-        let Some(period_ms) = period_ms.filter(|period_ms| current.start_ms <= now_ms + period_ms) else {
-            self.remove(&versions).await?;
+        let Some(&current) = versions.last().filter(|_| period_ms > 0) else {
             return Ok(BTreeSet::new());
         };
+        if current.start_ms > now_ms + period_ms {
+            tracing::error!(
+                event = "backup_lost",
+                group = self.group.0,
+                "the restorable period starts in the future, so a clock was wrong; beginning a new period"
+            );
+            self.remove(&versions).await?;
+            return Ok(BTreeSet::new());
+        }
         let old = self.read(current, generation).await?;
         let due_ms = slowest_clock_ms(service).await.saturating_sub(period_ms);
         let start_ms = self.audit(&old, names, current.start_ms.max(due_ms));
@@ -132,6 +162,52 @@ impl GroupRetention<'_> {
             "an object expires that was referenced within the restorable period"
         );
         Ok(garbage.into_keys().filter(is_needed).collect())
+    }
+
+    /// Stores the length that follows from the members' settings, and returns it. Zero ends the period.
+    async fn update_length(&self, service: &Service, names: &[String]) -> Result<Duration, StoreError> {
+        let (stored, mut others) = (self.stored_in(names).length, self.lengths(names));
+        let Some(length) = period::length(service, stored) else {
+            return Ok(period::UNDECIDED);
+        };
+        if length.is_zero() || Some(length) < stored {
+            tracing::warn!(
+                event = "backup_retention_shortened",
+                group = self.group.0,
+                from = stored.map(|stored| humantime::format_duration(stored).to_string()),
+                to = humantime::format_duration(length).to_string(),
+                "all members set a shorter `cold.backup_retention`; shortening the restorable period"
+            );
+        }
+        // The earlier length goes last, so that an interruption leaves no period without one.
+        if length.is_zero() {
+            self.remove(&self.versions(names)).await?;
+        } else if !others.remove(&length) {
+            self.put_length(length).await?;
+        }
+        for other in others {
+            self.store.remove(&self.length_key(other)).await?;
+        }
+        Ok(length)
+    }
+
+    async fn put_length(&self, length: Duration) -> Result<Put, StoreError> {
+        let (key, packed) = (self.length_key(length), packed(RETENTION, &Record::default()));
+        self.store.put(&key, &packed, Instant::now() + upload_timeout(0)).await
+    }
+
+    fn length_key(&self, length: Duration) -> String {
+        format!("{}period-{:016x}", self.prefix(), length.as_millis())
+    }
+
+    /// There are several during a change. The longest counts.
+    fn lengths(&self, names: &[String]) -> BTreeSet<Duration> {
+        let prefix = self.prefix() + "period-";
+        let parse = |name: &String| {
+            let length = Duration::from_millis(u64::from_str_radix(name.strip_prefix(&prefix)?, 16).ok()?);
+            (self.length_key(length) == *name && length <= period::UNDECIDED).then_some(length)
+        };
+        names.iter().filter_map(parse).collect()
     }
 
     /// The earliest time from `start_ms` on that needs no missing object.

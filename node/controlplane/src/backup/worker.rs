@@ -96,6 +96,7 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
     let poll = POLL.min(service.config.cold.sweep_every);
     let mut worker = BackupWorker::new(service, store, rng);
     let mut next_round = Instant::now() + every;
+    let mut revoked = worker.service.access.revoked().len();
     loop {
         let pause = rt::sleep_until(next_round.min(Instant::now() + poll));
         let is_requested = matches!(
@@ -108,7 +109,9 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
             // The leaders back up now, and an erasure waits for the purge of this log.
             worker.applied_before.clear();
         }
-        let is_due = is_requested || Instant::now() >= next_round;
+        // A restore must not bring back a token that was revoked just before the loss of the cluster.
+        let revoked_before = std::mem::replace(&mut revoked, worker.service.access.revoked().len());
+        let is_due = is_requested || revoked > revoked_before || Instant::now() >= next_round;
         if let Some(cluster) = worker.store.cluster() {
             let store = worker.store.clone();
             let _turn = store.backup_turn.lock().await;
@@ -140,6 +143,8 @@ struct BackupWorker {
     listing: Option<Arc<BackupReader>>,
     /// How many entries of each group were applied at recent times, oldest first. Only with retention.
     applied_before: VecDeque<(Instant, Vec<u64>)>,
+    /// The longest restorable period of any group at the last listing; `None` if a listing is due.
+    stored_retention: Option<Duration>,
 }
 
 impl BackupWorker {
@@ -156,6 +161,7 @@ impl BackupWorker {
             obsolete: BTreeMap::new(),
             listing: None,
             applied_before: VecDeque::new(),
+            stored_retention: None,
         }
     }
 
@@ -212,9 +218,7 @@ impl BackupWorker {
         }
         self.put(cluster, file).await?;
         // With retention, a new state makes nothing obsolete yet.
-        if self.begin_periods(cluster).await?
-            || !without_log.is_empty() && self.service.config.cold.retention().is_none()
-        {
+        if self.begin_periods(cluster).await? || !without_log.is_empty() && self.retention().is_zero() {
             let backup = self.list_files(cluster).await?;
             self.review(&backup).await?;
         }
@@ -424,7 +428,7 @@ impl BackupWorker {
 
     /// Deletes files that were needed by no group for long enough.
     async fn clear(&mut self) {
-        let grace = self.service.config.cold.grace;
+        let grace = self.service.membership.longest_declared("cold.grace");
         let grace = self.store.active_purge().map_or(grace, |purge| purge.grace.min(grace));
         let due = self.obsolete.iter().filter(|(_, since)| since.elapsed() >= grace);
         for key in due.map(|(key, _)| key.clone()).collect::<Vec<_>>() {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use net::entropy::Entropy;
@@ -14,9 +15,7 @@ use tokio::sync::Mutex;
 use super::{bucket::backup_of, error::RecoveryError, report::is_ahead};
 use crate::ids::{GroupId, MemberId};
 use crate::{
-    backup::restore::{
-        BackupReader, FilledGroups, add_members, last_object_term, reconcile_and_report, replay_as_leader,
-    },
+    backup::restore::{BackupReader, FilledGroups, add_members, last_object_term, make_ready, replay_as_leader},
     cluster::{ClusterMembership, GroupBootstrap, GroupError, PendingRecovery, roster::Roster},
     decision_row::DecisionRow,
     objects::{Store, is_taken_over},
@@ -48,7 +47,7 @@ impl GroupBootstrap for RecoveringBootstrap {
             if filled.is_none() {
                 *filled = Some(self.commit_all().await?);
             }
-            add_members(&mut filled, group, members).await
+            add_members(&self.membership, &mut filled, group, members).await
         })
     }
 }
@@ -68,7 +67,7 @@ impl RecoveringBootstrap {
         }
         // If a group has its member, this was done before.
         if filled.len() == groups.count() as usize {
-            reconcile_and_report(groups, &mut filled, &self.entropy).await?;
+            make_ready(groups, &mut filled, &self.membership, &self.entropy, Duration::ZERO).await?;
             self.replace_roster(&mut filled).await?;
         }
         Ok(filled)

@@ -28,8 +28,8 @@ use storage::{cold::ColdStore, disk::Disk, index::Index};
 
 use crate::ids::{GroupId, NodeId};
 use crate::{
-    backup::restore::{GroupFound, Progress, RestoreError, offline, wait_for_silence},
-    cluster::{ClusterMembership, FormerMember, IdentityError, MembershipSettings},
+    backup::restore::{BackupReader, GroupFound, Progress, RestoreError, Silence, offline},
+    cluster::{Carried, ClusterMembership, FormerMember, IdentityError, MembershipSettings, revocations_in},
     config::{Config, NodeRole},
     decision_row::DecisionRow,
     identity::{Restore, UniqueId},
@@ -141,6 +141,9 @@ pub async fn prepare(
         corrupt_records: own.corrupt_records + used.map(|(_, other)| other.data.corrupt_records).sum::<u64>(),
         groups: group_reports,
     };
+    if let Some(bucket) = &bucket {
+        verify_backups(&bucket.store, &report, progress).await?;
+    }
     if request.dry_run {
         return Ok(report);
     }
@@ -172,9 +175,20 @@ pub async fn prepare(
     drop(own);
     check_space(site.disk.clone(), import.bytes()).await?;
 
+    // Each node has a copy of the revocations, also if it has no replica of their group, or an outdated one.
+    let mut carried = Carried::default();
+    let disks: Vec<_> = others.iter().map(|other| other.directory.disk.clone()).collect();
+    for disk in disks.into_iter().chain([site.disk.clone()]) {
+        carried
+            .revoked
+            .extend(revocations_in(disk).await.map_err(RestoreError::Carry)?);
+    }
+    if !progress.confirm(&report) {
+        return Err(RestoreError::Cancelled.into());
+    }
     let origin = UniqueId::generate();
     if let Some(store) = &store {
-        wait_for_silence(store, cluster, progress).await?;
+        Silence::begin(store, cluster).await?.wait(progress).await?;
         let owner = Owner {
             data: origin.0,
             cluster_name: status.cluster_name,
@@ -186,6 +200,7 @@ pub async fn prepare(
             return Err(RestoreError::Contended { cluster }.into());
         }
     }
+    membership.set_carried(carried).await.map_err(IdentityError::Io)?;
     let importing = rewrites.then(|| import.discarded.clone());
     let recovered = membership.recover(Restore { count, origin }, own_generation, &former, importing);
     let member_id = recovered.await.map_err(IdentityError::Io)?;
@@ -210,6 +225,23 @@ pub async fn prepare(
     }
     membership.finish_import().await.map_err(IdentityError::Io)?;
     Ok(report)
+}
+
+/// Reads the backups that groups are recovered from. A corrupt one would otherwise fail after the members are fenced.
+async fn verify_backups(store: &Arc<Store>, report: &Report, progress: &mut dyn Progress) -> Result<(), RestoreError> {
+    let needed: Vec<_> = report
+        .groups
+        .iter()
+        .filter(|group| group.source == Source::Backup)
+        .collect();
+    if !needed.is_empty() {
+        let backup = BackupReader::open(store, report.cluster.0).await?;
+        for (done, group) in (1..).zip(&needed) {
+            backup.check_files(group.group).await?;
+            progress.step("backups verified", done, needed.len() as u64);
+        }
+    }
+    Ok(())
 }
 
 /// Chooses the copy of each group.

@@ -184,7 +184,8 @@ impl fmt::Display for Report {
         write!(
             f,
             "May be lost: writes that other nodes acknowledged after these entries. Unconfirmed entries are kept, although their clients \
-             may have received no response."
+             may have received no response.\nTTLs restart. Streams past their expiry time, and data past its retention, \
+             expire at once."
         )?;
         for group in self
             .groups

@@ -96,8 +96,11 @@ impl GarbageCollector {
     /// Lists the objects, and finds those to delete.
     async fn find(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: GroupId, term: u64) {
         // Entries before this one are in the backup.
-        let written = service.config.cold.has_backup().then(|| store.recorded(group));
-        let grace = self.timing(service).grace;
+        let written = has_backup(service).then(|| store.recorded(group));
+        let grace = self
+            .timing(service)
+            .grace
+            .max(service.membership.longest_declared("cold.grace"));
         let (purge, was_due) = (store.active_purge(), self.is_due(service));
         let is_written = |index: u64| written.is_none_or(|next| next > index);
         let Some(cluster) = store.cluster() else { return };
@@ -169,12 +172,12 @@ impl GarbageCollector {
         left.retain(|object| garbage.contains_key(object));
         let objects = match left.is_subset(retained) {
             true if left.is_empty() => Purged::Done,
-            true => retained_from_now(service),
+            true => retained_from_now(service, group),
             false => Purged::Pending,
         };
         store.update_purge(purge, group, |progress| {
             progress.objects = objects;
-            if !service.config.cold.has_backup() {
+            if !has_backup(service) {
                 progress.files = Purged::Done;
             }
         });
@@ -295,4 +298,9 @@ impl GarbageCollector {
         });
         store.update_audit(group, |audit| audit.objects = finding);
     }
+}
+
+/// Whether any member backs up. A leader that does not must still keep what the backup of the others refers to.
+fn has_backup(service: &Service) -> bool {
+    !service.membership.longest_declared("cold.record_every").is_zero()
 }

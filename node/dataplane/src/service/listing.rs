@@ -5,7 +5,7 @@
 //! read at once, each in small steps, and no further than the page still reaches.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -33,6 +33,9 @@ const STREAMS_MAX: Quantum = Quantum::new(1..=1024);
 
 /// Groups that are queried at once.
 const GROUPS_AT_ONCE: Quantum = Quantum::new(1..=4);
+
+/// By how many streams the first query of a group exceeds its average share of a page.
+const SHARE_MARGIN: Quantum = Quantum::new(1..=48);
 
 /// Which streams are listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,22 +128,40 @@ impl Buckets {
 /// If a group cannot be read.
 pub(super) async fn gather(views: &[(View, u64)], bucket: &str, listing: &Listing) -> Result<Page, ReadFailure> {
     let mut page = Page::default();
-    for views in views.chunks(GROUPS_AT_ONCE.get()) {
+    // One more than the page shows whether another follows. Names are hashed to groups, so few of them have more than
+    // their share, and must be asked again.
+    let whole = listing.limit.saturating_add(1);
+    let share = whole.min((whole / views.len().max(1)).saturating_add(SHARE_MARGIN.get()));
+    let mut pending: VecDeque<_> = (0..views.len())
+        .map(|group| (group, listing.after.clone(), share))
+        .collect();
+    while !pending.is_empty() {
         let last = page.streams.last_key_value().filter(|_| page.has_more);
-        let mut listing_groups = Vec::new();
-        for (view, now_ms) in views {
+        let before = last.map(|(name, _)| name.clone());
+        let (mut asked, mut listing_groups) = (Vec::new(), Vec::new());
+        for (group, after, limit) in pending.drain(..pending.len().min(GROUPS_AT_ONCE.get())) {
+            if before.is_some() && after >= before {
+                continue;
+            }
+            let (view, now_ms) = &views[group];
             let query = StreamPage {
                 bucket: bucket.to_owned(),
                 prefix: listing.prefix.clone(),
-                after: listing.after.clone(),
-                before: last.map(|(name, _)| name.clone()),
-                limit: listing.limit.saturating_add(1),
+                after,
+                before: before.clone(),
+                limit,
                 now_ms: *now_ms,
             };
+            asked.push((group, limit));
             listing_groups.push(list_group(view, query));
         }
-        for streams in join_all(listing_groups).await {
-            for (name, row) in streams? {
+        let found = join_all(listing_groups).await;
+        for ((group, limit), streams) in asked.into_iter().zip(found) {
+            let streams = streams?;
+            if limit < whole && streams.len() >= limit {
+                pending.push_back((group, streams.last().map(|(name, _)| name.clone()), whole));
+            }
+            for (name, row) in streams {
                 if page.takes(&name, listing.limit) {
                     page.put(name, Arc::unwrap_or_clone(row.0), listing.limit);
                 }
@@ -186,8 +207,11 @@ impl Query for StreamPage {
         let limit = self.limit.min(STREAMS_MAX.get());
         let mut after = self.after.clone();
         let mut found = Vec::new();
+        let mut skipped = 0;
         loop {
-            let rows = replica.list(&self.bucket, &self.prefix, after.as_deref(), ROWS.get())?;
+            // No more rows than are missing, but the steps grow among streams that are not shown.
+            let step = ROWS.get().min(limit - found.len() + skipped + 1);
+            let rows = replica.list(&self.bucket, &self.prefix, after.as_deref(), step)?;
             debug_assert!(
                 after
                     .iter()
@@ -195,7 +219,7 @@ impl Query for StreamPage {
                     .is_sorted_by(|a, b| a < b),
                 "a group lists its streams out of order"
             );
-            let is_last = rows.len() < ROWS.get();
+            let is_last = rows.len() < step;
             after = rows.last().map(|(name, _)| name.clone());
             for (name, row) in rows {
                 if found.len() >= limit || self.before.as_ref().is_some_and(|before| name >= *before) {
@@ -204,6 +228,8 @@ impl Query for StreamPage {
                 // Expired streams are not shown, nor those that are kept for their forks only.
                 if !row.is_tombstone && !row.is_expired(now_ms) {
                     found.push((name, WireRow(Arc::new(row))));
+                } else {
+                    skipped += 1;
                 }
             }
             if is_last {

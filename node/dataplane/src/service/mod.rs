@@ -12,6 +12,7 @@
 //! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
 //! | `reader`, `read`, `fork_chain` | plans reads, and fetches their bytes |
 //! | `window` | `tail`, `before` and `since`: which records a read covers |
+//! | `copy` | reads a stream with its appends and producers, without any effect |
 //! | `follow` | one reader of many streams |
 //! | `keep_alive`, `renewals` | reads that prolong a stream's lifetime; those that are in flight |
 //! | `buckets`, `listing` | requests on whole buckets |
@@ -38,6 +39,7 @@
 pub mod buckets;
 pub mod catch_up;
 mod coalesce;
+pub mod copy;
 pub(crate) mod early_appends;
 pub mod error;
 pub mod fitness;
@@ -179,6 +181,7 @@ impl Service {
         let config = Arc::new(base.config);
         let leaders = Arc::new(Leaders::new(config.clone(), base.groups.clone(), base.peers.clone()));
         let queries = [
+            copy::QUERIES,
             forks::QUERIES,
             listing::QUERIES,
             quotas::QUERIES,
@@ -290,7 +293,7 @@ impl Service {
             Op::Append(Append {
                 producer: Some(tuple), ..
             }) if tuple.seq == 0 => Box::pin(self.writer.write_of_new_producer(command, routing, deadline)).await,
-            Op::KeepAlive => Box::pin(self.writer.repeat(command, deadline)).await.0,
+            Op::KeepAlive | Op::Import(_) => Box::pin(self.writer.repeat(command, deadline)).await.0,
             _ => self.writer.write_routed(command, routing, deadline).await,
         }
     }

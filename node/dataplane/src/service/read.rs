@@ -16,7 +16,7 @@ use super::{
     view::{Hold, View},
 };
 use crate::replication;
-use crate::stream::{IncarnationToken, Lifetime, Offset, ReadPlan, StreamName, StreamRow};
+use crate::stream::{IncarnationToken, Lifetime, Offset, ReadPlan, SnapshotRef, StreamName, StreamRow};
 pub use pipelined::{LargePieces, PipelinedReading};
 
 /// Ends every stored message of a JSON stream.
@@ -92,6 +92,13 @@ impl Reading {
             hold: None,
             _keep_alive: None,
         }
+    }
+
+    /// The whole blob of a snapshot.
+    pub(super) fn of_snapshot(view: View, snapshot: &SnapshotRef, piece: u64, identity: Identity) -> Self {
+        let blob = Arc::new(StreamRow::from_snapshot(snapshot));
+        let whole = ReadPlan::of(&blob, blob.earliest, blob.tail);
+        Self::of(ForkChain::alone(view, snapshot.blob), blob, whole, piece, identity)
     }
 
     /// The same, with the offset that it must not pass.

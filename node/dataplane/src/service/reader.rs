@@ -244,7 +244,7 @@ impl Reader {
         self.find(query, true).await
     }
 
-    async fn find(self: &Arc<Self>, query: &Query, renews: bool) -> Result<Found, ReadError> {
+    pub(super) async fn find(self: &Arc<Self>, query: &Query, renews: bool) -> Result<Found, ReadError> {
         let mut local = query.local;
         loop {
             let found = if renews {

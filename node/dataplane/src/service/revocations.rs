@@ -89,9 +89,9 @@ pub enum Demand {
 
 /// The value of the register.
 #[derive(Default, Serialize, Deserialize)]
-struct Stored {
-    version: u64,
-    sha256: Revoked,
+pub struct Stored {
+    pub version: u64,
+    pub sha256: Revoked,
 }
 
 /// See the [module](self).
@@ -256,6 +256,10 @@ impl Revocations {
                 && first_response.get_or_insert_with(Instant::now).elapsed() >= GRACE
             {
                 return;
+            }
+            // During a restore, the local replica has only some revocations, and peers would rely on a file of them.
+            if self.membership.restored().is_some() && !self.membership.status().bootstrapped {
+                continue;
             }
             // The local replica may be ahead of the file. A failure of either step is retried.
             let _read = self.read(true, Instant::now() + RETRY_INTERVAL).await;

@@ -7,7 +7,6 @@ use net::rt::{self, Instant};
 
 use super::{
     error::ReadError,
-    fork_chain::ForkChain,
     leftovers::Leftovers,
     read::{Identity, Reading},
     reader::{Query, Reader, retrying},
@@ -16,7 +15,7 @@ use super::{
 };
 use crate::{
     replication::{GroupView, Leader},
-    stream::{BlobRow, Command, Op, ReadPlan, ReadPosition, SnapshotOp, StreamRow, plan as plan_read},
+    stream::{BlobRow, Command, Op, ReadPlan, SnapshotOp, StreamRow},
 };
 
 /// How often a leader checks uploads within the time that they may stand still.
@@ -58,11 +57,7 @@ impl Reader {
         let Some(newest) = row.snapshot.as_deref() else {
             return Ok((row, None, rest));
         };
-        let blob = StreamRow::from_snapshot(newest);
-        let whole = plan_read(&blob, ReadPosition::Start, u64::MAX);
-        let whole = whole.map_err(|refusal| ReadError::of_offset(refusal, identity.token))?;
-        let chain = ForkChain::alone(view, newest.blob);
-        let snapshot = Reading::of(chain, Arc::new(blob), whole, piece, identity).holding(holds.next());
+        let snapshot = Reading::of_snapshot(view, newest, piece, identity).holding(holds.next());
         Ok((row, Some(snapshot), rest))
     }
 

@@ -17,6 +17,7 @@ use crate::{
     stream::{IncarnationToken, Offset, ReadPlan, ReadPosition, StreamRow, plan},
 };
 use backward::{Page, Selection};
+pub(super) use since::wait_for_history;
 
 pub(super) const QUERIES: &[Handler] = &[Handler::of::<since::FirstSince>()];
 
@@ -42,7 +43,7 @@ impl Reader {
             ..
         } = selecting.unwrap_or_default();
         if since_ms.is_some() {
-            since::wait_for_history(&view, deadline).await?;
+            wait_for_history(&view, deadline).await?;
             identity.has_history = true;
         }
         let Held { view, row, holds } = match selecting {

@@ -114,7 +114,8 @@ impl Writer {
             if !is_full || self.membership.log_format() < LOG_FORMAT_SEQUENCED || Instant::now() >= deadline {
                 return Ok(outcome);
             }
-            let idle = self.leaders.config.http.producer_idle;
+            // An eviction is final, so one node with a short setting must not decide it.
+            let idle = self.membership.longest_declared("http.producer_idle");
             let evict = Op::EvictProducer(EvictProducer {
                 idle_ms: u64::try_from(idle.as_millis()).unwrap_or(u64::MAX),
             });

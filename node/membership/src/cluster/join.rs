@@ -152,6 +152,8 @@ impl ClusterMembership {
                 }
                 Step::Initialise(record) => {
                     self.connect(peers, &record);
+                    // The survivor of a forced recovery no longer depends on the formats of the former members.
+                    self.update_log_format();
                     self.initialise(groups, &record).await?;
                     self.replace(|identity| Identity {
                         bootstrapped: true,

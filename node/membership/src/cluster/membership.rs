@@ -110,6 +110,8 @@ pub(super) struct Observed {
     pub(super) profile: Profile,
     /// Its `cluster.voters`.
     pub(super) voters: usize,
+    /// The settings of the other members that have connected since this node started.
+    pub(super) settings: BTreeMap<MemberId, SharedSettings>,
     /// The zones of other members.
     pub(super) zones: BTreeMap<MemberId, String>,
     pub(super) admission: Admission,

@@ -24,6 +24,8 @@
 //! | `profiles` | zones and roles of the members, and the first roster |
 //! | `admission` | what a node makes of the roster, and of nodes that ask to join |
 //! | `recovery` | the identities of the directories of a forced recovery |
+//! | `carried_file` | what a restore or a forced recovery must not roll back |
+//! | `member_settings` | the settings of all members, for decisions that destroy data |
 //! | `quarantine` | quarantine of corrupt data, after which the node is rebuilt from its peers |
 //! | `witnesses` | nodes that show that the cluster exists; the search for running members |
 //! | `object_stores` | what nodes say of their object stores in the handshake |
@@ -32,6 +34,7 @@
 //! | `settings`, `shared_settings` | the node's settings; comparison of those that all members should share |
 
 mod admission;
+mod carried_file;
 mod discovery;
 mod exclusion;
 mod extension;
@@ -40,6 +43,7 @@ mod identity_file;
 mod join;
 mod layout;
 mod log_format;
+mod member_settings;
 mod membership;
 mod object_stores;
 mod peer_policy;
@@ -60,12 +64,14 @@ mod text_file;
 mod witnesses;
 
 pub use admission::JoinRequest;
+pub use carried_file::Carried;
 pub use identity_file::{IdentityError, Mismatch, NAME as IDENTITY, PendingRecovery};
 pub use join::{BootstrapError, GroupBootstrap, GroupError, Joined};
 pub use membership::{ClusterMembership, MembershipStatus};
 pub use object_stores::DeclaredStore;
 pub use recovery::FormerMember;
 pub use rejection::{Excluded, Rejection, not_admitted};
+pub use revocations_file::revocations_in;
 pub use settings::MembershipSettings;
 pub use shared_settings::SharedSettings;
 

@@ -127,6 +127,7 @@ impl ClusterMembership {
         self.promises().update(rt::Instant::now(), |promises| {
             promises.insert(member, extension.settings.promise());
         });
+        self.observed().settings.insert(member, extension.settings.clone());
         let stores = &mut self.observed().stores;
         stores.remove(&member);
         stores.extend(extension.store.clone().map(|store| (member, store)));

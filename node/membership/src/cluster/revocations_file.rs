@@ -1,6 +1,9 @@
 //! The file `revocations`: the revoked access tokens that this node knows, for a start without a quorum.
 
-use std::io;
+use std::{io, sync::Arc};
+
+use net::rt;
+use storage::disk::Disk;
 
 use super::{ClusterMembership, text_file::TextFile};
 use crate::access::Revoked;
@@ -11,6 +14,17 @@ const FILE: TextFile = TextFile {
     magic: "holdfast revocations ",
     version: 1,
 };
+
+/// The revocations that a stopped node knew. A corrupt file counts as empty, since it is only a copy.
+///
+/// # Errors
+/// If the disk fails.
+pub async fn revocations_in(disk: Arc<dyn Disk>) -> io::Result<Revoked> {
+    let read = rt::offload(async move { FILE.read::<Revoked>(&*disk).await }).await;
+    let revoked = read.map_err(io::Error::other)??.transpose();
+    let revoked = revoked.inspect_err(|error| tracing::warn!(%error, "ignoring a corrupt file `revocations`"));
+    Ok(revoked.ok().flatten().unwrap_or_default())
+}
 
 impl ClusterMembership {
     /// Reads the file, if there is one. Calls the disk, so it must run where that may block.

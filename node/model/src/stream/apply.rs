@@ -22,6 +22,7 @@ use super::command::{
     WriteOptions,
 };
 use super::content_type::same_content_type;
+use super::copy::{CopyStatus, Imported};
 use super::etag::Condition;
 use super::fork::{ForkChange, ForkIntent, Reference};
 use super::incarnation::IncarnationToken;
@@ -42,6 +43,8 @@ pub struct StateRead<'a> {
     pub producer_state: Option<&'a ProducerState>,
     /// Whether that row's incarnation has evicted producers. Read only where `producer_state` is `None`.
     pub has_evicted_producers: bool,
+    /// For [`Op::Import`]: what that row's incarnation knows of each of its producers.
+    pub imported_producers: &'a [Option<ProducerState>],
     /// For [`Op::EvictProducer`]: the producer that has been idle longest, and since when. Of several, the first by its
     /// id.
     pub idlest: Option<(&'a str, u64)>,
@@ -83,6 +86,8 @@ pub struct Transition {
     pub evicted_producer: Option<String>,
     /// Where the command's body goes, if it is stored.
     pub stored: Option<StoredBody>,
+    /// The appends and producers of an [`Op::Import`].
+    pub imported: Option<Box<Imported>>,
     /// The incarnation whose producers and chunks are garbage now. Never that of a row put. (Chunks below a row's
     /// `earliest` are garbage, too; the caller sees that from the rows.)
     pub dropped: Option<u64>,
@@ -216,6 +221,8 @@ impl<'a> Evaluation<'a> {
             Op::Discard => self.discard(),
             Op::Trim(trim) => self.trim(*trim),
             Op::RenewTtl(renew) => self.renew_ttl(*renew),
+            Op::RestartTtl { at_ms } => self.restart_ttl(*at_ms),
+            Op::Import(import) => self.import(import),
             Op::Expire => self.expire(),
             Op::KeepAlive => self.keep_alive(),
             Op::CloseIdle => self.close_idle(),
@@ -501,6 +508,12 @@ impl<'a> Evaluation<'a> {
         Ok(self.alive(row))
     }
 
+    fn restart_ttl(self, at_ms: u64) -> Result<Transition, Refusal> {
+        let mut row = self.state.row.ok_or(Refusal::NotFound)?.clone();
+        row.renew_ttl(at_ms);
+        Ok(self.alive(row))
+    }
+
     /// Applies what is due by now, except expiry of the stream, which `apply` has seen to.
     fn expire(self) -> Result<Transition, Refusal> {
         let mut row = self.state.row.ok_or(Refusal::NotFound)?.clone();
@@ -529,6 +542,7 @@ impl<'a> Evaluation<'a> {
 
     /// What follows an append or a close: the TTL is renewed, the oldest bytes may go, and a close gets its reason.
     fn note_append(self, row: &mut StreamRow) {
+        row.set_copy_status(CopyStatus::Modified);
         row.renew_ttl(self.now_ms);
         if self.body_len > 0 {
             row.add_mark(self.now_ms);
@@ -551,7 +565,7 @@ impl<'a> Evaluation<'a> {
         self.put(row, outcome)
     }
 
-    fn stored(self, row: &StreamRow, offset: Offset) -> Option<StoredBody> {
+    pub(super) fn stored(self, row: &StreamRow, offset: Offset) -> Option<StoredBody> {
         (self.body_len > 0).then_some(StoredBody {
             incarnation: row.incarnation,
             offset,
@@ -575,6 +589,7 @@ impl<'a> Evaluation<'a> {
             producer_state: None,
             evicted_producer: None,
             stored: None,
+            imported: None,
             dropped: None,
             blobs: BlobChange::default(),
             forks: Vec::new(),

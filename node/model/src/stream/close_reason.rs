@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Why a stream was closed before it was complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum CloseReason {
     /// Its writer reported an error.
     Failed,

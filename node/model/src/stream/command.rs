@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::bucket::BucketOp;
 use super::clip::Clip;
 use super::close_reason::CloseReason;
+use super::copy::Import;
 use super::etag::Condition;
 use super::fork::{CommitFork, ForkOp, Token};
 use super::incarnation::IncarnationToken;
@@ -181,6 +182,14 @@ pub enum Op {
     Clip(Vec<Clip>),
     /// `DELETE` with `Stream-Discard`: delete it, if it is open and has no forks.
     Discard,
+    /// `POST /v1/copy`: continue it as a copy of another stream.
+    Import(Box<Import>),
+    /// After a restore or a forced recovery: count its TTL from this time on. The command is not stamped, because the
+    /// stream would expire by the present time first.
+    RestartTtl {
+        /// Unix milliseconds.
+        at_ms: u64,
+    },
 }
 
 /// `PATCH`. The sender computes the new policy and its marks from the stream's row. The command is refused if the stream
@@ -357,6 +366,8 @@ impl Command {
             | Op::Discard
             | Op::Trim(_)
             | Op::RenewTtl(_)
+            | Op::RestartTtl { .. }
+            | Op::Import(_)
             | Op::Expire
             | Op::KeepAlive
             | Op::CloseIdle
@@ -387,6 +398,8 @@ impl Command {
             Op::Discard => true,
             Op::Trim(_)
             | Op::RenewTtl(_)
+            | Op::RestartTtl { .. }
+            | Op::Import(_)
             | Op::Expire
             | Op::KeepAlive
             | Op::CloseIdle

@@ -3,9 +3,10 @@
 //! Unlike expiry, the idle timeout takes effect only through [`Op::CloseIdle`](super::Op::CloseIdle). A write that
 //! arrives late, but before that command, is accepted. So the leader can give writers time to return after an outage.
 
-use super::apply::{Evaluation, Transition};
+use super::apply::{Evaluation, RowChange, Transition};
 use super::close_reason::CloseReason;
 use super::command::Append;
+use super::copy::CopyStatus;
 use super::outcome::Refusal;
 use super::row::StreamRow;
 
@@ -15,7 +16,8 @@ impl StreamRow {
     pub fn idle_deadline_ms(&self) -> Option<u64> {
         let timeout_ms = u64::from(self.lifecycle.idle_timeout_s?.get()) * 1000;
         let active_ms = self.written_ms.max(self.lifecycle.kept_alive_ms);
-        (self.closed.is_none() && !self.is_tombstone).then(|| active_ms.saturating_add(timeout_ms))
+        let is_running = self.closed.is_none() && !self.is_tombstone && self.copy_status() != Some(CopyStatus::Partial);
+        is_running.then(|| active_ms.saturating_add(timeout_ms))
     }
 
     /// Whether it is open, and its idle timeout has passed.
@@ -47,12 +49,16 @@ impl Evaluation<'_> {
             return Ok(self.alive(row.clone()));
         }
         self.options.lifecycle.close_reason = Some(CloseReason::Abandoned);
-        self.append(&Append {
+        let mut transition = self.append(&Append {
             content_type: None,
             close: true,
             producer: None,
             seq: None,
             if_match: None,
-        })
+        })?;
+        if let (Some(CopyStatus::Complete), RowChange::Put(closed)) = (row.copy_status(), &mut transition.row) {
+            closed.set_copy_status(CopyStatus::Abandoned);
+        }
+        Ok(transition)
     }
 }

@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::bucket::BucketRow;
+use super::copy::Origin;
 use super::fork::{ForkIntent, Reference, Token};
 use super::history::History;
 use super::name::StreamName;
@@ -112,6 +113,7 @@ pub enum ImageRow {
 enum Extension {
     Stream(Lifecycle),
     Producer(TransientState),
+    Copy(Lifecycle, Origin),
 }
 
 impl ImageRow {
@@ -125,9 +127,18 @@ impl ImageRow {
         }
     }
 
+    /// Whether it is the row of a copy, which requires [`LOG_FORMAT_ATTEMPTS`](super::LOG_FORMAT_ATTEMPTS).
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        matches!(self, Self::Stream { row, .. } if row.origin.is_some())
+    }
+
     fn extension(&self) -> Option<Extension> {
         match self {
-            Self::Stream { row, .. } if row.lifecycle != Lifecycle::default() => Some(Extension::Stream(row.lifecycle)),
+            Self::Stream { row, .. } => match &row.origin {
+                Some(origin) => Some(Extension::Copy(row.lifecycle, **origin)),
+                None => (row.lifecycle != Lifecycle::default()).then_some(Extension::Stream(row.lifecycle)),
+            },
             Self::Producer { producer_state, .. } => producer_state.transient.map(Extension::Producer),
             _ => None,
         }
@@ -144,7 +155,7 @@ pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
             .any(|row| matches!(row, ImageRow::Subscription(row) if row.log_format() >= log_format))
     };
     if rows.iter().any(ImageRow::needs_endings) {
-        let version = if needs(super::LOG_FORMAT_ATTEMPTS) {
+        let version = if needs(super::LOG_FORMAT_ATTEMPTS) || rows.iter().any(ImageRow::is_copy) {
             VERSION_ATTEMPTS
         } else {
             VERSION_ENDINGS
@@ -185,6 +196,9 @@ pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
     for (at, extension) in extensions {
         match (rows.get_mut(at), extension) {
             (Some(ImageRow::Stream { row, .. }), Extension::Stream(lifecycle)) => row.lifecycle = lifecycle,
+            (Some(ImageRow::Stream { row, .. }), Extension::Copy(lifecycle, origin)) => {
+                (row.lifecycle, row.origin) = (lifecycle, Some(Box::new(origin)));
+            }
             (Some(ImageRow::Producer { producer_state, .. }), Extension::Producer(transient)) => {
                 producer_state.transient = Some(transient);
             }

@@ -70,6 +70,11 @@ pub(super) fn check_lengths(command: &Command) -> Result<(), Refusal> {
             };
             (Some(content_type), create.sequence.seq.as_ref())
         }
+        Op::Import(import) => {
+            // The checksums of its appends are computed from the body, so that must be in the entry.
+            let is_valid = command.external_body.is_none() && import.check(command.body_len()).is_ok();
+            return check(is_valid, Field::Import);
+        }
         Op::Fork(ForkOp::Prepare(prepare)) => (prepare.request.content_type.as_ref(), None),
         _ => (fork.map(|fork| &fork.content_type), None),
     };

@@ -76,7 +76,7 @@ pub const LOG_FORMAT_ENDINGS: u8 = VERSION_ENDINGS;
 /// The first format with compression, imported streams, erasure and revoked access tokens.
 pub const LOG_FORMAT_STORAGE: u8 = VERSION_STORAGE;
 
-/// The first format with claims, discards, and subscriptions that skip what a fork inherits.
+/// The first format with claims, discards, faithful copies, and subscriptions that skip what a fork inherits.
 pub const LOG_FORMAT_ATTEMPTS: u8 = VERSION_ATTEMPTS;
 
 /// The newest format that this program reads. It reads all older ones, too.
@@ -91,7 +91,7 @@ impl Command {
             Some(_) => VERSION_EXTERNAL,
         };
         match &self.op {
-            Op::Discard => VERSION_ATTEMPTS,
+            Op::Discard | Op::Import(_) | Op::RestartTtl { .. } => VERSION_ATTEMPTS,
             Op::Append(append) if append.is_claim(self.body_len()) => VERSION_ATTEMPTS,
             _ if self.frame_lens().iter().any(Option::is_some) => VERSION_STORAGE,
             Op::Subscription(op) => op.log_format(),

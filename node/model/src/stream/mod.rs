@@ -22,6 +22,7 @@
 //! | `snapshot` | uploading and publishing snapshots, and trimming below them |
 //! | `fork`, `fork_apply` | forks: streams that begin with bytes of another stream, in any group |
 //! | `subscription` | subscriptions: cursors, wakes and leases; watches and their outbox |
+//! | `copy` | importing the appends and producers of another stream; whether a copy is current |
 //! | `reconcile` | repairing references between groups that were restored from different moments |
 //! | `clip` | removing the trimmed beginning of a chunk |
 //! | `tiered` | moving cold data to the object store |
@@ -36,6 +37,7 @@ mod clip;
 mod close_reason;
 mod command;
 mod content_type;
+pub mod copy;
 mod etag;
 mod fork;
 mod fork_apply;

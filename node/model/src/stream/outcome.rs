@@ -254,6 +254,8 @@ pub enum Field {
     ProducerId,
     /// `Producer-Epoch` or `Producer-Seq`: [`PRODUCER_NUMBER_MAX`](super::PRODUCER_NUMBER_MAX).
     ProducerNumber,
+    /// Any part of an import: see [`BadImport`](super::copy::BadImport).
+    Import,
 }
 
 stored!(Outcome, 1, "outcome");

@@ -34,6 +34,8 @@ pub fn sample_marks<E>(
     }
     let untimed_ms = times_since_ms.map_or(row.written_ms, |since_ms| since_ms.min(row.written_ms));
     let own_start = row.inherited();
+    // The copy of a fork has the inherited bytes as its own.
+    let oldest_ms = row.origin.as_ref().map_or(0, |origin| origin.created_ms);
     let mut lookup = |offset: Offset| -> Result<Option<(Offset, u64)>, E> {
         // As at the creation of a fork, its inherited bytes count as one append of that time.
         if offset < own_start {
@@ -42,7 +44,7 @@ pub fn sample_marks<E>(
         Ok(append_at(offset)?.map(|(end, time_ms)| {
             let marked = row.marks.iter().find(|mark| mark.end >= end);
             let bound_ms = marked.map_or(untimed_ms, |mark| mark.last_ms.min(untimed_ms));
-            (end, time_ms.unwrap_or(bound_ms))
+            (end, time_ms.unwrap_or(bound_ms).max(oldest_ms))
         }))
     };
 
@@ -67,7 +69,7 @@ pub fn sample_marks<E>(
     }
 
     // The time of the previous sample is a lower bound for the first append of a run.
-    let mut previous_ms = row.created_ms;
+    let mut previous_ms = row.first_created_ms();
     let marks = samples.into_iter().map(|(end, last_ms)| Mark {
         end,
         first_ms: std::mem::replace(&mut previous_ms, last_ms),
@@ -109,7 +111,7 @@ impl Evaluation<'_> {
 impl StreamRow {
     /// Adds the sampled marks of bytes that still exist, and one for the bytes that were appended since.
     fn adopt_marks(&mut self, sampled: &[Mark]) {
-        let (mut end, mut first_ms) = (self.earliest, self.created_ms);
+        let (mut end, mut first_ms) = (self.earliest, self.first_created_ms());
         for mark in sampled.iter().take(MARKS_MAX - 1) {
             if end < mark.end && mark.end <= self.tail {
                 (end, first_ms) = (mark.end, mark.last_ms);

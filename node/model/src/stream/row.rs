@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::close_reason::CloseReason;
 use super::command::{LifecycleOptions, ProducerTuple};
 use super::content_type::is_json;
+use super::copy::Origin;
 use super::fork::ForkBase;
 use super::incarnation::IncarnationToken;
 use super::lifetime::Lifetime;
@@ -26,6 +27,9 @@ const VERSION_MODE: u8 = 2;
 
 /// Version byte of the row of a stream with a [`Lifecycle`]: the row, the mode, then the lifecycle.
 const VERSION_LIFECYCLE: u8 = 3;
+
+/// Version byte of the row of a copy: as [`VERSION_LIFECYCLE`], then its [`Origin`].
+const VERSION_ORIGIN: u8 = 4;
 
 /// Version byte of the row of a transient producer: the row, then its [`TransientState`].
 const VERSION_TRANSIENT: u8 = 2;
@@ -59,7 +63,7 @@ pub struct StreamRow {
     pub retention: Retention,
     /// When its bytes arrived, oldest first, as precisely as `retention` needs it. Bounded.
     pub marks: Vec<Mark>,
-    /// When it was last appended to or closed, or else created.
+    /// When it was last appended to or closed, or else created. An import sets the time of its source.
     pub written_ms: u64,
     /// The newest snapshot. Boxed, since few streams have one.
     pub snapshot: Option<Box<SnapshotRef>>,
@@ -76,6 +80,9 @@ pub struct StreamRow {
     /// Stored separately, like `json_mode`.
     #[serde(skip)]
     pub lifecycle: Lifecycle,
+    /// Set if it is a copy. Stored separately too.
+    #[serde(skip)]
+    pub origin: Option<Box<Origin>>,
 }
 
 /// The fields of a stream that [`LOG_FORMAT_ENDINGS`](super::LOG_FORMAT_ENDINGS) added.
@@ -83,7 +90,7 @@ pub struct StreamRow {
 pub struct Lifecycle {
     /// `Stream-Idle-Timeout`, in seconds.
     pub idle_timeout_s: Option<NonZeroU32>,
-    /// The time of the last keep-alive, or 0.
+    /// The time of the last keep-alive or import, or 0.
     pub kept_alive_ms: u64,
     /// `None` if the stream is open or complete.
     pub close_reason: Option<CloseReason>,
@@ -160,6 +167,7 @@ impl StreamRow {
             is_tombstone: false,
             json_mode: false,
             lifecycle: Lifecycle::default(),
+            origin: None,
         }
     }
 
@@ -198,6 +206,9 @@ impl StreamRow {
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        if let Some(origin) = &self.origin {
+            return versioned::encode(VERSION_ORIGIN, &(self, self.json_mode, self.lifecycle, origin));
+        }
         if self.lifecycle != Lifecycle::default() {
             return versioned::encode(VERSION_LIFECYCLE, &(self, self.json_mode, self.lifecycle));
         }
@@ -220,10 +231,16 @@ impl StreamRow {
             let (row, json_mode) = versioned::decode(what, VERSION_MODE, bytes)?;
             return Ok(Self { json_mode, ..row });
         }
-        let (row, json_mode, lifecycle) = versioned::decode(what, VERSION_LIFECYCLE, bytes)?;
+        let ((row, json_mode, lifecycle), origin) = if bytes.first() == Some(&VERSION_LIFECYCLE) {
+            (versioned::decode(what, VERSION_LIFECYCLE, bytes)?, None)
+        } else {
+            let (fields, origin) = versioned::decode(what, VERSION_ORIGIN, bytes)?;
+            (fields, Some(origin))
+        };
         Ok(Self {
             json_mode,
             lifecycle,
+            origin,
             ..row
         })
     }

@@ -12,7 +12,7 @@ use super::offset::Offset;
 use super::row::{ProducerState, StreamRow};
 
 /// How many appends of a producer can be repeated with their original offset.
-const OFFSETS: usize = 8;
+pub(super) const OFFSETS: usize = 8;
 
 /// Added to `Producer-Retry-Age`, for the time between the client and the log, and for clock skew between leaders.
 const RETRY_MARGIN_MS: u64 = 10_000;
@@ -54,7 +54,8 @@ impl Cohorts {
         }
         self.rows += u64::from(known.is_none_or(|(_, known)| known.cohort != cohort));
         if self.current() > cohort {
-            self.forgotten_ms = std::mem::replace(&mut self.previous_full_ms, now_ms);
+            let full_ms = std::mem::replace(&mut self.previous_full_ms, now_ms);
+            self.forgotten_ms = self.forgotten_ms.max(full_ms);
         }
         TransientState { cohort, earlier }
     }
@@ -62,7 +63,8 @@ impl Cohorts {
     /// Whether an append that was first sent `age_s` seconds ago may belong to a deleted cohort.
     pub(super) fn may_have_forgotten(self, age_s: u32, now_ms: u64) -> bool {
         let sent_ms = now_ms.saturating_sub(u64::from(age_s) * 1000 + RETRY_MARGIN_MS);
-        self.current() >= 2 && sent_ms <= self.forgotten_ms
+        // A copy has also forgotten what its source had.
+        (self.current() >= 2 || self.forgotten_ms > 0) && sent_ms <= self.forgotten_ms
     }
 
     /// The prefix of the row ids to delete, after an append that changed the cohorts from `before` to these.
@@ -76,6 +78,11 @@ impl Cohorts {
 /// No header contains NUL, so this is not the id of an ordinary producer.
 fn cohort_row_id(cohort: u64, id: &str) -> String {
     format!("\0{cohort}\0{id}")
+}
+
+/// The inverse of [`ProducerState::row_id`].
+pub(super) fn producer_id(row_id: &str) -> &str {
+    row_id.rsplit_once('\0').map_or(row_id, |(_, id)| id)
 }
 
 impl ProducerState {

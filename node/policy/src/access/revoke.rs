@@ -11,7 +11,7 @@ struct Entries {
     token: Vec<BTreeMap<String, Spanned<Value>>>,
 }
 
-/// Why a token cannot be removed from a rule file.
+/// Why a token cannot be removed from a rule file, or added to it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RevokeError {
     /// The file is not TOML.
@@ -23,9 +23,9 @@ pub enum RevokeError {
     /// The token of this name is written as an inline table.
     #[error("token {0:?} is not a [[token]] section: remove it with an editor")]
     InlineTable(String),
-    /// No other valid token of the file has `operate`.
-    #[error("{0:?} is the last token with the permission operate: create another one first, or pass --force")]
-    LastAdmin(String),
+    /// The name of a new token is in use.
+    #[error("token {0:?} would be defined twice; to replace it, first run `holdfast token revoke {0:?} --file FILE`")]
+    NameTaken(String),
 }
 
 /// The rule file without the `[[token]]` entry of this name.

@@ -28,7 +28,11 @@ use super::{
     scope::{Misspelling, Scope, ScopeError, Target},
     token::{Digest, Revoked},
 };
-use crate::{config::parse_size, stream::StreamName, timestamp};
+use crate::{
+    config::{parse_size, parse_timestamp},
+    stream::StreamName,
+    timestamp,
+};
 
 /// The rules of a file.
 #[derive(Debug, Clone, Default)]
@@ -325,12 +329,13 @@ fn time(value: &Value) -> Result<u64, EntryError> {
         Value::Datetime(time) => time.to_string(),
         other => other.as_str().unwrap_or_default().to_owned(),
     };
-    timestamp::parse(&text).ok_or(EntryError::Expiry)
+    parse_timestamp(&text)
+        .map_err(|cause| cause.map_or(EntryError::Expiry, |cause| EntryError::Ambiguous("expires", cause)))
 }
 
 fn size(text: Option<&str>, key: &'static str) -> Result<Option<u64>, EntryError> {
-    let parse = |text| parse_size(text).ok_or(EntryError::Size(key));
-    text.map(parse).transpose()
+    let size = text.map(parse_size).transpose();
+    size.map_err(|cause| cause.map_or(EntryError::Size(key), |cause| EntryError::Ambiguous(key, cause)))
 }
 
 #[cfg(test)]
@@ -454,6 +459,7 @@ mod tests {
             (token("").replace("9f", "9"), "64 hexadecimal digits"),
             (format!("{TOKEN}rights = []"), "missing field `on`"),
             (token("expires = \"soon\""), "expires must be an RFC 3339 timestamp"),
+            (token("expires = 2027-01-31"), "expires: the time zone is missing"),
             (token("right = 1"), "unknown field `right`"),
             (token("streams = 1"), "buckets or prefixes in `on`"),
             (token("requests_per_second = 0"), "at least 1"),

@@ -4,7 +4,7 @@ use super::{
     grant::{Right, UnknownRight},
     scope::{Misspelling, ScopeError},
 };
-use crate::stream::BadName;
+use crate::{config::Ambiguity, stream::BadName};
 
 /// Why a rule file is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -40,6 +40,9 @@ pub enum EntryError {
     /// The value of this key is not a size.
     #[error("{0} must be a size with a unit, such as \"10MiB\"")]
     Size(&'static str),
+    /// The value of this key has several meanings.
+    #[error("{0}: {1}")]
+    Ambiguous(&'static str, Ambiguity),
     /// A rate limit is zero.
     #[error("a rate limit must be at least 1: to deny all requests, remove the permissions")]
     ZeroRate,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{ColdBackend, Config, settings::SETTINGS, unit::parse_time};
+use super::{ColdBackend, Config, settings::SETTINGS, unit::parse_duration};
 
 /// How far the nodes of a cluster must agree on a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,9 +44,17 @@ impl Config {
                 // It is negotiated.
                 && setting.key != "raft.log_format"
         });
-        shared
+        let mut shared: BTreeMap<String, String> = shared
             .filter_map(|setting| Some((setting.key.to_owned(), setting.field.to_toml(self)?.to_string())))
-            .collect()
+            .collect();
+        // Peers must tell an omission from 0s. A second key does that, since 0.4.0 declares both as 0s.
+        if tiers {
+            match self.cold.backup_retention {
+                Some(_) => shared.insert("cold.backup_retention.is_set".into(), "true".into()),
+                None => shared.insert("cold.backup_retention".into(), "\"0s\"".into()),
+            };
+        }
+        shared
     }
 }
 
@@ -63,7 +71,7 @@ pub fn is_conflict(key: &str, one: &str, other: &str) -> bool {
 
 /// The value of a [shared](Config::shared) setting that is a duration.
 pub fn shared_duration(value: &str) -> Option<Duration> {
-    parse_time(value.trim_matches('"'))
+    parse_duration(value.trim_matches('"')).ok()
 }
 
 #[cfg(test)]

@@ -164,6 +164,14 @@ impl Draft {
         if let Err(error) = setting.field.set(&mut self.config, input) {
             return self.error(location, name, error.to_string());
         }
+        let caution = input.text().and_then(|text| match (setting.key, text.trim()) {
+            // A month is a likely period here, and a minute discards the history. Two months are out of range.
+            ("cold.backup_retention", "1m") => Some("1m is read as 1 minute: write 1min, or 30d for a month"),
+            _ => setting.field.caution(text),
+        });
+        if let Some(caution) = caution {
+            self.warn(location.clone(), name, caution);
+        }
         if let Some(other) = other
             && before != setting.field.to_toml(&self.config)
         {

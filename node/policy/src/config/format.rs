@@ -4,7 +4,7 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use toml::{Value, de::DeValue};
 
-use super::unit::{parse_size, parse_time, show_size, show_time};
+use super::unit::{Ambiguity, has_unit, parse_duration, parse_size, show_size, show_time};
 pub(super) use TextFormat::{Secret, Text};
 
 /// A value as it was given.
@@ -44,6 +44,8 @@ pub(super) enum ValueError {
     NotASize,
     #[error("expected a duration with a unit, such as \"20s\"")]
     NotADuration,
+    #[error(transparent)]
+    Ambiguous(Ambiguity),
     #[error("expected a non-empty string")]
     NotAString,
     #[error("expected a list of non-empty strings")]
@@ -64,6 +66,11 @@ pub(super) trait Format<T> {
 
     /// What is wrong with a value out of bounds.
     fn violation(&self, _value: &T) -> Option<ValueError> {
+        None
+    }
+
+    /// How a valid value is read, if something else may have been meant.
+    fn caution(&self, _text: &str) -> Option<&'static str> {
         None
     }
 
@@ -123,8 +130,8 @@ pub(super) struct Size(pub(super) RangeInclusive<u64>);
 
 impl Format<u64> for Size {
     fn parse(&self, input: Input<'_>) -> Result<u64, ValueError> {
-        let size = input.text().and_then(parse_size);
-        size.ok_or(ValueError::NotASize)
+        let size = parse_size(input.text().unwrap_or_default());
+        size.map_err(|cause| cause.map_or(ValueError::NotASize, ValueError::Ambiguous))
     }
 
     fn to_toml(&self, value: &u64) -> Option<Value> {
@@ -145,8 +152,18 @@ pub(super) struct Time(pub(super) RangeInclusive<Duration>);
 
 impl Format<Duration> for Time {
     fn parse(&self, input: Input<'_>) -> Result<Duration, ValueError> {
-        let time = input.text().and_then(parse_time);
-        time.ok_or(ValueError::NotADuration)
+        let text = input.text().unwrap_or_default();
+        match parse_duration(text) {
+            // The bounds alone would not explain why "5M" is too long.
+            Ok(time) if time > *self.0.end() && has_unit(text, "M") => {
+                Err(ValueError::Ambiguous(Ambiguity::MinutesOrMonths))
+            }
+            time => time.map_err(|cause| cause.map_or(ValueError::NotADuration, ValueError::Ambiguous)),
+        }
+    }
+
+    fn caution(&self, text: &str) -> Option<&'static str> {
+        has_unit(text, "M").then_some("the unit M is read as months: write months, or min for minutes")
     }
 
     fn to_toml(&self, value: &Duration) -> Option<Value> {
@@ -272,6 +289,10 @@ impl<T, F: Format<T>> Format<Option<T>> for Optional<F> {
 
     fn is_secret(&self) -> bool {
         self.0.is_secret()
+    }
+
+    fn caution(&self, text: &str) -> Option<&'static str> {
+        self.0.caution(text)
     }
 
     fn describe(&self) -> String {

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `settings` | the table of all settings, from which everything else follows |
 //! | `setting`, `format`, `choices`, `unit` | what a row of the table is made of |
+//! | `time` | points in time, as people write them |
 //! | `class` | how far the nodes of a cluster must agree on a setting |
 //! | `draft`, `suggest` | reading the sources; the nearest name for a wrong one |
 //! | `validate` | rules between settings |
@@ -28,6 +29,7 @@ mod settings;
 mod suggest;
 #[cfg(test)]
 mod tests;
+mod time;
 mod translate;
 mod unit;
 mod ursula;
@@ -45,7 +47,8 @@ pub use setting::SECRET_FILE_PREFIX;
 pub use settings::{
     Access, Cache, Cluster, Cold, Erasure, Http, Index, Journal, Log, Raft, S3, Server, Subscriptions, Tls, Traces,
 };
-pub use unit::{parse_size, parse_time};
+pub use time::parse_timestamp;
+pub use unit::{Ambiguity, has_unit, parse_duration, parse_size};
 pub use ursula::VARIABLE_PREFIXES as URSULA_PREFIXES;
 
 use crate::{
@@ -346,12 +349,15 @@ impl Cold {
         self.backend == ColdBackend::S3 && !self.record_every.is_zero()
     }
 
-    /// How long the backup can restore earlier times, if at all.
+    /// The restorable period that this node asks for, if any. The backup may have a longer one.
     #[must_use]
     pub fn retention(&self) -> Option<std::time::Duration> {
-        Some(self.backup_retention).filter(|period| self.has_backup() && !period.is_zero())
+        self.backup_retention.filter(|period| self.has_backup() && !period.is_zero())
     }
 }
+
+/// The longest `cold.backup_retention`.
+pub const BACKUP_RETENTION_MAX: std::time::Duration = unit::days(35);
 
 impl ColdBackend {
     /// The word for it in the file.

@@ -3,7 +3,10 @@
 /// First segments of the server's own routes.
 pub const SERVER_SEGMENTS: [&str; 5] = ["cluster", "healthz", "metrics", "readyz", "v1"];
 
-/// Its routes below `/v1`.
+/// With this query, `/{bucket}` is a bucket even under `http.streams_at_root`. Other servers ignore it.
+pub const BUCKET_QUERY: &str = "?resource=bucket";
+
+/// The server's routes below `/v1`.
 const V1_SEGMENTS: [&str; 5] = ["bootstrap", "follow", "retention", "snapshot", "stream"];
 
 /// Whether `/{bucket}/{stream}` accepts the characters and the length of this name.

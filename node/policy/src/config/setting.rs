@@ -54,6 +54,9 @@ pub(super) trait AnyField {
     /// What is wrong with the value if it is out of bounds.
     fn violation(&self, config: &Config) -> Option<ValueError>;
 
+    /// How a valid value is read, if something else may have been meant.
+    fn caution(&self, text: &str) -> Option<&'static str>;
+
     /// Whether its value is a secret.
     fn is_secret(&self) -> bool;
 
@@ -77,6 +80,10 @@ impl<T, F: Format<T>> AnyField for Field<T, F> {
 
     fn violation(&self, config: &Config) -> Option<ValueError> {
         self.format.violation((self.get)(config)?)
+    }
+
+    fn caution(&self, text: &str) -> Option<&'static str> {
+        self.format.caution(text)
     }
 
     fn is_secret(&self) -> bool {

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::{
-    BODY_MAX, Config, VERSION, VOTERS_DEFAULT,
+    BACKUP_RETENTION_MAX, BODY_MAX, Config, VERSION, VOTERS_DEFAULT,
     choices::{
         CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogFormat, NodeRole, OnSnapshot, PlainConnections,
         ReadConsistency, S3Addressing, S3Encryption, WriteRouting,
@@ -207,11 +207,17 @@ settings! {
         /// Whether cursors and SSE responses carry the incarnation token, so that unmodified clients get 412 after a stream is
         /// recreated. Disable it for clients that parse cursors as 64-bit integers, or reject an SSE block without data.
         identity_in_cursors: bool = true, Boolean, Rolling;
+        /// Whether cursors also carry the next offset, so that a read can resume with `cursor` instead of `offset`, as
+        /// with early versions of Ursula. It adds 20 digits to each cursor, and requires `http.identity_in_cursors`.
+        offset_in_cursors: bool = false, Boolean, Rolling;
         /// Whether reads add `headers.offset`, the end of its append, to each State Protocol event, as the reference server does.
         /// Electric Agents requires it. The stored data does not change.
         state_offsets: bool = false, Boolean, Rolling;
         /// Further URL prefixes that serve the same streams and subscriptions as `/v1/stream`, such as "/v1/streams", "/db" or "/".
         stream_roots: Vec<String> = Vec::new(), List, Rolling;
+        /// Whether `/{path}` is the stream `/v1/stream/{path}`, even with one segment, as in `PUT /my-stream`. A
+        /// request for a bucket then needs `?resource=bucket`.
+        streams_at_root: bool = false, Boolean, Rolling;
         /// Maximum body size of an append. Every replica holds the body in memory until it is on disk, and receives it in one
         /// message, so large bodies delay small ones.
         max_body: u64 = 32 * MIB, Size(KIB..=BODY_MAX), Rolling;
@@ -420,8 +426,10 @@ settings! {
         /// How often a leader backs up its group, with `cold.backend = "s3"`. A lost cluster can be restored to its last backup.
         /// 0s disables backups; nodes must agree only on that.
         record_every: Duration = secs(30), Time(Duration::ZERO..=hours(24)), SameSwitch;
-        /// How long earlier times stay restorable. 0s keeps only the latest backup.
-        backup_retention: Duration = Duration::ZERO, Time(Duration::ZERO..=days(35)), Rolling;
+        /// How long earlier times stay restorable. 0s keeps only the latest backup. The period is stored with the
+        /// backup, and shrinks only if every node sets a shorter one. Default: the stored period, which is 0s for a
+        /// new cluster.
+        backup_retention: Option<Duration> = None, Optional(Time(Duration::ZERO..=BACKUP_RETENTION_MAX)), Rolling;
         /// What an empty bootstrap node does if the S3 bucket holds a backup of its cluster.
         existing_backup: ExistingBackup = ExistingBackup::Wait, OneOf(&[
             ("wait", ExistingBackup::Wait), ("restore", ExistingBackup::Restore), ("ignore", ExistingBackup::Ignore),

@@ -473,7 +473,11 @@ fn a_value_of_the_wrong_type_is_answered_with_the_right_format() {
         ),
         (
             "[http]\nmax_body = \"32M\"",
-            "line 3: http.max_body: expected a size with a unit, such as \"32MiB\" or \"8MB\"",
+            "line 3: http.max_body: the unit M can be binary or decimal: write MiB or MB",
+        ),
+        (
+            "[raft]\nlease = \"5M\"",
+            "line 3: raft.lease: the unit M can mean minutes or months: write min or months",
         ),
         (
             "[raft]\nlease = 20",

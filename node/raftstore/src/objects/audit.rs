@@ -23,6 +23,8 @@ pub struct RestorablePeriod {
     pub since_ms: Option<u64>,
     /// The intervals for which the backup lacks the log, without their bounds.
     pub gaps: Vec<(u64, u64)>,
+    /// For how long a time stays restorable.
+    pub retention_ms: u64,
 }
 
 /// Whether the objects that a group references exist.

@@ -122,6 +122,18 @@ impl Store {
         }
     }
 
+    /// Announces a read of these runs by a copy, which will probably read their neighbours too: see
+    /// [`blocks`](super::blocks).
+    pub(crate) fn expect_neighbours(&self, runs: &[StoredRun]) {
+        let (state, now) = (&mut self.state().runs, Instant::now());
+        for run in runs {
+            if !state.contains(run) {
+                state.blocks.reserve(run, now);
+            }
+        }
+        state.evict();
+    }
+
     /// Empties the memory cache and the disk cache. Fetches in flight do not refill them.
     ///
     /// # Errors
@@ -131,6 +143,7 @@ impl Store {
             let state = &mut self.state().runs;
             state.epoch += 1;
             state.cache.clear();
+            state.blocks.clear();
         }
         match &self.on_disk {
             Some(on_disk) => on_disk.clear().await,
@@ -200,12 +213,15 @@ impl Store {
     /// Reads the runs of a request from the disk cache or the object store, and caches them.
     async fn fetch(self: Arc<Self>, runs: Vec<StoredRun>, epoch: u64) -> Arc<[RunResult]> {
         let on_disk = self.on_disk.as_ref().filter(|cache| cache.is_enabled());
-        let found = match on_disk {
+        let mut found = match on_disk {
             Some(cache) => join_all(runs.iter().map(|run| cache.get(*run))).await,
             None => vec![None; runs.len()],
         };
         count(&self.traffic.disk_hits, found.iter().flatten().count() as u64);
-        let results = self.download(&runs, found).await;
+        let results = match self.fill_from_blocks(&runs, &mut found).await {
+            Ok(()) => self.download(&runs, found).await,
+            Err(error) => found.into_iter().map(|run| run.ok_or_else(|| error.clone())).collect(),
+        };
         let state = &mut self.state().runs;
         state.in_flight_bytes -= total_len(&runs);
         let mut verified = Vec::new();
@@ -220,11 +236,37 @@ impl Store {
             }
             verified.push((*run, bytes.clone()));
         }
-        while state.cache.pop_excess().is_some() {}
+        state.evict();
         if let Some(cache) = on_disk {
             cache.keep(verified);
         }
         results.into()
+    }
+
+    /// Fills the gaps in `found` from reserved blocks. A run that is corrupt there is left to a request of its own.
+    async fn fill_from_blocks(&self, runs: &[StoredRun], found: &mut [Option<Bytes>]) -> Result<(), ColdReadError> {
+        // If one run needs a request anyway, the others share it.
+        let blocks: Option<Vec<_>> = runs.iter().map(|run| self.state().runs.blocks.get(run)).collect();
+        for (at, block) in blocks.unwrap_or_default().into_iter().enumerate() {
+            if found[at].is_some() {
+                continue;
+            }
+            let (run, cluster) = (runs[at], self.cluster().ok_or(ColdReadError::NoCluster)?);
+            let key: Arc<str> = key_of(cluster, run.group, run.location.object).into();
+            let load = || async {
+                // Copied, because the buffer of a response may be much larger than a small object.
+                let response = self.get(&key, block.range.clone()).await;
+                let loaded = response.map(|bytes| Bytes::copy_from_slice(&bytes));
+                let len = loaded.as_ref().ok().map(Bytes::len);
+                self.state().runs.blocks.settle(&block, len);
+                loaded
+            };
+            let bytes = block.bytes.get_or_init(load).await.clone()?;
+            let skipped = bytes.len().min((run.location.offset - block.range.start) as usize);
+            let decoded = self.decode_runs(vec![run], bytes.slice(skipped..)).await;
+            found[at] = decoded.ok().and_then(|mut decoded| decoded.pop()).flatten();
+        }
+        Ok(())
     }
 
     /// Downloads those runs of a request that are not `found` yet. A corrupt run does not fail the others.

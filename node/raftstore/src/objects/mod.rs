@@ -8,6 +8,7 @@
 //! | `frame` | compression |
 //! | `store` | the client, and its range requests |
 //! | `run`, `fetch`, `run_cache` | verified reads of runs, which share requests; the memory cache |
+//! | `blocks` | ranges of objects from which a copy reads many short streams |
 //! | `refetch` | when bytes that fail verification are fetched again |
 //! | `calls` | put, list and delete, with retries |
 //! | `error` | the errors of all calls |
@@ -27,6 +28,7 @@
 
 mod audit;
 mod blocking;
+mod blocks;
 mod calls;
 mod claim;
 mod discovery;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, WeakShared};
 use net::rt::Instant;
 
+use super::blocks::Blocks;
 use super::error::ColdReadError;
 use super::run::{Coalescing, StoredRun};
 use crate::eviction::SizedLru;
@@ -19,6 +20,9 @@ pub(super) type Fetch = BoxFuture<'static, Arc<[RunResult]>>;
 /// The runs that are in memory or being fetched.
 pub(super) struct Runs {
     pub(super) cache: SizedLru<StoredRun, Bytes>,
+    pub(super) blocks: Blocks,
+    /// The memory that `cache` and `blocks` share.
+    cache_bytes: usize,
     pub(super) in_flight: BTreeMap<StoredRun, InFlight>,
     pub(super) in_flight_bytes: u64,
     /// How often the caches were cleared. A fetch from an earlier epoch does not fill them.
@@ -34,13 +38,22 @@ pub(super) struct InFlight {
 }
 
 impl Runs {
-    pub(super) fn new(cache_bytes: usize) -> Self {
+    pub(super) fn new(cache_bytes: usize, block_bytes: u64) -> Self {
         Self {
             cache: SizedLru::new(cache_bytes),
+            blocks: Blocks::new(block_bytes, cache_bytes as u64),
+            cache_bytes,
             in_flight: BTreeMap::new(),
             in_flight_bytes: 0,
             epoch: 0,
         }
+    }
+
+    /// Evicts idle blocks, and the runs that do not fit beside the others.
+    pub(super) fn evict(&mut self) {
+        self.blocks.drop_idle(Instant::now());
+        self.cache.set_size_max(self.cache_bytes - self.blocks.size());
+        while self.cache.pop_excess().is_some() {}
     }
 
     pub(super) fn contains(&self, run: &StoredRun) -> bool {

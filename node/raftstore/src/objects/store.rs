@@ -51,7 +51,7 @@ const DECODES_MAX: usize = 8;
 pub struct Options {
     /// Bytes of a stream's adjacent runs that one request fetches without read-ahead.
     pub block_bytes: u64,
-    /// Bytes of runs in memory.
+    /// Bytes of runs and blocks in memory.
     pub cache_bytes: usize,
     /// Blocks that a sequential read fetches ahead.
     pub read_ahead: u64,
@@ -182,7 +182,7 @@ impl Store {
     pub fn new(backend: Arc<dyn ColdStore>, options: Options) -> Self {
         let state = State {
             cluster: None,
-            runs: Runs::new(options.cache_bytes),
+            runs: Runs::new(options.cache_bytes, options.block_bytes),
             report: BTreeMap::new(),
             audits: BTreeMap::new(),
         };
@@ -285,10 +285,11 @@ impl Store {
         change(self.state().audits.entry(group).or_default());
     }
 
-    /// Bytes of runs in memory.
+    /// Bytes of runs and blocks in memory.
     #[must_use]
     pub fn cached_bytes(&self) -> usize {
-        self.state().runs.cache.size()
+        let runs = &self.state().runs;
+        runs.cache.size() + runs.blocks.size()
     }
 
     #[track_caller]

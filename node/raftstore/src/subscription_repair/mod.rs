@@ -92,7 +92,7 @@ impl Plan {
                     // A close from before the subscription causes no wake.
                     Some(row) if has_close(subscription, row) => {
                         link.close.is_some()
-                            || row.written_ms >= watched_since_ms(&view, subscription, Some(&link.stream))?
+                            || row.last_arrival_ms() >= watched_since_ms(&view, subscription, Some(&link.stream))?
                     }
                     _ => false,
                 };
@@ -127,7 +127,7 @@ impl Plan {
         let since = since.collect::<io::Result<Vec<u64>>>()?;
         view.each_stream(|stream, row| {
             for (subscription, &since_ms) in with_pattern.iter().zip(&since) {
-                if row.is_tombstone || row.written_ms < since_ms || !subscription.config.matches(stream) {
+                if row.is_tombstone || row.last_arrival_ms() < since_ms || !subscription.config.matches(stream) {
                     continue;
                 }
                 let home = groups.view(subscription.id.group(groups.count()));
@@ -261,7 +261,7 @@ fn link_start(view: &GroupView, subscription: &Subscription, row: &StreamRow, si
 }
 
 /// The offset of the first append that was committed at `since_ms` or later, or else the tail.
-fn first_append_since(view: &GroupView, row: &StreamRow, since_ms: u64) -> io::Result<Offset> {
+pub fn first_append_since(view: &GroupView, row: &StreamRow, since_ms: u64) -> io::Result<Offset> {
     if row.created_ms >= since_ms {
         return Ok(Offset(0));
     }

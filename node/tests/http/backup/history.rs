@@ -1,8 +1,10 @@
 //! Backup retention, restores to a time, clones, and backups on request.
 
+mod effects;
+
 use net::clock::Clock;
 use net_testkit::TestClock;
-use node::backup::restore::{self, DeletionKind, Deletions, Extraction, RestoreError, Scratch, Target};
+use node::backup::restore::{self, DeletionKind, Deletions, Extraction, Request, RestoreError, Scratch, Target};
 use node::stream::{StreamName, group_of};
 use serde_json::Value;
 
@@ -14,7 +16,7 @@ fn config() -> Config {
     let mut config = single_node();
     audited(&mut config);
     config.cold.grace = Duration::from_millis(100);
-    config.cold.backup_retention = PERIOD;
+    config.cold.backup_retention = Some(PERIOD);
     config
 }
 
@@ -117,7 +119,7 @@ fn restarts_neither_shorten_nor_extend_the_retention() {
 }
 
 #[test]
-fn a_missing_object_shortens_the_period_and_a_node_without_retention_ends_it() {
+fn a_missing_object_shortens_the_period_and_a_retention_of_zero_ends_it() {
     within(async {
         let (server, node, store, intact_ms) = after_a_deletion().await;
         for (key, _) in objects(&store, "/group-").await {
@@ -132,7 +134,7 @@ fn a_missing_object_shortens_the_period_and_a_node_without_retention_ends_it() {
         ));
         end(vec![server]).await;
         let mut config = config();
-        config.cold.backup_retention = Duration::ZERO;
+        config.cold.backup_retention = Some(Duration::ZERO);
         let server = start(config, &node).await;
         until("the period ends", async || {
             objects(&store, "retention").await.is_empty()
@@ -154,8 +156,12 @@ fn only_effective_deletions_are_listed_and_gaps_are_reported() {
             let search = Deletions::open(&config(), store.clone(), None, 0, now_ms().await)
                 .await
                 .unwrap();
-            let listed = Box::pin(search.list(&config(), scratch(), 0, &|_| true, &mut ())).await;
-            (listed.unwrap(), search.gaps)
+            let (mut history, keep) = (restore::History::default(), restore::Keep::Nothing);
+            Box::pin(search.replay(&mut history, &config(), || Ok(scratch()), &|_| true, keep, &mut ()))
+                .await
+                .unwrap();
+            history.shutdown().await;
+            (history.deletions, search.gaps)
         };
         assert_eq!(server.call("DELETE", "a", &[], b"").await.status(), 404);
         server.create("a").await;
@@ -202,14 +208,13 @@ fn a_restore_to_a_time_is_rejected_if_it_would_delete_the_later_history() {
         let (server, _, store, intact_ms) = after_a_deletion().await;
         end(vec![server]).await;
         let (mut config, before) = (config(), objects(&store, "/").await);
-        config.cold.backup_retention = Duration::ZERO;
+        config.cold.backup_retention = Some(Duration::ZERO);
         let (disk, now_ms) = (environment().disk, now_ms().await);
         let prepared = Box::pin(restore::prepare(
             &config,
             disk,
             store.clone(),
-            now_ms,
-            at(intact_ms),
+            Request::new(at(intact_ms), now_ms, scratch),
             &mut (),
         ))
         .await;
@@ -238,8 +243,7 @@ fn a_clone_beside_its_running_original_has_its_own_identity_and_keys_and_paused_
             disk,
             source,
             store.clone(),
-            0,
-            target,
+            Request::new(target, 0, scratch),
             &mut (),
         ))
         .await
@@ -274,7 +278,7 @@ fn a_follower_keeps_the_log_that_a_lost_leader_has_not_backed_up() {
         let configure = |config: &mut Config| {
             audited(config);
             config.cold.record_every = 4 * PERIOD;
-            config.cold.backup_retention = 4 * PERIOD;
+            config.cold.backup_retention = Some(4 * PERIOD);
             config.raft.keep_entries = 0;
             config.index.flush_interval = Duration::from_millis(200);
         };

@@ -105,6 +105,7 @@ fn a_creation_that_is_overtaken_by_a_deletion_does_not_succeed() {
         let row = subscriptions.changeable(&id("s"), within_ms(20_000)).await.unwrap();
         let id = id("new");
         let new = NewSubscription {
+            starts_paused: false,
             triggers: Default::default(),
             config: row.config,
             limits: Default::default(),

@@ -47,17 +47,10 @@ impl Cluster {
         machine.state().other_store = Some(store);
         self.engine().boot(machine.host);
         let (environment, restoring) = (self.environment(machine, &config), config.clone());
+        let request = self.restore_request(restore::Target::default(), environment.clock.now_ms());
         let prepare = async move {
             let cold = environment.cold.expect("the cluster has a backup");
-            restore::prepare(
-                &restoring,
-                environment.disk,
-                cold,
-                environment.clock.now_ms(),
-                restore::Target::default(),
-                &mut (),
-            )
-            .await
+            restore::prepare(&restoring, environment.disk, cold, request, &mut ()).await
         };
         let prepared = self.engine().spawn_on(machine.host, "restore", prepare).await;
         self.kill_machine(machine, Down::Crash);

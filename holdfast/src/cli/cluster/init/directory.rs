@@ -22,7 +22,8 @@ pub(super) fn exists(path: &Path) -> bool {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    fs::read_to_string(path).map_err(|error| Failure::misused(format!("{} cannot be read: {error}", path.display())))
+    crate::text_file::read_secret(path)
+        .map_err(|error| Failure::misused(format!("{} cannot be read: {error}", path.display())))
 }
 
 /// The numbers of the nodes that have a directory, in ascending order.

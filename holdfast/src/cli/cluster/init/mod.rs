@@ -5,6 +5,7 @@
 //! | `host` | the addresses on the command line |
 //! | `options` | the flags that become settings |
 //! | `authority`, `renew` | certificates; `holdfast cluster renew` |
+//! | `rotate` | `holdfast cluster rotate-secret` |
 //! | `directory` | reading and creating files |
 //! | `instructions` | the commands that it prints |
 
@@ -14,6 +15,7 @@ mod host;
 mod instructions;
 mod options;
 pub(super) mod renew;
+pub(super) mod rotate;
 
 use std::{
     fmt::Write as _,
@@ -187,7 +189,7 @@ impl Cluster {
         ];
         let cluster = Self {
             root,
-            secret: BASE64.encode(random::<32>()?) + "\n",
+            secret: new_secret()? + "\n",
             rules: admin.to_toml(),
             template: include_str!("template.toml").replace("\"NAME\"", &json!(args.name).to_string()),
             nodes: Vec::new(),
@@ -204,10 +206,7 @@ impl Cluster {
             nodes.push((node, config.advertised().parse().map_err(invalid)?));
         }
         let Some(first) = nodes.first().map(|(node, _)| node_directory(dir, *node)) else {
-            let dir = dir.display();
-            return Err(Failure::misused(format!(
-                "{dir} has no nodes; name the directory that init wrote with --dir"
-            )));
+            return Err(no_nodes(dir));
         };
         Ok(Self {
             root: Issued {
@@ -293,6 +292,17 @@ fn parse(text: &str) -> Result<Config, String> {
             .map(|problem| format!("{}: {}", problem.key, problem.message));
         lines.collect::<Vec<_>>().join("; ")
     })
+}
+
+fn no_nodes(dir: &Path) -> Failure {
+    let dir = dir.display();
+    Failure::misused(format!(
+        "{dir} has no nodes; name the directory that init wrote with --dir"
+    ))
+}
+
+fn new_secret() -> Result<String, Failure> {
+    Ok(BASE64.encode(random::<32>()?))
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Failure> {

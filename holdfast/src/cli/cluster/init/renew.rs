@@ -38,9 +38,7 @@ pub(in crate::cli::cluster) fn run(args: &RenewArgs, json: bool, out: &mut impl 
     let (dir, shown) = (&args.dir, args.dir.display());
     let nodes = directory::nodes(dir);
     if nodes.is_empty() {
-        return Err(Failure::misused(format!(
-            "{shown} has no nodes; name the directory that init wrote with --dir"
-        )));
+        return Err(super::no_nodes(dir));
     }
     let _lock = directory::lock(dir)?;
     let root = Issued {

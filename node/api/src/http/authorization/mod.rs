@@ -7,6 +7,7 @@
 //! | `denial` | 401, 403 and 503 responses |
 //! | `claimant` | authorizes the requests of a worker by the credential of its claim |
 //! | `lease` | ends a live read when its authorization ends |
+//! | `recheck` | authorizes a request again at the end of its body |
 //!
 //! A request is rejected before any lookup, so a rejection does not reveal whether a stream exists.
 
@@ -15,6 +16,7 @@ mod credentials;
 mod denial;
 mod lease;
 mod permissions;
+mod recheck;
 
 use std::sync::Arc;
 
@@ -24,6 +26,7 @@ use net::clock::Clock;
 pub(super) use credentials::{Credentials, TokenSource, bearer};
 pub(super) use denial::{avoid_forbidden_for_producers, invalid_wake_token};
 pub(super) use lease::Lease;
+pub(super) use recheck::{AuthorizedBody, Recheck};
 
 use super::{
     errors::{ApiError, ErrorCode},
@@ -51,8 +54,10 @@ pub(super) struct RequestContext {
     pub(super) quotas: Vec<Quota>,
     /// For a live read.
     pub(super) lease: Option<Lease>,
-    /// The permissions of the client, for handlers that check further ones.
+    /// The permissions of the client when the head arrived. The methods check further ones against the latest.
     pub(super) grant: Option<Arc<Grant>>,
+    /// Shared with the request's body.
+    pub(super) recheck: Option<Arc<Recheck>>,
     /// Whether `grant` is that of a token.
     has_token: bool,
     /// The version of the rules and keys before `grant` was made.
@@ -60,9 +65,14 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
+    /// The permissions of the client at the end of the body, or at the head if no body was read.
+    fn latest_grant(&self) -> Option<&Arc<Grant>> {
+        self.recheck.as_deref().and_then(Recheck::grant).or(self.grant.as_ref())
+    }
+
     /// Whether the client may read this.
     pub(super) fn may_read(&self, target: Target<'_>) -> bool {
-        let grant = self.grant.as_ref();
+        let grant = self.latest_grant();
         grant.is_none_or(|grant| grant.check(Right::Read, target).is_ok())
     }
 
@@ -77,7 +87,7 @@ impl RequestContext {
         head: &Parts,
         request: &FollowRequest,
     ) -> Result<Option<(Box<FollowUsage>, Lease)>, ApiError> {
-        let Some(grant) = &self.grant else {
+        let Some(grant) = self.latest_grant() else {
             return Ok(None);
         };
         let selection = &request.query.selection;
@@ -114,7 +124,7 @@ impl RequestContext {
     /// # Errors
     /// 403 without a permission; 401 if the request is anonymous.
     pub(super) fn check_subscription(&self, config: Option<&Config>, streams: &[StreamName]) -> Result<(), ApiError> {
-        let Some(grant) = &self.grant else {
+        let Some(grant) = self.latest_grant() else {
             return Ok(());
         };
         permissions::check_subscription(grant, config, streams)
@@ -159,7 +169,7 @@ pub(super) async fn authorize(
             ..RequestContext::default()
         });
     }
-    // Read first, so that a lease misses no later change.
+    // Read first, so that neither a lease nor the recheck misses a later change.
     let version = access.version();
     let snapshots_trim = node.config.http.on_snapshot == OnSnapshot::Trim;
     let Some(required) = Requirements::of(head, request, access.policy(), snapshots_trim) else {
@@ -186,6 +196,7 @@ pub(super) async fn authorize(
         consumer: Some(consumer),
         quotas: quotas(access, &grant, request),
         lease,
+        recheck: Some(Recheck::new(version, &grant)),
         grant: Some(grant),
         has_token: token.is_some(),
         version,
@@ -235,7 +246,7 @@ pub(super) async fn identify(access: &Arc<Access>, clock: &Arc<dyn Clock>, head:
 fn quotas(access: &Access, grant: &Grant, request: &ApiRequest) -> Vec<Quota> {
     let (right, stream) = match request {
         ApiRequest::Create(stream, _) | ApiRequest::Fork(stream, _) => (Right::Create, stream),
-        ApiRequest::Append(stream, _) => (Right::Append, stream),
+        ApiRequest::Append(stream, _) | ApiRequest::Import(stream) => (Right::Append, stream),
         ApiRequest::AppendOrCreate(stream, _) => {
             // The token may have one of the rights, and anonymous access the other.
             let both = [Right::Create, Right::Append].map(|right| access.write_quotas(grant, right, stream));

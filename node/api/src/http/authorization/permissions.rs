@@ -41,6 +41,8 @@ impl<'a> Requirements<'a> {
             }
             // Also if the stream exists: a request is authorized before any lookup.
             ApiRequest::AppendOrCreate(stream, _) => vec![(Right::Create, Target::stream(stream))],
+            // An import can backdate data, and set the state of any producer.
+            ApiRequest::Import(_) => vec![(Right::Operate, Target::Any)],
             ApiRequest::Follow(follow) => read_permissions(&follow.query.selection).skip(1).collect(),
             _ => Vec::new(),
         };
@@ -71,6 +73,8 @@ fn closed_by<'a>(head: &Parts, request: &'a ApiRequest) -> Option<&'a StreamName
         ApiRequest::Append(stream, append) | ApiRequest::AppendOrCreate(stream, append) => (stream, append.close),
         ApiRequest::Create(stream, create) => (stream, create.closed),
         ApiRequest::Fork(stream, fork) => (stream, fork.closed),
+        // Only its body tells.
+        ApiRequest::Import(stream) => (stream, true),
         _ => return None,
     };
     (closes || head.headers.contains_key(STREAM_IDLE_TIMEOUT)).then_some(stream)
@@ -146,6 +150,9 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             | AdminEndpoint::ReadyServing
             | AdminEndpoint::OpenApi => return None,
         },
+        ApiRequest::CopyCapabilities => (Right::Read, Target::Any),
+        ApiRequest::CopyPage(stream, _) => (Right::Read, Target::stream(stream)),
+        ApiRequest::Import(stream) => (Right::Append, Target::stream(stream)),
         // Each item is checked as a request of its own.
         ApiRequest::Batch(_) => (Right::Append, Target::Any),
         // The report names streams.

@@ -172,7 +172,7 @@ function createBucket() {
     }), "4 to 64 characters: lowercase letters, digits, _ and -"),
     action: "Create bucket",
     async submit(form) {
-      await send("PUT", `/${form.get("name")}`);
+      await send("PUT", `/${form.get("name")}?resource=bucket`);
       location.hash = pageOf("bucket", form.get("name"));
     },
   });
@@ -183,7 +183,7 @@ function deleteBucketButton(bucket) {
     title: "Delete this bucket?",
     content: element("p", {}, "This deletes the bucket ", element("strong", {}, userText(bucket)), " and its policy. It must be empty."),
     async submit() {
-      await send("DELETE", `/${encodeURIComponent(bucket)}`);
+      await send("DELETE", `/${encodeURIComponent(bucket)}?resource=bucket`);
       announce("Bucket deleted.");
       location.hash = "#/";
     },

@@ -189,6 +189,8 @@ impl Shared {
         token: IncarnationToken,
         has_history: bool,
     ) -> Option<StreamIdentity> {
-        (has_history && self.node.config.http.identity_in_cursors).then(|| StreamIdentity::new(stream, token))
+        let config = &self.node.config.http;
+        (has_history && config.identity_in_cursors)
+            .then(|| StreamIdentity::new(stream, token).with_offset(config.offset_in_cursors))
     }
 }

@@ -1,17 +1,44 @@
 //! Listings: `GET /{bucket}/streams` in the format of Ursula, and `GET /cluster/buckets`.
 
 use http::{StatusCode, request::Parts};
+use serde::Serialize;
 use serde_json::json;
 
 use super::{context::Context, plus_signs};
 use crate::{
     http::{
         authorization::RequestContext,
-        refusal,
+        query, refusal,
         response::{self, HttpResult},
     },
     service::listing::Listing,
+    stream::{CloseReason, REGISTRY_GROUP, StreamName, copy::Version},
 };
+
+#[derive(Serialize)]
+struct StreamList<'a> {
+    bucket_id: &'a str,
+    prefix: &'a str,
+    stream_count: usize,
+    streams: &'a [ListedStream<'a>],
+    next_cursor: Option<&'a str>,
+    has_more: bool,
+}
+
+#[derive(Serialize)]
+struct ListedStream<'a> {
+    stream_id: &'a str,
+    status: &'static str,
+    content_type: &'a str,
+    earliest_offset: u64,
+    tail_offset: u64,
+    created_at_ms: u64,
+    last_write_at_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    close_reason: Option<CloseReason>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<Version>,
+}
 
 pub(super) async fn list(
     cx: &Context,
@@ -30,40 +57,43 @@ pub(super) async fn list(
         )
     };
     plus_signs::check(&head.uri, &["prefix", "after"], selects).await?;
+    let [versions] = query::parameters(&head.uri, ["versions"])?;
+    let has_versions = query::flag("versions", versions.as_deref())?;
     let prefix = listing.prefix.clone();
     let listed = cx.node.buckets.list(bucket, listing, cx.deadline()).await;
     let Some(page) = listed.map_err(refusal::read_failed)? else {
         return Err(refusal::bucket_not_found());
     };
-    let next = page.streams.last_key_value().map(|(name, _)| name.clone());
-    let streams: Vec<_> = page
-        .streams
-        .iter()
-        .map(|(name, row)| {
-            let mut stream = json!({
-                "stream_id": name,
-                "status": if row.closed.is_some() { "closed" } else { "open" },
-                "content_type": row.content_type,
-                "earliest_offset": row.earliest.0,
-                "tail_offset": row.tail.0,
-                "created_at_ms": row.created_ms,
-                "last_write_at_ms": row.written_ms,
-            });
-            if let Some(reason) = row.close_reason() {
-                stream["close_reason"] = reason.as_str().into();
-            }
-            stream
-        })
-        .collect();
-    let body = json!({
-        "bucket_id": bucket,
-        "prefix": prefix,
-        "stream_count": streams.len(),
-        "streams": streams,
-        "next_cursor": next,
-        "has_more": page.has_more,
+    let restores = cx.node.views.of(REGISTRY_GROUP).restores();
+    let streams = page.streams.iter().map(|(name, row)| ListedStream {
+        stream_id: name,
+        status: if row.closed.is_some() { "closed" } else { "open" },
+        content_type: &row.content_type,
+        earliest_offset: row.earliest.0,
+        tail_offset: row.tail.0,
+        created_at_ms: row.first_created_ms(),
+        last_write_at_ms: row.written_ms,
+        close_reason: row.close_reason(),
+        version: has_versions.then(|| Version::of(&StreamName::from_parts(bucket, name), row, restores)),
     });
-    Ok(response::json(StatusCode::OK, &body))
+    let streams: Vec<_> = streams.collect();
+    let list = StreamList {
+        bucket_id: bucket,
+        prefix: &prefix,
+        stream_count: streams.len(),
+        streams: &streams,
+        next_cursor: streams.last().map(|stream| stream.stream_id),
+        has_more: page.has_more,
+    };
+    // Listings with versions are most of the downtime of a move, and no person reads them.
+    let body = if has_versions {
+        serde_json::to_vec(&list)
+    } else {
+        serde_json::to_vec_pretty(&list)
+    };
+    let mut body = body.expect("plain data in memory always serialises");
+    body.push(b'\n');
+    Ok(response::full(StatusCode::OK, "application/json", body.into()))
 }
 
 pub(super) async fn list_buckets(cx: &Context, head: &Parts, listing: Listing) -> HttpResult {

@@ -14,6 +14,7 @@
 //! | `conditions` | preconditions of writes |
 //! | `read`, `write` | GET and HEAD; PUT and DELETE of a stream |
 //! | `append`, `retention`, `batch` | POST; PATCH; many writes in one request |
+//! | `copy` | reads and writes of faithful copies |
 //! | `live`, `follow`, `forks`, `snapshots` | long-poll and server-sent events; many streams in one response; PUT of a fork; snapshots and trimming |
 
 mod admin;
@@ -24,6 +25,7 @@ mod cluster;
 mod conditions;
 mod console;
 mod context;
+mod copy;
 mod follow;
 mod forks;
 mod listing;
@@ -116,6 +118,11 @@ pub(super) async fn handle(
         ApiRequest::Snapshots(stream, request, expected) => {
             Box::pin(snapshots::snapshots(cx, head, stream, request, expected, body)).await
         }
+        ApiRequest::CopyCapabilities => Box::pin(copy::capabilities(cx, context.grant.as_deref())).await,
+        ApiRequest::CopyPage(stream, page) => {
+            Box::pin(memory::repeatable(cx, head, || copy::page(cx, head, &stream, &page))).await
+        }
+        ApiRequest::Import(stream) => Box::pin(copy::import(cx, head, quotas, stream, body)).await,
         ApiRequest::Follow(request) => {
             let handler = |holder| Box::pin(follow::get(cx, head, context, *request, holder));
             Box::pin(memory::live(cx, head, true, handler)).await

@@ -51,14 +51,19 @@ pub(super) async fn catch_up(cx: &Context, stream: &StreamName, read: &ReadReque
     let identity = cx.cursor_identity(stream, reading.token(), reading.has_history());
     let next = reading.plan().end;
     let mut response = read_response(cx, stream, read, reading);
-    put_cursor(response.headers_mut(), read, identity, next);
+    put_cursor(response.headers_mut(), read.cursor, identity, next);
     Ok(response)
 }
 
-/// Adds the cursor of a catch-up response, which only carries the token. It does not depend on the time, so the next URL is cacheable.
-pub(super) fn put_cursor(headers: &mut HeaderMap, read: &ReadRequest, identity: Option<StreamIdentity>, next: Offset) {
+/// Adds the cursor of a catch-up response. It does not depend on the time, so the next URL is cacheable.
+pub(super) fn put_cursor(
+    headers: &mut HeaderMap,
+    sent: Option<Cursor>,
+    identity: Option<StreamIdentity>,
+    next: Offset,
+) {
     if identity.is_some() {
-        let interval = read.cursor.map_or(CATCH_UP_INTERVAL, |cursor| cursor.interval);
+        let interval = sent.map_or(CATCH_UP_INTERVAL, |cursor| cursor.interval);
         let cursor = Cursor::new(interval.max(CATCH_UP_INTERVAL), identity, next);
         headers.insert(STREAM_CURSOR, value(cursor));
     }

@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `worker`, `operator` | claims and acknowledgements; changes of a subscription, its cursors and its wakes |
+//! | `positions` | the cursors that copies, imports and extracts read and write |
 //! | `body`, `cursors` | the bodies of these requests; the offsets in them |
 //! | `views`, `errors` | the JSON of responses; error responses |
 
@@ -10,6 +11,7 @@ mod body;
 mod cursors;
 mod errors;
 mod operator;
+mod positions;
 mod views;
 mod worker;
 
@@ -53,7 +55,10 @@ pub(super) async fn subscription(
         SubscriptionRequest::Claim => return worker::claim(cx, head, context, id, body).await,
         SubscriptionRequest::Wake(request) => return worker::report(cx, head, id, request, body).await,
         SubscriptionRequest::Operator(request) => return operator::operate(cx, head, context, id, request, body).await,
-        SubscriptionRequest::Get { after } => {
+        SubscriptionRequest::Get { after, for_transfer } => {
+            if for_transfer {
+                return Box::pin(positions::get(cx, head, id, after)).await;
+            }
             let description = subscriptions.describe(id, after, cx.deadline()).await.map_err(failed)?;
             return Ok(response::json(
                 StatusCode::OK,
@@ -92,6 +97,7 @@ async fn create(
         config,
         limits,
         triggers,
+        starts_paused,
         streams,
         warning,
     } = subscription_body::create(&body)?;
@@ -109,6 +115,7 @@ async fn create(
         config,
         limits,
         triggers,
+        starts_paused,
         streams,
         base_url: base_url.unwrap_or_default(),
         owner,

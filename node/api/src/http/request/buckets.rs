@@ -75,6 +75,6 @@ impl BucketRequest {
 pub(in crate::http) fn not_a_stream(bucket: &str, what: &str) -> ApiError {
     ErrorCode::NotAStream.with_message(format!(
         "/{bucket} is a bucket and does not accept {what}; nothing was created. To create a stream, send the request \
-         to /v1/stream/{bucket}"
+         to /v1/stream/{bucket}, or set http.streams_at_root"
     ))
 }

@@ -4,6 +4,7 @@ use http::{HeaderMap, HeaderValue, Uri, header};
 
 use super::write::closed;
 use crate::{
+    config,
     http::{
         errors::{ApiError, ErrorCode},
         headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, condition, content_type, plain_integer, single},
@@ -17,7 +18,7 @@ use crate::{
 ///
 /// # Errors
 /// 400 if a header is invalid, or lacks another one that it needs.
-pub(super) fn request(headers: &HeaderMap, roots: &[String]) -> Result<Option<ForkRequest>, ApiError> {
+pub(super) fn request(headers: &HeaderMap, http: &config::Http) -> Result<Option<ForkRequest>, ApiError> {
     let source = single(headers, &FORKED_FROM)?;
     let offset = single(headers, &FORK_OFFSET)?;
     let sub = single(headers, &FORK_SUB_OFFSET)?;
@@ -42,19 +43,19 @@ pub(super) fn request(headers: &HeaderMap, roots: &[String]) -> Result<Option<Fo
             }
             sub => sub.unwrap_or(0),
         },
-        source: source_name(source, roots)?,
+        source: source_name(source, http)?,
         offset: offset.map(fork_offset).transpose()?.map(|(offset, _)| offset),
     }))
 }
 
 /// The stream that a path or a URL of this server names.
-fn source_name(value: &HeaderValue, roots: &[String]) -> Result<StreamName, ApiError> {
+fn source_name(value: &HeaderValue, http: &config::Http) -> Result<StreamName, ApiError> {
     let bad = || {
         ErrorCode::BadFork
             .with_message("Stream-Forked-From must be the path of a stream on this server, such as /v1/stream/mystream")
     };
     let uri: Uri = value.to_str().ok().and_then(|text| text.parse().ok()).ok_or_else(bad)?;
-    match route_with_roots(uri.path(), roots) {
+    match route_with_roots(&uri, http) {
         Ok(Route::Stream(path)) => stream_at(&path),
         Ok(Route::InBucket(bucket, name)) => stream_in(bucket, &name),
         _ => Err(bad()),

@@ -10,7 +10,7 @@ use crate::{
         rewrite::Form,
     },
     service::{Window, read::Reading},
-    stream::{Condition, ETag, IncarnationToken, Offset, ReadPosition},
+    stream::{Condition, ETag, IncarnationToken, Offset, ReadPosition, StreamName},
 };
 
 /// The kind of a live read.
@@ -134,24 +134,35 @@ pub(in crate::http) struct HeadRequest {
     pub(in crate::http) if_none_match: Option<Condition>,
 }
 
-pub(super) fn read(uri: &Uri, headers: &HeaderMap, state_offsets: bool) -> Result<ReadRequest, ApiError> {
+pub(super) fn read(
+    stream: &StreamName,
+    uri: &Uri,
+    headers: &HeaderMap,
+    state_offsets: bool,
+) -> Result<ReadRequest, ApiError> {
     let mut query = Query::parse(uri)?;
     query.live.take_if(|live| live == "false");
-    let [tail, before, since, envelope, rewrite] =
-        query::parameters(uri, ["tail", "before", "since", "envelope", "state_offsets"])?;
+    let names = ["tail", "before", "since", "envelope", "state_offsets", "stream-cursor"];
+    let [tail, before, since, envelope, rewrite, cursor_alias] = query::parameters(uri, names)?;
+    let cursor_text = query.cursor.or(cursor_alias).filter(|text| !text.is_empty());
+    // Beside a position, any other value than a cursor of this server is ignored.
+    let cursor = cursor_text.as_deref().and_then(Cursor::parse);
     let last_event = match query.live.as_deref() {
         Some("sse") => last_event_id(headers)?,
         _ => None,
     };
     let from_snapshot = query.offset.as_deref() == Some("snapshot");
+    let has_other_start = last_event.is_some() || tail.is_some() || since.is_some();
     let (offset, offset_token) = match query.offset.as_deref() {
-        None if query.live.is_some() && last_event.is_none() && tail.is_none() && since.is_none() => {
-            return Err(ErrorCode::MissingOffset.with_message(
-                "a live read requires the offset parameter (-1, now, or an offset returned by this server), tail or \
-                 since",
-            ));
-        }
-        None | Some("snapshot") => (ReadPosition::Start, None),
+        None => match cursor.and_then(|cursor| cursor.offset_in(stream)) {
+            Some(offset) => (ReadPosition::At(offset), None),
+            None if has_other_start => (ReadPosition::Start, None),
+            // The client means to resume, and would take the whole stream for new data.
+            None if cursor_text.is_some() => return Err(cursor_without_offset()),
+            None if query.live.is_some() => return Err(live_without_offset()),
+            None => (ReadPosition::Start, None),
+        },
+        Some("snapshot") => (ReadPosition::Start, None),
         Some(offset) => query::offset("offset", offset)?,
     };
     let read_from = last_event.map_or(offset, |(offset, _)| ReadPosition::At(offset));
@@ -190,8 +201,7 @@ pub(super) fn read(uri: &Uri, headers: &HeaderMap, state_offsets: bool) -> Resul
             max_bytes: max_bytes.filter(|_| mode != Some(Mode::Sse)),
         },
         incarnation: Expected::of([incarnation(headers)?, event_token, offset_token, before_token]),
-        // Any other value than a cursor of this server is ignored.
-        cursor: query.cursor.as_deref().and_then(Cursor::parse),
+        cursor,
         envelope: query::envelope(envelope.as_deref())?,
         state_offsets: match rewrite.as_deref() {
             None => state_offsets,
@@ -205,6 +215,19 @@ pub(super) fn read(uri: &Uri, headers: &HeaderMap, state_offsets: bool) -> Resul
         if_none_match: condition(headers, &header::IF_NONE_MATCH)?,
         live: mode.map(|mode| LiveOptions { mode, reconnects }),
     })
+}
+
+fn live_without_offset() -> ApiError {
+    ErrorCode::MissingOffset.with_message(
+        "a live read requires the offset parameter (-1, now, or an offset returned by this server), tail or since",
+    )
+}
+
+fn cursor_without_offset() -> ApiError {
+    ErrorCode::MissingOffset.with_message(
+        "this cursor carries no offset of this stream; also send the last Stream-Next-Offset as offset, or use a \
+         cursor that was returned with http.offset_in_cursors enabled",
+    )
 }
 
 /// `before`, and its token. `now` is the tail, where every read ends.

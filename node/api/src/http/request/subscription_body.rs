@@ -21,6 +21,9 @@ use crate::{
 /// The largest body: twice what [`BATCH_MAX`] of the longest stream paths need.
 pub(in crate::http) const BYTES_MAX: u64 = 2 << 20;
 
+/// Leaves room for the restores that raise it further.
+const FENCE_EPOCH_MAX: u32 = 1 << 31;
+
 const CLAIM_ID_BYTES_MAX: usize = 256;
 
 /// The most characters of a parser error in a response. It may quote a value of any length.
@@ -43,6 +46,7 @@ struct CreateBody {
     start: Option<String>,
     fork_start: Option<String>,
     wake_on_close: Option<bool>,
+    start_paused: Option<bool>,
 }
 
 /// The body of a PUT.
@@ -50,6 +54,7 @@ pub(in crate::http) struct Creation {
     pub(in crate::http) config: Config,
     pub(in crate::http) limits: PoolLimits,
     pub(in crate::http) triggers: Triggers,
+    pub(in crate::http) starts_paused: bool,
     pub(in crate::http) streams: Vec<StreamName>,
     /// Why the pattern is probably a mistake.
     pub(in crate::http) warning: Option<String>,
@@ -96,6 +101,45 @@ pub(in crate::http) struct Cursor {
     pub(in crate::http) position: ReadPosition,
     /// That of a qualified offset.
     pub(in crate::http) incarnation: Option<IncarnationToken>,
+}
+
+#[derive(Deserialize)]
+struct PositionsBody {
+    round: Option<u64>,
+    fence_epoch: Option<u32>,
+    streams: Option<Vec<PositionBody>>,
+}
+
+#[derive(Deserialize)]
+struct PositionBody {
+    path: String,
+    action: PositionAction,
+    acked_offset: Option<String>,
+    close_acked: Option<bool>,
+}
+
+/// See [`LinkStep`](crate::stream::subscription::LinkStep).
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(in crate::http) enum PositionAction {
+    Suspend,
+    Cancel,
+    Release,
+    Set,
+}
+
+/// The body of a POST to `positions`.
+pub(in crate::http) struct CopiedPositions {
+    pub(in crate::http) round: Option<u64>,
+    pub(in crate::http) fence_epoch: u32,
+    pub(in crate::http) streams: Vec<CopiedPosition>,
+}
+
+pub(in crate::http) struct CopiedPosition {
+    pub(in crate::http) stream: StreamName,
+    pub(in crate::http) action: PositionAction,
+    pub(in crate::http) acked: Option<Offset>,
+    pub(in crate::http) is_close_acked: bool,
 }
 
 #[derive(Deserialize)]
@@ -188,6 +232,7 @@ pub(in crate::http) fn create(body: &[u8]) -> Result<Creation, ApiError> {
         config,
         limits,
         triggers,
+        starts_paused: body.start_paused == Some(true),
         streams,
         warning,
     })
@@ -242,6 +287,35 @@ pub(in crate::http) fn seek(body: &[u8]) -> Result<Cursor, ApiError> {
         stream,
         position,
         incarnation,
+    })
+}
+
+pub(in crate::http) fn positions(body: &[u8]) -> Result<CopiedPositions, ApiError> {
+    let body: PositionsBody = object(body)?;
+    let (streams, fence_epoch) = (body.streams.unwrap_or_default(), body.fence_epoch.unwrap_or(0));
+    if streams.len() > BATCH_MAX {
+        return Err(invalid(BadRequest::TooManyStreams));
+    }
+    if fence_epoch > FENCE_EPOCH_MAX {
+        return Err(invalid(format!("fence_epoch must be at most {FENCE_EPOCH_MAX}")));
+    }
+    let position = |one: PositionBody| {
+        let acked = match one.acked_offset.map(|text| text.parse()) {
+            Some(Ok(offset)) => Some(Offset(offset)),
+            None if one.action != PositionAction::Set => None,
+            _ => return Err(invalid("acked_offset must be an offset in decimal digits")),
+        };
+        Ok(CopiedPosition {
+            stream: stream_path("path", &one.path)?,
+            action: one.action,
+            acked,
+            is_close_acked: one.close_acked == Some(true),
+        })
+    };
+    Ok(CopiedPositions {
+        round: body.round,
+        fence_epoch,
+        streams: streams.into_iter().map(position).collect::<Result<_, _>>()?,
     })
 }
 

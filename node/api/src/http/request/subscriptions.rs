@@ -26,6 +26,8 @@ pub(in crate::http) enum SubscriptionRequest {
     Get {
         /// The page of its streams starts after this one.
         after: Option<PageCursor>,
+        /// Whether it is a request for `positions`.
+        for_transfer: bool,
     },
     /// DELETE.
     Delete,
@@ -53,6 +55,8 @@ pub(in crate::http) enum OperatorRequest {
     Change,
     /// POST of `seek`.
     Seek,
+    /// POST of `positions`.
+    Positions,
     /// POST of `retry`.
     Retry,
     /// POST of `pause`.
@@ -79,7 +83,12 @@ pub(super) fn request(
 ) -> Result<(SubscriptionId, SubscriptionRequest), ApiError> {
     let request = match (resource, &head.method) {
         (SubscriptionResource::Root, &Method::PUT) => SubscriptionRequest::Create,
-        (SubscriptionResource::Root, &Method::GET | &Method::HEAD) => SubscriptionRequest::Get { after: after(head)? },
+        (SubscriptionResource::Root | SubscriptionResource::Positions, &Method::GET | &Method::HEAD) => {
+            SubscriptionRequest::Get {
+                after: after(head)?,
+                for_transfer: resource == SubscriptionResource::Positions,
+            }
+        }
         (SubscriptionResource::Root, &Method::DELETE) => SubscriptionRequest::Delete,
         (SubscriptionResource::Root, &Method::PATCH) => SubscriptionRequest::Operator(OperatorRequest::Change),
         (SubscriptionResource::Root, _) => return Err(not_allowed("GET, HEAD, PUT, PATCH, DELETE, OPTIONS")),
@@ -87,6 +96,8 @@ pub(super) fn request(
             after: deferred_after(head)?,
         },
         (SubscriptionResource::Status, _) => return Err(not_allowed("GET, HEAD, OPTIONS")),
+        (SubscriptionResource::Positions, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Positions),
+        (SubscriptionResource::Positions, _) => return Err(not_allowed("GET, HEAD, POST, OPTIONS")),
         (SubscriptionResource::Seek, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Seek),
         (SubscriptionResource::Retry, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Retry),
         (SubscriptionResource::Pause, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Pause),

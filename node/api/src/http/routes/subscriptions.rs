@@ -30,6 +30,8 @@ pub(in crate::http) enum SubscriptionResource<'a> {
     Status,
     /// `seek`
     Seek,
+    /// `positions`
+    Positions,
     /// `retry`
     Retry,
     /// `pause`
@@ -58,6 +60,7 @@ impl<'a> ReservedPath<'a> {
             (Some("release"), None) => SubscriptionResource::Release,
             (Some("status"), None) => SubscriptionResource::Status,
             (Some("seek"), None) => SubscriptionResource::Seek,
+            (Some("positions"), None) => SubscriptionResource::Positions,
             (Some("retry"), None) => SubscriptionResource::Retry,
             (Some("pause"), None) => SubscriptionResource::Pause,
             (Some("resume"), None) => SubscriptionResource::Resume,

@@ -13,8 +13,10 @@ use storage::cold::ColdStore;
 use storage::disk::Disk;
 
 use super::{
-    BackupReader, FilledGroups, Found, Progress, RestoreError, Target, bootstrap_settings, found, open_directory,
+    BackupReader, FilledGroups, Found, Progress, Request, RestoreError, Target, bootstrap_settings, found,
+    open_directory, rehearsal::rehearse,
 };
+use crate::cluster::Carried;
 use crate::config::Config;
 use crate::identity::{RestorePlan, RestoredCluster, UniqueId};
 use crate::ids::GroupId;
@@ -45,11 +47,10 @@ pub async fn prepare_clone(
     disk: Arc<dyn Disk>,
     source: Arc<dyn ColdStore>,
     destination: Arc<dyn ColdStore>,
-    now_ms: u64,
-    target: Target,
+    request: Request,
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
-    let settings = bootstrap_settings(config)?;
+    let (settings, target, now_ms) = (bootstrap_settings(config)?, request.target, request.now_ms);
     let (mut found, mut backup) = found::open(config, source.clone(), target, now_ms, progress).await?;
     let groups = found.groups.len() as u32;
     let membership = open_directory(disk, settings, found.cluster, groups).await?;
@@ -63,9 +64,21 @@ pub async fn prepare_clone(
         ..target
     };
     for attempt in 1.. {
-        match copy_backup(&backup, groups, &store, cluster, progress).await {
+        let copying = async {
+            let carried = rehearse(config, &backup, &request, &mut found, progress).await?;
+            // The clone gets keys of its own.
+            membership
+                .set_carried(Carried {
+                    webhook_keys: None,
+                    ..carried
+                })
+                .await
+                .map_err(RestoreError::Carry)?;
+            copy_backup(&backup, groups, &store, cluster, progress).await
+        };
+        match copying.await {
             // A running original has deleted a file meanwhile. Its newer backup does not need that.
-            Err(RestoreError::Read(ColdReadError::Missing { .. })) if attempt < ATTEMPTS => {}
+            Err(error) if is_missing(&error) && attempt < ATTEMPTS => {}
             Err(error) => return Err(error),
             Ok(()) => break,
         }
@@ -96,6 +109,13 @@ pub async fn prepare_clone(
         generation,
         ..found
     })
+}
+
+fn is_missing(error: &RestoreError) -> bool {
+    match error {
+        RestoreError::Unusable { cause, .. } => is_missing(cause),
+        error => matches!(error, RestoreError::Read(ColdReadError::Missing { .. })),
+    }
 }
 
 /// Copies the chains, and all objects. The clone's garbage collection deletes those that it does not reference.

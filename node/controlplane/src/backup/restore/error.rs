@@ -55,8 +55,7 @@ pub enum RestoreError {
     },
     /// A group has only its latest backup.
     #[error(
-        "the backup of group {group} retains no earlier times; that requires `cold.backup_retention` on all nodes, and \
-         log format 11"
+        "the backup of group {group} retains no earlier times; that requires `cold.backup_retention`, and log format 11"
     )]
     NoRetention { group: GroupId },
     /// The requested time is too early or too late.
@@ -72,8 +71,32 @@ pub enum RestoreError {
     #[error("at {}, an earlier restore or recovery was not backed up completely; choose another time", time(*.at_ms))]
     DuringRestore { at_ms: u64 },
     /// The restored cluster would delete everything after the requested time.
-    #[error("`--at` requires `cold.backup_retention`; without it, the restored cluster would delete the later history")]
+    #[error("`--at` requires `cold.backup_retention` above 0s, or the restored cluster would delete the later history")]
     LaterHistoryNotKept,
+    /// A file in the middle of a log is missing.
+    #[error("a backup file of group {group} is missing")]
+    MissingLog { group: GroupId },
+    /// The backup of a group has failed its verification.
+    #[error("cannot restore group {group}: {cause}. Nothing was changed, and the old nodes can still be started")]
+    Unusable { group: GroupId, cause: Box<Self> },
+    /// The object store or the disk has failed during or after the claim.
+    #[error("{0}. The old nodes may be fenced already; repeat the restore")]
+    Interrupted(Box<Self>),
+    /// A rollback needs objects that are missing or corrupt.
+    #[error(
+        "the backup is incomplete: {}. Nothing was changed; choose another time, or pass `--accept-loss`",
+        .findings.join(". ")
+    )]
+    LossNotAccepted { findings: Vec<String> },
+    /// The operator has rejected the plan.
+    #[error("cancelled; nothing was changed")]
+    Cancelled,
+    /// The revocations or the record of an erasure cannot be parsed.
+    #[error("a register in the backup is malformed: {0}")]
+    Register(#[from] serde_json::Error),
+    /// The file `carried` cannot be read or written.
+    #[error("cannot carry the revocations forward in the data directory: {0}")]
+    Carry(#[source] io::Error),
     /// The data of a stream in the backup cannot be read.
     #[error(transparent)]
     Stream(#[from] ReadError),
@@ -94,6 +117,9 @@ pub enum RestoreError {
         /// The key of the heartbeat.
         heartbeat: String,
     },
+    /// Groups other than the one that sends heartbeats still have leaders.
+    #[error("cluster {cluster} is still running: its backup keeps changing. Stop all its nodes first")]
+    StillWriting { cluster: UniqueId },
     /// Another node claimed the next generation first.
     #[error("another node has started to restore or recover cluster {cluster}; only one node may do so")]
     Contended {
@@ -151,6 +177,29 @@ pub enum RestoreError {
         /// The group.
         group: GroupId,
     },
+}
+
+impl RestoreError {
+    /// Whether stored data is missing or corrupt, so that another attempt would fail too.
+    pub(super) fn is_damage(&self) -> bool {
+        match self {
+            Self::Read(error) | Self::Stream(ReadError::Cold(error)) => error.is_for_good(),
+            Self::Stream(ReadError::Damaged { .. })
+            | Self::MissingSection { .. }
+            | Self::MissingLog { .. }
+            | Self::Register(_)
+            | Self::Replay(ReplayError::Malformed(_) | ReplayError::InvalidState { .. }) => true,
+            _ => false,
+        }
+    }
+
+    /// Adds that the old cluster is not fenced.
+    pub(super) fn before_takeover(self, group: GroupId) -> Self {
+        Self::Unusable {
+            group,
+            cause: Box::new(self),
+        }
+    }
 }
 
 fn list(clusters: &[UniqueId]) -> String {

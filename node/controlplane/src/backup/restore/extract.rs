@@ -7,10 +7,10 @@ use storage::cold::ColdStore;
 
 use super::replay::{FilledGroups, reconcile_groups, replay};
 use super::verify::started;
-use super::{BackupReader, Found, Progress, RestoreError, Scratch, Target, found};
+use super::{BackupReader, Found, History, PastStream, Progress, RestoreError, Scratch, Target, found};
 use crate::config::Config;
-use crate::replication::{Groups, ReadError};
-use crate::stream::{LostRange, Offset, SnapshotRef, StreamName, StreamRow, group_of};
+use crate::replication::Groups;
+use crate::stream::{LostRange, Offset, StreamName, StreamRow};
 
 /// The groups as a restore would leave them. No leader runs, so nothing expires.
 pub struct Extraction {
@@ -50,37 +50,26 @@ impl Extraction {
     /// # Errors
     /// If the data is missing or corrupt.
     pub async fn read(&self, name: &StreamName, row: &StreamRow, from: Offset) -> Result<Bytes, RestoreError> {
-        if from >= row.tail {
-            return Ok(Bytes::new());
-        }
-        let mut view = self.groups.view(group_of(name, self.groups.count()));
-        let (mut incarnation, mut to, mut base) = (row.incarnation, row.tail, row.base.clone());
-        while let Some(inherited) = base.filter(|base| from < base.offset) {
-            view = self.groups.view(group_of(&inherited.source, self.groups.count()));
-            let source = view.row(&inherited.source).map_err(RestoreError::Index)?;
-            let source = source.filter(|source| source.incarnation == inherited.incarnation);
-            base = source.ok_or(ReadError::Gone)?.base.clone();
-            (incarnation, to) = (inherited.incarnation, to.min(inherited.offset));
-        }
-        Ok(view.read(incarnation, from, to).await?.concat().into())
+        let (history, stream) = self.stream(name, row);
+        history.read(&stream, from).await
     }
 
     /// The data of a stream's snapshot.
     ///
     /// # Errors
     /// If it is missing or corrupt.
-    pub async fn read_snapshot(&self, name: &StreamName, snapshot: &SnapshotRef) -> Result<Bytes, RestoreError> {
-        let view = self.groups.view(group_of(name, self.groups.count()));
-        let mut data = Vec::new();
-        while (data.len() as u64) < snapshot.len {
-            for piece in view
-                .read(snapshot.blob, Offset(data.len() as u64), Offset(snapshot.len))
-                .await?
-            {
-                data.extend_from_slice(&piece);
-            }
-        }
-        Ok(data.into())
+    pub async fn read_snapshot(&self, name: &StreamName, row: &StreamRow) -> Result<Bytes, RestoreError> {
+        self.stream(name, row).1.snapshot().await
+    }
+
+    fn stream(&self, name: &StreamName, row: &StreamRow) -> (History, PastStream) {
+        let history = History::of(self);
+        let stream = PastStream::new(
+            &history.parts[history.group_of(name).index()],
+            name,
+            Arc::new(row.clone()),
+        );
+        (history, stream)
     }
 }
 

@@ -36,6 +36,15 @@ pub struct Found {
     /// The requested time, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_ms: Option<u64>,
+    /// What cannot be restored, and other effects that the operator may not expect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Whether one of them is about missing or corrupt objects.
+    #[serde(rename = "incomplete", skip_serializing_if = "std::ops::Not::not")]
+    pub is_incomplete: bool,
+    /// How many tokens stay revoked. Known once the restore is rehearsed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revocations: Option<usize>,
     /// The last entry of each group as of that time.
     #[serde(skip)]
     pub(super) ends: Vec<BackupPosition>,
@@ -52,6 +61,14 @@ pub struct GroupFound {
     pub term: u64,
     /// The time of the backup, in Unix milliseconds: what was acknowledged later is not in it.
     pub at_ms: u64,
+}
+
+impl Found {
+    /// Reports missing or corrupt objects.
+    pub(super) fn add_loss(&mut self, warning: String) {
+        self.warnings.push(warning);
+        self.is_incomplete = true;
+    }
 }
 
 impl fmt::Display for Found {
@@ -71,19 +88,28 @@ impl fmt::Display for Found {
                 group.group, group.index, group.term
             )?;
         }
-        if let Some(at) = self.at_ms.map(timestamp) {
-            return write!(
+        let oldest = self.groups.iter().map(|group| group.at_ms).min().unwrap_or_default();
+        match self.at_ms.map(timestamp) {
+            Some(at) => write!(
                 f,
                 "Each stream is restored as of {at}. A group with an earlier time has no later entry in the backup."
-            );
+            )?,
+            None => write!(
+                f,
+                "Each stream is restored as of the time of its group's backup; later writes are lost. The oldest \
+                 backup is from {}.",
+                timestamp(oldest)
+            )?,
         }
-        let oldest = self.groups.iter().map(|group| group.at_ms).min().unwrap_or_default();
-        write!(
-            f,
-            "Each stream is restored as of the time of its group's backup; later writes are lost. The oldest backup \
-             is from {}.",
-            timestamp(oldest)
-        )
+        if let Some(count) = self.revocations {
+            write!(
+                f,
+                "\nTTLs restart. Jobs that were unfinished then run again. Tokens that stay revoked: {count}."
+            )?;
+        }
+        self.warnings
+            .iter()
+            .try_for_each(|warning| write!(f, "\nWarning: {warning}."))
     }
 }
 
@@ -130,19 +156,66 @@ pub(super) async fn found(
         (groups, ends) = backup.ends_at(owner.groups, at_ms, now_ms, progress).await?;
     } else {
         for group in GroupId::all(owner.groups) {
-            progress.step("reading the backup of each group", group.0.into(), owner.groups.into());
             let end = backup.group_end(group).await?;
             groups.push(end.ok_or(RestoreError::IncompleteBackup { group })?);
+            progress.step(
+                "reading the backup of each group",
+                groups.len() as u64,
+                owner.groups.into(),
+            );
         }
     }
-    Ok(Found {
+    let mut found = Found {
         cluster,
         cluster_name: owner.cluster_name.clone(),
         generation: 0,
         groups,
         at_ms,
+        warnings: Vec::new(),
+        is_incomplete: false,
+        revocations: None,
         ends,
-    })
+    };
+    for end in found.groups.clone() {
+        check_end(&backup, &end, now_ms, &mut found).await?;
+    }
+    Ok(found)
+}
+
+/// Warns if a group ends elsewhere than the operator expects.
+async fn check_end(
+    backup: &Arc<BackupReader>,
+    end: &GroupFound,
+    now_ms: u64,
+    found: &mut Found,
+) -> Result<(), RestoreError> {
+    let (group, files) = (end.group, &backup.backup_files);
+    let latest = BackupPosition {
+        generation: files.generation(group).unwrap_or(0),
+        index: end.index,
+    };
+    let position = found.ends.get(group.index()).copied().unwrap_or(latest);
+    if found.at_ms != Some(end.at_ms)
+        && files.has_log_after(group, position.generation, &files.chain_to(group, position))
+    {
+        let (cause, as_of) = (RestoreError::MissingLog { group }, timestamp(end.at_ms));
+        found.add_loss(format!("{cause}, so its writes after {as_of} cannot be restored"));
+    }
+    if let Some(at_ms) = found.at_ms
+        && let Some(step_ms) = backup.clock_step_near(group, position, at_ms, now_ms).await?
+    {
+        let effect = if step_ms > at_ms {
+            "earlier writes may be missing"
+        } else {
+            "later writes may be included"
+        };
+        found.warnings.push(format!(
+            "a wrong clock has stamped writes of group {group} with {}, so {effect}; `holdfast backup extract --since` \
+             brings back deleted streams in their last state",
+            timestamp(step_ms)
+        ));
+    }
+    Ok(())
 }
 
 /// Finds a backup, and opens it for reading. Writes nothing.

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{RestoreError, check_groups, found, take_over};
+use futures_util::future::try_join;
+
+use super::{BackupReader, Found, RestoreError, Silence, check_groups, found, take_over};
 use crate::backup::file_prefix;
 use crate::cluster::ClusterMembership;
 use crate::config::ExistingBackup;
 use crate::identity::UniqueId;
-use crate::ids::NodeId;
+use crate::ids::{GroupId, NodeId};
 use crate::objects::{Store, StoreError};
 
 /// Why no cluster is bootstrapped.
@@ -81,20 +83,24 @@ async fn prepare(
     let (generation, owner) = found::owner(store, cluster).await?;
     check_groups(cluster, owner.groups, membership.groups())?;
     // Reports an incomplete backup without the wait for heartbeats.
-    found::found(store, cluster, &owner, None, now_ms, &mut ()).await?;
+    let found = found::found(store, cluster, &owner, None, now_ms, &mut ()).await?;
     membership.set_backup_obstacle(Some(format!(
         "checking that cluster {cluster} no longer runs, before its backup is restored"
     )));
-    let found = take_over(
-        store.clone(),
-        membership,
-        cluster,
-        (generation, owner),
-        None,
-        now_ms,
-        &mut (),
-    )
-    .await?;
+    membership.may_restore()?;
+    // A node has no scratch directory for a rehearsal. It logs the effects as it restores, and then audits the objects.
+    let verifying = async {
+        let backup = BackupReader::open(store, cluster.0).await?;
+        for group in GroupId::all(owner.groups) {
+            backup.check_files(group).await?;
+        }
+        Ok(())
+    };
+    try_join(Silence::begin(store, cluster).await?.wait(&mut ()), verifying).await?;
+    let found = take_over(store, membership, Found { generation, ..found }, now_ms).await?;
+    for warning in &found.warnings {
+        tracing::warn!(event = "warning", "{warning}");
+    }
     let as_of = found::timestamp(found.groups.iter().map(|group| group.at_ms).min().unwrap_or_default());
     tracing::warn!(event = "automatic_restore", %cluster, as_of, "restoring the backup; later writes are lost");
     Ok(())

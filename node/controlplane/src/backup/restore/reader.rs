@@ -135,6 +135,16 @@ impl BackupReader {
         stream::iter(pieces).map(fetch).buffered(AHEAD).boxed()
     }
 
+    /// Reads all that is restored of a group, which verifies its checksums.
+    pub(crate) async fn check_files(self: &Arc<Self>, group: GroupId) -> Result<(), RestoreError> {
+        let chain = self.chain(group);
+        let mut pieces = self.frames(group, [chain.state, chain.log].concat());
+        while let Some(frames) = pieces.next().await {
+            frames.map_err(|error| error.before_takeover(group))?;
+        }
+        Ok(())
+    }
+
     async fn head(&self, key: &str) -> Result<Arc<Head>, RestoreError> {
         let heads = || self.heads.acquire();
         if let Some(head) = heads().get(key) {

@@ -6,20 +6,20 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::StreamExt;
 use net::entropy::Entropy;
-use net::rt::{self, Quantum};
+use net::rt::{self, Instant, Quantum};
 use tokio::sync::Mutex;
 
 use super::RestoreError;
 use super::reader::BackupReader;
-use super::{clone, guard};
+use super::{clone, guard, lifetimes, registers};
 use crate::backup::Piece;
-use crate::cluster::{ClusterMembership, GroupBootstrap, GroupError};
+use crate::cluster::{Carried, ClusterMembership, GroupBootstrap, GroupError};
 use crate::config::ExistingBackup;
-use crate::identity::RestorePlan;
 use crate::ids::{GroupId, MemberId};
 use crate::objects::Store;
 use crate::replication::{Groups, Restoration};
@@ -40,14 +40,21 @@ pub(crate) type FilledGroups = BTreeMap<GroupId, Restoration>;
 
 /// Completes a filled group with its members.
 pub(crate) async fn add_members(
+    membership: &ClusterMembership,
     filled: &mut Option<FilledGroups>,
     group: GroupId,
     members: BTreeMap<MemberId, String>,
 ) -> Result<(), GroupError> {
-    match filled.as_mut().and_then(|filled| filled.remove(&group)) {
-        Some(restoration) => Ok(restoration.members(members).await?),
-        None => Err(RestoreError::AlreadyInitialized { group }.into()),
-    }
+    let restoration = filled.as_mut().and_then(|filled| filled.remove(&group));
+    restoration
+        .ok_or(RestoreError::AlreadyInitialized { group })?
+        .members(members)
+        .await?;
+    // Once a group has members, no start needs the file again.
+    Ok(membership
+        .set_carried(Carried::default())
+        .await
+        .map_err(RestoreError::Carry)?)
 }
 
 /// Bootstraps a cluster: with empty groups, or with those of a backup.
@@ -87,10 +94,10 @@ impl GroupBootstrap for RestoringBootstrap {
             store.set_cluster(restored.cluster.0);
             let mut filled = self.filled.lock().await;
             if filled.is_none() {
-                let plan = self.membership.restore_plan();
-                *filled = Some(replay_all(&self.groups, store, restored.cluster.0, plan, &self.entropy).await?);
+                *filled =
+                    Some(replay_all(&self.groups, store, restored.cluster.0, &self.membership, &self.entropy).await?);
             }
-            add_members(&mut filled, group, members).await
+            add_members(&self.membership, &mut filled, group, members).await
         })
     }
 }
@@ -100,10 +107,11 @@ async fn replay_all(
     groups: &Groups,
     store: &Arc<Store>,
     cluster: u128,
-    plan: RestorePlan,
+    membership: &ClusterMembership,
     entropy: &Arc<dyn Entropy>,
 ) -> Result<FilledGroups, RestoreError> {
     let (mut restored, count) = (FilledGroups::new(), groups.count());
+    let (plan, began) = (membership.restore_plan(), Instant::now());
     let backup = BackupReader::open_to(store, cluster, plan.ends).await?;
     for group in GroupId::all(count).filter(|group| !groups.has_members(*group)) {
         let restoration = replay(groups, store, &backup, group).await?;
@@ -113,7 +121,8 @@ async fn replay_all(
     }
     // Where a group has members, this was done before it got them.
     if restored.len() == count as usize {
-        reconcile_and_report(groups, &mut restored, entropy).await?;
+        // The other members need about as long as this node to receive the groups.
+        make_ready(groups, &mut restored, membership, entropy, began.elapsed()).await?;
         if plan.is_clone {
             clone::detach(groups, &mut restored).await?;
         }
@@ -121,16 +130,25 @@ async fn replay_all(
     Ok(restored)
 }
 
-/// Makes the groups consistent, and logs the bytes that are lost by it.
-pub(crate) async fn reconcile_and_report(
+/// Makes filled groups ready to serve after about `delay`, and logs what is lost by it. It may be repeated.
+pub(crate) async fn make_ready(
     groups: &Groups,
     restored: &mut FilledGroups,
+    membership: &ClusterMembership,
     entropy: &Arc<dyn Entropy>,
+    delay: Duration,
 ) -> Result<(), RestoreError> {
     for LostRange { fork, source, from, to } in reconcile_groups(groups, restored).await? {
         tracing::warn!(%fork, %source, %from, %to, "a fork lost data inherited from its source, and now starts after the missing range");
     }
-    repair_subscriptions(groups, restored, entropy).await
+    let carried = membership.carried().await.map_err(RestoreError::Carry)?;
+    if carried != Carried::default() {
+        // Only now, so that a new register takes no log index that another group refers to.
+        registers::carry(groups, restored, carried).await?;
+        reconcile_groups(groups, restored).await?;
+    }
+    repair_subscriptions(groups, restored, entropy).await?;
+    lifetimes::restart(groups, restored, membership, delay).await
 }
 
 /// Makes the subscriptions of all groups consistent with their streams.
@@ -236,12 +254,23 @@ pub(crate) async fn replay_backup(
 ) -> Result<(), RestoreError> {
     let chain = backup.chain(group);
     replay_state(backup, group, chain.state, restoration).await?;
-    let mut pieces = backup.frames(group, chain.log);
+    replay_log(backup, group, chain.log, backup.last_index(group), restoration).await
+}
+
+/// Replays pieces of the log, up to the entry `last_index` if there is one.
+pub(super) async fn replay_log(
+    backup: &Arc<BackupReader>,
+    group: GroupId,
+    log: Vec<Piece>,
+    last_index: Option<u64>,
+    restoration: &mut Restoration,
+) -> Result<(), RestoreError> {
+    let mut pieces = backup.frames(group, log);
     while let Some(frames) = pieces.next().await {
         for frame in frames? {
             if restoration
                 .restored()
-                .is_some_and(|last| Some(last.index) == backup.last_index(group))
+                .is_some_and(|last| Some(last.index) == last_index)
             {
                 return Ok(());
             }

@@ -10,20 +10,32 @@ use futures_util::future::try_join_all;
 use futures_util::stream::StreamExt;
 
 use super::{BackupReader, GroupFound, Progress, RestoreError};
-use crate::backup::{GroupRetention, Piece, chain::StoredState};
+use crate::backup::{GroupRetention, Piece, chain::StoredState, retention::StoredPeriod};
 use crate::identity::BackupPosition;
 use crate::ids::GroupId;
 use crate::objects::{HEARTBEATS_MISSED, RestorablePeriod};
 use crate::replication::{LoggedEntry, ReplayError};
 
+/// Pieces of the log on either side of a time that are searched for a clock step.
+const NEIGHBOURS: usize = 4;
+
+/// How far the clock of a node may differ from another without counting as wrong.
+const SKEW_MS: u64 = 5000;
+
 impl BackupReader {
+    /// The recorded period of each group.
+    pub(crate) async fn stored_periods(&self, groups: u32) -> Result<BTreeMap<GroupId, StoredPeriod>, RestoreError> {
+        let (store, cluster) = (&*self.store, self.cluster);
+        let read = |group| async move { GroupRetention { store, cluster, group }.stored().await };
+        let periods = try_join_all(GroupId::all(groups).map(read)).await?;
+        Ok(GroupId::all(groups).zip(periods).collect())
+    }
+
     /// The recorded start of the period of each group that has one.
     pub(crate) async fn starts(&self, groups: u32) -> Result<BTreeMap<GroupId, u64>, RestoreError> {
-        let (store, cluster) = (&*self.store, self.cluster);
-        let read = |group| async move { GroupRetention { store, cluster, group }.start_ms().await };
-        let starts = GroupId::all(groups).zip(try_join_all(GroupId::all(groups).map(read)).await?);
-        Ok(starts
-            .filter_map(|(group, start_ms)| Some((group, start_ms?)))
+        let periods = self.stored_periods(groups).await?.into_iter();
+        Ok(periods
+            .filter_map(|(group, period)| Some((group, period.start_ms?)))
             .collect())
     }
 
@@ -154,6 +166,42 @@ impl BackupReader {
             }),
             _ => Ok(end),
         }
+    }
+
+    /// The time at which the group's time stood still near this entry, if it did. That time never decreases, so after
+    /// a clock step it stays at its highest value, and commit times no longer tell what preceded `at_ms`.
+    pub(super) async fn clock_step_near(
+        self: &Arc<Self>,
+        group: GroupId,
+        end: BackupPosition,
+        at_ms: u64,
+        now_ms: u64,
+    ) -> Result<Option<u64>, RestoreError> {
+        let Some(state) = self.states_from(group, at_ms).await?.first() else {
+            return Ok(None);
+        };
+        let log = self.backup_files.chain_from(group, state, u64::MAX).log;
+        let next = log.partition_point(|piece| piece.end() <= end.index);
+        let mut times = Vec::new();
+        for piece in &log[next.saturating_sub(NEIGHBOURS)..log.len().min(next + NEIGHBOURS)] {
+            match self.section(group, piece).await {
+                Err(error) if error.is_damage() => {}
+                section => times.push(section?.at_ms),
+            }
+        }
+        times.retain(|time_ms| *time_ms > 0);
+        // A standstill is harmless if it was over by then.
+        let later = times.iter().position(|time_ms| *time_ms > at_ms).unwrap_or(times.len());
+        let future = times.get(later).copied().filter(|time_ms| *time_ms > now_ms + SKEW_MS);
+        let is_far = |time_ms: u64| time_ms.abs_diff(at_ms) > SKEW_MS;
+        // A backup just after that time shows that the clock was still right.
+        if times.get(later).is_some_and(|time_ms| !is_far(*time_ms)) {
+            times.truncate(later);
+        }
+        let mut pairs = times[later.saturating_sub(2)..].windows(2);
+        Ok(future.or(pairs
+            .find(|pair| pair[0] >= pair[1] && is_far(pair[0]))
+            .map(|pair| pair[0])))
     }
 
     /// The states of a group from the last one that is not after a time, or else all of them.

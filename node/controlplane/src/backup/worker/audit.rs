@@ -56,6 +56,9 @@ impl BackupWorker {
                 self.publish_audit(group, None);
             }
         }
+        // A member may have begun a period that needs these files, and have dropped its setting since.
+        self.stored_retention
+            .take_if(|stored| stored.is_zero() && !self.obsolete.is_empty());
         self.review(&backup).await?;
         self.audited_at = Some(Instant::now());
         Ok(is_behind)

@@ -18,8 +18,8 @@ impl BackupWorker {
             .files()
             .filter(|(_, generation, sections)| *generation < own || sections.iter().any(|it| precedes(it, &purge)))
             .collect();
-        let retained = retained_from_now(&self.service);
         for (&group, progress) in &mut self.groups {
+            let retained = retained_from_now(&self.service, group);
             let index = purge.indexes.get(group.index()).copied().unwrap_or(0);
             let Some(newest) = files.states(group).last().filter(|state| state.generation == own) else {
                 continue;

@@ -36,14 +36,17 @@ fn is_offset_by_retention(row: &StreamRow, len: u64) -> bool {
 /// Decides by a dry run of the state machine on the current state of the stream.
 pub(super) fn decide(state: StateRead<'_>, command: &Command, now_ms: u64) -> Verdict {
     let is_offset = |row| is_offset_by_retention(row, command.body_len());
-    if matches!(command.op, Op::Append(_) | Op::WakeEvent) && state.row.is_some_and(is_offset) {
+    if matches!(command.op, Op::Append(_) | Op::WakeEvent | Op::Import(_)) && state.row.is_some_and(is_offset) {
         return Verdict::Admit;
     }
     let position = LogPosition {
         index: 0,
         last_now_ms: now_ms,
     };
-    match apply(state, command, position).outcome {
+    let transition = apply(state, command, position);
+    match transition.outcome {
+        // A repeated import.
+        Outcome::Appended { .. } if transition.stored.is_none() => Verdict::Admit,
         // Executed all the same, because they renew the TTL.
         Outcome::Duplicate { .. } | Outcome::Exists { .. } => Verdict::Admit,
         // The leader may still store these: after their predecessor, or after it has evicted a producer.

@@ -33,6 +33,7 @@ pub struct NewSubscription {
     pub config: Config,
     pub limits: PoolLimits,
     pub triggers: Triggers,
+    pub starts_paused: bool,
     /// The explicit streams.
     pub streams: Vec<StreamName>,
     /// The beginning of its callback URL.
@@ -57,6 +58,7 @@ impl Subscriptions {
             config,
             limits,
             triggers,
+            starts_paused,
             streams,
             base_url,
             owner,
@@ -77,6 +79,10 @@ impl Subscriptions {
             self.require("subscriptions with fork_start", LOG_FORMAT_ATTEMPTS)
                 .await?;
         }
+        if starts_paused {
+            self.require("subscriptions with start_paused", LOG_FORMAT_ATTEMPTS)
+                .await?;
+        }
         if triggers != Triggers::default() {
             self.require_endings("start and wake_on_close").await?;
         }
@@ -94,6 +100,7 @@ impl Subscriptions {
                 owner,
             };
             match self.has_endings() {
+                _ if starts_paused => Action::Control(ControlAction::CreatePaused(create, limits, origin, triggers)),
                 true => Action::Control(ControlAction::Create {
                     create,
                     limits,

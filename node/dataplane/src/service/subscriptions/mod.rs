@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `lifecycle`, `lease`, `inspect` | requests: create, delete and link; claim, acknowledge and release; describe and list |
 //! | `operator`, `quota`, `turns` | requests of operators; quotas on subscriptions and links; their locks |
+//! | `positions` | the cursors that copies, imports and extracts read and write |
 //! | `scheduler`, `jobs` | which tasks a group's leader runs, and when |
 //! | `watches`, `backfill` | installing, checking and removing watches; linking existing streams |
 //! | `outbox` | notifying subscriptions of changed streams |
@@ -31,6 +32,7 @@ mod lifecycle;
 mod operator;
 mod outbox;
 mod payload;
+pub mod positions;
 mod queries;
 mod quota;
 mod response;
@@ -161,7 +163,7 @@ impl Subscriptions {
     /// What a wake of this subscription tells its consumer about attempts.
     fn attempt_info(&self, row: &Subscription, wake: &WakeView) -> AttemptInfo {
         AttemptInfo {
-            fence: wake.claims.fence(self.leaders.groups.restores()),
+            fence: wake.claims.fence(u64::from(self.fence_epoch(row)) << 32),
             max_attempts: row.limits().max_attempts,
         }
     }

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// If it does not within [`HISTORY_TIMEOUT`].
-pub(super) async fn wait_for_history(view: &View, deadline: Instant) -> Result<(), ReadError> {
+pub(in crate::service) async fn wait_for_history(view: &View, deadline: Instant) -> Result<(), ReadError> {
     let view = view.until(deadline);
     let deadline = deadline.min(Instant::now() + HISTORY_TIMEOUT);
     while view.fetch_history().await?.is_none() {

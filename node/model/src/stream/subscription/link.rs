@@ -47,7 +47,7 @@ impl Link {
             is_missing: tail.is_none(),
             acked: tail.map_or(Offset(0), |tail| from.min(tail)),
             tail: tail.unwrap_or_default(),
-            since_index: index,
+            since_index: if self.is_suspended() { self.since_index } else { index },
             close: None,
             ..self
         }
@@ -55,7 +55,7 @@ impl Link {
 
     /// Whether it needs a row. A pattern links a stream again by its next append.
     fn is_needed(&self) -> bool {
-        self.explicit.is_some() || (self.has_cursor() && !self.is_missing)
+        self.explicit.is_some() || self.is_suspended() || (self.has_cursor() && !self.is_missing)
     }
 }
 

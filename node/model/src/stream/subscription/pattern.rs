@@ -87,7 +87,7 @@ impl Pattern {
     /// The same pattern, except that one that begins with the default bucket also matches the streams whose path omits it:
     /// `_default/**` then matches `a`, and not only `_default/a/b`. It needs log format 9, and is stored with a leading slash.
     #[must_use]
-    pub(super) fn with_default_bucket(self) -> Self {
+    pub fn with_default_bucket(self) -> Self {
         match self.as_str().split_once('/') {
             Some((DEFAULT_BUCKET, _)) => Self(Arc::new(Automaton {
                 names_default_bucket: true,

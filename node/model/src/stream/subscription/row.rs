@@ -116,6 +116,10 @@ impl SubscriptionRow {
     pub fn log_format(&self) -> u8 {
         match self {
             Self::Subscription(subscription) if subscription.triggers().skips_inherited => LOG_FORMAT_ATTEMPTS,
+            Self::Subscription(row) if row.control.as_ref().is_some_and(|control| control.transfers.is_some()) => {
+                LOG_FORMAT_ATTEMPTS
+            }
+            Self::Link(link) if link.is_suspended() => LOG_FORMAT_ATTEMPTS,
             Self::Watch(watch) if watch.triggers.is_some() => LOG_FORMAT_ATTEMPTS,
             Self::Subscription(subscription) if subscription.control.is_some() => LOG_FORMAT_ENDINGS,
             Self::Subscription(subscription) if subscription.pool.is_some() => LOG_FORMAT_POOLS,
@@ -451,7 +455,8 @@ pub struct Link {
     pub stream: StreamName,
     /// The latest incarnation of the stream that the link knows of; 0 if it knows of none.
     pub incarnation: u64,
-    /// Whether that incarnation is deleted, or the stream was missing. Only an explicit link is kept then, at offset 0.
+    /// Whether that incarnation is deleted, or the stream was missing. Only an explicit or a suspended link is kept
+    /// then, at offset 0.
     pub is_missing: bool,
     /// Where the next read starts.
     pub acked: Offset,
@@ -459,7 +464,7 @@ pub struct Link {
     pub tail: Offset,
     /// For an explicit link: the version of its registration.
     pub explicit: Option<u64>,
-    /// Log index of the entry that created it, or moved it to this incarnation.
+    /// Log index of the entry that created it, or moved it to this incarnation; see also [`Link::is_suspended`].
     pub since_index: u64,
     /// While it is ready: log index of the entry that put it at the end of the queue.
     #[serde(skip)]

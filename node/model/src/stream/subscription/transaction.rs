@@ -124,6 +124,14 @@ impl<'a, S: RowSource> Transaction<'a, S> {
             ) => {
                 return self.create(id, create, Some((*limits, origin)), Some(*triggers), found.as_ref());
             }
+            (Action::Control(ControlAction::CreatePaused(create, limits, origin, triggers)), found) => {
+                let outcome = self.create(id, create, Some((*limits, origin)), Some(*triggers), found.as_ref())?;
+                if let Some(mut created) = self.view().subscription(id)?.filter(|_| found.is_none()) {
+                    created.control.get_or_insert_default().is_paused = true;
+                    self.save(created)?;
+                }
+                return Ok(outcome);
+            }
             (Action::Purge, found) => return Ok(self.purge(found)?),
             (Action::Settle { .. }, Some(found)) => found,
             (_, Some(found)) if found.phase != Phase::Deleting => found,

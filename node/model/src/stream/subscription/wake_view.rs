@@ -128,7 +128,8 @@ impl<S: RowSource> View<'_, S> {
         let mut links = self.pending(subscription, size)?;
         if links.len() < size && subscription.explicit_links > 0 && subscription.limits().concurrency == 1 {
             for stream in self.explicit_streams(&subscription.id, None)? {
-                links.extend(self.link(&subscription.id, &stream)?.filter(|link| !link.is_pending()));
+                let link = self.link(&subscription.id, &stream)?;
+                links.extend(link.filter(|link| !link.is_pending() && !link.is_suspended()));
             }
         }
         let details_bytes = subscription.control.as_ref().map_or(0, |_| DETAILS_BYTES);

@@ -6,6 +6,7 @@ mod bucket;
 mod close;
 mod codec;
 mod condition;
+mod copy;
 mod create;
 mod fork;
 mod incarnation;
@@ -79,6 +80,10 @@ impl TestStream {
             self.producer_states
                 .insert((incarnation, producer_state.row_id(&id).into_owned()), producer_state);
         }
+        for (id, state) in transition.imported.into_iter().flat_map(|imported| imported.producers) {
+            let key = (self.position().incarnation, state.row_id(&id).into_owned());
+            self.producer_states.insert(key, state);
+        }
         if let Some((blob, row)) = transition.blobs.put {
             self.blobs.entry(blob).or_default();
             self.uploads.insert(blob, row);
@@ -124,11 +129,16 @@ impl TestStream {
                 .filter(|((of, _), _)| Some(*of) == incarnation)
         };
         let idlest = known().filter(|((_, id), _)| id != EVICTED_PRODUCERS);
-        let producer_state = self.row.as_ref().zip(command.producer());
-        let producer_state = producer_state.and_then(|(row, tuple)| {
+        let find = |id: &str| {
+            let row = self.row.as_ref()?;
             let get = |id: &str| Ok::<_, ()>(self.producer_states.get(&(row.incarnation, id.to_owned())).copied());
-            row.find_producer(&tuple.id, get).unwrap()
-        });
+            row.find_producer(id, get).unwrap()
+        };
+        let producer_state = command.producer().and_then(|tuple| find(&tuple.id));
+        let imported_producers = match &command.op {
+            Op::Import(import) => import.producers.iter().map(|producer| find(&producer.id)).collect(),
+            _ => Vec::new(),
+        };
         let log_position = LogPosition {
             index: self.log_position + 1,
             last_now_ms: self.last_now_ms,
@@ -138,6 +148,7 @@ impl TestStream {
                 row: self.row.as_ref(),
                 producer_state: producer_state.as_ref(),
                 has_evicted_producers: known().any(|((_, id), _)| id == EVICTED_PRODUCERS),
+                imported_producers: &imported_producers,
                 idlest: idlest
                     .map(|((_, id), producer_state)| (id.as_str(), producer_state.used_ms))
                     .min_by_key(|(id, since)| (*since, *id)),

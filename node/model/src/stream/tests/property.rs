@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 
+use super::copy::{import, producer_info};
 use super::*;
 
 fn producer() -> impl Strategy<Value = Option<(String, u64, u64)>> {
@@ -30,7 +31,7 @@ fn content_type() -> impl Strategy<Value = String> {
 }
 
 /// Any command, likely enough to be accepted.
-fn any_command() -> impl Strategy<Value = Command> {
+pub(super) fn any_command() -> impl Strategy<Value = Command> {
     let create =
         (content_type(), prop::bool::weighted(0.1), condition()).prop_map(|(content_type, closed, if_match)| {
             Op::Create(Create {
@@ -69,8 +70,25 @@ fn any_command() -> impl Strategy<Value = Command> {
     })
 }
 
-fn any_history() -> impl Strategy<Value = Vec<Command>> {
+pub(super) fn any_history() -> impl Strategy<Value = Vec<Command>> {
     prop::collection::vec(any_command(), 1..60)
+}
+
+fn any_import() -> impl Strategy<Value = Command> {
+    let finish = prop::option::of((prop::bool::weighted(0.1), prop::option::of("[a-c]{0,2}")));
+    let appends = prop::collection::vec((Just("i"), 0..20_000_u64), 0..3);
+    (0..4_u64, appends, producer(), finish).prop_map(|(offset, appends, producer, finish)| {
+        let producer = producer.map(|(id, epoch, seq)| producer_info(&id, epoch, seq));
+        let command = import(offset, &appends).importing(|import| import.producers.extend(producer));
+        match finish {
+            Some(fields) => command.finishing(|finish| (finish.closed, finish.stream_seq) = fields),
+            None => command,
+        }
+    })
+}
+
+fn history_with_imports() -> impl Strategy<Value = Vec<Command>> {
+    prop::collection::vec(prop_oneof![2 => any_command(), 1 => any_import()], 1..90)
 }
 
 /// A stream after some history.
@@ -100,7 +118,7 @@ fn image(state: &TestStream) -> Vec<ImageRow> {
 proptest! {
     /// `TestStream::apply` asserts that bytes are stored at the tail; this test, that the row has the right tail.
     #[test]
-    fn offsets_only_grow_and_bytes_never_change(history in any_history()) {
+    fn offsets_only_grow_and_bytes_never_change(history in history_with_imports()) {
         let mut state = TestStream::default();
         for command in &history {
             let before = state.clone();
@@ -119,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn refused_and_duplicate_commands_change_nothing(history in any_history(), last in any_command()) {
+    fn refused_and_duplicate_commands_change_nothing(history in history_with_imports(), last in any_command()) {
         let state = after(&history);
         let transition = state.evaluate(&last);
         if matches!(transition.outcome, Outcome::Refused(_) | Outcome::Duplicate { .. } | Outcome::Exists { .. } | Outcome::AlreadyClosed { .. }) {
@@ -129,7 +147,7 @@ proptest! {
     }
 
     #[test]
-    fn a_producers_retry_is_a_duplicate(history in any_history(), between in any_history()) {
+    fn a_producers_retry_is_a_duplicate(history in history_with_imports(), between in any_history()) {
         let mut state = after(&history);
         let mut retry = append("retry").by("retrier", 0, 0);
         if !matches!(state.apply(&retry), Outcome::Appended { .. }) {
@@ -156,7 +174,7 @@ proptest! {
     }
 
     #[test]
-    fn closed_stays_closed(history in any_history(), more in any_history()) {
+    fn closed_stays_closed(history in history_with_imports(), more in any_history()) {
         let mut state = after(&history);
         let Some(row) = state.row.clone().filter(|row| row.closed.is_some()) else { return Ok(()) };
         for command in &more {
@@ -169,7 +187,7 @@ proptest! {
     }
 
     #[test]
-    fn the_groups_time_never_goes_back(history in any_history()) {
+    fn the_groups_time_never_goes_back(history in history_with_imports()) {
         let mut state = TestStream::default();
         for command in &history {
             let before = state.last_now_ms;
@@ -180,7 +198,7 @@ proptest! {
 
     /// Rows restored from a snapshot, and then the rest of the log, give the same state as the whole log.
     #[test]
-    fn a_restored_snapshot_is_equivalent_to_the_log(history in any_history(), rest in any_history()) {
+    fn a_restored_snapshot_is_equivalent_to_the_log(history in history_with_imports(), rest in any_history()) {
         let mut state = after(&history);
         let mut restored = TestStream { row: None, producer_states: BTreeMap::new(), ..state.clone() };
         for row in decode_rows(&encode_rows(&image(&state))).expect("just encoded") {
@@ -203,7 +221,7 @@ proptest! {
     }
 
     #[test]
-    fn commands_and_outcomes_read_back(history in any_history()) {
+    fn commands_and_outcomes_read_back(history in history_with_imports()) {
         let mut state = TestStream::default();
         for command in history {
             let (meta, body) = command.encode();
@@ -216,7 +234,7 @@ proptest! {
 
     #[test]
     fn no_bytes_make_decoding_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        for version in [None, Some(1), Some(2), Some(5), Some(6)] {
+        for version in [None, Some(1), Some(2), Some(4), Some(5), Some(6), Some(12)] {
             let bytes: Vec<u8> = version.into_iter().chain(bytes.iter().copied()).collect();
             let _ = Command::decode(&bytes, Bytes::new());
             let _ = (Outcome::decode(&bytes), StreamRow::decode(&bytes), ProducerState::decode(&bytes), decode_rows(&bytes));

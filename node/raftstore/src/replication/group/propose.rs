@@ -88,7 +88,7 @@ impl Group {
     /// Sets the time of a command. One that may delete a snapshot from before log format 10 is made to record it.
     fn stamp(&self, mut command: Command, now_ms: u64) -> Command {
         let may_delete_snapshot = match command.op {
-            Op::Expire | Op::SetRetention(_) | Op::Delete(_) => true,
+            Op::Expire | Op::SetRetention(_) | Op::Delete(_) | Op::Import(_) => true,
             // The option enlarges the entry, and a lookup of the row would wait for the group's lock.
             Op::Append(_) => self.machine.has_unrecorded_snapshots.load(Ordering::Relaxed),
             _ => false,

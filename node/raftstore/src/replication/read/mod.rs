@@ -5,6 +5,7 @@
 //! | `view` | rows and bytes of a group, as of the last entry applied |
 //! | `layout` | where appends end in a range, and which of its chunks are cold |
 //! | `times` | commit times of appends, and the history of the group |
+//! | `copy` | the appends and producers of a stream, for a copy |
 //! | `observed_row` | what live readers on other nodes are sent |
 //! | `tiers`, `pending` | what background tasks read: the tiers; unfinished forks and bucket deletions |
 //! | `subscriptions` | rows of subscriptions, watches and the outbox, and the wait for their changes |
@@ -14,6 +15,7 @@
 //! | `error` | why bytes cannot be read |
 
 pub(super) mod chunks;
+mod copy;
 pub(super) mod error;
 pub(super) mod layout;
 mod lookup;

@@ -26,7 +26,8 @@ use crate::replication::{
     transport::runs::{ColdRun, Run},
 };
 use crate::stream::{
-    BadFormat, ImageRow, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE, ObjectId, Offset, decode_rows,
+    BadFormat, ImageRow, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE, ObjectId,
+    Offset, decode_rows,
 };
 
 /// A snapshot that is being received, or has been.
@@ -149,6 +150,9 @@ impl IncomingSnapshot {
         let rows = self.machine.rows_of(self.generation);
         let mut batch = Batch::default();
         for row in decode_rows(block)? {
+            if row.is_copy() {
+                self.require_log_format(LOG_FORMAT_ATTEMPTS)?;
+            }
             if row.needs_endings() {
                 self.require_log_format(LOG_FORMAT_ENDINGS)?;
             }

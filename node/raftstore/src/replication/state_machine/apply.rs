@@ -11,7 +11,7 @@ use net::rt::Quantum;
 use super::changes::{ChangedStream, Changes};
 use super::clip::apply_clip;
 use super::tiering::apply_tiered;
-use super::{GroupState, StateMachine};
+use super::{GroupState, StateMachine, imports};
 use crate::keys::{Location, ObjectLocation};
 use crate::lock_labels;
 use crate::replication::{
@@ -22,7 +22,7 @@ use crate::replication::{
 use crate::stream::{
     BlobChange, Command, EVICTED_PRODUCERS, ForkOp, History, LOG_FORMAT_ENTRY_COUNTS, LogPosition, Op, Outcome,
     PIECE_BYTES, PRODUCERS_MAX, ProducerState, RowChange, StateRead, StoredBody, StreamName, StreamPosition, StreamRow,
-    Transition, apply,
+    Transition, apply, copy::Imported,
 };
 
 /// Bytes of bodies after which the index is flushed, however few entries they came in. After a crash the rest of the log is read again,
@@ -189,6 +189,13 @@ impl StateMachine {
                 has_evicted_producers = producer(EVICTED_PRODUCERS)?.is_some();
             }
         }
+        let mut imported_producers = Vec::new();
+        if let (Some(row), Op::Import(import)) = (row, &command.op) {
+            let get = |id: &str| changes.producer(&state.last_producers, row.incarnation, id);
+            for producer in &import.producers {
+                imported_producers.push(row.find_producer(&producer.id, get)?);
+            }
+        }
         let idlest = match (row, &command.op) {
             (Some(row), Op::EvictProducer(_)) if row.producers >= PRODUCERS_MAX => {
                 state
@@ -210,6 +217,7 @@ impl StateMachine {
             row,
             producer_state: producer_state.as_ref(),
             has_evicted_producers,
+            imported_producers: &imported_producers,
             idlest: idlest.as_ref().map(|(since_ms, id)| (id.as_str(), *since_ms)),
             intent: intent.as_ref(),
             reference: reference.as_ref(),
@@ -245,6 +253,12 @@ impl StateMachine {
                         changes.delete_obsolete_cohort(old, &row);
                     }
                 }
+                if let (Some(imported), Some(old)) = (&transition.imported, old) {
+                    for (id, producer_state) in &imported.producers {
+                        changes.set_producer(row.incarnation, &producer_state.row_id(id), Some(*producer_state));
+                    }
+                    changes.delete_obsolete_cohort(old, &row);
+                }
                 if let Some(id) = &transition.evicted_producer {
                     let evicted = ProducerState {
                         epoch: 0,
@@ -273,7 +287,7 @@ impl StateMachine {
         }
         changes.set_forks(transition.forks);
         if let Some(body) = &transition.stored {
-            self.store(state, changes, index, body, &command)?;
+            self.store(state, changes, index, body, &command, transition.imported.as_deref())?;
         }
         set_blobs(state, changes, transition.blobs);
         if let Some(row) = row {
@@ -300,6 +314,7 @@ impl StateMachine {
         index: u64,
         stored: &StoredBody,
         command: &Command,
+        imported: Option<&Imported>,
     ) -> io::Result<()> {
         let time_ms = state.history.map(|_| state.position.last_now_ms);
         if let Some(external_body) = &command.external_body {
@@ -339,8 +354,17 @@ impl StateMachine {
             });
             (location, piece.len() as u32, crc32c::crc32c(piece))
         };
-        let pieces = (0_u64..).step_by(PIECE_BYTES).zip(command.body.chunks(PIECE_BYTES));
-        changes.put_chunks(stored, time_ms, pieces.map(placed));
+        if let Some(imported) = imported {
+            let mut end = stored.offset;
+            for chunk in imports::chunks(at, &command.body, &imported.appends) {
+                end.0 += u64::from(chunk.len);
+                let key = changes.rows.chunk_key(stored.incarnation, end);
+                changes.batch.put(key, chunk.encode());
+            }
+        } else {
+            let pieces = (0_u64..).step_by(PIECE_BYTES).zip(command.body.chunks(PIECE_BYTES));
+            changes.put_chunks(stored, time_ms, pieces.map(placed));
+        }
         state.add_live(at.segment, stored.len);
         state.short_appends.record(stored);
         if self.cluster.log_format() >= LOG_FORMAT_ENTRY_COUNTS {
@@ -352,7 +376,8 @@ impl StateMachine {
         let now_ms = state.position.last_now_ms;
         state.tiers.add_hot(&mut changes.batch, changes.rows, stored, now_ms);
         // A blob is read rarely and from its beginning: it must not evict what tailing readers need.
-        if command.blob().is_none() {
+        // Nor must an import, whose appends do not share one time either.
+        if command.blob().is_none() && imported.is_none() {
             changes.recent.push(AppliedAppend {
                 incarnation: stored.incarnation,
                 offset: stored.offset,

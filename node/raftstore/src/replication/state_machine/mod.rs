@@ -10,6 +10,7 @@
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
 //! | `short_appends`, `rewrites` | the candidates for joining; conflicts between writers of chunk rows |
+//! | `imports` | the chunks of a body with many appends |
 //! | `clip` | removing the trimmed beginning of a chunk |
 //! | `release_mark` | whether the replica was released |
 //! | `digests` | recent digests of the state, to compare replicas |
@@ -29,6 +30,7 @@ pub(super) mod digests;
 pub(super) mod forks;
 pub(super) mod garbage;
 pub(super) mod idle_producers;
+mod imports;
 mod keep_log;
 mod last_producers;
 pub(super) mod position;

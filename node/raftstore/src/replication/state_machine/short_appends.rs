@@ -2,12 +2,17 @@
 
 use std::ops::Range;
 
+use net::rt::Quantum;
 use rustc_hash::FxHashMap;
 
 use crate::stream::{Offset, StoredBody};
 
 /// The longest append that is joined. Longer ones gain too little from being written twice.
 pub(crate) const PART_BYTES_MAX: u32 = 1000;
+
+/// A joined chunk ends at so many parts, or bytes. A read of any part decodes the whole row.
+pub(crate) const RUN_PARTS: Quantum = Quantum::new(4..=1024);
+pub(crate) const RUN_BYTES: u64 = 64 << 10;
 
 /// The most streams of a group that are tracked at once. Others are found by the scan after the next start.
 pub(crate) const STREAMS_MAX: usize = 1 << 17;

@@ -109,7 +109,7 @@ pub(super) async fn read(cx: &Context, stream: &StreamName, read: &ReadRequest) 
         headers.insert(STREAM_OFFSET, value(newest.offset));
         headers.insert(STREAM_EARLIEST_OFFSET, value(row.earliest));
         lifetime::put_lifetime(headers, row.lifetime);
-        put_cursor(headers, read, identity, newest.offset);
+        put_cursor(headers, read.cursor, identity, newest.offset);
         return Ok(response);
     }
 }
@@ -134,6 +134,11 @@ async fn newest(cx: &Context, head: &Parts, target: &Target, local: bool) -> Htt
     headers.insert(header::CACHE_CONTROL, NO_STORE);
     headers.insert(STREAM_SNAPSHOT_OFFSET, value(newest.offset));
     headers.insert(STREAM_INCARNATION, value(token));
+    // As in the response with the snapshot.
+    headers.insert(STREAM_NEXT_OFFSET, value(newest.offset));
+    if newest.offset == row.tail && !cx.is_stale(&target.stream, local) {
+        headers.insert(STREAM_UP_TO_DATE, TRUE);
+    }
     Ok(response)
 }
 
@@ -214,6 +219,8 @@ async fn bootstrap(cx: &Context, head: &Parts, target: &Target, local: bool) -> 
         ..row.position()
     };
     let mut response = response::at_position(StatusCode::OK, &position);
+    let identity = cx.cursor_identity(&target.stream, rest.token(), rest.has_history());
+    put_cursor(response.headers_mut(), None, identity, row.tail);
     let qualifier = query::is_qualified(&head.uri)?.then_some(rest.token());
     let has_offsets = cx.node.config.http.state_offsets && rest.is_json();
     let state_offsets = has_offsets.then(|| StateOffsets::new(qualifier));

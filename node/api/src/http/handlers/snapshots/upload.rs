@@ -167,7 +167,9 @@ impl Upload<'_> {
             len: self.len,
             content_type,
             digest: std::mem::take(&mut self.digest).finalize().into(),
-            trim: self.cx.node.config.http.on_snapshot == OnSnapshot::Trim,
+            // A trim is final, so the setting of one node does not suffice.
+            trim: self.cx.node.config.http.on_snapshot == OnSnapshot::Trim
+                && self.cx.node.membership.is_agreed("http.on_snapshot"),
         };
         let mut publish = self.command(SnapshotOp::Publish(publish), Bytes::new());
         publish.options.lifecycle.records_snapshot = self.cx.node.membership.log_format() >= LOG_FORMAT_ENDINGS;

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Offsets whose boundaries are checked at once. Each may need a read from the object store.
-const CHECKS_AT_ONCE: usize = 16;
+pub(super) const CHECKS_AT_ONCE: usize = 16;
 
 impl Cursor {
     /// Its offset in the present incarnation of its stream.
@@ -31,7 +31,7 @@ impl Cursor {
     }
 
     /// Whether no read can begin at its offset, because that is inside a JSON message.
-    async fn is_inside_message(&self, cx: &Context, found: &Found) -> Result<bool, ApiError> {
+    pub(super) async fn is_inside_message(&self, cx: &Context, found: &Found) -> Result<bool, ApiError> {
         match check_boundary(cx, &self.stream, &found.row, self.offset(Some(found))).await {
             Ok(()) => Ok(false),
             Err(error) if error.status.is_client_error() => Ok(true),

@@ -5,7 +5,7 @@ use http::{StatusCode, request::Parts};
 use http_body::Body;
 use serde_json::json;
 
-use super::{super::context::Context, body::read_body, cursors, errors};
+use super::{super::context::Context, body::read_body, cursors, errors, positions};
 use crate::{
     http::{
         authorization::RequestContext,
@@ -47,6 +47,7 @@ pub(super) async fn operate(
             context.check_subscription(None, std::slice::from_ref(&cursor.stream))?;
             return seek(cx, head, &row, cursor).await;
         }
+        OperatorRequest::Positions => return Box::pin(positions::post(cx, head, context, &row, &body)).await,
         OperatorRequest::Pause | OperatorRequest::Resume => {
             let is_paused = request == OperatorRequest::Pause;
             subscriptions

@@ -41,6 +41,7 @@ fn cursors_round_trip_and_mutated_ones_parse_consistently() {
             .parse()
             .expect("a token");
         let identity = rng.random_bool(0.8).then(|| StreamIdentity::new(&name("a"), token));
+        let identity = identity.map(|identity| identity.with_offset(rng.random()));
         let interval = rng.random::<u64>() >> rng.random_range(0..64);
         // With interval 0, a bound cursor has leading zeros, and could be a plain one.
         let cursor = Cursor::new(interval.max(1), identity, Offset(rng.random()));

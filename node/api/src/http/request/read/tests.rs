@@ -6,6 +6,10 @@ use rand::RngExt as _;
 
 use super::*;
 
+fn read(uri: &Uri, headers: &HeaderMap, state_offsets: bool) -> Result<ReadRequest, ApiError> {
+    super::read(&StreamName::from_parts("chat", "a"), uri, headers, state_offsets)
+}
+
 #[test]
 fn invalid_and_repeated_parameters_are_refused() {
     let at = |offset| Ok(ReadPosition::At(Offset(offset)));

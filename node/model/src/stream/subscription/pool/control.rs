@@ -8,8 +8,10 @@ use super::blame::EndReason;
 use super::ending::Ending;
 use super::op::StreamFailure;
 use super::row::{Origin, PoolLimits};
+use super::transfer::{LinkStep, Transfers};
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
+use crate::stream::subscription::extension::End;
 use crate::stream::subscription::transaction::{Attempt, refuse};
 use crate::stream::subscription::{
     CreateSubscription, Observation, Phase, RowSource, Subscription, SubscriptionOutcome, SubscriptionRefusal,
@@ -25,6 +27,7 @@ pub struct Backfill {
 
 /// The state of a subscription that is upgraded to log format 10.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredControl", into = "StoredControl")]
 pub struct Control {
     /// As requested at its creation.
     pub triggers: Triggers,
@@ -42,6 +45,53 @@ pub struct Control {
     pub isolated: Option<StreamName>,
     /// The generations of the wakes whose last renewal was denied.
     pub denied: BTreeSet<u64>,
+    /// `None` until a transfer changes it, which needs log format 12.
+    pub transfers: Option<Transfers>,
+}
+
+/// The encoding of [`Control`], which extends `isolated`.
+#[derive(Serialize, Deserialize)]
+struct StoredControl {
+    triggers: Triggers,
+    backfill: Option<Backfill>,
+    is_paused: bool,
+    last_ending: Option<EndReason>,
+    answered_index: u64,
+    lost_index: u64,
+    isolated: End<StreamName, Transfers, ()>,
+    denied: BTreeSet<u64>,
+}
+
+impl From<Control> for StoredControl {
+    fn from(control: Control) -> Self {
+        Self {
+            triggers: control.triggers,
+            backfill: control.backfill,
+            is_paused: control.is_paused,
+            last_ending: control.last_ending,
+            answered_index: control.answered_index,
+            lost_index: control.lost_index,
+            isolated: End::new(control.isolated, control.transfers, ()),
+            denied: control.denied,
+        }
+    }
+}
+
+impl From<StoredControl> for Control {
+    fn from(stored: StoredControl) -> Self {
+        let (isolated, transfers, ()) = stored.isolated.into_fields();
+        Self {
+            triggers: stored.triggers,
+            backfill: stored.backfill,
+            is_paused: stored.is_paused,
+            last_ending: stored.last_ending,
+            answered_index: stored.answered_index,
+            lost_index: stored.lost_index,
+            isolated,
+            denied: stored.denied,
+            transfers,
+        }
+    }
 }
 
 /// An action that needs log format 10. Each first upgrades a subscription of an earlier format.
@@ -108,6 +158,17 @@ pub enum ControlAction {
         /// As for `Lapse`.
         timer_index: u64,
     },
+    /// Since log format 12: `POST …/positions`. Outcome: `Done`.
+    Transfer {
+        /// The incarnation for which the permissions were checked.
+        incarnation: u64,
+        /// The round that the sender read, and the least offset of fences.
+        wanted: Transfers,
+        /// What to do with the link of each stream.
+        steps: Vec<(StreamName, LinkStep)>,
+    },
+    /// Since log format 12: `Create` with its fields, for a subscription that begins paused.
+    CreatePaused(CreateSubscription, PoolLimits, Origin, Triggers),
 }
 
 impl Subscription {
@@ -154,12 +215,15 @@ impl<S: RowSource> Transaction<'_, S> {
     ) -> Attempt<S> {
         match action {
             // The caller applies these.
-            ControlAction::Create { .. } | ControlAction::Upgrade => {}
-            ControlAction::Pause { incarnation, .. } | ControlAction::Backfill { incarnation, .. }
+            ControlAction::Create { .. } | ControlAction::CreatePaused(..) | ControlAction::Upgrade => {}
+            ControlAction::Pause { incarnation, .. }
+            | ControlAction::Backfill { incarnation, .. }
+            | ControlAction::Transfer { incarnation, .. }
                 if *incarnation != subscription.incarnation =>
             {
                 return refuse(SubscriptionRefusal::NotFound);
             }
+            ControlAction::Transfer { wanted, steps, .. } => self.transfer(subscription, *wanted, steps)?,
             ControlAction::Pause { is_paused, .. } => {
                 subscription.control.get_or_insert_default().is_paused = *is_paused
             }

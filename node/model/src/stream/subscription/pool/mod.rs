@@ -11,6 +11,7 @@
 //! | `ending` | the end of a wake: the size of the next one, backoff and parking |
 //! | `control`, `blame` | since log format 10: its state and commands; which failures count towards parking |
 //! | `operator` | the upgrade of a subscription, and changes by operators |
+//! | `transfer` | since log format 12: the cursors of copied streams |
 
 mod blame;
 mod control;
@@ -20,11 +21,13 @@ mod op;
 mod operator;
 mod queue;
 mod row;
+mod transfer;
 
 pub use blame::{EndReason, Failures};
 pub use control::{Backfill, Control, ControlAction};
 pub use op::{Cause, Changes, Disposition, Operation, PoolAction, StreamFailure};
 pub use row::{Lease, Origin, Owner, PARKED, Pool, PoolLimits, Progress, Queue, QueueState};
+pub use transfer::{CopiedCursor, LinkStep, Transfers};
 
 use super::op::Action;
 use super::outcome::{SubscriptionOutcome, SubscriptionRefusal};

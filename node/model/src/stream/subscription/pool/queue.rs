@@ -1,6 +1,7 @@
 //! The queues of a subscription's pending links. They follow from the links, and change with them.
 
 use super::row::{PARKED, Pool, Progress, Queue};
+use super::transfer::SUSPENSION;
 use crate::stream::subscription::catalog::Direction;
 use crate::stream::subscription::key::Key;
 use crate::stream::subscription::{BATCH_MAX, Link, RowSource, Subscription, SubscriptionRow, Transaction};
@@ -62,7 +63,7 @@ impl<S: RowSource> Transaction<'_, S> {
             return Ok(false);
         }
         let latest = (new.tail, self.now_ms);
-        let progress = match old.filter(|old| old.is_pending() && old.since_index == new.since_index) {
+        let mut progress = match old.filter(|old| old.is_pending() && old.since_index == new.since_index) {
             None => Progress::new(self.now_ms, latest),
             Some(old) => match self.progress_of(pool, new) {
                 progress if old.acked == new.acked => progress,
@@ -72,6 +73,9 @@ impl<S: RowSource> Transaction<'_, S> {
                 Progress { since_ms, mark, .. } => Progress::new(since_ms, mark),
             },
         };
+        if new.is_suspended() {
+            (progress.retry_ms, progress.last_error) = (Some(PARKED), Some(SUSPENSION.to_owned()));
+        }
         let is_deferred = progress.retry_ms.is_some();
         new.progress = Some(progress);
         let may_be_held = new.queued.is_none() && pool.leases > 0 && !pool.is_exclusive;

@@ -10,6 +10,7 @@ mod model;
 mod pattern;
 mod pool;
 mod pool_model;
+mod transfer;
 mod wake;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -15,14 +15,10 @@ use crate::replication::{
     state_machine::{
         StateMachine,
         rows::{LocatedChunk, PAGE, Rows, next_key},
-        short_appends::PART_BYTES_MAX,
+        short_appends::{PART_BYTES_MAX, RUN_BYTES, RUN_PARTS},
     },
 };
 use crate::stream::Offset;
-
-/// A run ends at so many parts, or bytes. A read of any part decodes the whole row.
-const RUN_PARTS: Quantum = Quantum::new(4..=1024);
-const RUN_BYTES: u64 = 64 << 10;
 
 /// A batch ends after so many bytes of runs, or of scanned rows. The more interleaved streams it has, the fewer reads
 /// it needs, but appends wait for its sync.

@@ -1,0 +1,162 @@
+//! Finished jobs stay finished, and unfinished ones run.
+
+use node_transfer::{Item, ServerSource, Source};
+
+use super::*;
+
+/// The jobs that [`Site::half_done`] leaves: data, a close, and a new stream.
+const UNFINISHED: [&str; 3] = ["orders/a/2 2..4", "orders/a/3 2..2", "orders/a/4 0..2"];
+const DELETE_ALL: &str =
+    "DELETE orders/a/0; DELETE orders/a/1; DELETE orders/a/2; DELETE orders/a/3; DELETE orders/a/4";
+
+impl Site {
+    /// Returns a time before the first jobs were done.
+    async fn half_done(&self) -> u64 {
+        self.script("PUT wakes; PUT orders/a/0 stream-closed=true < 1").await;
+        self.now_ms().await;
+        let mut settings = json!({ "type": "pull-wake", "wake_stream": "wakes", "wake_on_close": true });
+        (settings["pattern"], settings["streams"]) = (json!("orders/**"), json!(["orders/a/2"]));
+        self.http(&format!("PUT {SUBSCRIPTION}"), &settings.to_string()).await;
+        self.script("PUT orders/a/1 stream-closed=true < 1; PUT orders/a/2 < 1; PUT orders/a/3 < 1")
+            .await;
+        let at_ms = self.now_ms().await;
+        assert_eq!(self.work().await.len(), 3);
+        self.script("POST orders/a/2 < 2; POST orders/a/3 stream-closed=true; PUT orders/a/4 < 1")
+            .await;
+        at_ms
+    }
+
+    /// Stops the worker that runs beside transfers, after the remaining jobs, and returns all of its jobs.
+    async fn all_jobs(&self) -> Vec<String> {
+        let mut jobs = self.work().await;
+        jobs.extend(self.jobs.take().unwrap_or_default());
+        jobs.sort();
+        jobs
+    }
+
+    async fn export(self: &Rc<Self>, selection: &str) -> Archive {
+        let (file, transfer, remote) = (MemoryArchive::default(), self.transfer(selection), self.remote());
+        let writer = ArchiveWriter::in_memory(&file, &transfer.report).unwrap();
+        let source = ServerSource::open(&remote, &transfer).await.unwrap();
+        Box::pin(transfer.run(source, &writer)).await.unwrap();
+        writer.finish().unwrap();
+        Archive::from_bytes(file.bytes()).unwrap()
+    }
+}
+
+#[test]
+fn an_undo_that_is_interrupted_after_any_request_repeats_no_job() {
+    with_site(async |site| {
+        let since = Moment::DeletedSince(site.half_done().await);
+        site.script(DELETE_ALL).await;
+        site.script("DELETE wakes").await;
+        let remote = site.remote();
+        let undo = site.open(&site.transfer("*"), since, Some(&remote)).await.unwrap();
+        site.jobs.replace(Some(Vec::new()));
+        let mut successes = 0;
+        for requests in 0.. {
+            site.requests_left.set(requests);
+            let transfer = Transfer {
+                jobs: 1,
+                ..site.transfer("*")
+            };
+            match Box::pin(transfer.import(undo.source(&transfer).unwrap(), &remote)).await {
+                Ok(()) if successes > 0 => break,
+                Ok(()) => successes += 1,
+                Err(failure) => assert_eq!(site.requests_left.get(), 0, "{failure}: {:?}", site.notices),
+            }
+        }
+        undo.shutdown().await;
+        assert_eq!(site.all_jobs().await, UNFINISHED);
+    });
+}
+
+#[test]
+fn jobs_stay_finished_that_were_done_after_the_time_or_just_after_the_deletion() {
+    with_site(async |site| {
+        let at_ms = site.half_done().await;
+        site.extract("orders/a/ orders/beside/", Moment::At(site.now_ms().await))
+            .await
+            .unwrap();
+        let wake = site.claim().await.unwrap();
+        site.script(DELETE_ALL).await;
+        rt::sleep(Duration::from_millis(200)).await;
+        let mut jobs = site.finish(&wake).await;
+        site.extract("orders/a/ orders/then/", Moment::At(at_ms)).await.unwrap();
+        site.extract("orders/a/", Moment::DeletedSince(at_ms)).await.unwrap();
+        jobs.extend(site.work().await);
+        jobs.sort();
+        assert_eq!(jobs, UNFINISHED);
+    });
+}
+
+#[test]
+fn positions_follow_their_streams_through_archives_and_new_names() {
+    with_site(async |site| {
+        let since = Moment::DeletedSince(site.half_done().await);
+        let exported = site.export("orders/a/").await;
+        site.script(&format!("{DELETE_ALL}; POST /cluster/backup")).await;
+        let (file, transfer) = (MemoryArchive::default(), site.transfer("orders/a/ kept/"));
+        let undo = site.open(&transfer, since, None).await.unwrap();
+        let writer = ArchiveWriter::in_memory(&file, &transfer.report).unwrap();
+        Box::pin(transfer.run(undo.source(&transfer).unwrap(), &writer))
+            .await
+            .unwrap();
+        writer.finish().unwrap();
+        undo.shutdown().await;
+        for (archive, selection) in [
+            (exported, "*"),
+            (Archive::from_bytes(file.bytes()).unwrap(), "kept/ orders/a/"),
+        ] {
+            site.jobs.replace(Some(Vec::new()));
+            Box::pin(site.transfer(selection).import(archive, &site.remote()))
+                .await
+                .unwrap();
+            assert_eq!(site.all_jobs().await, UNFINISHED);
+            site.script(DELETE_ALL).await;
+        }
+    });
+}
+
+#[test]
+fn a_complete_export_moves_a_subscription_whose_fences_then_exceed_the_old_ones() {
+    with_site(async |old| {
+        old.half_done().await;
+        let (archive, new) = (old.export("*").await, Site::start(None).await);
+        let import = async |subscriptions| {
+            let transfer = Transfer {
+                subscriptions,
+                ..new.transfer("*")
+            };
+            Box::pin(transfer.import(archive.clone(), &new.remote())).await
+        };
+        import(false).await.unwrap();
+        new.assert_said("add --subscriptions");
+        for requests in 0.. {
+            new.requests_left.set(requests);
+            let Err(failure) = import(true).await else { break };
+            assert_eq!(new.requests_left.get(), 0, "{failure}: {:?}", new.notices);
+        }
+        assert_eq!(new.claim().await, None);
+        new.script(&format!("POST {SUBSCRIPTION}/resume")).await;
+        let wake = new.claim().await.unwrap();
+        let epoch = |wake: &Value| wake["fence"].as_str().unwrap()[..9].to_owned();
+        assert!(epoch(&wake) > epoch(&old.claim().await.unwrap()));
+        new.jobs.replace(Some(new.finish(&wake).await));
+        assert_eq!(new.all_jobs().await, UNFINISHED);
+        new.stop().await;
+    });
+}
+
+#[test]
+fn an_export_has_the_positions_from_before_its_streams() {
+    with_site(async |site| {
+        site.half_done().await;
+        let (transfer, remote) = (site.transfer("*"), site.remote());
+        let mut source = ServerSource::open(&remote, &transfer).await.unwrap();
+        while let Some(Item::Subscription(_)) = source.next().await.unwrap() {}
+        while let Some(item) = source.next().await.unwrap() {
+            assert!(!matches!(item, Item::Subscription(_)));
+        }
+    });
+}

@@ -1,0 +1,145 @@
+//! Which streams come back, and in which state.
+
+use node_testkit::time::until;
+
+use super::*;
+
+#[test]
+fn one_extract_brings_back_each_deleted_stream_in_its_last_state() {
+    with_site(async |site| {
+        site.script("PUT /chat stream-retention-bytes=100000; PUT chat/old < 0; DELETE chat/old")
+            .await;
+        site.script("PUT other/source < [1,2]; PUT chat/fork stream-forked-from=/v1/stream/other/source")
+            .await;
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("PUT chat/1 < 1; POST chat/1 producer-id=p producer-epoch=2 producer-seq=0 < 2")
+            .await;
+        site.script("PUT /v1/snapshot/chat/1?offset=2 < 7; POST chat/fork < 3; DELETE other/source")
+            .await;
+        let page = async || {
+            node::copy_api::Page::decode(
+                site.call("GET /v1/copy/chat/1?producers=&snapshot=true", "")
+                    .await
+                    .body(),
+            )
+            .unwrap()
+        };
+        let before = page().await;
+        site.script("DELETE chat/1; PUT chat/2 < 1; DELETE chat/2; PUT chat/2 < 2; DELETE chat/2")
+            .await;
+        site.script("PUT chat/2; DELETE chat/2; DELETE chat/fork; PUT chat/ttl stream-ttl=1 < 5")
+            .await;
+        until("the bucket is deleted", async || {
+            site.call("DELETE /chat", "").await.status() == 204
+        })
+        .await;
+
+        let unselected = site.extract("chat", since).await.unwrap_err().to_string();
+        assert!(unselected.contains("did you mean the prefix chat/"), "{unselected}");
+        site.extract("chat/", since).await.unwrap();
+        site.assert_said("expired data of 1 stream (chat/ttl)");
+        site.assert_said("earlier incarnations of 1 stream (chat/2)");
+        let after = page().await;
+        assert_eq!(
+            (after.0.appends, after.0.producers, after.1, after.2),
+            (before.0.appends, before.0.producers, before.1, before.2)
+        );
+        assert_eq!(site.read("chat/2").await, json!([2]));
+        assert_eq!(site.read("chat/fork").await, json!([1, 2, 3]));
+        for path in ["chat/old", "chat/ttl"] {
+            assert_eq!(site.read(path).await, 404);
+        }
+        assert_eq!(
+            site.call("GET /chat", "").await.headers()["stream-retention-bytes"],
+            "100000"
+        );
+        site.extract("chat/ttl", since).await.unwrap();
+        assert_eq!(site.read("chat/ttl").await, json!([5]));
+    });
+}
+
+#[test]
+fn a_recreated_stream_and_the_bucket_stay_as_they_are() {
+    with_site(async |site| {
+        site.script("PUT /chat stream-retention-bytes=100000; PUT chat/1 < 1; PUT chat/2 < 2")
+            .await;
+        let at_ms = site.now_ms().await;
+        site.script("DELETE chat/1; DELETE chat/2; PUT chat/1 < 9; PATCH /chat stream-retention-bytes=none")
+            .await;
+        for moment in [Moment::DeletedSince(at_ms), Moment::At(at_ms)] {
+            assert_eq!(site.extract("chat/", moment).await.unwrap_err().code(), "incomplete");
+            site.assert_said("--as");
+            assert_eq!(
+                [site.read("chat/1").await, site.read("chat/2").await],
+                [json!([9]), json!([2])]
+            );
+            assert_eq!(
+                site.call("GET /chat", "").await.headers().get("stream-retention-bytes"),
+                None
+            );
+        }
+    });
+}
+
+#[test]
+fn a_last_incarnation_that_has_only_a_snapshot_is_not_passed_over() {
+    with_site(async |site| {
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("PUT a < 1; DELETE a; PUT a < 2; PUT /v1/snapshot/a?offset=2 < 7")
+            .await;
+        site.script("PUT /v1/retention/a?offset=2; DELETE a").await;
+        site.extract("a", since).await.unwrap();
+        assert_eq!(site.http("GET /v1/snapshot/a?offset=2", "").await, 7);
+    });
+}
+
+#[test]
+fn data_that_retention_has_removed_comes_back_without_the_age_limit() {
+    with_site(async |site| {
+        site.script("PUT log stream-retention-age=1 < 1").await;
+        let at = Moment::At(site.now_ms().await);
+        until("the data is trimmed", async || site.read("log").await != json!([1])).await;
+        site.extract("log old", at).await.unwrap();
+        site.assert_said("without the age limit");
+        rt::sleep(Duration::from_secs(3)).await;
+        assert_eq!(site.read("old").await, json!([1]));
+    });
+}
+
+#[test]
+fn without_a_period_a_deletion_is_undone_before_it_is_backed_up() {
+    within(async {
+        let site = Site::start(None).await;
+        site.script("PUT chat/1 < 1; PUT chat/2 < 2; POST /cluster/backup")
+            .await;
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("DELETE chat/1").await;
+        site.extract("chat/", since).await.unwrap();
+        site.assert_said("lacks the deletion of 1 stream (chat/1)");
+        assert_eq!(site.read("chat/1").await, json!([1]));
+        site.stop().await;
+    });
+}
+
+#[test]
+fn the_return_of_erased_data_is_announced() {
+    with_site(async |site| {
+        site.script("PUT users/ann < 1; PUT users/bob < 2; PUT users/eve < 3")
+            .await;
+        let at_ms = site.now_ms().await;
+        site.script("DELETE users/ann; POST /cluster/erasure").await;
+        until("the erasure is complete", async || {
+            site.http("GET /cluster/erasure", "").await["erased_before_ms"].is_u64()
+        })
+        .await;
+        site.script("DELETE users/bob").await;
+        for moment in [Moment::DeletedSince(at_ms), Moment::At(at_ms)] {
+            site.extract("users/", moment).await.unwrap();
+            site.assert_said("erased data of 1 stream (users/ann)");
+        }
+        for (exported_ms, is_announced) in [(None, true), (Some(at_ms), true), (Some(site.now_ms().await), false)] {
+            let warning = node_transfer::erasure::warning(&site.remote(), exported_ms).await;
+            assert_eq!(warning.is_some(), is_announced);
+        }
+    });
+}

@@ -1,0 +1,129 @@
+//! `--wait`: follows an operation to its end, also if that stops the node at `--url`.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use http::{Request, Uri};
+use net::rt;
+use node::admin_api::{Action, ClusterReport, NodeProgress, Operation, OperationState};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{POLL_INTERVAL, describe_operation, parse, placement, show, target, url};
+use crate::cli::{IoStreams, client::Server, failure::Failure};
+
+/// The operations of a [`ClusterReport`] as the server sent them, for `--json`.
+#[derive(Deserialize)]
+struct RawOperations {
+    operations: BTreeMap<u64, Value>,
+}
+
+/// Where each node serves its report.
+fn report_urls(server: &Server, report: &ClusterReport) -> Vec<Uri> {
+    let urls = report
+        .nodes
+        .iter()
+        .map(|node| target::at_node(&server.url, &node.address, "/cluster/nodes"));
+    urls.flatten().collect()
+}
+
+/// Waits for the end of an operation, and fails over to other nodes while the given one is unavailable.
+/// `before` is a report from before this command submitted the operation.
+pub(super) async fn wait(
+    server: &Server,
+    number: u64,
+    before: Option<&ClusterReport>,
+    io: &mut IoStreams,
+) -> Result<(), Failure> {
+    let given = url(server, "nodes")?;
+    // The first is polled.
+    let mut urls = VecDeque::from([given.clone()]);
+    let others = before.map(|report| report_urls(server, report)).unwrap_or_default();
+    urls.extend(others.into_iter().filter(|url| *url != given));
+    let mut shown = String::new();
+    loop {
+        let body = match server.call(Request::get(&urls[0]), "").await {
+            Ok(response) => response.into_body(),
+            // Another node's advertised address may be unusable from here, or missing from its certificate.
+            Err(failure) if failure.is_unreachable() || failure.is_transient() || urls[0] != given => {
+                if urls.len() == 1 {
+                    show(server, format!("holdfast: {failure}; retrying"), &mut shown, io)?;
+                }
+                urls.rotate_left(1);
+                rt::sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            Err(failure) => return Err(failure),
+        };
+        let report: ClusterReport = parse(&body)?;
+        urls.truncate(1);
+        for url in report_urls(server, &report).into_iter().chain([given.clone()]) {
+            if !urls.contains(&url) {
+                urls.push_back(url);
+            }
+        }
+        // A node without a quorum, such as the one that is being removed, may never learn how the operation ends.
+        let is_stale = report.verdict.as_ref().is_some_and(|verdict| !verdict.writes_available);
+        if is_stale {
+            urls.rotate_left(1);
+        }
+        let Some(operation) = report.operations.get(&number) else {
+            let is_behind = before.is_some() && report.operations.keys().all(|known| *known < number);
+            if is_stale || is_behind {
+                rt::sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            return Err(Failure::refused(
+                "operation_not_found",
+                format!("operation {number} not found"),
+            ));
+        };
+        if operation.state == OperationState::Done {
+            if !server.json {
+                return io.print(describe_operation(number, operation));
+            }
+            let mut result = parse::<RawOperations>(&body)?.operations[&number].clone();
+            result["operation"] = number.into();
+            return io.print(result);
+        }
+        if operation.state != OperationState::Running {
+            return Err(Failure::refused(
+                "operation_not_done",
+                describe_operation(number, operation),
+            ));
+        }
+        show(server, progress(server, &report, operation).await, &mut shown, io)?;
+        rt::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The progress of the open operation.
+async fn progress(server: &Server, report: &ClusterReport, operation: &Operation) -> String {
+    if operation.action == Action::Restart {
+        let current = operation.turn.map(|turn| format!("; restarting node {}", turn.node));
+        return format!(
+            "nodes restarted: {}{}",
+            operation.restarted.len(),
+            current.unwrap_or_default()
+        );
+    }
+    // A replacement rebuilds the replicas of a node in place.
+    if operation.action != Action::Replace
+        && let Some(moving) = report.placement.as_ref().and_then(placement::progress)
+    {
+        return moving;
+    }
+    let done = report.groups.iter().filter(|group| group.as_wanted).count();
+    let mut text = format!("{done} of {} groups are done", report.groups.len());
+    // Only the new node knows how much it has received.
+    if operation.action != Action::Remove
+        && operation.action != Action::Drain
+        && let Some(node) = report.nodes.iter().find(|node| Some(node.node) == operation.node)
+        && let Ok(target) = target::at_node(&server.url, &node.address, "/cluster/status")
+        && let Ok(response) = server.call(Request::get(target), "").await
+        && let Ok(NodeProgress { groups }) = parse(response.body())
+    {
+        let received: u64 = groups.iter().map(|group| group.snapshot_bytes).sum();
+        text += &format!(", node {} has received {} MiB", node.node, received >> 20);
+    }
+    text
+}

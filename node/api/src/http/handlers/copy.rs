@@ -1,0 +1,148 @@
+//! `/v1/copy`: reads and writes a stream with its commit times and the state of its writers.
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http::{HeaderValue, Response, StatusCode, header, request::Parts};
+use http_body::Body;
+use serde_json::json;
+
+use super::{conditions, context::Context, write::write};
+use crate::{
+    access::{Grant, Quota, Right, Target},
+    copy_api::{self, Capabilities, HEAD_BYTES_MAX, Import},
+    http::{
+        body::{Limits, Reservation},
+        errors::{ApiError, ErrorCode},
+        headers::{self, DEFAULT_CONTENT_TYPE, NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, value},
+        json, refusal,
+        response::{self, HttpResult},
+        response_body::ResponseBody,
+        restored_tags,
+    },
+    service::{Query, ReadFailure, copy::PageRequest, log_format, read::Reading},
+    stream::{Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint},
+};
+
+/// `grant` is `None` on a node without access rules.
+pub(super) async fn capabilities(cx: &Context, grant: Option<&Grant>) -> HttpResult {
+    let membership = &cx.node.membership;
+    let is_upgraded = log_format::wait_for(membership, LOG_FORMAT_ATTEMPTS).await.is_ok();
+    let Some(cluster) = membership.status().cluster.filter(|_| membership.is_member()) else {
+        return Err(ErrorCode::NoLeader.with_message("this node has not joined its cluster yet; retry later"));
+    };
+    let capabilities = Capabilities {
+        // The id itself requires the permission `metrics`.
+        cluster: fingerprint(&cluster.0),
+        is_upgraded,
+        is_permitted: grant.is_none_or(|grant| grant.check(Right::Operate, Target::Any).is_ok()),
+    };
+    Ok(response::json(StatusCode::OK, &json!(capabilities)))
+}
+
+pub(super) async fn page(cx: &Context, head: &Parts, name: &StreamName, request: &PageRequest) -> HttpResult {
+    let query = Query {
+        incarnation: headers::incarnation(&head.headers)?,
+        ..Query::new(name.clone(), ReadPosition::Start, false, cx.deadline())
+    };
+    let found = cx.node.reader.page(&query, request).await;
+    let (mut page, readings) = found.map_err(refusal::read_failed)?;
+    let restore = cx.node.membership.last_restore();
+    if let Some(tag) = restore.and_then(|restore| restored_tags::qualified(&page.stream.etag, restore)) {
+        page.stream.etag = tag;
+    }
+    let mut response = Response::new(frame(copy_api::encode(&page, &[]), readings));
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
+    headers.insert(header::CACHE_CONTROL, NO_STORE);
+    headers.insert(STREAM_INCARNATION, value(page.stream.version.incarnation));
+    Ok(response)
+}
+
+/// The bytes are fetched as the client drains them, because a single append or snapshot may be large.
+fn frame(first_line: Bytes, readings: Vec<Reading>) -> ResponseBody {
+    let len = first_line.len() as u64 + readings.iter().map(Reading::left).sum::<u64>();
+    let rest = stream::try_unfold(readings, |mut readings| async move {
+        readings.retain(|reading| reading.left() > 0);
+        let Some(reading) = readings.first_mut() else {
+            return Ok::<_, ReadFailure>(None);
+        };
+        let piece = reading.next().await?;
+        Ok(Some((piece, readings)))
+    });
+    ResponseBody::pieces(stream::iter([Ok(first_line)]).chain(rest), Some(len))
+}
+
+pub(super) async fn import(
+    cx: &Context,
+    head: &Parts,
+    quotas: &[Quota],
+    name: StreamName,
+    body: impl Body<Data = Bytes>,
+) -> HttpResult {
+    let expected = headers::incarnation(&head.headers)?;
+    conditions::require_attempts(cx).await?;
+    let (import, data, mut held) = receive(cx, head, body).await?;
+    let (row, position) = conditions::row(cx, &name, expected).await?;
+    if row.is_json() {
+        check_boundaries(&import, &data)?;
+        json::check_stored(data.clone(), cx.json_limits, &mut held).await?;
+    }
+    let has_times = cx.node.reader.require_commit_times(&name, cx.deadline()).await;
+    has_times.map_err(refusal::read_failed)?;
+
+    let offset = import.offset;
+    let mut command = Command::new(name, Op::Import(Box::new(import)), data);
+    // The data was checked for this incarnation, and no repetition of the command may reach a later one.
+    command.options.incarnation = position.token;
+    match write(cx, head, quotas, command).await? {
+        Outcome::Appended { position, .. } => {
+            let mut response = response::at_position(StatusCode::NO_CONTENT, &position);
+            let earliest = value(position.earliest);
+            response.headers_mut().insert(STREAM_EARLIEST_OFFSET, earliest);
+            Ok(response)
+        }
+        Outcome::Refused(Refusal::IfMatch { ref position }) => Err(ErrorCode::PreconditionFailed
+            .with_message(format!(
+                "the stream does not end at offset {offset}; compare it with its source again"
+            ))
+            .with_position(position)),
+        other => Err(response::unexpected_outcome("POST", &other)),
+    }
+}
+
+/// A valid import, its data, and the memory of both.
+async fn receive(
+    cx: &Context,
+    head: &Parts,
+    body: impl Body<Data = Bytes>,
+) -> Result<(Import, Bytes, Reservation), ApiError> {
+    // `http.max_body` limits only the data, so that every append of an equally configured source fits.
+    let limits = cx.bodies.limits(&head.headers);
+    let max_bytes = (limits.max_bytes + HEAD_BYTES_MAX as u64).min(cx.node.config.http.max_inflight);
+    let (body, held) = cx.collect(body, Limits { max_bytes, ..limits }).await?;
+    let (import, data) = copy_api::decode::<Import>(&body).map_err(invalid)?;
+    // A JSON message is stored with one byte more than it was sent with.
+    if data.strip_suffix(&[json::END]).unwrap_or(&data).len() as u64 > limits.max_bytes {
+        return Err(limits.too_large());
+    }
+    import.check(data.len() as u64).map_err(invalid)?;
+    Ok((import, data, held))
+}
+
+/// Readers and retention rely on a message ending wherever an append does.
+fn check_boundaries(import: &Import, data: &[u8]) -> Result<(), ApiError> {
+    let mut end = 0;
+    for append in &import.appends {
+        end += append.len as usize;
+        if data[end - 1] != json::END {
+            return Err(invalid(format!(
+                "an append ends inside a JSON message, at byte {end} of the data"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn invalid(reason: impl std::fmt::Display) -> ApiError {
+    ErrorCode::BadImport.with_message(format!("invalid import: {reason}"))
+}

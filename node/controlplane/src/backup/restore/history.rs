@@ -1,0 +1,215 @@
+//! A replayed backup, with what was deleted on the way.
+//!
+//! Deleted streams keep their bytes as they would for a slow reader. So one replay yields each of them in its last
+//! state, however many deletions there were.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `observer` | replays a log, and stops before each command that may remove something |
+//! | `stream` | reads a stream, also a deleted one |
+//! | `cursors` | how far subscriptions had processed a stream |
+
+mod cursors;
+mod observer;
+mod stream;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use super::{Extraction, RestoreError, registers};
+use crate::ids::GroupId;
+use crate::replication::{GroupView, Groups};
+use crate::stream::{REGISTRY_GROUP, Retention, StreamName, StreamRow, group_of};
+pub use cursors::PastCursor;
+pub(super) use observer::Observer;
+pub use stream::PastStream;
+
+/// What happened to a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeletionKind {
+    Deleted,
+    Expired,
+    /// A request removed its oldest data, or changed its retention. The routine work of a retention is not listed.
+    Trimmed,
+}
+
+impl DeletionKind {
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Deleted => "deleted",
+            Self::Expired => "expired",
+            Self::Trimmed => "trimmed",
+        }
+    }
+}
+
+/// A command that removed data.
+#[derive(Debug, Clone)]
+pub struct Deletion {
+    /// The stream just before it. Its data is there only with [`Keep::Streams`], and not after a trim.
+    pub stream: PastStream,
+    pub kind: DeletionKind,
+    /// Its commit time, in Unix milliseconds.
+    pub at_ms: u64,
+    /// How many bytes it removed.
+    pub bytes: u64,
+    /// Its place in the log of its group.
+    index: u64,
+}
+
+/// What a replay keeps besides the list of deletions. Each includes the previous one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Keep {
+    Nothing,
+    /// The cursors that subscriptions had in deleted streams.
+    Cursors,
+    /// The deleted streams and buckets.
+    Streams,
+}
+
+/// A group at the end of a log without gaps.
+#[derive(Clone)]
+pub(super) struct Part {
+    pub(super) generation: u64,
+    pub(super) group: GroupId,
+    pub(super) view: GroupView,
+}
+
+/// The result of one or more replays. The caller [shuts it down](History::shutdown).
+#[derive(Default)]
+pub struct History {
+    /// By generation and time; those of one stream are in the order of its log.
+    pub deletions: Vec<Deletion>,
+    /// The default retention of each bucket that was deleted.
+    pub deleted_buckets: BTreeMap<String, Retention>,
+    /// In the order of their replay.
+    pub(super) parts: Vec<Part>,
+    running: Vec<Groups>,
+    /// The sources of deleted forks, by name and incarnation.
+    sources: BTreeMap<(StreamName, u64), Vec<PastStream>>,
+    cursors: cursors::Cursors,
+    /// The last erasure of each generation.
+    erasures: BTreeMap<u64, registers::ErasureRecord>,
+}
+
+impl History {
+    /// A history that begins with these groups, and takes over their shutdown.
+    #[must_use]
+    pub fn of(Extraction { found, groups, .. }: &Extraction) -> Self {
+        let generation = found.ends.first().map_or(found.generation, |end| end.generation);
+        let part = |group| Part {
+            generation,
+            group,
+            view: groups.view(group),
+        };
+        Self {
+            parts: groups.ids().map(part).collect(),
+            running: vec![groups.clone()],
+            ..Self::default()
+        }
+    }
+
+    /// Takes over the shutdown of these groups.
+    pub(super) fn adopt(&mut self, groups: &Groups) {
+        self.running.push(groups.clone());
+    }
+
+    /// Stops its groups. Nothing can be read afterwards.
+    pub async fn shutdown(&self) {
+        for groups in &self.running {
+            groups.shutdown().await;
+        }
+    }
+
+    /// The selected streams that exist at its end, by name. It scans all streams.
+    ///
+    /// # Errors
+    /// If the scratch index fails.
+    pub fn streams(&self, is_selected: &dyn Fn(&StreamName) -> bool) -> io::Result<Vec<PastStream>> {
+        let mut streams = Vec::new();
+        for part in self.ends() {
+            part.view.each_stream(|name, row| {
+                if !row.is_tombstone && !name.is_reserved() && is_selected(name) {
+                    streams.push(PastStream::new(part, name, Arc::new(row.clone())));
+                }
+                Ok(())
+            })?;
+        }
+        streams.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(streams)
+    }
+
+    /// The buckets that exist at its end, with their default retention.
+    ///
+    /// # Errors
+    /// If the scratch index fails.
+    pub fn buckets(&self) -> io::Result<BTreeMap<String, Retention>> {
+        let mut buckets = BTreeMap::new();
+        if let Some(Part { view, .. }) = self.parts_of(REGISTRY_GROUP).next_back() {
+            for name in view.buckets("", None, usize::MAX)? {
+                let row = view.bucket(&name)?.0.filter(|_| !StreamName::is_reserved_bucket(&name));
+                buckets.extend(row.map(|row| (name, row.retention)));
+            }
+        }
+        Ok(buckets)
+    }
+
+    /// The row that this incarnation of a stream has at its end, unless it is deleted.
+    ///
+    /// # Errors
+    /// If the scratch index fails.
+    pub fn survivor(&self, stream: &PastStream) -> io::Result<Option<Arc<StreamRow>>> {
+        let end = self.parts_of(stream.part.group).next_back().unwrap_or(&stream.part);
+        let row = end.view.row(&stream.name)?;
+        Ok(row.filter(|row| !row.is_tombstone && stream.is_incarnation(row)))
+    }
+
+    /// When the last erasure began, in Unix milliseconds.
+    #[must_use]
+    pub fn erased_ms(&self) -> Option<u64> {
+        self.erasures.values().map(|record| record.erasure.began_ms).max()
+    }
+
+    /// Whether an erasure has followed a deletion.
+    #[must_use]
+    pub fn is_erased(&self, deletion: &Deletion) -> bool {
+        let Part { generation, group, .. } = deletion.stream.part;
+        // The two times are from different clocks, so the place in the log counts too.
+        let cut = self
+            .erasures
+            .get(&generation)
+            .and_then(|record| record.cuts.get(group.index()));
+        Some(deletion.at_ms) <= self.erased_ms() || Some(&deletion.index) <= cut
+    }
+
+    /// Records the last erasure in these groups.
+    pub(super) async fn read_erasure(&mut self, groups: &Groups, generation: u64) -> Result<(), RestoreError> {
+        if let Some(record) = registers::erasure(groups).await? {
+            self.erasures.insert(generation, record);
+        }
+        Ok(())
+    }
+
+    pub(super) fn sort(&mut self) {
+        self.deletions
+            .sort_by_key(|deletion| (deletion.stream.part.generation, deletion.at_ms));
+    }
+
+    fn group_count(&self) -> u32 {
+        self.running.first().map_or(1, Groups::count)
+    }
+
+    pub(super) fn group_of(&self, name: &StreamName) -> GroupId {
+        group_of(name, self.group_count())
+    }
+
+    fn parts_of(&self, group: GroupId) -> impl DoubleEndedIterator<Item = &Part> {
+        self.parts.iter().filter(move |part| part.group == group)
+    }
+
+    fn ends(&self) -> impl Iterator<Item = &Part> {
+        GroupId::all(self.group_count()).filter_map(|group| self.parts_of(group).next_back())
+    }
+}

@@ -1,0 +1,112 @@
+//! The compression of a whole archive: recognized by content when it is read, and chosen by name when it is written.
+
+use std::{
+    io::{self, Read, Write},
+    path::Path,
+};
+
+use flate2::{read::MultiGzDecoder, write::GzEncoder};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Compression {
+    None,
+    Gzip,
+    Zstd,
+}
+
+/// The magic number and the extensions of each format; and its compression, or its name if it is not supported.
+type Format = (
+    &'static [u8],
+    &'static [&'static str],
+    Result<Compression, &'static str>,
+);
+
+const FORMATS: [Format; 11] = [
+    (b"\x1f\x8b", &["gz", "tgz"], Ok(Compression::Gzip)),
+    (b"\x28\xb5\x2f\xfd", &["zst", "zstd", "tzst"], Ok(Compression::Zstd)),
+    // `pzstd` begins with a skippable frame.
+    (b"\x50\x2a\x4d\x18", &[], Ok(Compression::Zstd)),
+    (b"\xfd7zXZ\0", &["xz", "txz"], Err("xz")),
+    (b"\x5d\0\0", &["lzma"], Err("lzma")),
+    (b"BZh", &["bz2", "tbz", "tbz2"], Err("bzip2")),
+    (b"\x04\x22\x4d\x18", &["lz4"], Err("lz4")),
+    (b"LZIP", &["lz"], Err("lzip")),
+    (b"\x1f\x9d", &["z"], Err("compress")),
+    (b"PK\x03\x04", &["zip"], Err("zip")),
+    (b"7z\xbc\xaf", &["7z"], Err("7z")),
+];
+
+impl Compression {
+    /// By the first bytes of a file that does not begin with a tar header.
+    pub(super) fn of_content(head: &[u8]) -> io::Result<Self> {
+        let remedy = "decompress it into a pipe to `holdfast import -`, or unpack it and import the directory";
+        Self::find(|(magic, ..)| head.starts_with(magic), remedy)
+    }
+
+    pub(super) fn of_name(path: &Path) -> io::Result<Self> {
+        let extension = path.extension().unwrap_or_default();
+        let remedy = "name the file .tar, .tar.gz or .tar.zst, or pipe `holdfast export -` into the compressor";
+        Self::find(
+            |(_, known, _)| known.iter().any(|known| extension.eq_ignore_ascii_case(known)),
+            remedy,
+        )
+    }
+
+    fn find(matches: impl Fn(&Format) -> bool, remedy: &str) -> io::Result<Self> {
+        let found = FORMATS
+            .into_iter()
+            .find(matches)
+            .map_or(Ok(Self::None), |(.., found)| found);
+        found.map_err(|name| {
+            io::Error::other(format!(
+                "{name} compression is not supported, only gzip and zstd: {remedy}"
+            ))
+        })
+    }
+
+    /// Both decoders read concatenated frames. That of zstd rejects windows above 128 MiB, which bounds its memory.
+    pub(super) fn decoder<'a>(self, input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+        Ok(match self {
+            Self::None => Box::new(input),
+            Self::Gzip => Box::new(MultiGzDecoder::new(input)),
+            Self::Zstd => Box::new(zstd::Decoder::new(input)?),
+        })
+    }
+
+    pub(super) fn encoder<W: Write>(self, output: W) -> io::Result<Encoder<W>> {
+        Ok(match self {
+            Self::None => Encoder::None(output),
+            Self::Gzip => Encoder::Gzip(GzEncoder::new(output, flate2::Compression::default())),
+            Self::Zstd => {
+                let mut encoder = zstd::Encoder::new(output, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+                // Without it, `zstd --test` accepts a corrupt file.
+                encoder.include_checksum(true)?;
+                Encoder::Zstd(encoder)
+            }
+        })
+    }
+}
+
+pub(super) enum Encoder<W: Write> {
+    None(W),
+    Gzip(GzEncoder<W>),
+    Zstd(zstd::Encoder<'static, W>),
+}
+
+impl<W: Write> Encoder<W> {
+    pub(super) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Self::None(output) => output.write_all(bytes),
+            Self::Gzip(encoder) => encoder.write_all(bytes),
+            Self::Zstd(encoder) => encoder.write_all(bytes),
+        }
+    }
+
+    pub(super) fn finish(self) -> io::Result<W> {
+        match self {
+            Self::None(output) => Ok(output),
+            Self::Gzip(encoder) => encoder.finish(),
+            Self::Zstd(encoder) => encoder.finish(),
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Brings a backup up to date, and says what it cannot tell.
+
+use std::collections::BTreeSet;
+
+use http::Request;
+use node::backup::restore::{Deletions, History};
+use node::stream::{StreamName, copy::fingerprint};
+use node::timestamp;
+
+use super::{UndoRequest, unreadable};
+use crate::{
+    Failure, Remote, Selection,
+    client::{
+        listing::{StreamPages, buckets},
+        remote::{LINEARIZABLE, found},
+        target,
+    },
+};
+
+/// A commit time may be this far ahead of the local clock before that is reported.
+const CLOCK_SKEW_MS: u64 = 60_000;
+
+/// A search, and how the destination relates to its backup.
+pub(super) struct Coverage<'a> {
+    pub(super) search: Deletions,
+    /// The destination, if it is known to be the cluster that writes the backup.
+    pub(super) owner: Option<&'a Remote>,
+    /// Whether the backup has all that preceded the command.
+    pub(super) is_current: bool,
+}
+
+impl<'a> Coverage<'a> {
+    pub(super) async fn open(request: &UndoRequest<'a>, since_ms: u64) -> Result<Self, Failure> {
+        let open = async || {
+            let now_ms = request.transfer.clock.now_ms();
+            let search = Deletions::open(request.config, request.cold.clone(), request.cluster, since_ms, now_ms);
+            Box::pin(search).await.map_err(unreadable)
+        };
+        let search = open().await?;
+        let owner = owner(request.destination, search.found.cluster.0).await?;
+        let mut coverage = Self {
+            search,
+            owner,
+            is_current: false,
+        };
+        // Without a restorable period, a backup can make the deletion final.
+        if let Some(remote) = owner.filter(|_| coverage.search.has_period) {
+            let url = target::stream(remote.url(), "/cluster/backup")?;
+            match remote.call(|| Request::post(&url)).await {
+                Ok(_) => (coverage.search, coverage.is_current) = (open().await?, true),
+                Err(failure) if failure.is_transient() => return Err(failure.about("cannot complete the backup")),
+                Err(failure) => request
+                    .transfer
+                    .report
+                    .warn(&format!("cannot complete the backup: {failure}")),
+            }
+        }
+        Ok(coverage)
+    }
+}
+
+/// The destination, if it is known to be this cluster.
+pub(super) async fn owner(destination: Option<&Remote>, cluster: u128) -> Result<Option<&Remote>, Failure> {
+    let Some(remote) = destination else { return Ok(None) };
+    let theirs = remote.capabilities().await?.map(|server| server.cluster);
+    Ok((theirs == Some(fingerprint(&cluster))).then_some(remote))
+}
+
+/// The selected streams that a server has.
+pub(super) async fn existing(remote: &Remote, selection: &Selection) -> Result<BTreeSet<StreamName>, Failure> {
+    let mut names = BTreeSet::new();
+    let (buckets, prefix) = match selection {
+        Selection::All => (buckets(remote).await?, ""),
+        Selection::Prefix { bucket, prefix } => (vec![bucket.clone()], prefix.as_str()),
+        Selection::Names(given) => {
+            for name in given.keys() {
+                let url = target::with_query(&remote.stream_url(name)?, &[LINEARIZABLE])?;
+                names.extend(found(remote.call(|| Request::head(&url)).await)?.map(|_| name.clone()));
+            }
+            return Ok(names);
+        }
+    };
+    for bucket in buckets {
+        let mut pages = StreamPages::new(remote, &bucket, prefix)?;
+        while let Some(page) = pages.next(remote).await? {
+            names.extend(
+                page.iter()
+                    .map(|entry| StreamName::from_parts(&bucket, &entry.stream_id)),
+            );
+        }
+    }
+    Ok(names)
+}
+
+/// Warnings about the times whose deletions a search cannot see or place. `since_ms` is what the user asked for.
+pub fn blind_spots(search: &Deletions, history: &History, since_ms: Option<u64>, now_ms: u64) -> Vec<String> {
+    let (mut warnings, since) = (search.found.warnings.clone(), timestamp::format(search.since_ms));
+    if !search.has_period {
+        warnings.push(format!(
+            "the backup has no restorable period (`cold.backup_retention`): it may lack deletions before {since}, and \
+             drops deleted data at any time"
+        ));
+    } else if since_ms.is_some_and(|since_ms| since_ms < search.since_ms) {
+        warnings.push(format!("the restorable period begins at {since}"));
+    }
+    for (group, gap) in &search.gaps {
+        let [from, to] = [gap.0, gap.1].map(timestamp::format);
+        warnings.push(format!(
+            "the backup of group {group} has a gap from {from} to {to}, whose deletions are unknown"
+        ));
+    }
+    let latest_ms = history.deletions.iter().map(|deletion| deletion.at_ms).max();
+    if let Some(latest) = latest_ms
+        .filter(|ms| *ms > now_ms + CLOCK_SKEW_MS)
+        .map(timestamp::format)
+    {
+        warnings.push(format!(
+            "a clock was ahead: deletions have times up to {latest}, and may be older than --since"
+        ));
+    }
+    warnings
+}
+
+/// Says that a backup lags behind its cluster, and how to complete it where that is safe.
+pub fn lag(search: &Deletions) -> String {
+    let end_ms = search.found.groups.iter().map(|group| group.at_ms).max();
+    let remedy = match search.has_period {
+        true => "`holdfast backup now` updates it",
+        false => "do not run `holdfast backup now`, which can make a deletion final",
+    };
+    let end = timestamp::format(end_ms.unwrap_or_default());
+    format!("the backup ends at {end}, and may lack recent deletions, writes and acknowledgements; {remedy}")
+}
+
+/// The prefix that a user may have meant by a name, such as `chat/` for `chat`, with its spelling.
+pub fn prefix_for(selection: &Selection) -> Option<(Selection, String)> {
+    let Selection::Names(names) = selection else {
+        return None;
+    };
+    let text = format!("{}/", names.keys().next()?.path());
+    Some((Selection::prefix(&text).ok()?, text))
+}
+
+/// Selects the streams of a selection and of its [`prefix_for`], so that one replay also finds what to suggest.
+pub fn surroundings(selection: &Selection) -> impl Fn(&StreamName) -> bool + Sync {
+    let prefix = prefix_for(selection);
+    move |name| selection.contains(name) || prefix.as_ref().is_some_and(|(prefix, _)| prefix.contains(name))
+}

@@ -1,0 +1,185 @@
+//! Decides what happens to a stream that the destination has already. Nothing here writes, so plans and dry runs make
+//! the same decisions as the transfer.
+
+use node::copy_api::{CopyStatus, ProducerInfo};
+
+use crate::{
+    Failure, SourceStream, StreamInfo, conflict, lineage,
+    relation::{self, Relation},
+    server_stream::ServerStream,
+};
+
+/// How existing streams are treated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// They must not have anything that the source lacks.
+    Copy,
+    /// They are trimmed or replaced to match the source.
+    Mirror,
+    /// The source is a past state, so they may have continued.
+    Import,
+}
+
+pub(crate) enum Action {
+    Create,
+    Extend(Extension),
+    /// Delete and create it. The reason continues "the destination".
+    Replace(String),
+}
+
+/// What an existing stream lacks. The default is nothing.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Extension {
+    pub(crate) retention: bool,
+    /// Data, or the close.
+    pub(crate) data: bool,
+    /// Producers, `Stream-Seq` or the idle timeout.
+    pub(crate) writers: bool,
+    pub(crate) snapshot: bool,
+    pub(crate) trim: bool,
+    /// The record by which the next run can skip it. Writing that also restarts its TTL and idle timeout.
+    pub(crate) origin: bool,
+    /// A comparison of the snapshots, which have the same offset.
+    pub(crate) snapshot_check: bool,
+}
+
+impl Extension {
+    pub(crate) fn is_change(&self) -> bool {
+        self.retention || self.data || self.writers || self.snapshot || self.trim
+    }
+}
+
+/// An opened source, and the opened stream with its name at the destination.
+pub(crate) struct Comparison<'a, 'r> {
+    pub(crate) source: &'a mut dyn SourceStream,
+    pub(crate) info: &'a StreamInfo,
+    pub(crate) existing: &'a mut ServerStream<'r>,
+    pub(crate) mode: Mode,
+    pub(crate) verify: bool,
+    pub(crate) has_history: bool,
+}
+
+impl Comparison<'_, '_> {
+    /// # Errors
+    /// A conflict, if the mode does not permit what would be necessary.
+    pub(crate) async fn decide(mut self) -> Result<Action, Failure> {
+        if let Some(reason) = self.obsolescence() {
+            return Ok(Action::Replace(reason.to_owned()));
+        }
+        let (theirs, is_copy) = (self.existing.info.clone(), self.is_copy());
+        let relation = relation::relate(
+            (&mut *self.source, self.info),
+            (&mut *self.existing, &theirs),
+            is_copy,
+            self.verify,
+        )
+        .await?;
+        match (relation, self.mode) {
+            (Relation::Prefix, _) => self.extension().await.map(Action::Extend),
+            (Relation::Ahead, Mode::Import) => Ok(Action::Extend(Extension::default())),
+            // Also with `--mirror`: clients have probably moved there already, or the direction is wrong.
+            (Relation::Ahead, _) => Err(conflict(
+                "the destination has later writes than the source: to discard them, delete it",
+            )),
+            (Relation::Differs(reason), Mode::Mirror) => Ok(Action::Replace(reason)),
+            (Relation::Differs(reason), Mode::Copy) => Err(conflict(format!(
+                "the destination {reason}: choose another name, or replace it with --mirror"
+            ))),
+            (Relation::Differs(reason), Mode::Import) => Err(conflict(format!(
+                "the destination {reason}: choose another name with --as, or delete it"
+            ))),
+        }
+    }
+
+    /// Whether all its data has come from this incarnation of the source.
+    fn is_copy(&self) -> bool {
+        lineage::sole_source(self.existing.origin).is_some_and(|source| Some(source) == self.info.token())
+    }
+
+    fn status(&self) -> Option<CopyStatus> {
+        Some(self.existing.origin?.status)
+    }
+
+    /// Why a copy that no client has written to cannot be continued. Without a mirror, replacing it must lose nothing.
+    fn obsolescence(&self) -> Option<&'static str> {
+        let (ours, theirs) = (self.info, &self.existing.info);
+        // A run that is interrupted before its first write leaves no origin.
+        let is_blank =
+            theirs.is_empty() && !theirs.closed && theirs.snapshot_offset.is_none() && self.status().is_none();
+        let has_same_settings = theirs.content_type == ours.content_type && theirs.retention == ours.retention;
+        if self.mode == Mode::Copy && is_blank && has_same_settings && theirs.tail() < ours.earliest_offset {
+            return Some("is empty, and starts before the source");
+        }
+        lineage::sole_source(self.existing.origin)?;
+        if !self.is_copy() {
+            // Equal data may have another history. A restore changes the incarnation, but not the time of creation.
+            let created = |info: &StreamInfo| Some(info.writer.as_ref()?.created_at_ms);
+            let is_recreated = self.has_history && created(ours) != created(theirs);
+            return (is_recreated && self.mode == Mode::Mirror).then_some("is a copy of another stream");
+        }
+        // Only a snapshot permits a trim, so the copy's own retention would delete what the source lacks.
+        let is_retention =
+            !ours.retention.is_none() && ours.retention == theirs.retention && ours.snapshot_offset.is_none();
+        if theirs.tail() < ours.earliest_offset && is_retention {
+            return Some("has only data that retention has deleted at the source");
+        }
+        let has_continued = ours.tail() > theirs.tail()
+            || match ours.closed {
+                true => ours.close_reason != theirs.close_reason,
+                // A past state does not show that the writer is still alive.
+                false => self.mode != Mode::Import,
+            };
+        let has_all = (ours.earliest_offset <= theirs.earliest_offset || is_retention)
+            && ours.snapshot_offset >= theirs.snapshot_offset;
+        let may_replace = ours.tail() >= theirs.tail() && (has_all || self.mode == Mode::Mirror);
+        (self.status() == Some(CopyStatus::Abandoned) && has_continued && may_replace)
+            .then_some("was closed by its idle timeout")
+    }
+
+    /// What a prefix of the source lacks.
+    async fn extension(&mut self) -> Result<Extension, Failure> {
+        let (ours, theirs) = (self.info, self.existing.info.clone());
+        let has_more = match ours.tail_offset {
+            Some(tail) => tail > theirs.tail(),
+            None => !self.source.read(theirs.tail()).await?.is_empty(),
+        };
+        let data = has_more || ours.closed != theirs.closed;
+        let source_origin = self.source.version().and_then(|version| version.origin);
+        let is_original = ours.incarnation == theirs.incarnation
+            || source_origin.is_some_and(|origin| Some(origin.source.incarnation) == theirs.token());
+        // An interruption leaves an empty stream. One that others have written keeps its settings.
+        let is_blank = theirs.is_empty() && !theirs.closed && self.status().is_none() && !is_original;
+        let is_own = self.is_copy() || is_blank || self.mode == Mode::Mirror;
+        let mut extension = Extension {
+            retention: is_own && ours.retention != theirs.retention,
+            data,
+            snapshot: ours.snapshot_offset > theirs.snapshot_offset,
+            snapshot_check: (self.verify || !self.is_copy())
+                && ours.snapshot_offset.is_some()
+                && ours.snapshot_offset == theirs.snapshot_offset,
+            // Without a snapshot, the source was trimmed by retention, which the copy has too.
+            trim: self.mode == Mode::Mirror
+                && theirs.earliest_offset < ours.earliest_offset
+                && ours.snapshot_offset.max(theirs.snapshot_offset) >= Some(ours.earliest_offset),
+            ..Extension::default()
+        };
+        if self.has_history && is_own && !data {
+            let (wanted, present) = (self.source.producers("").await?, self.existing.producers("").await?);
+            let is_present = |wanted: &ProducerInfo| {
+                let mut present = present.producers.iter();
+                present.any(|one| one.id == wanted.id && (one.epoch, one.seq) >= (wanted.epoch, wanted.seq))
+            };
+            let settings = |info: &StreamInfo| {
+                info.writer
+                    .clone()
+                    .map(|writer| (writer.stream_seq, writer.idle_timeout_seconds))
+            };
+            extension.writers = settings(ours) != settings(&theirs) || !wanted.producers.iter().all(is_present);
+            extension.origin = match (self.source.version(), self.existing.version()) {
+                (Some(source), Some(existing)) => !existing.is_current_copy_of(source),
+                _ => self.status() != Some(CopyStatus::Complete) || wanted.next.is_some(),
+            };
+        }
+        Ok(extension)
+    }
+}

@@ -1,0 +1,160 @@
+//! Creates a subscription at the destination. It stays paused, because the source still delivers.
+
+use std::collections::BTreeSet;
+
+use http::Method;
+use node::stream::{Offset, subscription::BATCH_MAX};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::{
+    EXPLICIT, Position,
+    api::{Api, Described},
+};
+use crate::{Failure, Selection, Transfer, conflict};
+
+/// The fields of a subscription that are returned as they are set.
+const SETTINGS: [&str; 10] = [
+    "type",
+    "pattern",
+    "wake_stream",
+    "lease_ttl_ms",
+    "concurrency",
+    "max_streams",
+    "max_attempts",
+    "wake_on_close",
+    "fork_start",
+    "description",
+];
+
+/// What it takes to create a subscription.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Definition {
+    pub(super) id: String,
+    settings: Map<String, Value>,
+    /// The explicit ones.
+    streams: Vec<String>,
+    starts_at_earliest: bool,
+}
+
+impl Definition {
+    pub(super) fn of(id: &str, Described { fields, positions }: &Described) -> Self {
+        let setting = |key: &str| Some((key.to_owned(), fields.get(key)?.clone()));
+        let url = fields["webhook"].get("url");
+        let webhook = url.map(|url| ("webhook".to_owned(), json!({ "url": url })));
+        let explicit = positions.iter().filter(|position| position.link_type == EXPLICIT);
+        Self {
+            id: id.to_owned(),
+            settings: SETTINGS.into_iter().filter_map(setting).chain(webhook).collect(),
+            streams: explicit.map(|position| position.path.clone()).collect(),
+            starts_at_earliest: fields["start"] == "earliest",
+        }
+    }
+
+    /// Stand in for the positions of its explicit streams, which an archive of version 1 has only after the streams.
+    pub(super) fn initial_positions(&self) -> Vec<Position> {
+        let position = |path: &String| Position::new(path.clone(), true, Offset(0), false);
+        self.streams.iter().map(position).collect()
+    }
+
+    /// Makes the destination have it, paused. Returns the positions that it had there.
+    pub(super) async fn install(
+        &self,
+        api: Api<'_>,
+        transfer: &Transfer,
+        may_replace: bool,
+    ) -> Result<Vec<Position>, Failure> {
+        let existing = api.describe(&Selection::All).await?;
+        if let Some(existing) = existing {
+            let theirs = Self::of(&self.id, &existing);
+            if existing.fields["paused"] != true {
+                return Err(conflict(
+                    "it is active at the destination: to overwrite its positions, pause it there",
+                ));
+            }
+            if theirs.settings == self.settings {
+                if !transfer.dry_run {
+                    self.link(api, &theirs.streams).await?;
+                }
+                return Ok(existing.positions);
+            }
+            if !may_replace {
+                return Err(conflict(
+                    "it has another configuration at the destination: delete it there",
+                ));
+            }
+            let verb = if transfer.dry_run { "would replace" } else { "replacing" };
+            transfer
+                .report
+                .warn(&format!("{verb} subscription {}, whose settings differ", self.id));
+            if !transfer.dry_run {
+                api.send(Method::DELETE, "", &Value::Null).await?;
+            }
+        }
+        if !transfer.dry_run {
+            self.create(api, transfer).await?;
+        }
+        Ok(Vec::new())
+    }
+
+    async fn create(&self, api: Api<'_>, transfer: &Transfer) -> Result<(), Failure> {
+        // In one step where that is possible, so that an interrupted transfer leaves no running subscription.
+        if api
+            .remote
+            .capabilities()
+            .await?
+            .is_some_and(|server| server.is_upgraded)
+        {
+            let start = if self.starts_at_earliest { "earliest" } else { "now" };
+            return self.put(api, json!({ "start": start, "start_paused": true })).await;
+        }
+        self.put(api, json!({ "start": "now" })).await?;
+        if !self.starts_at_earliest {
+            return Ok(());
+        }
+        // With `earliest`, existing data would be delivered before the pause.
+        let created = api.describe(&Selection::All).await?;
+        if created.is_some_and(|created| created.positions.iter().any(|position| position.acked() > Some(0))) {
+            let id = &self.id;
+            let warning = format!("subscription {id} gets start=now, because the destination has its streams already");
+            transfer.report.warn(&warning);
+            return Ok(());
+        }
+        api.send(Method::DELETE, "", &Value::Null).await?;
+        self.put(api, json!({ "start": "earliest" })).await
+    }
+
+    async fn put(&self, api: Api<'_>, mut body: Value) -> Result<(), Failure> {
+        let first = &self.streams[..self.streams.len().min(BATCH_MAX)];
+        for (key, value) in &self.settings {
+            body[key] = value.clone();
+        }
+        // A subscription whose streams were all removed can be created only with a temporary one.
+        let placeholder = ["holdfast-copy/placeholder".to_owned()];
+        let linked = if first.is_empty() && body["pattern"].is_null() {
+            &placeholder[..]
+        } else {
+            first
+        };
+        body["streams"] = json!(linked);
+        api.send(Method::PUT, "", &body).await?;
+        if body["start_paused"] != true {
+            api.send(Method::POST, "/pause", &json!({})).await?;
+        }
+        self.link(api, linked).await
+    }
+
+    /// Replaces the explicit streams.
+    async fn link(&self, api: Api<'_>, linked: &[String]) -> Result<(), Failure> {
+        let (wanted, linked) = (BTreeSet::from_iter(&self.streams), BTreeSet::from_iter(linked));
+        for path in linked.difference(&wanted) {
+            api.send(Method::DELETE, &format!("/streams/{path}"), &Value::Null)
+                .await?;
+        }
+        for streams in Vec::from_iter(wanted.difference(&linked)).chunks(BATCH_MAX) {
+            api.send(Method::POST, "/streams", &json!({ "streams": streams }))
+                .await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,133 @@
+//! Changes the links of a subscription at the destination.
+
+use std::{cell::Cell, collections::BTreeMap};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::Method;
+use net::rt::Quantum;
+use node::stream::StreamName;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{
+    Position,
+    api::{Api, is_unsupported},
+};
+use crate::{Failure, SourceStream, Transfer, client::response, server_stream::ServerStream};
+
+/// Steps in one request. Each may cost the server a read from the object store.
+const STEPS: Quantum = Quantum::new(1..=250);
+
+/// How often a request is sent while other transfers keep ending its round.
+const ROUNDS_MAX: u32 = 100;
+
+/// See [`LinkStep`](node::stream::subscription::LinkStep).
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Action {
+    Suspend,
+    Cancel,
+    Release,
+    Set,
+}
+
+/// A change of one link.
+pub(super) struct Step {
+    pub(super) stream: StreamName,
+    pub(super) action: Action,
+    pub(super) position: Option<Position>,
+}
+
+impl Step {
+    fn to_json(&self) -> Value {
+        let position = self.position.as_ref();
+        json!({
+            "path": self.stream.path(),
+            "action": self.action,
+            "acked_offset": position.map(|position| &position.acked_offset),
+            // Where it is unknown, a close counts as finished with the data before it.
+            "close_acked": position.map(|position| position.close_acked != Some(false)),
+        })
+    }
+}
+
+/// The round of a subscription's transfers, which fences the requests that were delayed.
+#[derive(Deserialize)]
+pub(super) struct Round {
+    round: Cell<u64>,
+}
+
+impl Round {
+    /// `None` if the server cannot suspend links.
+    pub(super) async fn current(api: Api<'_>) -> Result<Option<Self>, Failure> {
+        match Self::post(api, &json!({})).await {
+            Err(failure) if is_unsupported(&failure) => Ok(None),
+            round => round.map(Some),
+        }
+    }
+
+    async fn post(api: Api<'_>, body: &Value) -> Result<Self, Failure> {
+        response::parse(&api.send(Method::POST, "/positions", body).await?)
+    }
+
+    pub(super) async fn apply(&self, api: Api<'_>, steps: &[Step]) -> Result<(), Failure> {
+        for steps in steps.chunks(STEPS.get()) {
+            let streams: Value = steps.iter().map(Step::to_json).collect();
+            self.send(api, json!({ "streams": streams })).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn raise_fences(&self, api: Api<'_>, epoch: u32) -> Result<(), Failure> {
+        self.send(api, json!({ "fence_epoch": epoch })).await
+    }
+
+    async fn send(&self, api: Api<'_>, mut body: Value) -> Result<(), Failure> {
+        let mut rounds = 1;
+        loop {
+            body["round"] = self.round.get().into();
+            match Self::post(api, &body).await {
+                // Another transfer has ended the round, or an attempt whose response was lost. Steps are idempotent.
+                Err(failure) if failure.status() == Some(409) && rounds < ROUNDS_MAX => rounds += 1,
+                // A deleted subscription delivers nothing.
+                Err(failure) if failure.status() == Some(404) => return Ok(()),
+                next => return next.map(|next| self.round.set(next.round.get())),
+            }
+            self.round.set(Self::post(api, &json!({})).await?.round.get());
+        }
+    }
+}
+
+/// Moves cursors one by one, for a server that has no rounds.
+pub(super) async fn seek_all(api: Api<'_>, steps: &[Step], transfer: &Transfer) -> Result<(), Failure> {
+    let linked = api.describe(&transfer.renamed).await?;
+    let linked = linked.iter().flat_map(|described| &described.positions);
+    let current: BTreeMap<StreamName, u64> = linked.filter_map(|one| one.stream().zip(one.acked())).collect();
+    let moves = steps.iter().filter_map(|step| {
+        let (acked, current) = (step.position.as_ref()?.acked()?, *current.get(&step.stream)?);
+        (step.action == Action::Set || acked > current).then_some((&step.stream, acked, current))
+    });
+    stream::iter(moves)
+        .map(Ok)
+        .try_for_each_concurrent(transfer.jobs, |(name, acked, current)| seek(api, name, acked, current))
+        .await
+}
+
+async fn seek(api: Api<'_>, name: &StreamName, acked: u64, current: u64) -> Result<(), Failure> {
+    let Some(info) = ServerStream::new(api.remote, api.remote.stream_url(name)?)
+        .open()
+        .await?
+    else {
+        return Ok(());
+    };
+    // A seek cannot reach trimmed data. A position that is there already stays, so that its worker notices the gap.
+    if acked.max(current) < info.earliest_offset {
+        return Ok(());
+    }
+    let offset = match acked <= info.earliest_offset {
+        true => "-1".to_owned(),
+        false => acked.min(info.tail()).to_string(),
+    };
+    let body = json!({ "stream": name.path(), "offset": offset });
+    api.send(Method::POST, "/seek", &body).await.map(drop)
+}

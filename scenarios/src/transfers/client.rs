@@ -1,0 +1,114 @@
+//! The requests of a round, and the transport and the console of its commands.
+
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request, Response, request::Builder};
+use jepsen::transport::{Transport, TransportError};
+use net::rng::RngStream;
+use node_transfer::{Console, Failure, Notice};
+use rand::RngExt;
+use sim::cluster::Cluster;
+
+use super::Counts;
+use crate::execution::DEADLINE;
+use crate::transport::SimTransport;
+
+/// What all rounds share.
+pub(super) struct Client {
+    pub(super) cluster: Cluster,
+    pub(super) transport: Arc<SimTransport>,
+    pub(super) rng: RefCell<RngStream>,
+    pub(super) counts: RefCell<Counts>,
+    /// The number of the last append.
+    pub(super) appends: Cell<u64>,
+    /// The path of each `PUT` that may still be in flight.
+    pub(super) in_doubt: RefCell<Vec<String>>,
+    /// The warnings and errors of the last command.
+    pub(super) notices: RefCell<Vec<String>>,
+}
+
+impl Client {
+    pub(super) fn draw(&self, range: Range<u64>) -> u64 {
+        self.rng.borrow_mut().random_range(range)
+    }
+
+    pub(super) fn one_in(&self, count: u64) -> bool {
+        self.draw(0..count) == 0
+    }
+
+    pub(super) fn one_of<T: Copy>(&self, all: &[T]) -> T {
+        all[self.draw(0..all.len() as u64) as usize]
+    }
+
+    pub(super) async fn pause(&self, ms: Range<u64>) {
+        self.cluster.sleep(Duration::from_millis(self.draw(ms))).await;
+    }
+
+    async fn attempt(&self, request: Request<Bytes>) -> Result<Response<Bytes>, TransportError> {
+        let nodes = 0..self.cluster.shape().nodes as usize;
+        let running = Vec::from_iter(nodes.filter(|node| self.cluster.node(*node).is_some()));
+        let node = if running.is_empty() { 0 } else { self.one_of(&running) };
+        // Recorded in advance, because an interruption drops this future.
+        let put = (request.method() == Method::PUT).then(|| request.uri().path().to_owned());
+        self.in_doubt.borrow_mut().extend(put.clone());
+        let response = self.transport.call(node, request, DEADLINE).await?;
+        let mut in_doubt = self.in_doubt.borrow_mut();
+        if let Some(at) = in_doubt.iter().position(|path| Some(path) == put.as_ref())
+            && response.status() != 504
+        {
+            in_doubt.remove(at);
+        }
+        Ok(response)
+    }
+
+    /// Repeats an idempotent request, `METHOD TARGET`, until it has a definite outcome.
+    pub(super) async fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Response<Bytes> {
+        let (method, target) = line.split_once(' ').expect("a request line");
+        let mut request = Request::builder().method(method).uri(target);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let request = request.body(Bytes::from(body.to_owned())).expect("a valid request");
+        loop {
+            match self.attempt(request.clone()).await {
+                Ok(response) if !matches!(response.status().as_u16(), 408 | 429 | 500..) => return response,
+                _ => self.pause(100..800).await,
+            }
+        }
+    }
+}
+
+impl Console for Client {
+    fn notice(&self, notice: Notice<'_>) {
+        match notice {
+            Notice::Warning(text) => self.notices.borrow_mut().push(text.to_owned()),
+            Notice::Failed(error) | Notice::Retrying(error) => self.notices.borrow_mut().push(error.to_string()),
+            _ => {}
+        }
+    }
+}
+
+/// The cluster, for a command with this access token.
+pub(super) struct Connection(pub(super) Rc<Client>, pub(super) &'static str);
+
+#[async_trait::async_trait(?Send)]
+impl node_transfer::Transport for Connection {
+    fn url(&self) -> &'static str {
+        "http://cluster"
+    }
+
+    async fn send(&self, request: Builder, body: Bytes, _: Duration) -> Result<Response<Bytes>, Failure> {
+        let request = request.header("authorization", format!("Bearer {}", self.1));
+        let response = self.0.attempt(request.body(body).expect("a valid request")).await;
+        let response = response.map_err(|error| Failure::no_response(!error.sent, error))?;
+        match response.status().as_u16() {
+            200..300 => Ok(response),
+            status => Err(Failure::response(status, response.headers(), response.body())),
+        }
+    }
+}
