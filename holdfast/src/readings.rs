@@ -46,15 +46,23 @@ pub(crate) fn print(command: &Command, matches: &ArgMatches) {
 fn reading(flag: &str, kind: &str, text: &str) -> Option<String> {
     let is_destructive = DESTRUCTIVE.contains(&flag);
     let is_unix_time = units::unix_time_ms(text).is_some();
+    let period = |seconds| {
+        format!(
+            "a duration of {}",
+            humantime::format_duration(Duration::from_secs(seconds))
+        )
+    };
     match (kind, units::number::<u64>(text).ok()) {
         ("TIME", Some(seconds)) if !is_unix_time => Some(format!("{} ago", counted(seconds, "second"))),
-        ("DURATION", Some(seconds)) if is_unix_time => {
-            let duration = humantime::format_duration(Duration::from_secs(seconds));
-            Some(format!("a duration of {duration}, not as a Unix time"))
+        ("DURATION", Some(seconds)) if is_unix_time => Some(format!("{}, not as a Unix time", period(seconds))),
+        ("DURATION|TIME", Some(seconds)) if is_unix_time => {
+            Some(format!("{}; for a Unix time, write @{seconds}", period(seconds)))
         }
         ("DURATION", Some(seconds)) if is_destructive => Some(counted(seconds, "second")),
         ("SIZE", Some(bytes)) if is_destructive => Some(counted(bytes, "byte")),
-        ("TIME" | "DURATION", None) if has_unit(text, "M") => Some("months; for minutes, write min".to_owned()),
+        ("TIME" | "DURATION" | "DURATION|TIME", None) if has_unit(text, "M") => {
+            Some("months; for minutes, write min".to_owned())
+        }
         ("DURATION", None) if is_destructive => {
             let minutes = units::number(text.trim().strip_suffix('m')?).ok()?;
             Some(counted(minutes, "minute"))
@@ -75,7 +83,10 @@ mod tests {
             ("retention-bytes", "SIZE", "100", Some("100 bytes")),
             ("since", "TIME", "2026", Some("2026 seconds ago")),
             ("since", "TIME", "5M ago", Some("write min")),
-            ("expires", "DURATION", "1798761600", Some("not as a Unix time")),
+            ("ttl", "DURATION", "1798761600", Some("not as a Unix time")),
+            ("expires", "DURATION|TIME", "1798761600", Some("write @1798761600")),
+            ("expires", "DURATION|TIME", "5M", Some("write min")),
+            ("expires", "DURATION|TIME", "@1798761600", None),
             ("retention-age", "DURATION", "6min", None),
             ("retention-age", "DURATION", "1h30m", None),
             ("retention-age", "DURATION", "none", None),

@@ -135,9 +135,43 @@ fn time_before(text: &str, now_ms: u64) -> Result<u64, UnitError> {
     match (absolute_ms(text), duration(text.strip_suffix("ago").unwrap_or(text))) {
         (Ok(ms), _) => Ok(ms),
         (_, Ok(age)) => Ok(now_ms.saturating_sub(age.as_millis().try_into().unwrap_or(u64::MAX))),
+        (Err(cause), Err(error)) => Err(neither_time_nor_duration(text, cause, error)),
+    }
+}
+
+/// The more specific of the reasons why a text is no time, and no duration.
+fn neither_time_nor_duration(text: &str, as_time: Option<Ambiguity>, as_duration: UnitError) -> UnitError {
+    match (as_time, as_duration) {
         // The space in an invalid timestamp is no thousands separator.
-        (Err(None), Err(error @ UnitError::Ambiguous(_))) if !text.contains(':') => Err(error),
-        (Err(cause), _) => Err(UnitError::Time.or_cause(cause)),
+        (None, error @ UnitError::Ambiguous(_)) if !text.contains(':') => error,
+        (cause, _) => UnitError::Time.or_cause(cause),
+    }
+}
+
+/// The end of a validity period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Expiry {
+    After(Duration),
+    /// In Unix milliseconds.
+    At(u64),
+}
+
+impl Expiry {
+    /// In Unix milliseconds, for a period that begins at `now_ms`.
+    pub(crate) fn ms(self, now_ms: u64) -> u64 {
+        match self {
+            Self::After(period) => now_ms.saturating_add(period.as_millis().try_into().unwrap_or(u64::MAX)),
+            Self::At(ms) => ms,
+        }
+    }
+}
+
+/// Parses a duration or an absolute time. Scripts rely on every whole number being seconds, so a Unix time needs `@`.
+pub(crate) fn expiry(text: &str) -> Result<Expiry, UnitError> {
+    match (duration(text), absolute_ms(text)) {
+        (Ok(period), _) => Ok(Expiry::After(period)),
+        (_, Ok(ms)) => Ok(Expiry::At(ms)),
+        (Err(error), Err(cause)) => Err(neither_time_nor_duration(text, cause, error)),
     }
 }
 
@@ -208,6 +242,10 @@ mod tests {
                 prop_assert_eq!(time_before(&text, NOW_MS), Ok(ms));
                 prop_assert_eq!(time(&text), Ok(timestamp::format(ms)));
             }
+            for text in [format!("@{ms}"), timestamp::format(ms)] {
+                prop_assert_eq!(expiry(&text), Ok(Expiry::At(ms)));
+            }
+            prop_assert_eq!(expiry(&seconds.to_string()), Ok(Expiry::After(Duration::from_secs(seconds))));
         }
 
         #[test]

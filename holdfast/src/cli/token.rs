@@ -11,7 +11,6 @@ use std::{
     io::{self, Read as _},
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use clap::{Args, Subcommand};
@@ -20,7 +19,7 @@ use node::access::{NewToken, RevokeError, Revoked, Rules, SECRET_BYTES, Secret, 
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tracing::Level;
 
-use crate::{Failure, log::Notice, text_file};
+use crate::{Failure, log::Notice, text_file, units::Expiry};
 use create::CreateArgs;
 use revoke::RevokeArgs;
 use sign::SignArgs;
@@ -71,7 +70,7 @@ fn create(args: &CreateArgs) -> Result<String, Failure> {
         token: &token,
         rights: &args.rights,
         on: &on,
-        expires_ms: args.expires.map(after),
+        expires_ms: args.expires.map(|expiry| expiry.ms(SystemClock.now_ms())),
     }
     .to_toml();
     // Checked alone first, so that an invalid command creates no file.
@@ -87,7 +86,7 @@ fn create(args: &CreateArgs) -> Result<String, Failure> {
         };
         Ok(format!("{before}{separator}{entry}"))
     })?;
-    warn(warnings);
+    warn(warnings.into_iter().chain(args.expires.and_then(past_expiry)));
     Ok(token)
 }
 
@@ -103,6 +102,11 @@ fn list(args: &ListArgs) -> Result<String, Failure> {
 
 fn revoke(args: &RevokeArgs) -> Result<String, Failure> {
     let file = args.file.as_ref().ok_or_else(|| Failure::refused("pass --file"))?;
+    if args.plan.dry_run {
+        let after = without_token(&read(file)?, &args.name).map_err(|error| cannot(file, "changed", error))?;
+        Rules::parse(&after).map_err(|error| cannot(file, "changed", error))?;
+        return Ok(format!("would remove token {:?} from {}", args.name, file.display()));
+    }
     let mut warnings = Vec::new();
     edit(file, false, |before| {
         if !args.force
@@ -137,17 +141,17 @@ fn sign(args: &SignArgs) -> Result<String, Failure> {
         (None, None) => return Err(Failure::refused("pass --secret-file or --key")),
     };
     let claims = args.claims(SystemClock.now_ms() / 1000);
-    warn(args.warnings());
+    warn(args.warnings().into_iter().chain(past_expiry(args.expires)));
     key.sign(args.key_id.as_deref(), &claims).map_err(Failure::failed)
 }
 
-/// The Unix time in milliseconds after a duration.
-fn after(duration: Duration) -> u64 {
-    let ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    SystemClock.now_ms().saturating_add(ms)
+/// The warning for a token that is never valid.
+fn past_expiry(expiry: Expiry) -> Option<String> {
+    matches!(expiry, Expiry::At(ms) if ms <= SystemClock.now_ms())
+        .then(|| "--expires is in the past, so the token has already expired".to_owned())
 }
 
-fn warn(warnings: Vec<String>) {
+fn warn(warnings: impl IntoIterator<Item = String>) {
     for warning in warnings {
         Notice::new(Level::WARN, "token_warning", format!("warning: {warning}")).print();
     }

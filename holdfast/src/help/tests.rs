@@ -85,12 +85,23 @@ fn every_cluster_operation_takes_wait() {
 }
 
 #[test]
+fn every_command_that_deletes_or_replaces_has_a_dry_run() {
+    let verbs = "delete rm remove erase replace revoke seek skip compact copy import extract restore";
+    for (path, command) in leaves() {
+        if verbs.split(' ').any(|verb| verb == command.get_name()) {
+            assert!(shows(&command, "dry-run"), "{path}");
+        }
+    }
+}
+
+#[test]
 fn all_flags_of_a_kind_take_the_same_forms() {
     for (path, command) in leaves() {
         for arg in command.get_arguments() {
             let (valid, ambiguous, cause) = match arg.get_value_names().map(|names| names[0].as_str()) {
                 Some("TIME") => (["2026-07-01 12:00 +0100", "1782864000"], "2026-07-01", "time zone"),
                 Some("DURATION") => (["7D", "3 minutes"], "1H30M", "minutes or months"),
+                Some("DURATION|TIME") => (["7D", "2026-07-01 12:00 +0100"], "2026-07-01", "time zone"),
                 Some("SIZE" | "BYTES") => (["10Mi", "512 bytes"], "10G", "binary or decimal"),
                 _ => continue,
             };

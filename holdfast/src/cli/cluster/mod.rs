@@ -44,7 +44,7 @@ use super::{
     table::{printable, table},
     target, units,
 };
-use order::{Confirmation, Waiting};
+use order::{Confirmation, Submission};
 use placement::Setting;
 
 /// How often an operation or a scrub is polled.
@@ -100,7 +100,7 @@ enum ClusterCommand {
         #[arg(value_parser = units::number::<NodeId>)]
         node: NodeId,
         #[command(flatten)]
-        waiting: Waiting,
+        submission: Submission,
     },
     /// Move leadership and votes away from a node, and its replicas if other nodes can take them. It keeps serving requests.
     Drain {
@@ -116,7 +116,7 @@ enum ClusterCommand {
         #[arg(value_parser = units::number::<NodeId>)]
         node: NodeId,
         #[command(flatten)]
-        waiting: Waiting,
+        submission: Submission,
     },
     /// Move a node's replicas away, and remove it from the cluster permanently. Its data directory cannot rejoin.
     Remove {
@@ -138,7 +138,7 @@ enum ClusterCommand {
         #[arg(long, value_name = "NODE", value_parser = units::number::<NodeId>)]
         to: NodeId,
         #[command(flatten)]
-        waiting: Waiting,
+        submission: Submission,
     },
     /// Move one replica of a group to another node.
     Move {
@@ -246,14 +246,14 @@ async fn execute(
         ClusterCommand::Scrub { .. } => return scrub::run(server, io).await,
         ClusterCommand::RotateWebhookKey { wait } => return rotate_webhook_key(server, wait, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
-        ClusterCommand::Replace { node, waiting } => {
-            return order::submit(server, &AdminRequest::Replace { node }, waiting, io).await;
+        ClusterCommand::Replace { node, submission } => {
+            return order::submit(server, &AdminRequest::Replace { node }, submission, io).await;
         }
-        ClusterCommand::Activate { node, waiting } => {
-            return order::submit(server, &AdminRequest::Activate { node }, waiting, io).await;
+        ClusterCommand::Activate { node, submission } => {
+            return order::submit(server, &AdminRequest::Activate { node }, submission, io).await;
         }
-        ClusterCommand::Transfer { group, to, waiting } => {
-            return order::submit(server, &AdminRequest::Transfer { group, node: to }, waiting, io).await;
+        ClusterCommand::Transfer { group, to, submission } => {
+            return order::submit(server, &AdminRequest::Transfer { group, node: to }, submission, io).await;
         }
         ClusterCommand::Drain { node, confirmation } => (AdminRequest::Drain { node }, confirmation),
         ClusterCommand::Remove {

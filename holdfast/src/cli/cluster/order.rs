@@ -13,19 +13,19 @@ use crate::cli::{IoStreams, client::Server, failure::Failure};
 /// Options of the orders that can reduce fault tolerance.
 #[derive(Args, Debug)]
 pub(super) struct Confirmation {
-    /// Check the operation and print its warnings or errors, without starting it.
-    #[arg(long)]
-    dry_run: bool,
     /// Do not prompt for confirmation after a warning. There is no prompt without a terminal.
     #[arg(long, short = 'y')]
     yes: bool,
     #[command(flatten)]
-    waiting: Waiting,
+    submission: Submission,
 }
 
-/// The option of all orders.
+/// The options of all orders.
 #[derive(Args, Debug, Clone, Copy)]
-pub(super) struct Waiting {
+pub(super) struct Submission {
+    /// Check the operation and print its warnings or errors, without starting it.
+    #[arg(long)]
+    dry_run: bool,
     /// Wait for the operation to finish, and show its progress. Exits with 1 if it fails, or is paused or cancelled.
     #[arg(long)]
     wait: bool,
@@ -39,41 +39,56 @@ pub(super) async fn check_and_submit(
     is_interactive: bool,
     io: &mut IoStreams,
 ) -> Result<(), Failure> {
-    let response = match post(server, "operations/check", order).await {
-        Ok(response) => response,
+    let submission = confirmation.submission;
+    if submission.dry_run {
+        return submit(server, order, submission, io).await;
+    }
+    let warnings = match post(server, "operations/check", order).await {
+        Ok(response) => print_warnings(server, response.body(), io)?,
         // An earlier version cannot check.
-        Err(failure) if failure.is_not_found() && !confirmation.dry_run => {
-            return submit(server, order, confirmation.waiting, io).await;
-        }
+        Err(failure) if failure.is_not_found() => 0,
         Err(failure) => return Err(failure.of_new_route("--dry-run")),
     };
-    let Checked { warnings } = parse(response.body())?;
+    let asks = is_interactive && warnings > 0 && !confirmation.yes && !server.json;
+    if asks && !confirm(io).map_err(Failure::local)? {
+        return Err(Failure::refused("not_confirmed", "not confirmed; nothing was changed"));
+    }
+    submit(server, order, submission, io).await
+}
+
+/// Prints the warnings of a check, and returns their number.
+fn print_warnings(server: &Server, checked: &[u8], io: &mut IoStreams) -> Result<usize, Failure> {
+    let Checked { warnings } = parse(checked)?;
     if !server.json {
         for warning in &warnings {
             writeln!(io.stderr, "warning: {warning}").map_err(Failure::local)?;
         }
     }
-    if confirmation.dry_run {
-        return match server.json {
-            true => print_json(response.body(), io),
-            false => io.print("dry run: the operation would be accepted"),
-        };
-    }
-    let asks = is_interactive && !warnings.is_empty() && !confirmation.yes && !server.json;
-    if asks && !confirm(io).map_err(Failure::local)? {
-        return Err(Failure::refused("not_confirmed", "not confirmed; nothing was changed"));
-    }
-    submit(server, order, confirmation.waiting, io).await
+    Ok(warnings.len())
 }
 
+async fn dry_run(server: &Server, order: &AdminRequest, io: &mut IoStreams) -> Result<(), Failure> {
+    let response = post(server, "operations/check", order).await;
+    let response = response.map_err(|failure| failure.of_new_route("--dry-run"))?;
+    print_warnings(server, response.body(), io)?;
+    match server.json {
+        true => print_json(response.body(), io),
+        false => io.print("dry run: the operation would be accepted"),
+    }
+}
+
+/// Submits an order without a question, or only checks it in a dry run.
 pub(super) async fn submit(
     server: &Server,
     order: &AdminRequest,
-    waiting: Waiting,
+    submission: Submission,
     io: &mut IoStreams,
 ) -> Result<(), Failure> {
+    if submission.dry_run {
+        return dry_run(server, order, io).await;
+    }
     // The other nodes must be known first: the operation may stop this one at once.
-    let before: Option<ClusterReport> = match waiting.wait {
+    let before: Option<ClusterReport> = match submission.wait {
         true => Some(parse(&get(server, "nodes").await?)?),
         false => None,
     };
@@ -83,7 +98,7 @@ pub(super) async fn submit(
         io.warn(repeated);
     }
     let Accepted { operation: number, .. } = parse(response.body())?;
-    if waiting.wait {
+    if submission.wait {
         let line = format!("operation {number} is running, and continues if this command is interrupted");
         show(server, line, &mut String::new(), io)?;
         return wait(server, number, before.as_ref(), io).await;

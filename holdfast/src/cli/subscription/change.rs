@@ -4,11 +4,14 @@ use std::io::Write;
 
 use clap::Args;
 use http::{Method, Request, header};
+use node::stream::StreamName;
 use serde_json::{Value, json};
 
+use super::show;
 use crate::cli::{
     IoStreams,
     client::{Server, parse},
+    confirm::{DryRunArgs, preview},
     failure::Failure,
     manage, retry,
     table::printable,
@@ -100,13 +103,17 @@ impl<'a> Change<'a> {
         self.report("updated", json!({}), &format!("updated {}", self.id))
     }
 
-    pub(super) async fn seek(mut self, stream: &str, offset: &str) -> Result<(), Failure> {
+    pub(super) async fn seek(mut self, stream: &str, offset: &str, plan: DryRunArgs) -> Result<(), Failure> {
         // A page begins after a name, and this one sorts shortly before the stream's.
         let shorter = stream
             .char_indices()
             .last()
             .map(|(last, _)| stream[..last].trim_end_matches('/'));
-        let before = self.peek(shorter.filter(|name| !name.is_empty())).await?;
+        let after = shorter.filter(|name| !name.is_empty());
+        if plan.dry_run {
+            return self.preview_seek(stream, offset, after).await;
+        }
+        let before = self.peek(after).await?;
         let mut moved = self
             .send(Method::POST, "/seek", &json!({ "stream": stream, "offset": offset }))
             .await?;
@@ -124,6 +131,25 @@ impl<'a> Change<'a> {
             moved["changed"] = false.into();
         }
         self.report("moved", moved, &summary)
+    }
+
+    /// Prints the plan of a seek. The stream is expected on the page that follows `after`.
+    async fn preview_seek(self, stream: &str, offset: &str, after: Option<&str>) -> Result<(), Failure> {
+        let name = |path: &str| StreamName::flat(path.trim_matches('/')).ok();
+        let page = show::get(self.server, self.id, "", after, self.io).await;
+        let page: Value = parse(&page.map_err(Failure::of_existing)?)?;
+        let mut links = page["streams"].as_array().into_iter().flatten();
+        let link = links.find(|link| link["path"].as_str().and_then(name) == name(stream));
+        let from = link.and_then(|link| Some(format!(" from {}", link["acked_offset"].as_str()?)));
+        let to = match offset {
+            "now" => "the end",
+            "-1" => "the beginning",
+            offset => &format!("offset {offset}"),
+        };
+        let url = target::named_stream(&self.server.url, stream.trim_matches('/'))?;
+        let (id, from) = (self.id, from.unwrap_or_default());
+        let action = format!("move the acknowledged offset of {id}{from} to {to} of {url}");
+        preview(self.server, action, Some(&url), self.io).await
     }
 
     /// Without streams, it retries all.

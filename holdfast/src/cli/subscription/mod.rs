@@ -93,6 +93,8 @@ enum SubscriptionCommand {
         /// New offset: -1 for the beginning, now for the end, or an offset that the server returned.
         #[arg(long, allow_hyphen_values = true)]
         offset: String,
+        #[command(flatten)]
+        plan: DryRunArgs,
     },
     /// Discard all pending data of a stream: the same as seek --offset now.
     Skip {
@@ -100,6 +102,8 @@ enum SubscriptionCommand {
         id: String,
         /// Stream name below /v1/stream/.
         stream: String,
+        #[command(flatten)]
+        plan: DryRunArgs,
     },
     /// Try parked and delayed streams again now, and end the backoff of the subscription.
     Retry {
@@ -260,10 +264,15 @@ impl SubscriptionArgs {
                     .update(&settings.body(webhook.as_deref()))
                     .await
             }
-            SubscriptionCommand::Seek { id, stream, offset } => {
-                Change::of(&server, &id, io).seek(&stream, &offset).await
+            SubscriptionCommand::Seek {
+                id,
+                stream,
+                offset,
+                plan,
+            } => Change::of(&server, &id, io).seek(&stream, &offset, plan).await,
+            SubscriptionCommand::Skip { id, stream, plan } => {
+                Change::of(&server, &id, io).seek(&stream, "now", plan).await
             }
-            SubscriptionCommand::Skip { id, stream } => Change::of(&server, &id, io).seek(&stream, "now").await,
             SubscriptionCommand::Retry { id, streams } => Change::of(&server, &id, io).retry(&streams).await,
             SubscriptionCommand::Pause { id } => Change::of(&server, &id, io).pause(true).await,
             SubscriptionCommand::Resume { id } => Change::of(&server, &id, io).pause(false).await,

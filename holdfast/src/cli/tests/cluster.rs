@@ -133,6 +133,11 @@ fn a_drain_down_to_two_voters_warns_before_it_acts() {
             assert!(finished.err.starts_with(warning), "{}", finished.err);
             assert_eq!(text(&run(&nodes[0], "operations", None).await), "");
         }
+        for (line, code) in [("transfer --group 0 --to 2", 0), ("replace 3", 1), ("activate 9", 1)] {
+            let finished = run(&nodes[0], &format!("{line} --dry-run --wait"), None).await;
+            assert_eq!(finished.code, code, "{line}: {}", finished.err);
+            assert_eq!(text(&run(&nodes[0], "operations", None).await), "");
+        }
         // A script is not asked.
         let drained = run(&nodes[0], "drain 3 --wait", None).await;
         assert!(drained.code == 0 && drained.err.starts_with(warning), "{}", drained.err);

@@ -360,6 +360,10 @@ fn an_operator_retries_skips_and_replays_a_parked_stream() {
         for (line, code, message) in [
             ("retry jobs", 0, "retrying 1 stream"),
             ("retry jobs jobs/a", 0, "no stream was parked"),
+            ("skip jobs jobs/a --dry-run", 0, "from 00000000000000000000 to the end"),
+            ("seek jobs jobs/a --offset 2 --dry-run", 0, "jobs/a, which has 4 bytes"),
+            ("skip jobs jobs/b --dry-run", 1, "not found"),
+            ("skip other jobs/a --dry-run", 1, "not found"),
             ("skip jobs jobs/a", 0, "to 00000000000000000004"),
             ("skip jobs jobs/a", 0, "already at 00000000000000000004"),
             (

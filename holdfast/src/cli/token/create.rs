@@ -1,11 +1,11 @@
 //! The arguments of `holdfast token create`, and the scopes that they mean.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use clap::Args;
 use node::access::{Misspelling, Right, Scope, ScopeError};
 
-use crate::cli::units;
+use crate::units::{self, Expiry};
 
 #[derive(Args)]
 pub(crate) struct CreateArgs {
@@ -21,9 +21,9 @@ pub(crate) struct CreateArgs {
     /// Restrict the token to exactly this stream ("inbox/ann"). Can be repeated, and combined with --on.
     #[arg(long, value_name = "STREAM")]
     stream: Vec<String>,
-    /// Validity period: seconds, or 12h, 90d. Default: no expiry.
-    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
-    pub(super) expires: Option<Duration>,
+    /// Validity period (seconds, or 12h, 90d), or its end (2026-07-01T12:00:00Z). Default: no expiry.
+    #[arg(long, value_name = "DURATION|TIME", value_parser = units::expiry)]
+    pub(super) expires: Option<Expiry>,
     /// Rule file (access.rules). It is created if it does not exist.
     #[arg(long, value_name = "FILE")]
     pub(super) file: PathBuf,

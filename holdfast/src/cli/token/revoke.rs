@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::cli::{
     IoStreams, ServerArgs, Variables,
     client::{Server, parse},
+    confirm::{DryRunArgs, preview},
     failure::Failure,
     retry, target,
 };
@@ -25,15 +26,26 @@ pub(crate) struct RevokeArgs {
     #[arg(long, requires = "file")]
     pub(super) force: bool,
     #[command(flatten)]
+    pub(super) plan: DryRunArgs,
+    #[command(flatten)]
     server: ServerArgs,
 }
 
 impl RevokeArgs {
     /// Revokes the token in the cluster, and returns the exit code.
     pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
-        self.server
-            .run(variables, io, async |server, io| revoke(&server, &self.name, io).await)
-            .await
+        let execute = async |server: Server, io: &mut IoStreams| {
+            if !self.plan.dry_run {
+                return revoke(&server, &self.name, io).await;
+            }
+            // No route lists the tokens, so the name cannot be checked.
+            let action = format!(
+                "permanently revoke token {:?} at {}, if it exists and is not the last with the permission operate",
+                self.name, server.url
+            );
+            preview(&server, action, None, io).await
+        };
+        self.server.run(variables, io, execute).await
     }
 }
 

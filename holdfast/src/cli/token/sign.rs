@@ -1,12 +1,12 @@
 //! The arguments of `holdfast token sign`, and the claims that they mean.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use node::access::{permission, scope_hint};
 use serde_json::{Map, Value};
 
-use crate::cli::units;
+use crate::units::{self, Expiry};
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("signer").required(true).args(["secret_file", "key"])))]
@@ -32,9 +32,9 @@ pub(crate) struct SignArgs {
     /// Audience (the `aud` claim).
     #[arg(long)]
     audience: Option<String>,
-    /// Validity period: seconds, or 15m, 1h, 7d.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = units::duration)]
-    expires: Duration,
+    /// Validity period (seconds, or 15m, 1h, 7d), or its end (2026-07-01T12:00:00Z).
+    #[arg(long, value_name = "DURATION|TIME", default_value = "1h", value_parser = units::expiry)]
+    pub(super) expires: Expiry,
     /// An additional claim with a string value. Can be repeated.
     #[arg(long, value_name = "NAME=TEXT", value_parser = string_claim)]
     claim: Vec<(String, String)>,
@@ -66,10 +66,7 @@ impl SignArgs {
             claims.extend(text.as_deref().map(|text| (name.to_owned(), text.into())));
         }
         claims.insert("iat".to_owned(), now_seconds.into());
-        claims.insert(
-            "exp".to_owned(),
-            now_seconds.saturating_add(self.expires.as_secs()).into(),
-        );
+        claims.insert("exp".to_owned(), (self.expires.ms(now_seconds * 1000) / 1000).into());
         claims.extend(
             self.claim
                 .iter()

@@ -102,6 +102,9 @@ fn tokens_are_created_listed_and_revoked() {
     assert!(error.contains("twice"), "{error}");
     let error = run("revoke bob --file", path).expect_err("an unknown name");
     assert!(error.contains("no token \"bob\""), "{error}");
+    assert_eq!(run("revoke bob --dry-run --file", path), Err(error));
+    let plan = run("revoke ann --dry-run --file", path).expect("a plan");
+    assert!(plan.starts_with("would remove token"), "{plan}");
     assert_eq!(content(path), before);
 
     let listed = run("list --json --file", path).expect("a list");
@@ -126,6 +129,30 @@ fn tokens_are_created_listed_and_revoked() {
     assert!(access.grant(Some(&admin), 0).is_err() && access.grant(Some(&replaced), 0).is_ok());
     run("revoke admin --force --file", path).expect("revoked");
     assert_eq!(content(path), original);
+}
+
+#[test]
+fn a_listed_expiry_can_be_given_to_another_token() {
+    let rules = file("");
+    let path = rules.path();
+    let expiries = || -> Vec<Value> {
+        let listed = run("list --json --file", path).expect("a list");
+        let rows = listed
+            .lines()
+            .map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+        rows.map(|row| row["expires"].clone()).collect()
+    };
+    run("create a --rights read --expires 90d --file", path).expect("a token");
+    let time = expiries()[0].as_str().expect("a time").to_owned();
+    run(&format!("create b --rights read --expires {time} --file"), path).expect("a token");
+    assert_eq!(expiries(), [time.as_str(); 2]);
+
+    for (text, expected) in [("2026-07-01T01:00+0100", 1_782_864_000), ("90", 1090), ("1500ms", 1001)] {
+        let TokenCommand::Sign(args) = parse(&format!("sign --expires {text} --key"), path) else {
+            panic!("another command");
+        };
+        assert_eq!(args.claims(1000)["exp"], expected, "{text}");
+    }
 }
 
 #[test]
