@@ -244,7 +244,7 @@ struct CreateArgs {
     #[arg(long, value_name = "DURATION", value_parser = units::seconds, conflicts_with = "expires_at")]
     ttl: Option<u64>,
     /// Delete the stream at this time: a timestamp such as 2026-07-01T12:00:00Z, or a Unix time.
-    #[arg(long, value_name = "TIME", value_parser = units::time)]
+    #[arg(long, value_name = "TIME")]
     expires_at: Option<String>,
     /// Close the stream as abandoned when it has not been written for this long: seconds, or 15min, 1h, 7d.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
@@ -451,7 +451,15 @@ impl StreamCommand {
         }
         let target = |stream: &str| target::stream(&server.url, stream);
         match self {
-            Self::Create(args) => {
+            Self::Create(mut args) => {
+                // Not a usage error: the exit code of an invalid time is that of a rejected request, as in 0.4.0.
+                let invalid = |error| Failure::refused("bad_expires_at", format!("invalid --expires-at: {error}"));
+                args.expires_at = args
+                    .expires_at
+                    .as_deref()
+                    .map(units::time)
+                    .transpose()
+                    .map_err(invalid)?;
                 let target = target(&args.stream)?;
                 manage::create(&server, &target, || args.request(&target), io).await?;
                 args.warnings().for_each(|warning| io.warn(warning));

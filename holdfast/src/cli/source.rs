@@ -19,8 +19,13 @@ pub(super) struct WindowArgs {
     #[arg(value_parser = units::between(1_u32, 100_000))]
     last: Option<u32>,
     /// Start at a time: a duration before now, such as 15m or 1h, an RFC 3339 timestamp, or a Unix time.
-    #[arg(long, value_name = "TIME", conflicts_with = "offset", value_parser = units::past_time)]
+    #[arg(long, value_name = "TIME", conflicts_with = "offset", value_parser = since)]
     since: Option<String>,
+}
+
+/// Leaves an invalid timestamp to [`WindowArgs::add_to`]: its exit code is that of a rejected request, as in 0.4.0.
+fn since(text: &str) -> Result<String, units::UnitError> {
+    units::past_time(text).or_else(|error| text.contains(':').then(|| text.to_owned()).ok_or(error))
 }
 
 impl WindowArgs {
@@ -31,7 +36,9 @@ impl WindowArgs {
     /// Adds the query parameters.
     pub(super) fn add_to(&self, target: &Uri) -> Result<Uri, Failure> {
         let last = self.last.map(|last| last.to_string());
-        let query = [("tail", last.as_deref()), ("since", self.since.as_deref())];
+        let since = self.since.as_deref().map(units::past_time).transpose();
+        let since = since.map_err(|error| Failure::refused("bad_query", format!("invalid --since: {error}")))?;
+        let query = [("tail", last.as_deref()), ("since", since.as_deref())];
         let query: Vec<_> = query
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)))

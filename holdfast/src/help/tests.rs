@@ -99,6 +99,8 @@ fn all_flags_of_a_kind_take_the_same_forms() {
     for (path, command) in leaves() {
         for arg in command.get_arguments() {
             let (valid, ambiguous, cause) = match arg.get_value_names().map(|names| names[0].as_str()) {
+                // Its command parses it.
+                _ if arg.get_id() == "expires_at" => continue,
                 Some("TIME") => (["2026-07-01 12:00 +0100", "1782864000"], "2026-07-01", "time zone"),
                 Some("DURATION") => (["7D", "3 minutes"], "1H30M", "minutes or months"),
                 Some("DURATION|TIME") => (["7D", "2026-07-01 12:00 +0100"], "2026-07-01", "time zone"),

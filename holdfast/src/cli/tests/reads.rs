@@ -37,7 +37,15 @@ fn a_read_starts_at_a_count_or_a_time() {
         let envelope: Value = serde_json::from_str(&text(server, "read j -n 1 --offsets --json").await).unwrap();
         let time = envelope["time"].as_str().expect("a commit time");
         assert_eq!(text(server, "read j -n 1 --timestamps").await, format!("{time} 3\n"));
-        server.expect("read t --timestamps", b"", 1, "need a JSON stream").await;
+        for (line, expected) in [
+            ("read t --timestamps", "need a JSON stream"),
+            ("read j --since 12:00", "invalid --since"),
+            ("tail j --since 2026-07-01T12:00:00", "time zone"),
+            ("create e --expires-at 2026-07-01", "time zone"),
+        ] {
+            server.expect(line, b"", 1, expected).await;
+        }
+        server.succeed("create e --expires-at 4000000000", b"").await;
     });
 }
 
