@@ -84,6 +84,7 @@ impl DeletionsArgs {
             if self.json {
                 let mut line = json!({ "last_intact": intact, "change": change, "bytes": bytes, "stream": stream });
                 line["erased"] = history.is_erased(deletion).into();
+                line["rolled_back"] = deletion.is_rolled_back.into();
                 io.print(line)?;
             } else {
                 rows.push(vec![intact, change.into(), bytes.to_string(), printable(&stream)]);
@@ -101,7 +102,12 @@ impl DeletionsArgs {
     /// A bulk deletion has a time for each stream. Says which one undoes all of it.
     fn summarize(&self, history: &History, deletions: &[&Deletion], io: &mut IoStreams) -> Result<(), Failure> {
         let mut deleted = deletions.to_vec();
-        deleted.retain(|deletion| deletion.kind == DeletionKind::Deleted);
+        deleted.retain(|deletion| deletion.kind == DeletionKind::Deleted && !deletion.is_rolled_back);
+        let rolled_back = deletions.iter().filter(|deletion| deletion.is_rolled_back).count();
+        if rolled_back > 0 {
+            let count = counted(rolled_back as u64, "deletion");
+            writeln!(io.stderr, "a restore to an earlier time has undone {count}").map_err(Failure::local)?;
+        }
         let bursts: Vec<_> = deleted
             .chunk_by(|a, b| a.at_ms.abs_diff(b.at_ms) <= BURST_GAP_MS)
             .collect();

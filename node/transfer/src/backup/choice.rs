@@ -88,7 +88,7 @@ impl Undo {
         // A stream that the user names is wanted however it ended.
         let takes_expired =
             matches!(request.moment, Moment::RemovedSince(_)) || matches!(selection, Selection::Names(_));
-        let mut chosen = self.last_states(request.transfer, takes_expired)?;
+        let mut chosen = self.last_states(request.transfer, takes_expired);
         if !is_current {
             report.warn(&lag(&search));
         }
@@ -120,9 +120,9 @@ impl Undo {
     }
 
     /// The last deleted incarnation of each name.
-    fn last_states(&self, transfer: &Transfer, takes_expired: bool) -> Result<BTreeMap<StreamName, Chosen>, Failure> {
+    fn last_states(&self, transfer: &Transfer, takes_expired: bool) -> BTreeMap<StreamName, Chosen> {
         let mut last = BTreeMap::<&StreamName, &Deletion>::new();
-        let (mut trimmed, mut expired, mut earlier) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut trimmed, mut expired, mut earlier, mut rolled_back) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for deletion @ Deletion { stream, kind, .. } in &self.history.deletions {
             let previous = last.get(&stream.name).copied().map(|previous| &previous.stream);
             let is_copy = previous.is_some_and(|previous| stream.is_copy_of(previous));
@@ -136,8 +136,8 @@ impl Undo {
             let is_stub = previous.is_some() && (is_blank || (is_copy && is_partial));
             match kind {
                 DeletionKind::Trimmed => trimmed.push(stream),
-                // A rollback has undone it already.
-                _ if self.history.survivor(stream).map_err(unreadable)?.is_some() => {}
+                // Its last state may have the very writes that the rollback has discarded.
+                _ if deletion.is_rolled_back => rolled_back.push(stream),
                 DeletionKind::Expired if !takes_expired => expired.push(stream),
                 _ if is_stub => {}
                 DeletionKind::Deleted | DeletionKind::Expired => {
@@ -151,6 +151,7 @@ impl Undo {
             (expired, "the expired data", "add --expired"),
             (trimmed, "the trimmed data", BY_TIME),
             (earlier, "the earlier incarnations", BY_TIME),
+            (rolled_back, "the rolled-back deletions", BY_TIME),
         ] {
             streams.retain(|stream| transfer.selection.contains(&stream.name));
             if let Some(streams) = some_of(streams) {
@@ -164,10 +165,9 @@ impl Undo {
             is_erased: self.history.is_erased(deletion),
             ..Chosen::new(deletion.stream.clone())
         };
-        Ok(last
-            .into_iter()
+        last.into_iter()
             .map(|(name, deletion)| (name.clone(), chosen(deletion)))
-            .collect())
+            .collect()
     }
 
     async fn choose_state(

@@ -109,6 +109,12 @@ pub fn blind_spots(search: &Deletions, history: &History, since_ms: Option<u64>,
             "the backup of group {group} has a gap from {from} to {to}, whose deletions are unknown"
         ));
     }
+    for first in search.restores_ms.values().copied().map(timestamp::format) {
+        warnings.push(format!(
+            "a restore or recovery was first backed up at {first}: deletions just before that are unknown, and earlier \
+             ones may be from a history that it has discarded; --at extracts the state at a time"
+        ));
+    }
     let latest_ms = history.deletions.iter().map(|deletion| deletion.at_ms).max();
     if let Some(latest) = latest_ms
         .filter(|ms| *ms > now_ms + CLOCK_SKEW_MS)

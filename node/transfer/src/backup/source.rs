@@ -8,7 +8,7 @@ use node::backup::restore::PastStream;
 use node::copy_api::{AppendInfo, ProducerPage, StreamState};
 use node::stream::{Lifetime, Offset};
 
-use super::{Moment, Undo, unreadable};
+use super::{Moment, Undo, some_of, unreadable};
 use crate::subscriptions::Position;
 use crate::turn::{LARGE_BYTES, Turn};
 use crate::{
@@ -30,7 +30,7 @@ impl Undo {
     /// The source for the transfer of its request.
     pub fn source<'a>(&'a self, transfer: &'a Transfer) -> Result<BackupSource<'a>, Failure> {
         let positions = self
-            .positions()
+            .positions(transfer)
             .map_err(unreadable)?
             .into_iter()
             .map(Item::Subscription);
@@ -60,7 +60,7 @@ impl Undo {
         Ok(BackupSource(Box::new(positions.chain(buckets).chain(streams))))
     }
 
-    fn positions(&self) -> std::io::Result<Vec<SubscriptionItem>> {
+    fn positions(&self, transfer: &Transfer) -> std::io::Result<Vec<SubscriptionItem>> {
         let subscriptions = self.history.subscriptions()?;
         let wake_streams: BTreeSet<_> = subscriptions
             .iter()
@@ -68,7 +68,7 @@ impl Undo {
             .collect();
         let mut items = Vec::new();
         for subscription in &subscriptions {
-            let mut positions = Vec::new();
+            let (mut positions, mut in_doubt) = (Vec::new(), Vec::new());
             for chosen in &self.streams {
                 let PastStream { name, row, .. } = &chosen.stream;
                 let Some(cursor) = self.history.cursor(subscription, &chosen.stream)? else {
@@ -83,6 +83,14 @@ impl Undo {
                 };
                 let is_close_acked = row.closed.is_some() && (has_no_jobs || cursor.is_close_acked);
                 positions.push(Position::new(name.path(), cursor.is_explicit, acked, is_close_acked));
+                in_doubt.extend(cursor.is_in_doubt.then_some(&chosen.stream));
+            }
+            if let Some(streams) = some_of(in_doubt) {
+                transfer.report.warn(&format!(
+                    "subscription {} may repeat jobs of {streams}: a wake ended after the deletion, and may have \
+                     skipped them",
+                    subscription.id
+                ));
             }
             items.extend(SubscriptionItem::pages(subscription.id.as_str(), &positions, None));
         }

@@ -1,6 +1,7 @@
 //! Finished jobs stay finished, and unfinished ones run.
 
 use node_transfer::{Item, ServerSource, Source};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 
@@ -87,6 +88,62 @@ fn jobs_stay_finished_that_were_done_after_the_time_or_just_after_the_deletion()
         jobs.extend(site.work().await);
         jobs.sort();
         assert_eq!(jobs, UNFINISHED);
+    });
+}
+
+#[test]
+fn jobs_keep_their_state_if_a_rollback_follows_the_deletion() {
+    within(async {
+        let site = Site::start(Some(Duration::from_secs(3600))).await;
+        let since = Moment::DeletedSince(site.half_done().await);
+        site.script("DELETE orders/a/0; DELETE orders/a/1; DELETE orders/a/2")
+            .await;
+        let at_ms = site.now_ms().await;
+        site.work().await;
+        let (site, _) = site.roll_back(at_ms).await;
+        site.script("DELETE orders/a/3; DELETE orders/a/4").await;
+        site.extract("orders/", since).await.unwrap();
+        assert_eq!(site.work().await, UNFINISHED);
+        site.stop().await;
+    });
+}
+
+#[test]
+fn the_jobs_that_a_worker_has_skipped_because_of_the_deletion_run() {
+    with_site(async |site| {
+        let since = Moment::DeletedSince(site.half_done().await);
+        let mut wake = site.claim().await.unwrap();
+        site.script(DELETE_ALL).await;
+        rt::sleep(Duration::from_millis(200)).await;
+        wake["streams"] = json!([]);
+        site.finish(&wake).await;
+        site.extract("orders/", since).await.unwrap();
+        assert_eq!(site.work().await, UNFINISHED);
+    });
+}
+
+#[test]
+fn the_jobs_that_a_webhook_receiver_may_have_skipped_run_and_are_announced() {
+    with_site(async |site| {
+        let receiver = rt::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/hook", receiver.local_addr().unwrap());
+        let settings = json!({ "type": "webhook", "pattern": "orders/*", "webhook": { "url": url } });
+        site.http(&format!("PUT {SUBSCRIPTION}"), &settings.to_string()).await;
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("PUT orders/1 < 1").await;
+        let (mut connection, _) = receiver.accept().await.unwrap();
+        site.script("DELETE orders/1").await;
+        rt::sleep(Duration::from_millis(200)).await;
+        let response = "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 13\r\n\r\n{\"done\":true}";
+        connection.write_all(response.as_bytes()).await.unwrap();
+        connection.read_to_end(&mut Vec::new()).await.unwrap();
+        rt::sleep(Duration::from_millis(200)).await;
+
+        site.extract("orders/", since).await.unwrap();
+        site.assert_said("subscription billing may repeat jobs of 1 stream (orders/1)");
+        let subscription = site.http(&format!("GET {SUBSCRIPTION}"), "").await;
+        assert_eq!(subscription["streams"][0]["acked_offset"], "00000000000000000000");
+        receiver.accept().await.unwrap();
     });
 }
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use http::{Response, request::Builder};
 use http_body_util::Full;
 use net::rt;
-use node::backup::restore::Scratch;
+use node::backup::restore::{self, Scratch, Target};
 use node::config::{ColdBackend, Config};
 use node::server::Environment;
 use node_testkit::server::{Server, environment, single_node, within};
@@ -83,12 +83,22 @@ fn with_site(test: impl AsyncFnOnce(&Rc<Site>)) {
     });
 }
 
+fn scratch() -> Scratch {
+    let Environment { disk, index, clock, .. } = environment();
+    Scratch { disk, index, clock }
+}
+
 impl Site {
     async fn start(retention: Option<Duration>) -> Rc<Self> {
-        let (mut config, environment) = (single_node(), environment());
+        let mut config = single_node();
         config.cold.backend = ColdBackend::S3;
         config.cold.backup_retention = retention;
         config.s3.bucket = Some("bucket".into());
+        config.subscriptions.webhook_networks = vec!["127.0.0.0/8".into()];
+        Self::start_in(config, environment()).await
+    }
+
+    async fn start_in(config: Config, environment: Environment) -> Rc<Self> {
         let server = Server::start(config.clone(), environment.clone()).await;
         until_status(&server, "/readyz/cluster", 200).await;
         let url = format!("http://{}", server.node.address());
@@ -107,6 +117,28 @@ impl Site {
 
     async fn stop(self: Rc<Self>) {
         Rc::into_inner(self).unwrap().server.node.shutdown(Duration::ZERO).await;
+    }
+
+    /// Replaces the node by a restore of its backup to a time. Also returns a time just before its start.
+    async fn roll_back(self: Rc<Self>, at_ms: u64) -> (Rc<Self>, u64) {
+        let (config, cold) = (self.config.clone(), self.environment.cold.clone().unwrap());
+        self.script("POST /cluster/backup").await;
+        self.stop().await;
+        let node = Environment {
+            cold: Some(cold.clone()),
+            ..environment()
+        };
+        let target = Target {
+            cluster: None,
+            at_ms: Some(at_ms),
+        };
+        let request = restore::Request::new(target, node.clock.now_ms(), scratch);
+        Box::pin(restore::prepare(&config, node.disk.clone(), cold, request, &mut ()))
+            .await
+            .unwrap();
+        rt::sleep(Duration::from_millis(10)).await;
+        let prepared_ms = node.clock.now_ms() - 4;
+        (Self::start_in(config, node).await, prepared_ms)
     }
 
     /// Sends `METHOD PATH HEADER=VALUE…` with a JSON body. A relative path names a stream.
@@ -163,16 +195,12 @@ impl Site {
     }
 
     async fn open(&self, transfer: &Transfer, moment: Moment, destination: Option<&Remote>) -> Result<Undo, Failure> {
-        let scratch = || {
-            let Environment { disk, index, clock, .. } = environment();
-            Ok(Scratch { disk, index, clock })
-        };
         let cold = self.environment.cold.clone().unwrap();
         let request = UndoRequest {
             config: &self.config,
             cold,
             cluster: None,
-            scratch: &scratch,
+            scratch: &|| Ok(scratch()),
             moment,
             transfer,
             destination,

@@ -143,3 +143,44 @@ fn the_return_of_erased_data_is_announced() {
         }
     });
 }
+
+#[test]
+fn an_extract_across_a_rollback_revives_none_of_the_discarded_writes() {
+    within(async {
+        let site = Site::start(Some(Duration::from_secs(3600))).await;
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("PUT a/before < 1; DELETE a/before; PUT a/after < 1; PUT a/twice < 1; PUT a/replaced < 1")
+            .await;
+        site.script("PUT a/expired stream-ttl=5 < 1; PUT a/undone < 1").await;
+        let at_ms = site.now_ms().await;
+        for name in ["twice", "replaced", "expired", "undone"] {
+            site.script(&format!("POST a/{name} < 666; DELETE a/{name}")).await;
+        }
+        site.script("PUT a/replaced < [1,666]; DELETE a/replaced").await;
+
+        let (site, prepared_ms) = site.roll_back(at_ms).await;
+        site.script("POST a/after < 2; DELETE a/after; POST a/twice < 2; DELETE a/twice")
+            .await;
+        rt::sleep(Duration::from_secs(10)).await;
+        site.extract("a/", since).await.unwrap();
+        for (name, expected) in [
+            ("before", json!([1])),
+            ("after", json!([1, 2])),
+            ("twice", json!([1, 2])),
+            ("replaced", json!([1])),
+            ("undone", json!([1])),
+            ("expired", json!(404)),
+        ] {
+            assert_eq!(site.read(&format!("a/{name}")).await, expected, "{name}");
+        }
+        site.assert_said("rolled-back deletions of 4 streams (a/expired, a/replaced, a/twice, a/undone)");
+        site.assert_said("a restore or recovery was first backed up at");
+        site.extract("a/after old", Moment::At(prepared_ms)).await.unwrap();
+        site.assert_said("between a restore or recovery and its first backup");
+        let later = Moment::DeletedSince(site.now_ms().await);
+        site.script("DELETE a/after").await;
+        site.extract("a/", later).await.unwrap();
+        assert_eq!(site.notices.take(), "");
+        site.stop().await;
+    });
+}

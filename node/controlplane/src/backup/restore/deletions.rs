@@ -31,6 +31,9 @@ pub struct Deletions {
     earliest_ms: u64,
     /// The intervals whose deletions are unknown.
     pub gaps: Vec<(GroupId, (u64, u64))>,
+    /// For each restore or forced recovery in the searched time, by generation: when all groups had backed it up. It
+    /// serves before that, and no log has those entries.
+    pub restores_ms: BTreeMap<u64, u64>,
     /// By generation, and by the number of gaps before them. Each set is replayed into groups of its own, because a
     /// state replaces all that a group has kept.
     chains: BTreeMap<(u64, usize), Vec<(GroupId, Chain)>>,
@@ -62,6 +65,7 @@ impl Deletions {
             since_ms: earliest_ms,
             earliest_ms,
             gaps: Vec::new(),
+            restores_ms: BTreeMap::new(),
             chains: BTreeMap::new(),
         };
         let from_ms = start_ms.unwrap_or(0).max(since_ms.saturating_sub(MARGIN_MS));
@@ -79,6 +83,16 @@ impl Deletions {
         }
         let gaps = backup.period(group, self.earliest_ms).await?.gaps;
         self.gaps.extend(gaps.into_iter().map(|gap| (group, gap)));
+        for pair in states
+            .windows(2)
+            .filter(|pair| pair[0].generation != pair[1].generation)
+        {
+            let first_ms = backup.time_of(group, &pair[1]).await?;
+            if first_ms >= self.earliest_ms {
+                let all_ms = self.restores_ms.entry(pair[1].generation).or_default();
+                *all_ms = first_ms.max(*all_ms);
+            }
+        }
         for states in states.chunk_by(|a, b| a.generation == b.generation) {
             let (mut next, mut gaps) = (states.first(), 0);
             while let Some(state) = next {
@@ -134,7 +148,6 @@ impl Deletions {
             }
             history.read_erasure(&groups, generation).await?;
         }
-        history.sort();
-        Ok(())
+        history.conclude().map_err(RestoreError::Index)
     }
 }

@@ -176,6 +176,13 @@ pub(super) async fn found(
         revocations: None,
         ends,
     };
+    let is_superseded = |end: &BackupPosition| Some(end.generation) < backup.generation(GroupId(0));
+    if at_ms > Some(owner.at_ms) && found.ends.first().is_some_and(is_superseded) {
+        found.warnings.push(
+            "that time is between a restore or recovery and its first backup, so this is the state before the operation"
+                .into(),
+        );
+    }
     for end in found.groups.clone() {
         check_end(&backup, &end, now_ms, &mut found).await?;
     }

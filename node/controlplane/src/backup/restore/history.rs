@@ -55,6 +55,8 @@ pub struct Deletion {
     pub at_ms: u64,
     /// How many bytes it removed.
     pub bytes: u64,
+    /// Whether the name is known to be in use since before it, because a restore has returned to an earlier time.
+    pub is_rolled_back: bool,
     /// Its place in the log of its group.
     index: u64,
 }
@@ -192,9 +194,30 @@ impl History {
         Ok(())
     }
 
-    pub(super) fn sort(&mut self) {
-        self.deletions
-            .sort_by_key(|deletion| (deletion.stream.part.generation, deletion.at_ms));
+    /// Sorts the deletions, and finds those that were rolled back.
+    ///
+    /// The backup does not record to which entry a generation returned. But a name has one stream at a time, and an
+    /// incarnation is a log index: if the name's next stream has a lower one than a deletion, the log was cut before it.
+    pub(super) fn conclude(&mut self) -> io::Result<()> {
+        let mut deletions = std::mem::take(&mut self.deletions);
+        deletions.sort_by_key(|deletion| (deletion.stream.part.generation, deletion.at_ms));
+        // The generation and incarnation of each name's next stream.
+        let mut next = BTreeMap::new();
+        for deletion in deletions.iter_mut().rev().filter(|it| it.kind != DeletionKind::Trimmed) {
+            let PastStream { name, row, part, .. } = &deletion.stream;
+            let mut successor = next.get(name).copied();
+            if let (None, Some(end)) = (successor, self.parts_of(part.group).next_back()) {
+                let row = end.view.row(name)?.filter(|row| !row.is_tombstone);
+                successor = row.map(|row| (end.generation, row.incarnation));
+            }
+            deletion.is_rolled_back = successor
+                .is_some_and(|(generation, incarnation)| generation > part.generation && incarnation < deletion.index);
+            if !deletion.is_rolled_back {
+                next.insert(name.clone(), (part.generation, row.incarnation));
+            }
+        }
+        self.deletions = deletions;
+        Ok(())
     }
 
     fn group_count(&self) -> u32 {

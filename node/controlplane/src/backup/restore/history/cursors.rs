@@ -1,6 +1,6 @@
 //! How far subscriptions had processed a stream. A link forgets that when it learns of the deletion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::{History, Part, PastStream};
@@ -18,6 +18,8 @@ pub struct PastCursor {
     /// Whether a close of the stream would cause no further wake.
     pub is_close_acked: bool,
     pub is_explicit: bool,
+    /// Whether a wake ended after the deletion, and left it open whether its jobs were done or skipped.
+    pub is_in_doubt: bool,
 }
 
 /// The links that a replay has dropped.
@@ -27,6 +29,8 @@ pub(super) struct Cursors {
     dropped: BTreeMap<(SubscriptionId, StreamName), Vec<(u64, Link)>>,
     /// The wakes that listed them then, by the subscription's incarnation and generation.
     in_flight: BTreeMap<(SubscriptionId, u64, u64), Vec<SnapshotEntry>>,
+    /// See [`PastCursor::is_in_doubt`]. With the incarnation of the stream.
+    in_doubt: BTreeSet<(SubscriptionId, StreamName, u64)>,
 }
 
 /// What a command tells a subscription about a stream.
@@ -104,6 +108,8 @@ impl Cursors {
     }
 
     /// Counts the jobs that a worker finished just after the deletion. The subscription accepts and ignores that.
+    ///
+    /// Only an offset shows that: `done` alone is also the response of a worker that has skipped the missing stream.
     pub(super) fn acknowledge(&mut self, op: &SubscriptionOp) {
         let SubscriptionOp::Act(id, action) = op else { return };
         // Without `acks`, all that is listed is acknowledged. With `failures`, the wake ends.
@@ -127,14 +133,18 @@ impl Cursors {
                 continue;
             };
             let is_done = failures.is_some_and(|failures| StreamFailure::of(failures, &entry.stream).is_none());
-            let acked = match acks {
-                Some(acks) => acks.iter().find(|ack| ack.stream == entry.stream).map(|ack| ack.offset),
-                None => is_done.then_some(entry.tail),
-            };
-            // Beyond the listed tail, the worker may have read another incarnation.
-            link.acked = link.acked.max(acked.unwrap_or_default().min(entry.tail));
-            if is_done && entry.is_closed() && link.acked == link.tail {
+            let named = acks.into_iter().flatten().find(|ack| ack.stream == entry.stream);
+            if let Some(ack) = named {
+                // Beyond the listed tail, the worker may have read another incarnation.
+                link.acked = link.acked.max(ack.offset.min(entry.tail));
+            }
+            let ends_close = is_done && entry.is_closed() && link.acked == link.tail;
+            // In a wake that also lists data, the offset may stand for that data alone.
+            if ends_close && named.is_some() && entry.acked == entry.tail {
                 link.close = Some(Close::Acknowledged);
+            } else if ends_close || (is_done && acks.is_none() && link.acked < entry.tail) {
+                self.in_doubt
+                    .insert((id.clone(), entry.stream.clone(), entry.incarnation));
             }
         }
     }
@@ -208,10 +218,12 @@ impl History {
                 triggers.link_start(watched_from, row.inherited())
             }
         };
+        let key = link.map(|link| (id.clone(), name.clone(), link.incarnation));
         Ok(Some(PastCursor {
             acked,
             is_close_acked,
             is_explicit,
+            is_in_doubt: key.is_some_and(|key| self.cursors.in_doubt.contains(&key)),
         }))
     }
 

@@ -259,6 +259,7 @@ impl Observer<'_> {
                 kind,
                 at_ms,
                 bytes,
+                is_rolled_back: false,
                 index,
             });
         }
