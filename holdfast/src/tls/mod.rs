@@ -119,6 +119,11 @@ fn secrets(cluster: &Cluster) -> Result<Option<Secrets>, Failure> {
     Ok(Some(Secrets { current, previous }))
 }
 
+/// The name by which the status of a node identifies its new secret during a rotation. `None` for an invalid secret.
+pub(crate) fn secret_fingerprint(secret: &str) -> Option<String> {
+    SecretKeys::new(secret).ok().map(|keys| keys.fingerprint())
+}
+
 impl Tls {
     fn active(&self) -> Arc<Active> {
         self.active.acquire().clone()
@@ -180,10 +185,12 @@ impl Encryption for Tls {
 
     fn warnings(&self) -> Vec<String> {
         let mut warnings = self.of_certificate(|own| own.warnings.clone()).unwrap_or_default();
-        if self.secrets.as_ref().is_some_and(|secrets| secrets.previous.is_some()) {
+        if let Some(secrets) = self.secrets.as_ref().filter(|secrets| secrets.previous.is_some()) {
             warnings.push(format!(
-                "{}: remove it when all nodes have the new one, or run `holdfast cluster rotate-secret --finish`",
-                secret_text::ACCEPTS_PREVIOUS
+                "{}: remove it when all nodes have the new one (fingerprint {}), or run `holdfast cluster \
+                 rotate-secret --finish`",
+                secret_text::ACCEPTS_PREVIOUS,
+                secrets.current.fingerprint()
             ));
         }
         warnings

@@ -62,6 +62,12 @@ impl SecretKeys {
         let own = Arc::new(CertifiedKey::new(vec![public], key));
         Ok(Self { id, own, accepted })
     }
+
+    /// A short name for the secret. It is part of the id, so it reveals nothing new.
+    pub(super) fn fingerprint(&self) -> String {
+        let end = self.id.last_chunk().expect("the id ends with a hash");
+        format!("{:016x}", u64::from_be_bytes(*end))
+    }
 }
 
 /// `cluster.secret` and `cluster.previous_secret`.

@@ -131,6 +131,21 @@ async fn begin_rotation(admin: &User, directory: &Path, by_settings: &mut Server
         .set("cluster.previous_secret", old_secret);
 }
 
+/// While the nodes run with two secrets, the files move on to a third, which no node has.
+async fn assert_later_rotation_cannot_finish(admin: &User, directory: &Path) {
+    let both = fs::read_to_string(directory.join("node1/cluster.secret")).unwrap();
+    let write = |text: &str| {
+        for node in 1..=4 {
+            fs::write(directory.join(format!("node{node}/cluster.secret")), text).unwrap();
+        }
+    };
+    write(both.lines().next().unwrap());
+    admin.rotate_secret(directory, "").await.assert(0, &[]);
+    let too_early = admin.rotate_secret(directory, " --finish").await;
+    too_early.assert(1, &["does not run with the new secret"]);
+    write(&both);
+}
+
 /// Three members and a further node, none of them running, and their administrator.
 async fn init(directory: &Path) -> (Vec<Server>, User) {
     let (builder, dir) = (builder(directory.parent().unwrap()), directory.to_str().unwrap());
@@ -226,6 +241,7 @@ fn all_credentials_are_replaced_under_load() {
             progress().await;
             user.set(&new_user);
             progress().await;
+            assert_later_rotation_cannot_finish(&admin, &directory).await;
             admin.rotate_secret(&directory, " --finish").await.assert(0, &[]);
             for server in &mut servers {
                 server

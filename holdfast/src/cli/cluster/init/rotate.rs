@@ -25,7 +25,10 @@ use crate::{
         failure::Failure,
         target,
     },
-    tls::secret_text::{self, ACCEPTS_PREVIOUS},
+    tls::{
+        secret_fingerprint,
+        secret_text::{self, ACCEPTS_PREVIOUS},
+    },
 };
 
 /// Arguments of `holdfast cluster rotate-secret`.
@@ -65,7 +68,7 @@ pub(in crate::cli::cluster) async fn run(
     let changes = texts.iter().any(|text| *text != next);
     if changes {
         if args.finish && !args.force {
-            check_restarted(&server?).await?;
+            check_restarted(&server?, &next).await?;
         }
         let mut planned: Vec<Planned> = vec![(PathBuf::new(), Vec::new())];
         for node in &nodes {
@@ -136,15 +139,19 @@ struct Status {
     warnings: Vec<String>,
 }
 
-/// Fails unless every node runs with two secrets. One that has only the old one would lose its restarted peers.
-async fn check_restarted(server: &Server) -> Result<(), Failure> {
+/// Fails unless every node runs with `new` and a previous secret. One that lacks it would lose its restarted peers.
+async fn check_restarted(server: &Server, new: &str) -> Result<(), Failure> {
+    // A node may still run with the two secrets of an earlier rotation.
+    let fingerprint =
+        secret_fingerprint(new).ok_or_else(|| Failure::misused(format!("the new secret in {SECRET} is too short")))?;
+    let has_new = |warning: &String| warning.starts_with(ACCEPTS_PREVIOUS) && warning.contains(&fingerprint);
     let unchecked = |failure: Failure| failure.with_hint("nothing changed; --force skips the check of the nodes");
     let report: ClusterReport = parse(&get(server, "nodes").await.map_err(unchecked)?)?;
     for node in &report.nodes {
         let url = target::at_node(&server.url, &node.address, "/cluster/status")?;
         let response = server.call(Request::get(url), "").await.map_err(unchecked)?;
         let Status { warnings } = parse(response.body())?;
-        if !warnings.iter().any(|warning| warning.starts_with(ACCEPTS_PREVIOUS)) {
+        if !warnings.iter().any(has_new) {
             let message = format!(
                 "node {} does not run with the new secret; give it the new {SECRET}, and run `holdfast cluster \
                  restart --wait` first",
