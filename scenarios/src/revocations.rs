@@ -327,3 +327,18 @@ impl Revocations {
         progress
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_operator_is_the_only_admin_of_these_rules() {
+        let admins = |rules: &str| rules.matches(&format!("{:?}", Right::Operate.name())).count();
+        let mut config = Config::default();
+        configure(&mut config);
+        let rules = config.access.rules.unwrap();
+        assert_eq!(admins(&rules), 1);
+        assert_eq!(admins(&(rules + &access::copier_entry())), 2);
+    }
+}

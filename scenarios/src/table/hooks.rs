@@ -125,6 +125,9 @@ pub(super) fn reconcile(scenario: &mut Scenario) {
     for group in clients.iter_mut().filter(|group| group.kind == WorkloadKind::Retention) {
         group.long_one_in = 0;
     }
+    if let (true, Some(rules)) = (actors.contains(&Actor::Copier), &mut shape.config.access.rules) {
+        rules.push_str(&access::copier_entry());
+    }
     let has_tenants = tenants::are_configured(&shape.config);
     let http = &mut shape.config.http;
     // Forks must be abandoned within the run.

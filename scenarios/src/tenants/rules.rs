@@ -53,7 +53,9 @@ pub(super) fn with_clients(config: &Config, more: &str) -> String {
     if revocations::are_configured(config) {
         revocations::configure(&mut others);
     }
-    others.access.rules.unwrap_or_else(access::rules) + more
+    let present = config.access.rules.as_deref().unwrap_or_default();
+    let copier = Some(access::copier_entry()).filter(|entry| present.contains(entry));
+    others.access.rules.unwrap_or_else(access::rules) + &copier.unwrap_or_default() + more
 }
 
 /// The table that gives these permissions to all requests.

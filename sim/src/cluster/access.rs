@@ -13,7 +13,7 @@ pub const USER: &str = "of the users";
 /// The token of the operator.
 pub const OPERATOR: &str = "of the operator";
 
-/// The token of a faithful copy, with every permission.
+/// The token of a faithful copy, with every permission. See [`copier_entry`].
 pub const COPIER: &str = "of the copier";
 /// The token for the source of a copy.
 pub const READER: &str = "of the source of a copy";
@@ -30,16 +30,33 @@ pub const JWT_SECRET: &str = "secret-of-the-simulated-backend-0123456789";
 /// What others send: no token, one that is not known, and those that permit something else.
 pub const OTHERS: [Option<&str>; 4] = [None, Some("unknown"), Some(WATCHER), Some("of a stranger")];
 
-/// Rules with these tokens, and limits that no run reaches.
+/// The permissions of [`USER`].
+const USER_RIGHTS: [Right; 5] = [
+    Right::Read,
+    Right::Append,
+    Right::Create,
+    Right::Delete,
+    Right::Subscribe,
+];
+
+/// The entry of [`COPIER`]. Only runs with a copier add it to the [`rules`], so that in the others [`OPERATOR`] is the
+/// last admin, whose revocation must be rejected.
+#[must_use]
+pub fn copier_entry() -> String {
+    NewToken {
+        name: "copier",
+        token: COPIER,
+        rights: &[&USER_RIGHTS[..], &[Right::Metrics, Right::Operate]].concat(),
+        on: &[],
+        expires_ms: None,
+    }
+    .to_toml()
+}
+
+/// Rules with the other tokens, and limits that no run reaches.
 #[must_use]
 pub fn rules() -> String {
-    let all = [
-        Right::Read,
-        Right::Append,
-        Right::Create,
-        Right::Delete,
-        Right::Subscribe,
-    ];
+    let all = USER_RIGHTS;
     let elsewhere = ["no-such-bucket", "__ds/no-such-subscription"].map(str::to_owned);
     let token = |name, token, rights: &[Right], on: &[String]| {
         let expires_ms = None;
@@ -61,12 +78,6 @@ pub fn rules() -> String {
         token("modest", MODEST, &all, &[]),
         token("watcher", WATCHER, &[Right::Metrics], &[]),
         token("operator", OPERATOR, &[Right::Operate], &[]),
-        token(
-            "copier",
-            COPIER,
-            &[&all[..], &[Right::Metrics, Right::Operate]].concat(),
-            &[],
-        ),
         token("copy-source", READER, &[Right::Read], &[]),
         token("stranger", "of a stranger", &all, &elsewhere),
     ]
