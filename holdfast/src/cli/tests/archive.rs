@@ -41,6 +41,20 @@ fn an_archive_is_piped_and_a_damaged_one_is_imported_only_on_request() {
 }
 
 #[test]
+fn an_export_warns_of_a_compression_that_it_lacks() {
+    with_server(async |server| {
+        let directory = tempfile::tempdir().unwrap();
+        server.succeed("create chat/a", b"").await;
+        for (name, warns) in [("a.tar.xz", true), ("a.zip", true), ("a.tar", false), ("a.tgz", false)] {
+            let file = directory.path().join(name).display().to_string();
+            let printed = server.expect(&format!("export {file}"), b"", 0, "copied 1").await;
+            assert_eq!(printed.contains("is a plain tar file"), warns, "{printed}");
+            server.expect(&format!("import {file}"), b"", 0, "1 unchanged").await;
+        }
+    });
+}
+
+#[test]
 fn an_export_names_the_streams_that_it_drops() {
     with_server(async |server| {
         let directory = tempfile::tempdir().unwrap();

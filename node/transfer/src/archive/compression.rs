@@ -39,29 +39,26 @@ const FORMATS: [Format; 11] = [
 impl Compression {
     /// By the first bytes of a file that does not begin with a tar header.
     pub(super) fn of_content(head: &[u8]) -> io::Result<Self> {
-        let remedy = "decompress it into a pipe to `holdfast import -`, or unpack it and import the directory";
-        Self::find(|(magic, ..)| head.starts_with(magic), remedy)
-    }
-
-    pub(super) fn of_name(path: &Path) -> io::Result<Self> {
-        let extension = path.extension().unwrap_or_default();
-        let remedy = "name the file .tar, .tar.gz or .tar.zst, or pipe `holdfast export -` into the compressor";
-        Self::find(
-            |(_, known, _)| known.iter().any(|known| extension.eq_ignore_ascii_case(known)),
-            remedy,
-        )
-    }
-
-    fn find(matches: impl Fn(&Format) -> bool, remedy: &str) -> io::Result<Self> {
-        let found = FORMATS
-            .into_iter()
-            .find(matches)
-            .map_or(Ok(Self::None), |(.., found)| found);
-        found.map_err(|name| {
+        Self::find(|(magic, ..)| head.starts_with(magic)).map_err(|name| {
             io::Error::other(format!(
-                "{name} compression is not supported, only gzip and zstd: {remedy}"
+                "{name} compression is not supported, only gzip and zstd: decompress it into a pipe to `holdfast \
+                 import -`, or unpack it and import the directory"
             ))
         })
+    }
+
+    /// # Errors
+    /// The name of a format that is not supported.
+    pub(super) fn of_name(path: &Path) -> Result<Self, &'static str> {
+        let extension = path.extension().unwrap_or_default();
+        Self::find(|(_, known, _)| known.iter().any(|known| extension.eq_ignore_ascii_case(known)))
+    }
+
+    fn find(matches: impl Fn(&Format) -> bool) -> Result<Self, &'static str> {
+        FORMATS
+            .into_iter()
+            .find(matches)
+            .map_or(Ok(Self::None), |(.., found)| found)
     }
 
     /// Both decoders read concatenated frames. That of zstd rejects windows above 128 MiB, which bounds its memory.

@@ -85,13 +85,12 @@ impl<'a> ArchiveWriter<'a> {
         debug_assert!(!files::is_stdout(path), "the caller owns the standard output");
         let name = path.display().to_string();
         let failed = write_failed(&name);
-        let by_name =
-            |path: &Path| Compression::of_name(path).map_err(|error| Failure::misused(format!("{name}: {error}")));
         if let Some(pipe) = files::open_pipe(path).map_err(failed)? {
+            let compression = choose_compression(&[path], None, report);
             return Self::new(
                 &name,
                 Output::Pipe(Box::new(pipe)),
-                by_name(path)?,
+                compression,
                 None,
                 exported_ms,
                 report,
@@ -99,17 +98,10 @@ impl<'a> ArchiveWriter<'a> {
         }
         // The lock comes first, so that no other export replaces the previous archive after it is read.
         let file = Replacement::begin(path).map_err(failed)?;
-        let named = [by_name(&file.target)?, by_name(path)?];
         let open = || Archive::open_in(path, &mut io::empty(), &file.directory(), OnDamage::Reject, report);
         let previous = file.has_previous().map_err(failed)?.then(open).transpose();
         let previous = previous.map_err(|failure| failure.with_hint("to write a new archive, choose another file"))?;
-        // A compressed archive stays so, whatever its name.
-        let mut choices = named
-            .into_iter()
-            .chain(previous.as_ref().map(|archive| archive.verified.index.compression));
-        let compression = choices
-            .find(|choice| *choice != Compression::None)
-            .unwrap_or(Compression::None);
+        let compression = choose_compression(&[&file.target, path], previous.as_ref(), report);
         Self::new(&name, Output::File(file), compression, previous, exported_ms, report)
     }
 
@@ -357,6 +349,27 @@ impl Destination for ArchiveWriter<'_> {
         self.add(Part::Subscription, item, &[])
             .map_err(write_failed(&self.name))
     }
+}
+
+/// By the first name that tells. A compressed archive stays so, whatever its name.
+fn choose_compression(paths: &[&Path], previous: Option<&Archive>, report: &Report) -> Compression {
+    let named = paths.iter().filter_map(|path| Compression::of_name(path).ok());
+    let mut choices = named.chain(previous.map(|archive| archive.verified.index.compression));
+    if let Some(compression) = choices.find(|choice| *choice != Compression::None) {
+        return compression;
+    }
+    // Not an error, because version 0.4.0 wrote a plain tar file under any name.
+    if let Some((path, format)) = paths
+        .iter()
+        .find_map(|path| Some((path, Compression::of_name(path).err()?)))
+    {
+        report.warn(&format!(
+            "{} is a plain tar file, because {format} compression is not supported: name it .tar.gz or .tar.zst, or \
+             pipe `holdfast export -` into the compressor",
+            path.display()
+        ));
+    }
+    Compression::None
 }
 
 fn push_lines(spool: &mut Spool, values: &[impl Serialize]) -> io::Result<()> {

@@ -66,6 +66,7 @@ fn compression_is_chosen_by_name_and_survives_an_update() {
     let renamed = directory.path().join("renamed");
     for (name, magic) in [
         ("a.tar", &b"holdfast"[..]),
+        ("a.tar.xz", b"holdfast"),
         ("a.TGZ", b"\x1f\x8b"),
         ("a.tar.zst", b"\x28\xb5"),
     ] {
@@ -75,7 +76,6 @@ fn compression_is_chosen_by_name_and_survives_an_update() {
         assert!(fs::read(&renamed).unwrap().starts_with(magic), "{name}");
         assert_complete(open(&renamed));
     }
-    assert_eq!(export(&directory.path().join("a.tar.xz")).unwrap_err().exit_code(), 2);
     assert_eq!(
         fs::read_dir(directory.path()).unwrap().count(),
         1,
