@@ -51,6 +51,9 @@ pub struct StreamState {
     pub snapshot: Option<SnapshotState>,
     /// Its state needs a snapshot that it no longer has.
     pub snapshot_lost: bool,
+    /// If it is deleted, its forks keep its name in use, so it cannot be replaced.
+    #[serde(default)]
+    pub has_forks: bool,
     pub writer: WriterState,
 }
 
@@ -78,6 +81,7 @@ impl StreamState {
                 len: newest.len,
             }),
             snapshot_lost,
+            has_forks: row.refs > 0,
             writer: WriterState::of(row),
         }
     }

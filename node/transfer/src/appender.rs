@@ -24,6 +24,8 @@ pub(crate) struct Appender<'a> {
     /// `None` to write without history.
     identity: Option<CopySource>,
     report: &'a Report,
+    /// The time of creation that the copy gets.
+    created_ms: u64,
     tail: u64,
     etag: String,
     /// Halved whenever the destination rejects a write for its size.
@@ -46,12 +48,25 @@ impl<'a> Appender<'a> {
             source,
             identity: source.identity().filter(|_| has_history),
             report,
+            // An earlier run may have restarted the retention. Newer data with an older age would end that at once.
+            created_ms: match stream.version().and_then(|version| version.origin) {
+                Some(origin) if Some(origin.source.incarnation) == source.token() => {
+                    source.created_ms().max(stream.info.created_ms())
+                }
+                _ => source.created_ms(),
+            },
             tail: stream.info.tail(),
             etag: stream.etag.clone(),
             write_bytes: usize::MAX,
             rejected_bytes: usize::MAX,
             producers: ProducerPage::default(),
         }
+    }
+
+    /// Makes retention by age count from now. The commit times stay, as for the data that a fork inherits.
+    pub(crate) fn restart_retention(&mut self) {
+        // The server lowers it to the present.
+        self.created_ms = u64::MAX;
     }
 
     /// Asks a server without the copy route whether the last write was a copy from the source. The request repeats the
@@ -141,7 +156,7 @@ impl<'a> Appender<'a> {
             let is_last = end == self.source.tail();
             let import = Import {
                 source,
-                created_at_ms: self.source.writer.as_ref().map_or(0, |writer| writer.created_at_ms),
+                created_at_ms: self.created_ms,
                 offset: self.tail,
                 appends: piece.appends.clone(),
                 producers: if is_last {

@@ -31,6 +31,8 @@ pub(crate) enum Action {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Extension {
     pub(crate) retention: bool,
+    /// The source's retention would delete data that only a mirror may delete. Other modes keep the existing one.
+    pub(crate) has_stricter_retention: bool,
     /// Data, or the close.
     pub(crate) data: bool,
     /// Producers, `Stream-Seq` or the idle timeout.
@@ -64,7 +66,16 @@ impl Comparison<'_, '_> {
     /// A conflict, if the mode does not permit what would be necessary.
     pub(crate) async fn decide(mut self) -> Result<Action, Failure> {
         if let Some(reason) = self.obsolescence() {
-            return Ok(Action::Replace(reason.to_owned()));
+            if self.mode == Mode::Mirror || !self.has_unique_data().await? {
+                return Ok(Action::Replace(reason.to_owned()));
+            }
+            let remedy = match self.mode {
+                Mode::Import => "choose another name with --as, or delete it",
+                _ => "choose another name, or replace it with --mirror",
+            };
+            return Err(conflict(format!(
+                "the destination {reason}, and the source cannot restore its data: {remedy}"
+            )));
         }
         let (theirs, is_copy) = (self.existing.info.clone(), self.is_copy());
         let relation = relation::relate(
@@ -100,13 +111,30 @@ impl Comparison<'_, '_> {
         Some(self.existing.origin?.status)
     }
 
-    /// Why a copy that no client has written to cannot be continued. Without a mirror, replacing it must lose nothing.
+    /// Whether replacing a copy would delete data or a snapshot that the source does not have.
+    async fn has_unique_data(&mut self) -> Result<bool, Failure> {
+        let (ours, theirs) = (self.info, &self.existing.info);
+        let starts_earlier = !theirs.is_empty() && theirs.earliest_offset < ours.earliest_offset;
+        if starts_earlier || theirs.snapshot_offset > ours.snapshot_offset {
+            return Ok(true);
+        }
+        if theirs.snapshot_offset.is_none() || theirs.snapshot_offset < ours.snapshot_offset {
+            return Ok(false);
+        }
+        // A client that publishes a snapshot leaves the status of the copy unchanged.
+        let (wanted, present) = (self.source.snapshot().await?, self.existing.snapshot().await?);
+        Ok(wanted.map(|(_, blob)| blob) != present.map(|(_, blob)| blob))
+    }
+
+    /// Why a copy that no client has written to cannot be continued.
     fn obsolescence(&self) -> Option<&'static str> {
         let (ours, theirs) = (self.info, &self.existing.info);
         // A run that is interrupted before its first write leaves no origin.
         let is_blank =
             theirs.is_empty() && !theirs.closed && theirs.snapshot_offset.is_none() && self.status().is_none();
-        let has_same_settings = theirs.content_type == ours.content_type && theirs.retention == ours.retention;
+        let has_same_settings = theirs.content_type == ours.content_type
+            && theirs.retention == ours.retention
+            && (theirs.ttl_seconds, &theirs.expires_at) == (ours.ttl_seconds, &ours.expires_at);
         if self.mode == Mode::Copy && is_blank && has_same_settings && theirs.tail() < ours.earliest_offset {
             return Some("is empty, and starts before the source");
         }
@@ -117,11 +145,11 @@ impl Comparison<'_, '_> {
             let is_recreated = self.has_history && created(ours) != created(theirs);
             return (is_recreated && self.mode == Mode::Mirror).then_some("is a copy of another stream");
         }
-        // Only a snapshot permits a trim, so the copy's own retention would delete what the source lacks.
+        // Only a snapshot permits a trim, so without one the gap is due to retention.
         let is_retention =
             !ours.retention.is_none() && ours.retention == theirs.retention && ours.snapshot_offset.is_none();
         if theirs.tail() < ours.earliest_offset && is_retention {
-            return Some("has only data that retention has deleted at the source");
+            return Some("ends before the data that the source has retained");
         }
         let has_continued = ours.tail() > theirs.tail()
             || match ours.closed {
@@ -129,10 +157,7 @@ impl Comparison<'_, '_> {
                 // A past state does not show that the writer is still alive.
                 false => self.mode != Mode::Import,
             };
-        let has_all = (ours.earliest_offset <= theirs.earliest_offset || is_retention)
-            && ours.snapshot_offset >= theirs.snapshot_offset;
-        let may_replace = ours.tail() >= theirs.tail() && (has_all || self.mode == Mode::Mirror);
-        (self.status() == Some(CopyStatus::Abandoned) && has_continued && may_replace)
+        (self.status() == Some(CopyStatus::Abandoned) && has_continued && ours.tail() >= theirs.tail())
             .then_some("was closed by its idle timeout")
     }
 
@@ -150,8 +175,12 @@ impl Comparison<'_, '_> {
         // An interruption leaves an empty stream. One that others have written keeps its settings.
         let is_blank = theirs.is_empty() && !theirs.closed && self.status().is_none() && !is_original;
         let is_own = self.is_copy() || is_blank || self.mode == Mode::Mirror;
+        // A past state says nothing about how long its data is wanted now.
+        let has_more_to_lose = self.mode == Mode::Import || theirs.earliest_offset < ours.earliest_offset;
+        let is_stricter = ours.retention.is_stricter_than(theirs.retention) && !theirs.is_empty() && has_more_to_lose;
         let mut extension = Extension {
-            retention: is_own && ours.retention != theirs.retention,
+            retention: is_own && ours.retention != theirs.retention && (!is_stricter || self.mode == Mode::Mirror),
+            has_stricter_retention: is_own && is_stricter,
             data,
             snapshot: ours.snapshot_offset > theirs.snapshot_offset,
             snapshot_check: (self.verify || !self.is_copy())

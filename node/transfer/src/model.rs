@@ -179,6 +179,14 @@ impl Limits {
         self == Self::default()
     }
 
+    /// Whether it may delete data that `other` keeps.
+    pub(super) fn is_stricter_than(self, other: Self) -> bool {
+        let limits = [(self.age_seconds, other.age_seconds), (self.bytes, other.bytes)];
+        limits
+            .into_iter()
+            .any(|(own, other)| own.unwrap_or(u64::MAX) < other.unwrap_or(u64::MAX))
+    }
+
     pub(super) fn add_to_put(self, request: Builder) -> Builder {
         with(with(request, Self::AGE, self.age_seconds), Self::BYTES, self.bytes)
     }
@@ -244,6 +252,11 @@ impl StreamInfo {
             ..info.clone()
         };
         state(self) == state(other)
+    }
+
+    /// When it was created, or 0 if that is unknown. Retention by age counts from no earlier time.
+    pub(super) fn created_ms(&self) -> u64 {
+        self.writer.as_ref().map_or(0, |writer| writer.created_at_ms)
     }
 
     /// The incarnation token as a number.

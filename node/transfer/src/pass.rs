@@ -138,7 +138,7 @@ impl<'a> Pass<'a> {
                     self.survey.add_current(&name, source.incarnation);
                     continue;
                 }
-                Some(Action::Extend(lacks)) if lacks.trim => {
+                Some(Action::Extend(lacks)) if lacks.trim || lacks.has_stricter_retention => {
                     steps.push(format!("trim {new_name}"));
                     trimmed += 1;
                 }
@@ -156,9 +156,22 @@ impl<'a> Pass<'a> {
             let is_copy = lineage::sole_source(version.and_then(|version| version.origin)).is_some();
             format!("delete {name}{}", if is_copy { ", an unmodified copy" } else { "" })
         }));
+        let stream_steps = steps.len();
+        for item in &self.subscriptions {
+            match self.destination.replaces(item).await {
+                Ok(true) => steps.push(format!("replace subscription {}, whose settings differ", item.id())),
+                Err(failure) if is_general(&failure) => return Err(failure),
+                // The transfer reports any other failure.
+                _ => {}
+            }
+        }
+        let subscriptions = match steps.len() - stream_steps {
+            0 => String::new(),
+            count => format!(", and replace {},", counted(count as u64, "subscription")),
+        };
         steps.sort();
         let summary = format!(
-            "delete {}, replace {} and trim {trimmed} at {}, to match {}",
+            "delete {}, replace {} and trim {trimmed}{subscriptions} at {}, to match {}",
             counted(self.survey.surplus.len() as u64, "stream"),
             replaced.len(),
             self.to.origin(),

@@ -29,6 +29,8 @@ use crate::{
 pub(crate) const HISTORY: &str = "commit times, append boundaries, producers, Stream-Seq and idle timeouts";
 /// Why, if it is due to the source.
 pub(crate) const SOURCE_LACKS_HISTORY: &str = "only servers and archives of Holdfast 0.5 or later provide them";
+/// Why, if it is due to the access token.
+const NOT_PERMITTED: &str = "setting them needs the permission `operate` at the destination, and that to close streams";
 /// How far the clock of the destination may be ahead when it lets a new stream expire at once.
 const CLOCK_SKEW_MS: u64 = 60_000;
 
@@ -69,6 +71,11 @@ impl<'a> ServerDestination<'a> {
         self.subscriptions
             .copied(name, source_incarnation.map(|token| token.to_string()).as_deref());
         self.transfer.report.add(Copied::Unchanged);
+    }
+
+    /// Whether the transfer deletes a subscription of the destination, to create it with other settings.
+    pub(crate) async fn replaces(&self, item: &SubscriptionItem) -> Result<bool, Failure> {
+        self.subscriptions.replaces(item).await
     }
 
     /// Opens both sides; `None` if the source does not exist.
@@ -130,7 +137,14 @@ impl<'a> ServerDestination<'a> {
             verify: self.transfer.verify,
             has_history,
         };
-        comparison.decide().await
+        match comparison.decide().await? {
+            // The deletion would succeed, and the creation would fail.
+            Action::Replace(reason) if opened.stream.has_forks => Err(conflict(format!(
+                "the destination {reason}, but cannot be replaced while it has forks: delete them, or choose another \
+                 name"
+            ))),
+            action => Ok(action),
+        }
     }
 
     /// Whether the history of this source can be copied. If not, the report says why.
@@ -139,7 +153,7 @@ impl<'a> ServerDestination<'a> {
             _ if info.writer.is_none() || info.identity().is_none() => SOURCE_LACKS_HISTORY,
             None => "the destination needs Holdfast 0.5 or later, with the route /v1/copy",
             Some(server) if !server.is_upgraded => "the destination needs log format 12: finish its upgrade",
-            Some(server) if !server.is_permitted => "setting them needs the permission `operate` at the destination",
+            Some(server) if !server.is_permitted => NOT_PERMITTED,
             Some(_) => return Ok(true),
         };
         self.transfer.report.omit(HISTORY, reason);
@@ -154,12 +168,22 @@ impl<'a> ServerDestination<'a> {
     ) -> Result<Copied, Failure> {
         let action = self.decide(opened, source).await?;
         let Opened { info, stream, .. } = opened;
+        if matches!(&action, Action::Extend(lacks) if lacks.has_stricter_retention && !lacks.retention) {
+            let remedy = match self.mode {
+                Mode::Import => "`holdfast stream update`",
+                _ => "--mirror",
+            };
+            self.transfer.report.warn(&format!(
+                "{name} keeps its retention, because that of the source may delete its data: to change it, use {remedy}"
+            ));
+        }
         match action {
             action if self.transfer.dry_run => Ok(self.describe(name, &action, info, &stream.info)),
             Action::Create => self.create(name, stream, source, info).await,
             Action::Extend(extension) => {
                 let is_plain_copy = stream.origin != stream.version().and_then(|version| version.origin);
-                if is_plain_copy && self.has_history(info).await? {
+                let is_own = stream.origin.map(|origin| origin.source.incarnation) == info.token();
+                if is_plain_copy && is_own && self.has_history(info).await? {
                     let remedy = "to get them, delete those copies, and repeat the command";
                     self.transfer
                         .report
@@ -168,7 +192,7 @@ impl<'a> ServerDestination<'a> {
                 if extension.data {
                     self.subscriptions.before_write(name).await?;
                 }
-                self.extend(stream, source, info, &extension).await
+                self.extend(name, stream, source, info, &extension).await
             }
             Action::Replace(reason) => {
                 // A busy source can outdate its copy at any time, but what clients wrote needs the user's approval.
@@ -210,7 +234,6 @@ impl<'a> ServerDestination<'a> {
     ) -> Result<Copied, Failure> {
         if self.mode == Mode::Import {
             self.note_bucket(name.bucket()).await?;
-            self.warn_of_retention(name, source, info).await?;
         }
         self.subscriptions.before_write(name).await?;
         let put = || info.add_to_put(Request::put(&stream.url)).header("content-length", 0);
@@ -255,7 +278,7 @@ impl<'a> ServerDestination<'a> {
         };
         let (created, result) = (
             stream.info.token(),
-            self.extend(stream, source, info, &everything).await,
+            self.extend(name, stream, source, info, &everything).await,
         );
         // The next attempt may start at a later offset, which only a new stream can.
         if result.as_ref().is_err_and(|failure| failure.code() == CHANGED)
@@ -281,22 +304,32 @@ impl<'a> ServerDestination<'a> {
         Ok(())
     }
 
-    /// Retention by age counts from the commit times, so it may delete the data of a past state at once.
-    async fn warn_of_retention(
+    /// Retention by age counts from the commit times, so it may delete the data of a past state as it arrives. Warns of
+    /// that, and returns whether the retention is to restart instead.
+    async fn check_age(
         &self,
         name: &StreamName,
+        stream: &ServerStream<'_>,
         source: &mut dyn SourceStream,
         info: &StreamInfo,
-    ) -> Result<(), Failure> {
-        if let Some(age) = info.retention.age_seconds
-            && self.has_history(info).await?
-            && let Some(oldest) = source.appends(info.earliest_offset).await?.first()
-            && self.transfer.clock.now_ms().saturating_sub(oldest.time_ms) / 1000 >= age
+    ) -> Result<bool, Failure> {
+        let transfer = self.transfer;
+        if let Some(age) = stream.info.retention.age_seconds
+            && let Some(oldest) = source.appends(stream.info.tail()).await?.first()
+            && transfer
+                .clock
+                .now_ms()
+                .saturating_sub(oldest.time_ms.max(info.created_ms()))
+                / 1000
+                >= age
         {
-            let warning = format!("{name}: its retention deletes the data that is older than {age} s at once");
-            self.transfer.report.warn(&warning);
+            transfer.report.warn(&match transfer.restarts_retention {
+                true => format!("{name} has data older than its retention of {age} s, which therefore counts from now"),
+                false => format!("{name}: its retention deletes the data that is older than {age} s at once"),
+            });
+            return Ok(transfer.restarts_retention);
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Reports a stream whose expiry time is at most `margin_ms` away.
@@ -314,6 +347,7 @@ impl<'a> ServerDestination<'a> {
 
     async fn extend(
         &self,
+        name: &StreamName,
         stream: &mut ServerStream<'_>,
         source: &mut dyn SourceStream,
         info: &StreamInfo,
@@ -338,9 +372,11 @@ impl<'a> ServerDestination<'a> {
                 Turn::default()
             };
             let has_history = self.has_history(info).await?;
-            Appender::new(stream, info, has_history, &self.transfer.report)
-                .copy(source, turn)
-                .await?;
+            let mut appender = Appender::new(stream, info, has_history, &self.transfer.report);
+            if has_history && self.mode == Mode::Import && self.check_age(name, stream, source, info).await? {
+                appender.restart_retention();
+            }
+            appender.copy(source, turn).await?;
         }
         if let Some((snapshot, blob)) = snapshot {
             self.publish(stream, snapshot, blob).await?;

@@ -51,6 +51,8 @@ pub struct ServerStream<'a> {
     pub(crate) etag: String,
     /// The stream that this one is a copy of.
     pub(crate) origin: Option<CopyOrigin>,
+    /// Known only with the copy route.
+    pub(crate) has_forks: bool,
     /// `None` without the copy route.
     version: Option<Version>,
     first_producers: ProducerPage,
@@ -72,6 +74,7 @@ impl<'a> ServerStream<'a> {
             info: StreamInfo::default(),
             etag: String::new(),
             origin: None,
+            has_forks: false,
             version: None,
             first_producers: ProducerPage::default(),
             window: Window::default(),
@@ -202,6 +205,7 @@ impl<'a> ServerStream<'a> {
         self.origin = lineage::origin(&page);
         self.snapshot = snapshot_of(&page).filter(|_| with_snapshot).map(|info| (info, blob));
         self.version = Some(page.stream.version);
+        self.has_forks = page.stream.has_forks;
         self.etag = page.stream.etag;
         self.first_producers = page.producers;
         self.window = Window {
@@ -215,7 +219,7 @@ impl<'a> ServerStream<'a> {
     /// Discards the opened state, so that the next request accepts any incarnation.
     fn forget(&mut self) {
         (self.info, self.origin, self.version, self.snapshot) = Default::default();
-        (self.first_producers, self.window, self.foreign) = Default::default();
+        (self.first_producers, self.window, self.foreign, self.has_forks) = Default::default();
     }
 
     async fn open_plain(&mut self) -> Result<Option<StreamInfo>, Failure> {

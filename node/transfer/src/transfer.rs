@@ -57,6 +57,8 @@ pub struct Transfer {
     pub dry_run: bool,
     /// `--allow-reverse`.
     pub allow_reverse: bool,
+    /// For [`Self::import`]: a retention by age that would delete data as it arrives counts from the import instead.
+    pub restarts_retention: bool,
     /// How many streams are copied at once.
     pub jobs: usize,
     /// Decides which streams have expired.
@@ -75,6 +77,7 @@ impl Transfer {
             verify: false,
             dry_run: false,
             allow_reverse: false,
+            restarts_retention: false,
             jobs: DEFAULT_JOBS.into(),
             clock,
             report: Report::new(console),

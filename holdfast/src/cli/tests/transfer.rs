@@ -2,6 +2,7 @@
 
 mod history;
 mod plans;
+mod retention;
 
 use std::{sync::Arc, time::Duration};
 

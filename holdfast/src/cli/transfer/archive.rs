@@ -102,6 +102,8 @@ impl ImportArgs {
                 .common
                 .transfer(selection, self.target.rename.as_deref(), &server, io)?;
             transfer.verify = self.verify;
+            // An archive may be much older than the retention of its streams, which would then arrive empty.
+            transfer.restarts_retention = true;
             transfer.dry_run = self.target.confirm.dry_run;
             if is_stdin(&self.file) && io.is_interactive {
                 return Err(Failure::misused(

@@ -155,6 +155,14 @@ impl Api<'_> {
         }))
     }
 
+    /// The subscription without positions, in one request; `None` if it does not exist.
+    pub(super) async fn settings(self) -> Result<Option<Described>, Failure> {
+        Ok(found(self.get("", None).await)?.map(|fields| Described {
+            fields,
+            positions: Vec::new(),
+        }))
+    }
+
     /// The subscription with the positions of the selected streams; `None` if it does not exist.
     pub(super) async fn describe(self, selection: &Selection) -> Result<Option<Described>, Failure> {
         let bounds = bounds(selection);

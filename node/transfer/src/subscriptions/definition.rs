@@ -57,6 +57,15 @@ impl Definition {
         self.streams.iter().map(position).collect()
     }
 
+    /// Whether the destination has it paused, with other settings.
+    pub(super) async fn replaces(&self, api: Api<'_>) -> Result<bool, Failure> {
+        let existing = api
+            .settings()
+            .await?
+            .filter(|existing| existing.fields["paused"] == true);
+        Ok(existing.is_some_and(|existing| Self::of(&self.id, &existing).settings != self.settings))
+    }
+
     /// Makes the destination have it, paused. Returns the positions that it had there.
     pub(super) async fn install(
         &self,
@@ -83,11 +92,10 @@ impl Definition {
                     "it has another configuration at the destination: delete it there",
                 ));
             }
-            let verb = if transfer.dry_run { "would replace" } else { "replacing" };
-            transfer
-                .report
-                .warn(&format!("{verb} subscription {}, whose settings differ", self.id));
+            // A dry run has listed it in the plan.
             if !transfer.dry_run {
+                let warning = format!("replacing subscription {}, whose settings differ", self.id);
+                transfer.report.warn(&warning);
                 api.send(Method::DELETE, "", &Value::Null).await?;
             }
         }

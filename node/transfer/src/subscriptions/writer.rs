@@ -128,6 +128,16 @@ impl<'a> SubscriptionWriter<'a> {
         }
     }
 
+    /// Whether [`Self::write`] would delete a subscription for this item.
+    pub(crate) async fn replaces(&self, item: &SubscriptionItem) -> Result<bool, Failure> {
+        match item {
+            SubscriptionItem::Definition(definition) if self.may_replace && self.transfer.subscriptions => {
+                definition.replaces(self.api(&definition.id)).await
+            }
+            _ => Ok(false),
+        }
+    }
+
     async fn define(&self, definition: &Definition) -> Result<(), Failure> {
         let (id, report) = (&definition.id, &self.transfer.report);
         if !self.transfer.subscriptions {

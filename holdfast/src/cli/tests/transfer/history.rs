@@ -47,9 +47,14 @@ fn without_the_privilege_a_copy_says_what_it_omits_and_still_knows_its_direction
             Digest::of(name)
         )
     };
-    let rules = token("reader", &["read"]) + &token("writer", &["read", "create", "append", "delete"]);
+    let rules = [
+        "[policy]\nclose_requires = \"delete\"\n".to_owned(),
+        token("reader", &["read"]),
+        token("writer", &["read", "create", "append", "delete"]),
+        token("operator", &["read", "create", "append", "operate"]),
+    ];
     let access = Access::closed(None);
-    access.set_rules(Rules::parse(&rules).unwrap());
+    access.set_rules(Rules::parse(&rules.concat()).unwrap());
     let test = async |server: &mut TestServer| {
         let directory = tempfile::tempdir().unwrap();
         let export = format!("export {}/all.tar", directory.path().display());
@@ -67,6 +72,7 @@ fn without_the_privilege_a_copy_says_what_it_omits_and_still_knows_its_direction
             ("writer", "append chat/1", 0, ""),
             ("writer", "copy chat/ next/ --mirror", 0, "copied 1 stream, 3 bytes"),
             ("reader", "copy chat/ next/", 0, "1 unchanged"),
+            ("operator", "copy chat/ open/", 0, "and that to close streams"),
             ("writer", "copy next/ chat/ --mirror", 1, "reverse of an earlier copy"),
         ] {
             let run = run_with_token(&server.base(), Some(token), line, b"abc", Output::default()).await;
@@ -93,6 +99,10 @@ fn a_server_without_the_copy_route_is_read_and_written_as_by_any_client() {
         server
             .expect("copy a b", b"", 0, "an earlier run without history")
             .await;
+        // It has all the history that its own archive has.
+        let archive = server.succeed("export - b", b"").await;
+        let printed = server.expect("import -", &archive, 0, "1 unchanged").await;
+        assert!(!printed.contains("omitted"), "{printed}");
     });
 }
 
@@ -104,12 +114,12 @@ fn a_stream_that_retention_replaces_between_any_two_requests_is_copied_again_and
             .await;
         // As an interrupted run leaves it.
         server.http(&format!("PUT b {JSON} stream-retention-bytes=4"), "").await;
-        for _ in 0..2 {
+        for line in ["copy a b", "copy a b --mirror"] {
             let append = async |_: usize, _: &mut String| {
                 server.http(&format!("POST a {JSON}"), "100").await;
                 Delivery::Whole
             };
-            let pass = run_intercepted(server, "copy a b", append).await;
+            let pass = run_intercepted(server, line, append).await;
             assert_eq!(pass.code, 0, "{}", pass.err);
             assert_eq!(server.succeed("read b", b"").await, b"100\n");
         }

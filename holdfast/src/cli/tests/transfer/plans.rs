@@ -88,6 +88,29 @@ fn a_mirror_rejects_its_own_cluster_and_the_reverse_of_a_copy() {
 }
 
 #[test]
+fn a_mirror_asks_before_it_replaces_a_subscription() {
+    with_two_servers(async |old, new| {
+        let (url, mirror) = (
+            "__ds/subscriptions/jobs",
+            format!("copy * --mirror --subscriptions --from {}", old.base()),
+        );
+        let settings = |pattern: &str| format!(r#"{{"type":"pull-wake","pattern":"{pattern}","wake_stream":"wakes"}}"#);
+        old.http("PUT chat/1", "a").await;
+        old.http(&format!("PUT {url} {JSON}"), settings("first/*")).await;
+        for _ in 0..2 {
+            assert_eq!(new.answer(&mirror, "").await.0, 0);
+        }
+        old.http(&format!("DELETE {url}"), "").await;
+        old.http(&format!("PUT {url} {JSON}"), settings("second/*")).await;
+        for (answer, expected, pattern) in [("n\n", 1, "first/*"), ("y\n", 0, "second/*")] {
+            let (code, err) = new.answer(&mirror, answer).await;
+            assert!(code == expected && err.contains("  replace subscription jobs"), "{err}");
+            assert!(new.http(&format!("GET {url}"), "").await.1.contains(pattern));
+        }
+    });
+}
+
+#[test]
 fn a_repeated_pass_has_requests_only_for_the_streams_that_differ() {
     with_server(async |server| {
         for number in 0..20 {

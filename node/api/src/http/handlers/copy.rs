@@ -30,11 +30,13 @@ pub(super) async fn capabilities(cx: &Context, grant: Option<&Grant>) -> HttpRes
     let Some(cluster) = membership.status().cluster.filter(|_| membership.is_member()) else {
         return Err(ErrorCode::NoLeader.with_message("this node has not joined its cluster yet; retry later"));
     };
+    // Every import needs the permission to close, even for an open stream. A client without it copies with appends.
+    let mut rights = [Right::Operate].into_iter().chain(cx.node.access.policy().close);
     let capabilities = Capabilities {
         // The id itself requires the permission `metrics`.
         cluster: fingerprint(&cluster.0),
         is_upgraded,
-        is_permitted: grant.is_none_or(|grant| grant.check(Right::Operate, Target::Any).is_ok()),
+        is_permitted: grant.is_none_or(|grant| rights.all(|right| grant.check(right, Target::Any).is_ok())),
     };
     Ok(response::json(StatusCode::OK, &json!(capabilities)))
 }

@@ -2,16 +2,16 @@
 
 use std::{fs, io, path::Path};
 
-use node::copy_api::{PAGE_APPENDS_MAX, PAGE_PRODUCERS_MAX};
+use node::copy_api::{PAGE_APPENDS_MAX, PAGE_PRODUCERS_MAX, Page};
 use node_testkit::server::{Server, header, with_server};
 use node_transfer::{
-    ServerSource, Totals,
+    ServerSource, Totals, Transfer,
     archive::{Archive, ArchiveWriter, OnDamage},
 };
 use serde_json::{Value, json};
 
 use super::{golden, items, members, pack_with_checksums};
-use crate::client::{call, everything, remote, send};
+use crate::client::{call, everything, remote, send, transfer};
 
 async fn import(server: &Server, bytes: Vec<u8>) {
     everything()
@@ -81,6 +81,56 @@ fn the_archive_of_each_release_is_imported_and_updated() {
             assert_eq!(items, export(server, &fresh).await.1);
         });
     }
+}
+
+/// The golden archive, in which `chat/a` has a retention of an hour, and so many appends from 1970.
+fn outdated(count: usize) -> Archive {
+    let mut edited = members(&golden(2));
+    let (path, _) = edited
+        .iter()
+        .find(|(path, _)| path.ends_with("producers.jsonl"))
+        .unwrap();
+    let directory = path.replace("producers.jsonl", "");
+    for (path, content) in &mut edited {
+        let text = match path.strip_prefix(&directory) {
+            Some("stream.json") => {
+                let mut record: Value = serde_json::from_slice(content).unwrap();
+                record["tail_offset"] = (4 + 2 * count).into();
+                record["retention"]["age_seconds"] = 3600.into();
+                record["writer"]["created_at_ms"] = 1.into();
+                record["writer"]["last_write_at_ms"] = 1000.into();
+                record.to_string()
+            }
+            Some("data") => "1\n".repeat(count),
+            Some("appends.jsonl") => "[2,1000]\n".repeat(count),
+            _ => continue,
+        };
+        *content = text.into();
+    }
+    Archive::from_bytes(pack_with_checksums(edited).into()).unwrap()
+}
+
+#[test]
+fn data_that_is_older_than_its_retention_is_imported_with_its_times() {
+    with_server(async |server| {
+        let import = async |count: usize| {
+            let transfer = Transfer {
+                restarts_retention: true,
+                ..transfer("chat/a")
+            };
+            transfer.import(outdated(count), &remote(server)).await.unwrap();
+            let page = send(server, "GET /v1/copy/chat/a", "").await;
+            let (page, ..) = Page::decode(page.body()).unwrap();
+            assert_eq!(page.appends, vec![(2, 1000).into(); count]);
+            page.stream.retention_age_seconds
+        };
+        for count in [3, 3, 4] {
+            assert_eq!(import(count).await, Some(3600));
+        }
+        // A retention that the user has removed stays removed.
+        call(server, "PATCH chat/a stream-retention-age=none", "").await;
+        assert_eq!(import(5).await, None);
+    });
 }
 
 #[test]
