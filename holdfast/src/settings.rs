@@ -13,7 +13,7 @@ use node::config::{
 };
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 
-use crate::{Failure, cli::Variables, log, text_file};
+use crate::{Failure, log, text_file};
 
 /// The configuration of a node, as flags.
 #[derive(Args, Clone)]
@@ -284,6 +284,19 @@ const URL: &str = "HOLDFAST_URL";
 const TOKEN: &str = "HOLDFAST_TOKEN";
 const FROM_TOKEN: &str = "HOLDFAST_FROM_TOKEN";
 const CA: &str = "HOLDFAST_CA";
+
+/// Variables that every command takes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Variables {
+    /// `HOLDFAST_URL`: the server.
+    pub(crate) url: Option<String>,
+    /// `HOLDFAST_TOKEN`: the bearer token.
+    pub(crate) token: Option<String>,
+    /// `HOLDFAST_FROM_TOKEN`: the bearer token for the source of a copy.
+    pub(crate) source_token: Option<String>,
+    /// `HOLDFAST_CA`: the default of `--ca`.
+    pub(crate) ca: Option<PathBuf>,
+}
 
 /// The variables for commands that send requests.
 #[expect(clippy::disallowed_methods, reason = "the only module that reads the environment")]

@@ -315,7 +315,8 @@ fn the_product_has_no_switch_for_simulation() {
 fn the_stream_state_machine_is_pure() {
     let mut broken = Vec::new();
     for path in rust_files(&root().join("node/model/src/stream")) {
-        let text = code(&path);
+        // Paths such as `Import::check` end like that of the runtime.
+        let text = code(&path).replace("mport::", "");
         for word in [
             "async ",
             ".await",
@@ -375,6 +376,7 @@ fn lints_for_determinism_are_lifted_only_in_production_implementations() {
         "holdfast/src/reload.rs",
         "holdfast/src/restart.rs",
         "holdfast/src/settings.rs",
+        "holdfast/src/text_file.rs",
     ];
     // The lint, and the groups that contain it.
     let lifted = [

@@ -95,18 +95,7 @@ pub(crate) use subscription::SubscriptionArgs;
 pub(crate) use token::TokenCommand;
 pub(crate) use transfer::{ExportArgs, ImportArgs};
 
-/// Variables that every command takes.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Variables {
-    /// `HOLDFAST_URL`: the server.
-    pub(crate) url: Option<String>,
-    /// `HOLDFAST_TOKEN`: the bearer token.
-    pub(crate) token: Option<String>,
-    /// `HOLDFAST_FROM_TOKEN`: the bearer token for the source of a copy.
-    pub(crate) source_token: Option<String>,
-    /// `HOLDFAST_CA`: the default of `--ca`.
-    pub(crate) ca: Option<PathBuf>,
-}
+pub(crate) use crate::settings::Variables;
 
 /// Arguments of `holdfast stream`.
 #[derive(Args, Debug)]

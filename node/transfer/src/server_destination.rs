@@ -18,7 +18,7 @@ use crate::{
     conflict,
     decision::{Action, Comparison, Extension, Mode},
     lineage,
-    server_source::bucket_retention,
+    server_bucket::bucket_retention,
     server_stream::ServerStream,
     subscriptions::{SubscriptionItem, SubscriptionWriter},
     transfer::CONFLICT,

@@ -2,15 +2,12 @@
 
 use async_trait::async_trait;
 use http::Request;
-use node::{config::roots::BUCKET_QUERY, stream::StreamName};
+use node::stream::StreamName;
 use serde_json::Value;
 
 use crate::{
-    Failure, Item, Limits, Remote, Selection, Source, Transfer,
-    client::{
-        remote::{LINEARIZABLE, found},
-        response, target,
-    },
+    Failure, Item, Remote, Selection, Source, Transfer,
+    client::{remote::found, response, target},
     server_destination::{HISTORY, SOURCE_LACKS_HISTORY},
     server_stream::ServerStream,
     subscriptions::{Scope, SubscriptionReader},
@@ -72,16 +69,6 @@ async fn require_full_access(remote: &Remote) -> Result<(), Failure> {
     }
     let message = "HOLDFAST_TOKEN does not permit reading all streams: use another access token, or select a prefix";
     Err(remote.server.attribute(Failure::refused("forbidden", message)))
-}
-
-/// The default retention of a bucket, if it exists.
-pub(super) async fn bucket_retention(remote: &Remote, bucket: &str) -> Result<Option<Limits>, Failure> {
-    let url = target::with_query(
-        &target::existing_bucket(remote.url(), bucket, BUCKET_QUERY)?,
-        &[LINEARIZABLE],
-    )?;
-    let response = found(remote.call(|| Request::get(&url)).await)?;
-    Ok(response.map(|response| Limits::of(response.headers())))
 }
 
 #[async_trait(?Send)]

@@ -19,7 +19,7 @@ use crate::{
     BucketInfo, Failure, Notice, Remote, Selection, Transfer,
     client::listing::{self, Entry, StreamPages},
     lineage::{Direction, Side},
-    server_source::bucket_retention,
+    server_bucket::bucket_retention,
     text::counted,
 };
 

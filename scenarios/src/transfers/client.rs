@@ -15,8 +15,10 @@ use rand::RngExt;
 use sim::cluster::Cluster;
 
 use super::Counts;
-use crate::execution::DEADLINE;
 use crate::transport::SimTransport;
+
+/// The time limit of one request.
+const DEADLINE: Duration = Duration::from_secs(4);
 
 /// What all rounds share.
 pub(super) struct Client {
