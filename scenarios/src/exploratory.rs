@@ -63,6 +63,7 @@ scenarios! {
     "rolling-restart": "nodes are restarted one at a time under load";
     "rolling-upgrade": "a cluster with an earlier log format is upgraded one node at a time, running mixed versions";
     "snapshot-catch-up": "a follower falls behind the purged log, and needs a Raft snapshot";
+    "snapshot-receiver-restarts": "a follower restarts between two pieces of a Raft snapshot";
     "clock-chaos": "clock skew, drift and jumps";
     "expiry-with-bounded-skew": "stream expiry during leader changes, with bounded clock skew";
     "expiry-under-clock-chaos": "stream expiry with unbounded clock skew; no expired stream may reappear";

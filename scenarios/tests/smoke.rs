@@ -28,7 +28,7 @@ const SEEN: [(&str, &str, u64); 8] = [
     ("failed fork released its source", "forks-under-partitions", 138),
     ("drain timed out", "tiering", 104),
     ("incomplete snapshot discarded", "snapshot-catch-up", 203),
-    ("snapshot restarted", "snapshot-catch-up", 262),
+    ("snapshot restarted", "snapshot-receiver-restarts", 102),
     ("upload of a stream snapshot abandoned", "snapshot-trim-race", 105),
     ("disk damage found", "disk-corruption", 117),
     ("index of an earlier version migrated", "rolling-upgrade", 102),
