@@ -352,7 +352,8 @@ impl Cold {
     /// The restorable period that this node asks for, if any. The backup may have a longer one.
     #[must_use]
     pub fn retention(&self) -> Option<std::time::Duration> {
-        self.backup_retention.filter(|period| self.has_backup() && !period.is_zero())
+        self.backup_retention
+            .filter(|period| self.has_backup() && !period.is_zero())
     }
 }
 
