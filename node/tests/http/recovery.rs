@@ -357,6 +357,25 @@ fn a_backup_is_used_only_if_it_is_complete_and_of_the_same_generation() {
 }
 
 #[test]
+fn a_recovery_warns_if_the_survivor_would_shorten_the_restorable_period() {
+    within(async {
+        let (node, mut config) = (environment(), single_node());
+        use_bucket(&mut config);
+        config.cold.backup_retention = Some(Duration::from_secs(3600));
+        let server = Server::start(config.clone(), node.clone()).await;
+        write(&server).await;
+        assert_eq!(server.call_at("POST", "/cluster/backup", &[], b"").await.status(), 200);
+        end(vec![server]).await;
+        for (seconds, is_warned) in [(None, false), (Some(3600), false), (Some(60), true), (Some(0), true)] {
+            config.cold.backup_retention = seconds.map(Duration::from_secs);
+            let report = recover(&config, &node, &[], &[]).await.unwrap().to_string();
+            let warning = "shortens the restorable period from 1h";
+            assert_eq!(report.contains(warning), is_warned, "{report}");
+        }
+    });
+}
+
+#[test]
 fn a_backup_file_whose_key_is_taken_is_written_again() {
     let store = Arc::new(FaultyStore::default());
     store.takes_backup_key.store(true, Ordering::SeqCst);

@@ -43,6 +43,7 @@ mod verify;
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use storage::cold::ColdStore;
 use storage::disk::Disk;
@@ -156,21 +157,31 @@ pub async fn prepare(
 
 /// The restored cluster continues the restorable period, unless its configuration shortens it.
 async fn check_retention(config: &Config, backup: &BackupReader, found: &mut Found) -> Result<(), RestoreError> {
-    let Some(configured) = config.cold.backup_retention else {
-        return Ok(());
-    };
-    if configured.is_zero() && found.at_ms.is_some() {
+    if config.cold.backup_retention == Some(Duration::ZERO) && found.at_ms.is_some() {
         return Err(RestoreError::LaterHistoryNotKept);
     }
-    let periods = backup.stored_periods(found.groups.len() as u32).await?;
-    let stored = periods.values().filter_map(|period| period.length).max();
-    if let Some(stored) = stored.filter(|stored| *stored > configured) {
-        let [from, to] = [stored, configured].map(humantime::format_duration);
-        found.warnings.push(format!(
-            "`cold.backup_retention` shortens the restorable period from {from} to {to}; omit it to keep the history"
-        ));
-    }
+    let warning = retention_warning(config, backup, found.groups.len() as u32).await?;
+    found.warnings.extend(warning);
     Ok(())
+}
+
+/// Warns if this configuration shortens the stored period, as it does once no member has a longer one.
+pub(crate) async fn retention_warning(
+    config: &Config,
+    backup: &BackupReader,
+    groups: u32,
+) -> Result<Option<String>, RestoreError> {
+    let Some(configured) = config.cold.backup_retention else {
+        return Ok(None);
+    };
+    let periods = backup.stored_periods(groups).await?;
+    let stored = periods.values().filter_map(|period| period.length).max();
+    Ok(stored.filter(|stored| *stored > configured).map(|stored| {
+        let [from, to] = [stored, configured].map(humantime::format_duration);
+        format!(
+            "`cold.backup_retention` shortens the restorable period from {from} to {to}; omit it to keep the history"
+        )
+    }))
 }
 
 /// The settings of this node, which must be the bootstrap node.

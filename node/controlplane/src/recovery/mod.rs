@@ -28,7 +28,7 @@ use storage::{cold::ColdStore, disk::Disk, index::Index};
 
 use crate::ids::{GroupId, NodeId};
 use crate::{
-    backup::restore::{BackupReader, GroupFound, Progress, RestoreError, Silence, offline},
+    backup::restore::{BackupReader, GroupFound, Progress, RestoreError, Silence, offline, retention_warning},
     cluster::{Carried, ClusterMembership, FormerMember, IdentityError, MembershipSettings, revocations_in},
     config::{Config, NodeRole},
     decision_row::DecisionRow,
@@ -140,9 +140,15 @@ pub async fn prepare(
         restores: count,
         corrupt_records: own.corrupt_records + used.map(|(_, other)| other.data.corrupt_records).sum::<u64>(),
         groups: group_reports,
+        warnings: Vec::new(),
     };
     if let Some(bucket) = &bucket {
-        verify_backups(&bucket.store, &report, progress).await?;
+        let backup = BackupReader::open(&bucket.store, cluster.0).await?;
+        verify_backups(&backup, &report, progress).await?;
+        // The survivor becomes the only member, so a setting that the others have overruled now applies.
+        report
+            .warnings
+            .extend(retention_warning(config, &backup, groups).await?);
     }
     if request.dry_run {
         return Ok(report);
@@ -228,18 +234,19 @@ pub async fn prepare(
 }
 
 /// Reads the backups that groups are recovered from. A corrupt one would otherwise fail after the members are fenced.
-async fn verify_backups(store: &Arc<Store>, report: &Report, progress: &mut dyn Progress) -> Result<(), RestoreError> {
+async fn verify_backups(
+    backup: &Arc<BackupReader>,
+    report: &Report,
+    progress: &mut dyn Progress,
+) -> Result<(), RestoreError> {
     let needed: Vec<_> = report
         .groups
         .iter()
         .filter(|group| group.source == Source::Backup)
         .collect();
-    if !needed.is_empty() {
-        let backup = BackupReader::open(store, report.cluster.0).await?;
-        for (done, group) in (1..).zip(&needed) {
-            backup.check_files(group.group).await?;
-            progress.step("backups verified", done, needed.len() as u64);
-        }
+    for (done, group) in (1..).zip(&needed) {
+        backup.check_files(group.group).await?;
+        progress.step("backups verified", done, needed.len() as u64);
     }
     Ok(())
 }

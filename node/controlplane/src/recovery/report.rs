@@ -35,6 +35,9 @@ pub struct Report {
     pub corrupt_records: u64,
     /// The groups.
     pub groups: Vec<GroupReport>,
+    /// Other effects that the operator may not expect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// What is kept of a group.
@@ -225,7 +228,9 @@ impl fmt::Display for Report {
                 list(&self.running)
             )?;
         }
-        Ok(())
+        self.warnings
+            .iter()
+            .try_for_each(|warning| write!(f, "\nWarning: {warning}."))
     }
 }
 
