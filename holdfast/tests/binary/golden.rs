@@ -158,6 +158,28 @@ async fn discard(client: &Client, server: &Running) {
     write(client, server, &line).await;
 }
 
+/// Leaves the restart of a TTL in the log, which only a restore or a forced recovery writes.
+async fn recover(client: &Client, server: Running, data: &Path) -> Running {
+    write(client, &server, WITH_TTL).await;
+    assert_eq!(server.terminate(), Some(0));
+    let config = data.with_extension("toml");
+    let [directory, config] = [data, &config].map(|path| path.to_str().expect("UTF-8"));
+    let recovered = run(&[
+        "recover",
+        "--listen",
+        "127.0.0.1:0",
+        "--data-dir",
+        directory,
+        "--config",
+        config,
+    ]);
+    assert!(recovered.status.success(), "{}", stderr_of(&recovered));
+    start(data)
+}
+
+/// A hundred years.
+const WITH_TTL: &str = "PUT /v1/stream/renewed content-type:text/plain stream-ttl:3153600000 = in use";
+
 /// The requests that fill a new directory.
 const WRITES: &[&str] = &[
     "PUT /v1/stream/text content-type:text/plain = hello ",
@@ -221,7 +243,27 @@ const WRITES: &[&str] = &[
     "POST /v1/stream/retried stream-claim:true stream-seq:2",
     "PUT /v1/stream/copied content-type:application/json",
     IMPORT,
+    MOVED,
+    "PUT /v1/stream/moved/set content-type:text/plain stream-closed:true = done",
+    concat!(
+        "POST /v1/stream/__ds/subscriptions/moved/positions content-type:application/json = ",
+        r#"{"streams":[{"path":"moved/suspended","action":"suspend"},{"path":"moved/released","action":"suspend"},"#,
+        r#"{"path":"moved/cancelled","action":"suspend"}]}"#,
+    ),
+    "PUT /v1/stream/moved/suspended content-type:text/plain = parked",
+    "PUT /v1/stream/moved/released content-type:text/plain = done, pending",
+    concat!(
+        "POST /v1/stream/__ds/subscriptions/moved/positions content-type:application/json = ",
+        r#"{"fence_epoch":7,"streams":[{"path":"moved/cancelled","action":"cancel"},"#,
+        r#"{"path":"moved/released","action":"release","acked_offset":"00000000000000000006"},"#,
+        r#"{"path":"moved/set","action":"set","acked_offset":"00000000000000000004","close_acked":true}]}"#,
+    ),
 ];
+
+const MOVED: &str = concat!(
+    "PUT /v1/stream/__ds/subscriptions/moved content-type:application/json = ",
+    r#"{"type":"pull-wake","pattern":"moved/*","wake_stream":"wakes","wake_on_close":true,"start_paused":true}"#,
+);
 
 const IMPORT: &str = concat!(
     r#"POST /v1/copy/copied = {"source":{"cluster":1,"incarnation":2},"offset":0,"appends":[[2,1000],[4,2000]],"#,
@@ -297,6 +339,10 @@ const READS: &[&str] = &[
     "POST /v1/stream/copied content-type:application/json stream-seq:4 = 4",
     "POST /v1/stream/copied content-type:application/json producer-id:p producer-epoch:1 producer-seq:0 = 4",
     IMPORT,
+    "GET /v1/stream/renewed?offset=-1",
+    WITH_TTL,
+    "GET /v1/stream/__ds/subscriptions/moved/positions",
+    r#"POST /v1/stream/__ds/subscriptions/moved/positions content-type:application/json = {}"#,
     "GET /v1/stream/answer?offset=-1",
     "GET /v1/stream/joined?envelope=true",
     "GET /v1/stream/joined?tail=3",
@@ -376,6 +422,7 @@ fn a_directory_of_this_version_is_kept() {
     let exchanges = rt::block_on(async {
         let (client, server) = (Client::new(ClientOptions::default()), start(&data));
         join_and_erase(&client, &server, &data).await;
+        let server = recover(&client, server, &data).await;
         discard(&client, &server).await;
         for line in WRITES {
             write(&client, &server, line).await;

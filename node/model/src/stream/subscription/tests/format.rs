@@ -342,6 +342,54 @@ fn the_commands_and_rows_of_log_format_12_keep_their_format() {
     assert!(found == include_str!("golden-forks.txt").trim_end(), "now:\n{found}");
 }
 
+/// Golden, as above.
+#[test]
+fn the_commands_of_restores_and_transfers_keep_their_format() {
+    let stream = name("a");
+    let current = StreamTail {
+        incarnation: 7,
+        tail: Offset(300),
+    };
+    let cursor = CopiedCursor {
+        current,
+        acked: Offset(5),
+        close: Some(Close::Acknowledged),
+    };
+    let steps = [
+        LinkStep::Suspend,
+        LinkStep::Cancel,
+        LinkStep::Release(Some(cursor)),
+        LinkStep::Set(cursor),
+    ];
+    let transfer = ControlAction::Transfer {
+        incarnation: 3,
+        wanted: Transfers {
+            round: 4,
+            fence_offset: 2,
+        },
+        steps: steps.map(|step| (stream.clone(), step)).to_vec(),
+    };
+    let id = SubscriptionId::parse("s").expect("legal");
+    let commands = [
+        Command::new(stream, Op::RestartTtl { at_ms: 300 }, Bytes::new()),
+        SubscriptionOp::act(id, Action::Control(transfer)),
+    ];
+    let found = commands.map(|command| {
+        let (meta, body) = command.encode();
+        assert_eq!(Command::decode(&meta, body), Ok(command));
+        hex(&meta)
+    });
+    let transfer = concat!(
+        "0c00000000045f5f64730f737562736372697074696f6e732f730e0001730f0803040204085f64656661756c74016100",
+        "085f64656661756c74016101085f64656661756c740161020107ac02050101",
+        "085f64656661756c7401610307ac0205010100000000000000",
+    );
+    assert_eq!(
+        found,
+        ["0c00000000085f64656661756c74016115ac0200000000000000", transfer]
+    );
+}
+
 #[test]
 fn fences_increase_across_wakes_recreations_and_restores() {
     let fence = |(restores, incarnation, generation)| {
