@@ -7,7 +7,7 @@ use node::backup::restore::{Deletions, History};
 use node::stream::{StreamName, copy::fingerprint};
 use node::timestamp;
 
-use super::{UndoRequest, unreadable};
+use super::{Moment, UndoRequest, unreadable};
 use crate::{
     Failure, Remote, Selection,
     client::{
@@ -48,7 +48,11 @@ impl<'a> Coverage<'a> {
             let url = target::stream(remote.url(), "/cluster/backup")?;
             match remote.call(|| Request::post(&url)).await {
                 Ok(_) => (coverage.search, coverage.is_current) = (open().await?, true),
-                Err(failure) if failure.is_transient() => return Err(failure.about("cannot complete the backup")),
+                // Only a complete backup has the last states. For a time, it merely adds the latest acknowledgements.
+                Err(failure) if failure.is_transient() && !matches!(request.moment, Moment::At(_)) => {
+                    let hint = "repeat the command later, or use --at with a time from `holdfast backup deletions`";
+                    return Err(failure.about("cannot complete the backup").with_hint(hint));
+                }
                 Err(failure) => request
                     .transfer
                     .report

@@ -92,6 +92,32 @@ fn jobs_stay_finished_that_were_done_after_the_time_or_just_after_the_deletion()
 }
 
 #[test]
+fn an_undo_fails_while_the_backup_is_failing_and_names_the_remedy() {
+    with_site(async |site| {
+        let since = Moment::DeletedSince(site.half_done().await);
+        site.script(&format!("{DELETE_ALL}; POST /cluster/backup")).await;
+        site.is_backup_failing.set(true);
+        let failure = site.extract("orders/", since).await.unwrap_err().to_string();
+        assert!(failure.contains("use --at"), "{failure}");
+    });
+}
+
+#[test]
+fn an_extract_at_a_time_keeps_jobs_finished_while_the_backup_is_failing() {
+    with_site(async |site| {
+        site.half_done().await;
+        let at = Moment::At(site.now_ms().await);
+        site.work().await;
+        site.script(&format!("{DELETE_ALL}; POST /cluster/backup")).await;
+        site.is_backup_failing.set(true);
+        site.extract("orders/", at).await.unwrap();
+        site.assert_said("cannot complete the backup");
+        assert_eq!(site.read("orders/a/2").await, json!([1, 2]));
+        assert_eq!(site.work().await, [""; 0]);
+    });
+}
+
+#[test]
 fn jobs_keep_their_state_if_a_rollback_follows_the_deletion() {
     within(async {
         let site = Site::start(Some(Duration::from_secs(3600))).await;

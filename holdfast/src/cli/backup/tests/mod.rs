@@ -35,6 +35,8 @@ struct Site {
     notices: RefCell<String>,
     /// How many more requests of transfers arrive.
     requests_left: Cell<u32>,
+    /// Whether their requests for a backup get 503.
+    is_backup_failing: Cell<bool>,
     /// If it is set, a worker runs before each of them, and records its jobs here.
     jobs: RefCell<Option<Vec<String>>>,
 }
@@ -62,6 +64,14 @@ impl Transport for Connection {
         let left = site.requests_left.get().checked_sub(1);
         site.requests_left
             .set(left.ok_or_else(|| Failure::no_response(true, "interrupted").never_reached())?);
+        if site.is_backup_failing.get() && request.uri_ref().unwrap().path() == "/cluster/backup" {
+            let body = br#"{"error":{"code":"cold_unreachable","message":"the backup is failing"}}"#;
+            return Err(Failure::response(
+                503,
+                &http::HeaderMap::new(),
+                &Bytes::from_static(body),
+            ));
+        }
         let has_worker = site.jobs.borrow().is_some();
         if has_worker {
             let jobs = site.work().await;
@@ -109,6 +119,7 @@ impl Site {
             environment,
             notices: RefCell::default(),
             requests_left: Cell::new(u32::MAX),
+            is_backup_failing: Cell::new(false),
             jobs: RefCell::default(),
         };
         site.http("POST /cluster/backup", "").await;
