@@ -5,6 +5,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `transfer`, `selection` | the order of a transfer; the streams that it applies to |
+//! | `to_server` | the entry points of copy, mirror and import |
 //! | `pass`, `survey`, `lineage` | a copy between servers, with its plan; their listings; what is a copy of what |
 //! | `model`, `pieces`, `turn` | what a source provides; its division into writes; the bound on memory |
 //! | `server_source`, `server_stream`, `foreign` | a server as the source; one of its streams; opaque offsets |
@@ -42,6 +43,7 @@ pub mod state;
 mod subscriptions;
 mod survey;
 pub mod text;
+mod to_server;
 mod transfer;
 mod turn;
 

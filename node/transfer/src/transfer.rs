@@ -1,4 +1,4 @@
-//! The order of a transfer, and its entry points.
+//! The order of a transfer.
 
 use std::{rc::Rc, sync::Arc};
 
@@ -8,9 +8,8 @@ use net::clock::Clock;
 use node::stream::StreamName;
 
 use crate::{
-    BucketInfo, Console, Copied, Failure, Item, Notice, Plan, Remote, Report, Selection, Source, SourceStream,
-    SubscriptionItem, decision::Mode, pass::Pass, selection::no_such_stream, server_destination::ServerDestination,
-    text::printable,
+    BucketInfo, Console, Copied, Failure, Item, Report, Selection, Source, SourceStream, SubscriptionItem,
+    selection::no_such_stream, text::printable,
 };
 
 /// How many streams are copied at once, unless the user chooses.
@@ -82,32 +81,6 @@ impl Transfer {
             clock,
             report: Report::new(console),
         }
-    }
-
-    /// Adds to `to` what it lacks of `from`.
-    pub async fn copy(&self, from: &Remote, to: &Remote) -> Result<(), Failure> {
-        Pass::prepare(self, from, to, Mode::Copy).await?.run().await
-    }
-
-    /// Makes `to` equal to `from`. If that deletes data, nothing changes before `approve` has returned `true`.
-    pub async fn mirror(
-        &self,
-        from: &Remote,
-        to: &Remote,
-        approve: &mut dyn FnMut(&Plan) -> Result<bool, Failure>,
-    ) -> Result<(), Failure> {
-        let mut pass = Pass::prepare(self, from, to, Mode::Mirror).await?;
-        let plan = pass.plan().await?;
-        self.report.console.notice(Notice::ProgressEnded);
-        if !plan.steps.is_empty() && !approve(&plan)? && !self.dry_run {
-            return Err(Failure::refused("not_confirmed", "nothing was changed"));
-        }
-        pass.run().await
-    }
-
-    /// Adds to `to` what it lacks of a past state: an archive or a backup.
-    pub async fn import(&self, source: impl Source, to: &Remote) -> Result<(), Failure> {
-        self.run(source, &ServerDestination::new(to, self, Mode::Import)).await
     }
 
     /// Passes the selected items of any source to any destination.
