@@ -49,6 +49,8 @@ pub const STEPS: &[Step] = &[
         .only_in_full(&["sim/src/s3/", "sim/src/index/reference.rs", "sim/tests/s3/", "sim/tests/rocks_", "scenarios/tests/sdk.rs", "scenarios/tests/rocks_", "storage/s3/src/", "storage/rocks/src/"]),
     Step::new("cross", "the workspace compiles for other platforms", cross).after(&["tools", "test"]).in_background()
         .only_in_full(&["ci/cross/", "ci/rocksdb", "Cargo.lock"]).installs(&["ci/cross/run install"]),
+    Step::new("doc-links", "rustdoc resolves every link in the documentation of the crates", doc_links).after(&["tools", "test", "cross"]).in_background()
+        .only_in_full(&[]).installs(&["ci/prepare"]),
     Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"])
         .installs(&["ci/prepare browser"]),
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/first-steps")).needs(SERVER),
@@ -209,6 +211,17 @@ fn client_runtimes(shell: &Shell) -> Result<()> {
 fn cross(shell: &Shell) -> Result<()> {
     let shell = shell.nice(19).with("CARGO_TARGET_DIR", builds::whole_target());
     shell.run(&["ci/cross/run"])
+}
+
+fn doc_links(shell: &Shell) -> Result<()> {
+    // With private items, because most documentation is of those. Clippy is left to the builds.
+    let shell = shell.nice(19).without("RUSTC_WORKSPACE_WRAPPER");
+    let shell = shell.with(
+        "RUSTDOCFLAGS",
+        "-D rustdoc::broken_intra_doc_links -A rustdoc::private_intra_doc_links",
+    );
+    let command = ["cargo", "doc", "--no-deps", "--document-private-items", "--keep-going"];
+    with_rocksdb(&shell)?.run(&[&command[..], &WHOLE].concat())
 }
 
 fn reports(shell: &Shell) -> Result<()> {
