@@ -16,6 +16,9 @@ pub(super) const CONVERGES_WITHIN: Duration = Duration::from_secs(10);
 /// How long a procedure or an operation on the members may take before that.
 const OPERATIONS_WITHIN: Duration = Duration::from_secs(150);
 
+/// How long the replay of a backup may take before that, for each object in the store.
+const REPLAY_PER_OBJECT: Duration = Duration::from_millis(10);
+
 /// How long it may take until nothing is left of abandoned forks: several rounds of cleaning up, after the deadline of a fork.
 const CLEAN_WITHIN: Duration = Duration::from_secs(30);
 
@@ -46,7 +49,8 @@ impl Execution {
         let (mut pending, mut marks) = (None, self.cluster.highest_applied());
         let (mut look, mut looks_at_operations) = (0, 0);
         let mut completed = self.cluster.completed_procedures();
-        while look < looks {
+        let mut looks_at_replay = 0;
+        while look < looks + looks_at_replay {
             // Under load over slow links, replicas never end at the same entry at the same time. It is enough that each has what the
             // foremost had a second ago.
             pending = self.cluster.pending();
@@ -54,7 +58,13 @@ impl Execution {
                 || !self.state.is_stopped() && look >= 10 && self.cluster.pending_up_to(&marks).is_none()
             {
                 self.cluster.exempt_if(pending.is_some(), Exemption::LagUnderLoad);
+                self.cluster
+                    .exempt_if(look >= looks, Exemption::ConvergenceDuringReplay);
                 return true;
+            }
+            if self.cluster.is_replaying_backup() {
+                let limit = REPLAY_PER_OBJECT * self.cluster.cold_names().len() as u32;
+                looks_at_replay += u128::from(looks_at_replay < limit.as_millis() / LOOK.as_millis());
             }
             if look % 10 == 0 {
                 marks = self.cluster.highest_applied();

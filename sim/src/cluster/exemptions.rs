@@ -46,6 +46,8 @@ exemptions! {
         "After a majority of the disks was corrupted, leases and identities are not checked, and appends may lie behind a lost record.",
     DurabilityDuringRestore "durability-during-restore"
         "During a restore or forced recovery, committed entries are in the backup or on one node, not on a majority.",
+    ConvergenceDuringReplay "convergence-during-replay"
+        "A restore takes a request for each backup file, so a limited time for those does not count towards convergence.",
     ForcedRecovery "forced-recovery"
         "Until a forced recovery is complete, its entries are invisible to clients, and may be written again in a higher term.",
     LeaseDuringMembershipChange "lease-during-membership-change"

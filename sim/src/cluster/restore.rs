@@ -256,6 +256,17 @@ impl Cluster {
         self.state().restoring
     }
 
+    /// Whether the bootstrap node of a restored cluster is still filling its groups.
+    #[must_use]
+    pub fn is_replaying_backup(&self) -> bool {
+        let is_filling = |node: Node| {
+            let membership = &node.service().membership;
+            membership.restored().is_some() && !membership.status().bootstrapped
+        };
+        let first = self.machine(self.deployment().bootstrap_node);
+        self.is_restoring() && first.node().is_some_and(is_filling)
+    }
+
     /// The restore is complete: from now on, what is committed must be on the disks of a majority.
     pub fn finish_restore(&self) {
         self.state().restoring = false;
