@@ -47,6 +47,21 @@ async function handles(context, subscription, stream, handled) {
   assert.deepEqual([...handled.values()], stored.slice(0, handled.size));
 }
 
+/** The official client keeps the text of a page. Ours has a code for it, also in the cause of an unknown outcome. */
+const isErrorPage = (error) =>
+  Boolean(error) && (error.code === "unexpected_response" || error.text?.startsWith("<html>") || isErrorPage(error.cause));
+
+/** Unlike loops and writers, a single call fails with the 403 or 404 page of a proxy, so the application repeats it. */
+async function despiteErrorPages(call) {
+  for (;;) {
+    try {
+      return await call();
+    } catch (error) {
+      if (!isErrorPage(error)) throw error;
+    }
+  }
+}
+
 export const SECTIONS = {
   "README.md": {
     async "Resume an AI response"(context, backend, page) {
@@ -125,8 +140,8 @@ export const SECTIONS = {
       const sent = [];
       for await (const tick of ticks()) {
         const scope = { holdfast, text: `${tick}`, requestId: `request-${tick}`, summary: tick };
-        await block(scope);
-        await block(scope);
+        await despiteErrorPages(() => block(scope));
+        await despiteErrorPages(() => block(scope));
         sent.push({ text: scope.text });
         ready();
       }
