@@ -1,6 +1,6 @@
 //! HTTP server connections and HTTP client. Every wait has a timeout.
 //!
-//! One port serves clients, peers and operators: [`sniff`] detects the protocol by the first bytes, [`serve_connection`] serves
+//! One port serves clients, peers and operators: [`sniff()`] detects the protocol by the first bytes, [`serve_connection`] serves
 //! HTTP/1.1 and cleartext HTTP/2. [`Client`] sends requests.
 
 mod abort;

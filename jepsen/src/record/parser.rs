@@ -217,7 +217,7 @@ fn strip_body(bytes: &[u8], tag: Tag, len: u32, whole: usize) -> Option<&[u8]> {
     reads.then_some(rest)
 }
 
-/// Strips [`head`].
+/// Strips [`head`](super::head).
 pub(super) fn strip_head(bytes: &[u8], tag: Tag, len: u32) -> Option<&[u8]> {
     let rest = strip_number(bytes.strip_prefix(b"<c")?, tag.client)?;
     let rest = strip_number(rest.strip_prefix(b".")?, tag.number)?;

@@ -33,7 +33,7 @@ pub trait Engine: Send + Sync {
     /// A random number of the engine.
     fn random_u64(&self) -> u64;
 
-    /// Whether [`race`](super::race) polls its second future before its first.
+    /// Whether [`race`](super::race()) polls its second future before its first.
     fn asks_the_other_first(&self) -> bool {
         self.random_u64() & 1 == 1
     }

@@ -1,5 +1,5 @@
 //! A greedy tenant, which exhausts one budget of a node and takes back whatever it loses; and a modest one, whose
-//! responses are checked by [`fair_share`].
+//! responses are checked by [`fair_share()`].
 
 use std::future::pending;
 use std::io;

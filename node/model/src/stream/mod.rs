@@ -1,6 +1,6 @@
 //! The stream state machine: what each command does to a stream, and what a reader may see of it.
 //!
-//! The entry point is [`apply`]: the rows that a command concerns, the command and its log position give a
+//! The entry point is [`apply()`]: the rows that a command concerns, the command and its log position give a
 //! [`Transition`], which holds the outcome and the new rows. The replicated state machine loads those rows and writes
 //! the changes in one batch.
 //!

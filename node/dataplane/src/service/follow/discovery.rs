@@ -26,7 +26,7 @@ pub(super) struct Discovery {
     pub(super) waiter: PrefixWaiter,
     /// Reports the creations in groups that have no replica here.
     pub(super) mirror: Option<Arc<PrefixMirror>>,
-    /// The names in [`Follower::streams`].
+    /// The names in [`Follower::streams`](super::Follower::streams).
     pub(super) names: BTreeMap<String, Key>,
     /// Some new streams had to wait until deleted ones are removed.
     pub(super) is_incomplete: bool,

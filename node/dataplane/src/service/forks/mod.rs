@@ -1,7 +1,7 @@
 //! Forks: created through the source's group and the fork's own, and aborted when one of them refuses.
 //!
 //! [`ForkOp`] describes the steps, and why nothing is left behind whatever fails between them. This module takes them in order, and
-//! repeats each while its outcome is unknown. What a crash leaves over is finished by [`reconcile`].
+//! repeats each while its outcome is unknown. What a crash leaves over is finished by [`reconcile()`].
 
 mod error;
 mod origin;
@@ -216,7 +216,7 @@ impl Forks {
         Ok(())
     }
 
-    /// Releases a reference while a client waits: only briefly, because [`reconcile`] does it, too.
+    /// Releases a reference while a client waits: only briefly, because [`reconcile()`] does it, too.
     pub async fn release_now(&self, pending_release: PendingRelease) {
         if let Err(because) = self.release(pending_release, Instant::now() + AFTERMATH).await {
             tracing::debug!(%because, "failed to release fork reference; will retry");
@@ -235,7 +235,7 @@ impl Forks {
         }
     }
 
-    /// Confirms the source's reference in the background, so that [`reconcile`] need not look it up.
+    /// Confirms the source's reference in the background, so that [`reconcile()`] need not look it up.
     fn confirm_soon(self: &Arc<Self>, source: StreamName, token: Token, incarnation: u64, reference_index: u64) {
         let forks = self.clone();
         let confirm = ForkOp::Confirm {
