@@ -18,7 +18,7 @@ from provider import ERROR, WORDS, Behaviour, Provider
 from holdfast import AsyncHoldfast
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```", re.DOTALL | re.MULTILINE)
-INTRODUCTION, *SECTIONS = Path(os.environ["RECIPES_PAGE"]).read_text().split("\n## ")
+INTRODUCTION, *SECTIONS = Path(os.environ["DOCS"], "model-sdks.md").read_text().split("\n## ")
 CALLS = dict(BLOCK.findall(INTRODUCTION))
 RECIPES = {section.splitlines()[0]: block for section in SECTIONS for block in BLOCK.findall(section)}
 assert RECIPES, "the page has no recipes"
