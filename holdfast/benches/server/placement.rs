@@ -31,18 +31,6 @@ index.flush_interval = '1s'
 /// Disk usage counts as final when it has not changed by a MiB for this long, which is several rounds of maintenance.
 const COMPACTED_AFTER: Duration = Duration::from_secs(6);
 
-/// Goals: the share of the data on the fullest node, by the number of nodes.
-const DISK_SHARES_MAX: [(usize, f64); 2] = [(6, 0.6), (12, 0.35)];
-
-/// Goal: CPU per append of a larger cluster, relative to three nodes.
-const CPU_RATIO_MAX: f64 = 1.5;
-
-/// Goal: the rate of appends during a rebalance, relative to that before and afterwards.
-const REBALANCE_SHARE_MIN: f64 = 0.7;
-
-/// Goal: the leader's CPU with many readers on an edge node, relative to one reader.
-const EDGE_RATIO_MAX: f64 = 2.0;
-
 /// The clusters get the load in turns, because the speed of a shared machine varies.
 const CPU_ROUNDS: usize = 5;
 const CPU_ROUND: Duration = Duration::from_secs(2);
@@ -59,7 +47,7 @@ pub(crate) async fn disk(mib: usize) {
     let settings = format!("{GROUPS}{SMALL_SEGMENTS}");
     let mut servers = start(folder.path(), "data", 3, &settings);
     fill(&servers, mib).await;
-    for (nodes, share_max) in DISK_SHARES_MAX {
+    for nodes in [6, 12] {
         while servers.len() < nodes {
             join(folder.path(), &mut servers, &settings);
         }
@@ -69,9 +57,7 @@ pub(crate) async fn disk(mib: usize) {
         let share = *most_mib as f64 / mib as f64;
         report(
             "placement-disk",
-            &format!(
-                "{nodes} nodes, {mib} MiB: the fullest uses {most_mib} MiB · share {share:.2}, at most {share_max}"
-            ),
+            &format!("{nodes} nodes, {mib} MiB: the fullest uses {most_mib} MiB · share {share:.2}"),
             json!({ "nodes": nodes, "mib": mib, "used_mib": used_mib, "share": share }),
         );
     }
@@ -116,15 +102,12 @@ async fn compare_cpu(clusters: &[(String, Vec<Server>)], load: &Load) {
             }
         }
     }
-    for ((label, servers), own) in clusters.iter().zip(&costs) {
+    for ((label, _), own) in clusters.iter().zip(&costs) {
         let per_append = median(own.clone());
         let ratio = median(own.iter().zip(&costs[0]).map(|(own, three)| own / three).collect());
-        let mut sentence = format!(
+        let sentence = format!(
             "{label}, {connections} connections: {per_append:.0} µs CPU an append · {ratio:.2} times that of 3 nodes"
         );
-        if servers.len() > VOTERS {
-            sentence += &format!(", at most {CPU_RATIO_MAX}");
-        }
         let figures = json!({ "cluster": label, "connections": connections, "cpu_us_per_append": own, "ratio": ratio });
         report("placement-cpu", &sentence, figures);
     }
@@ -150,8 +133,8 @@ pub(crate) async fn rebalance(mib: usize, load: &Load) {
     let usual = f64::midpoint(before.per_second(), after.per_second());
     let [share, compacting_share] = [&meanwhile, &compacting].map(|run| run.per_second() / usual);
     let sentence = format!(
-        "3 to 4 nodes with {mib} MiB in {took:.1} s · meanwhile {} · {share:.2} of the rate before and afterwards, at least \
-         {REBALANCE_SHARE_MIN} · {compacting_share:.2} while the journals are compacted",
+        "3 to 4 nodes with {mib} MiB in {took:.1} s · meanwhile {} · {share:.2} of the rate before and afterwards · \
+         {compacting_share:.2} while the journals are compacted",
         meanwhile.sentence()
     );
     let more = json!({ "seconds": took, "share": share, "before": before.figures(None), "after": after.figures(None) });
@@ -195,8 +178,7 @@ pub(crate) async fn edge_fan_out(readers: usize) {
     report(
         "edge-fan-out",
         &format!(
-            "the leader needs {many:.0} ms CPU with {readers} readers on an edge node, {one:.0} ms with one · ratio {ratio:.2}, at \
-             most {EDGE_RATIO_MAX}"
+            "the leader needs {many:.0} ms CPU with {readers} readers on an edge node, {one:.0} ms with one · ratio {ratio:.2}"
         ),
         json!({ "readers": readers, "leader_cpu_ms": [one, many], "ratio": ratio }),
     );

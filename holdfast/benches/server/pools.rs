@@ -182,9 +182,7 @@ pub(crate) async fn throughput(streams: usize, workers: usize) {
     let ratio = together / alone;
     report(
         "pool",
-        &format!(
-            "{together:.0} jobs/s with {workers} workers, {alone:.1} with one · ratio {ratio:.1} · goal: at least 24"
-        ),
+        &format!("{together:.0} jobs/s with {workers} workers, {alone:.1} with one · ratio {ratio:.1}"),
         json!({ "workers": workers, "per_second": together, "per_second_alone": alone, "ratio": ratio }),
     );
 }
@@ -229,7 +227,7 @@ pub(crate) async fn slow_job() {
     report(
         "slow-job",
         &format!(
-            "p50 {with_ms:.1} ms from append to job during a slow job, {without_ms:.1} ms without · ratio {ratio:.2} · goal: at most 1.1"
+            "p50 {with_ms:.1} ms from append to job during a slow job, {without_ms:.1} ms without · ratio {ratio:.2}"
         ),
         json!({ "p50_ms": with_ms, "p50_ms_without": without_ms, "ratio": ratio }),
     );
@@ -264,7 +262,7 @@ pub(crate) async fn claim_cost(few: usize, many: usize) {
     report(
         "claim-cost",
         &format!(
-            "{many} pending streams relative to {few}: {ratio:.2} times the CPU (quartiles {low:.2} and {high:.2}) · goal: at most 1.5"
+            "{many} pending streams relative to {few}: {ratio:.2} times the CPU (quartiles {low:.2} and {high:.2})"
         ),
         json!({ "streams": [few, many], "ratio": ratio, "quartiles": [low, high] }),
     );

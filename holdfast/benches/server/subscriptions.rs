@@ -37,21 +37,19 @@ pub(crate) async fn appends(patterns: usize) {
     create_stream(&connection(), &watched.authority, WAKE_STREAM).await;
     subscribe_all(&watched, patterns, pattern).await;
     let what = format!("{patterns} patterns that do not match, relative to none");
-    compare_appends(&what, &watched, &plain, 1.05).await;
+    compare_appends(&what, &watched, &plain).await;
     if let Some(baseline) = processes::baseline(folder.path()) {
         // A new node, because the other has stored more than the baseline.
         let plain = start_one(folder.path());
-        compare_appends("no subscriptions, relative to the baseline", &plain, &baseline, 1.01).await;
+        compare_appends("no subscriptions, relative to the baseline", &plain, &baseline).await;
     }
 }
 
-async fn compare_appends(what: &str, measured: &Server, reference: &Server, goal: f64) {
+async fn compare_appends(what: &str, measured: &Server, reference: &Server) {
     let [low, ratio, high] = paired::cost_ratio(ROUNDS, measured, reference, cpu_us_per_append).await;
     report(
         "subscribed-appends",
-        &format!(
-            "{what}: {ratio:.3} times the CPU per append (quartiles {low:.3} and {high:.3}) · goal: at most {goal}"
-        ),
+        &format!("{what}: {ratio:.3} times the CPU per append (quartiles {low:.3} and {high:.3})"),
         json!({ "comparison": what, "ratio": ratio, "quartiles": [low, high] }),
     );
 }
