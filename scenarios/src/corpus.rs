@@ -1,7 +1,7 @@
 //! The corpus of failures, one small TOML file each.
 //!
-//! A seed reproduces a failure only together with the code it was found with. The recorded faults reproduce it after changes, and a
-//! directed test keeps it for good.
+//! A seed reproduces a failure only together with the code it was found with. An entry therefore also records the faults. Later
+//! changes shift their timing, so a replay may no longer reach the bug; only a directed test guards a fix reliably.
 #![expect(
     clippy::disallowed_methods,
     reason = "the corpus is files in the repository, outside of any simulation"
