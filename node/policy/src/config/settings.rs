@@ -199,7 +199,8 @@ settings! {
         sse_lifetime: Duration = mins(1), Time(secs(1)..=hours(1)), Local;
         /// Interval of SSE keep-alive comments, which prevent proxies from closing idle connections.
         sse_heartbeat: Duration = secs(15), Time(ms(100)..=mins(5)), Local;
-        /// Maximum number of concurrent long-polls and SSE responses. Additional ones are rejected with 503 `backpressure`.
+        /// Maximum number of concurrent long-polls and SSE responses. At the limit, a new one ends a stalled response, or one of
+        /// a client that holds more; otherwise it is rejected with 503 `backpressure`.
         max_waiters: u64 = 100_000, Number(1..=10_000_000), Local;
         /// Maximum number of streams in one `/v1/follow` response. The default keeps an event id below 6 KiB, which proxies
         /// accept as a request header. Closed streams count, except under a prefix that is followed with `POST`.
@@ -221,11 +222,13 @@ settings! {
         /// Maximum body size of an append. Every replica holds the body in memory until it is on disk, and receives it in one
         /// message, so large bodies delay small ones.
         max_body: u64 = 32 * MIB, Size(KIB..=BODY_MAX), Rolling;
-        /// Maximum total size of request bodies in memory. Additional writes are rejected with 503 `backpressure`. Must be at
-        /// least twice `http.max_body`, because parsing a JSON body needs twice its size.
+        /// Maximum total size of request bodies in memory. At the limit, a new write ends a stalled upload, or one of a client that
+        /// holds more; otherwise it is rejected with 503 `backpressure`. Must be at least twice `http.max_body`, because parsing a
+        /// JSON body needs twice its size.
         max_inflight: u64 = 256 * MIB, Size(MIB..=64 * GIB), Local;
-        /// Maximum memory for unsent responses, listings, and the closed streams of followers. Further reads wait, or get
-        /// 503 `backpressure`; event streams are disconnected.
+        /// Maximum memory for unsent responses, listings, and the closed streams that `/v1/follow` tracks. At the limit, a read ends
+        /// a stalled response, or one of a client that holds more. Otherwise it waits or gets 503 `backpressure`, and an SSE response
+        /// is disconnected.
         max_read_memory: u64 = 512 * MIB, Size(8 * MIB..=64 * GIB), Local;
         /// Maximum nesting depth of a JSON body. Most parsers accept the default without configuration.
         json_max_depth: u64 = 128, Number(1..=100_000), Rolling;
@@ -245,9 +248,9 @@ settings! {
         /// Maximum size of one catch-up response; the client continues from `Stream-Next-Offset`. Responses are streamed, so this
         /// limits the duration of a request rather than memory.
         max_read: u64 = 64 * MIB, Size(64 * KIB..=64 * GIB), Local;
-        /// Maximum number of client connections. A connection over the limit serves one probe, metrics or admin request; other
-        /// requests are rejected with 503 `backpressure`. The node raises its open file limit up to the hard limit, and lowers
-        /// this setting if that is insufficient.
+        /// Maximum number of client connections. At the limit, a new connection closes an idle one, or one of a client that holds
+        /// more. Otherwise it serves one probe, metrics or admin request, and other requests are rejected with 503 `backpressure`.
+        /// The node raises its open file limit up to the hard limit, and lowers this setting if that is insufficient.
         max_connections: u64 = 10_000, Number(1..=1_000_000), Local;
         /// Maximum number of concurrent requests on one HTTP/2 connection, including live reads. The client queues additional
         /// requests.
