@@ -16,7 +16,7 @@
 //! | access | `read/`, `transport/` | [`GroupView`] of rows and bytes; payloads and calls to peers |
 //! | state | `state_machine/` | the rows of a replica in the index |
 //! | log | `log/` | entries and votes, in the journal that all groups share |
-//! | base | `adapter/`, `cluster_info`, `error`, `fatal`, `monitored_index`, `observer`, `settings`, `suspects`, `tail_cache` | types and runtime for openraft, and what several layers share |
+//! | base | `adapter/`, `cluster_info`, `duties`, `error`, `fatal`, `monitored_index`, `observer`, `settings`, `suspects`, `tail_cache` | types and runtime for openraft, and what several layers share |
 //!
 //! Below `group/` there is no `Group`, so recovery, repair and recall work before openraft runs. Below `groups/` there is no [`Groups`]:
 //! a task is given the groups that it works on. A layer may add methods to a type of a lower one, which must not call them.
@@ -39,6 +39,7 @@ mod cluster_info;
 mod copies;
 mod discard;
 mod divergence;
+mod duties;
 mod erasure;
 mod error;
 mod fatal;
@@ -71,6 +72,7 @@ pub use cluster_info::{ClusterInfo, NoCluster};
 pub use copies::Copies;
 pub use discard::discard_replicas;
 pub use divergence::comparison::DivergedReplica;
+pub use duties::{Duties, Duty, DutyRecorder, DutyState};
 pub use erasure::rows::TrimmedStream;
 pub use erasure::segments::SegmentSummaries;
 pub use erasure::wait::{ErasureWait, ErasureWaiter, paced};

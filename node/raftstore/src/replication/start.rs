@@ -23,6 +23,7 @@ use crate::replication::{
     applier::FULL_DISK_PAUSE,
     cluster_info::ClusterInfo,
     divergence::comparison::{self, Comparisons},
+    duties::Duties,
     error::StartError,
     fatal::FatalLatch,
     group::{Group, start_history},
@@ -196,6 +197,7 @@ impl OpenedGroups {
             repairer: self.repairer,
             contradiction: OnceCell::new(),
             ticks: Ticks::begin(),
+            duties: Duties::default(),
             tasks: Mutex::default(),
             commit_loop: Mutex::new(Some(self.commit_loop)),
         };

@@ -43,6 +43,7 @@ use crate::cluster::{ClusterMembership, GroupBootstrap};
 use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     divergence::{comparison::Comparisons, contradiction::Contradiction},
+    duties::Duties,
     fatal::FatalLatch,
     group::{
         Group, Leader,
@@ -78,6 +79,7 @@ pub(crate) struct Shared {
     /// If set, this node must never be started again with its data.
     pub(crate) contradiction: OnceCell<Contradiction>,
     pub(crate) ticks: Ticks,
+    pub(crate) duties: Duties,
     pub(crate) tasks: Mutex<Vec<rt::JoinHandle<()>>>,
     pub(crate) commit_loop: Mutex<Option<rt::JoinHandle<()>>>,
 }
@@ -105,6 +107,12 @@ impl Groups {
     /// The ticks of heartbeats, with which other periodic checks of this node run.
     pub fn ticks(&self) -> Ticks {
         self.shared.ticks
+    }
+
+    /// The records of this node's background work.
+    #[must_use]
+    pub fn duties(&self) -> &Duties {
+        &self.shared.duties
     }
 
     /// The leader of a group, as far as this node knows.
