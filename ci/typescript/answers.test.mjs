@@ -263,6 +263,18 @@ describe("answers", TOGETHER, patient(() => {
       await assert.rejects(room.append("1", { key: "x".repeat(253) }), RangeError);
     });
 
+    for (const contentType of ["application/json", "text/plain"]) {
+      it(`rejects an append that is neither text nor bytes, and stores those beside it (${contentType})`, async () => {
+        const name = `helpers/bodies/${contentType}`;
+        const room = await holdfast.stream(name, { contentType }).create();
+        const valid = [room.append("1"), room.append("2")];
+        const invalid = [{ text: "hello" }, [1], 3, undefined, null, Promise.resolve({})].map((body) => room.append(body));
+        valid.push(room.append(new TextEncoder().encode("4")), room.append(Promise.resolve("5")));
+        await Promise.all([...valid, ...invalid.map((append) => assert.rejects(append, /TypeError: .*JSON\.stringify/))]);
+        assert.equal(values(await holdfast.read(name)).join(""), "1245");
+      });
+    }
+
     it("reads ranges, forks and snapshots", async () => {
       const stream = "helpers/a ü/b";
       const read = async (name, options) => values(await holdfast.read(name, options));

@@ -33,6 +33,9 @@ export function openStream({ transport, producers }: Writing, url: string, optio
   });
   const stream: Stream = open((path, call) => producers.sendPlain(path, call));
   stream.append = async (body, { key, ...others } = {}) => {
+    // The official client would merge an invalid body with concurrent appends, and then fail them too, or store it as text.
+    const isPromise = typeof (body as Partial<PromiseLike<unknown>> | null)?.then === "function";
+    const data = requireData(isPromise ? await abortable(Promise.resolve(body), others.signal) : body);
     let handle = stream;
     if (key !== undefined) {
       const append = { id: producerIdOf(key), epoch: 0, seq: 0 };
@@ -41,9 +44,16 @@ export function openStream({ transport, producers }: Writing, url: string, optio
       handle.contentType = stream.contentType;
     }
     // The official client ignores the signal of an append that waits for its predecessor.
-    return abortable(DurableStream.prototype.append.call(handle, body, others), others.signal);
+    return abortable(DurableStream.prototype.append.call(handle, data, others), others.signal);
   };
   return stream;
+}
+
+function requireData(body: unknown): Body {
+  // Unlike `instanceof`, the tag also identifies a buffer of another realm, as under Jest.
+  const type = Object.prototype.toString.call(body).slice("[object ".length, -1);
+  if (typeof body === "string" || ArrayBuffer.isView(body) || type.endsWith("ArrayBuffer")) return body as Body;
+  throw new TypeError(`append() takes a string or a Uint8Array, not ${type}; for a JSON stream, pass JSON.stringify(value)`);
 }
 
 /** The Python client derives the same id. */
