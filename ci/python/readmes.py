@@ -62,6 +62,7 @@ async def main() -> None:
         asyncio.to_thread(asyncio.run, run("README.md", model_output=blocking_model())),
     )
     assert shown == {"rooms/lobby": [{"text": "hello"}], "orders/1": orders[-20:]}, shown
+    assert pages[0]["text"] == "Hello, world"
     assert list(mails.values()) == orders
     async with AsyncHoldfast(URLS, wait_for_cluster=True) as client:
         for stream in map(client.stream, ["answers/7", "answers/43"]):

@@ -74,7 +74,14 @@ export const SECTIONS = {
   },
 
   "clients/typescript/README.md": {
-    async "@holdfast/client"(context, block) {
+    async "@holdfast/client"({ ready }, block) {
+      const logged = [];
+      await block({ console: { log: (line) => logged.push(line) } });
+      assert.deepEqual(logged, ["Hello, world (complete)"]);
+      ready();
+    },
+
+    async "Append and read"(context, block) {
       const logged = [];
       const ended = block({ console: { log: (line) => logged.push(line) } });
       await sees(() => logged, ["hello"]);
@@ -149,7 +156,7 @@ export const SECTIONS = {
       assert.deepEqual((await cluster.read(`edits/request-${sent.length - 1}`)).values, sent.slice(0, -1));
     },
 
-    /** Reads the stream of the first section. */
+    /** Reads the stream of "Append and read". */
     async History({ cluster, holdfast, ready }, block) {
       const shown = [];
       const button = {};
