@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitTimes {
     /// The time of the first part that has one.
-    pub(super) first_ms: Option<u64>,
+    pub(crate) first_ms: Option<u64>,
     /// The time from each part to the next.
-    pub(super) deltas: Vec<u64>,
+    pub(crate) deltas: Vec<u64>,
 }
 
 impl CommitTimes {

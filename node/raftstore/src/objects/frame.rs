@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use zstd::bulk::{Compressor, Decompressor};
-use zstd::zstd_safe::find_frame_compressed_size;
+use zstd::zstd_safe::{CParameter, find_frame_compressed_size};
 
 use super::envelope::BadObject;
 use crate::stream::FrameLen;
@@ -21,6 +21,11 @@ const SAVING_MIN: usize = 16;
 
 const LEVEL: i32 = 1;
 
+/// For columns of small numbers. A short repetition in them is chance, and a reference to it is longer than the numbers
+/// themselves. A long one is worth a deeper search: streams that are written together share their commit times.
+const NUMBERS_LEVEL: i32 = 6;
+const NUMBERS_MATCH_MIN: u32 = 7;
+
 const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// The entropy probe takes this many evenly spaced samples of this length.
@@ -32,6 +37,16 @@ const SAMPLE_BYTES: usize = 32;
 pub struct Encoder(Option<Compressor<'static>>);
 
 impl Encoder {
+    /// An encoder for lists of small numbers.
+    #[must_use]
+    pub fn for_numbers() -> Self {
+        let tuned = Compressor::new(NUMBERS_LEVEL).and_then(|mut zstd| {
+            zstd.set_parameter(CParameter::MinMatch(NUMBERS_MATCH_MIN))?;
+            Ok(zstd)
+        });
+        Self(tuned.ok())
+    }
+
     /// The frame of `content`; `None` if it should be stored uncompressed.
     pub fn compress(&mut self, content: &[u8]) -> Option<Bytes> {
         if !(CONTENT_BYTES_MIN..=CONTENT_BYTES_MAX).contains(&content.len()) || looks_random(content) {

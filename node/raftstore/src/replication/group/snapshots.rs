@@ -101,6 +101,10 @@ impl Group {
             PieceContent::Cold { runs } | PieceContent::TimedCold { runs } | PieceContent::FramedCold { runs } => {
                 incoming.add_cold(runs)
             }
+            PieceContent::PackedCold { runs } => match runs.unpack() {
+                Ok(runs) => incoming.add_cold(runs),
+                Err(error) => Err(error.into()),
+            },
             PieceContent::Objects { lens } => {
                 incoming.add_objects(&lens);
                 Ok(())

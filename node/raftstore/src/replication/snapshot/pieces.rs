@@ -5,18 +5,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use net::rt::Quantum;
+use net::rt::{self, Quantum};
 
 use super::view::{Cursor, SnapshotView};
 use crate::replication::{
     read::error::ReadError,
     state_machine::{StateMachine, position::AppliedPosition, rows::LocatedChunk},
     transport::{
+        packed::PackedRuns,
         runs::{ColdRun, Run},
         wire::PieceContent,
     },
 };
-use crate::stream::{ImageRow, ObjectId, encode_rows};
+use crate::stream::{ImageRow, LOG_FORMAT_ATTEMPTS, ObjectId, encode_rows};
 
 /// Rows in one piece. At up to 2 KiB each they fit into a frame.
 const ROWS_MAX: Quantum = Quantum::new(4..=1024);
@@ -168,10 +169,20 @@ impl Pieces {
             .await?;
         if !cold.is_empty() {
             let runs = cold.iter().filter_map(ColdRun::of).collect();
-            return Ok(Some((PieceContent::cold(runs), Vec::new())));
+            return Ok(Some((self.describe_cold(runs).await?, Vec::new())));
         }
         let lens = self.objects.take(ROWS_MAX.get()).await?;
         Ok((!lens.is_empty()).then(|| (PieceContent::Objects { lens }, Vec::new())))
+    }
+
+    /// Cold runs, in the most compact form that all members can read.
+    async fn describe_cold(&mut self, runs: Vec<ColdRun>) -> io::Result<PieceContent> {
+        if self.view.machine.cluster.log_format() < LOG_FORMAT_ATTEMPTS {
+            return Ok(PieceContent::cold(runs));
+        }
+        let packing = rt::blocking(move || PackedRuns::pack(runs));
+        let runs = packing.await.map_err(io::Error::other)?;
+        Ok(PieceContent::PackedCold { runs })
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `wire`, `runs` | payloads and their encoding; how Raft snapshots describe bytes |
+//! | `wire`, `runs`, `packed` | payloads and their encoding; how Raft snapshots describe bytes |
 //! | `client` | the calls of one group to one peer |
 //! | `pipeline` | several AppendEntries under way to one follower |
 //! | `piggyback` | commits that wait for the next entries |
@@ -10,6 +10,7 @@
 //! How a snapshot is sent is in `snapshot::send`.
 
 pub(super) mod client;
+pub(super) mod packed;
 pub(super) mod piggyback;
 pub(super) mod pipeline;
 pub(super) mod runs;

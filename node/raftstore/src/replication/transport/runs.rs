@@ -55,7 +55,7 @@ pub(crate) struct ColdRun {
     len: u32,
     crc32c: u32,
     ends: bool,
-    cuts: Vec<u32>,
+    pub(super) cuts: Vec<u32>,
     /// As [`Run::time_ms`].
     #[serde(skip)]
     pub(crate) times: CommitTimes,

@@ -21,6 +21,7 @@ use crate::replication::{
     },
     log::codec::{EntryEncoder, damaged, decode_entry, entry_len, strip_version, take_varint},
     state_machine::position::AppliedPosition,
+    transport::packed::PackedRuns,
     transport::runs::{ColdRun, Run, with_frames, with_times},
 };
 use crate::stream::{BadFormat, ObjectId, versioned};
@@ -98,6 +99,8 @@ pub(crate) enum PieceContent {
         #[serde(with = "with_frames")]
         runs: Vec<ColdRun>,
     },
+    /// As `FramedCold`, in the compact form of log format 12.
+    PackedCold { runs: PackedRuns },
 }
 
 impl PieceContent {
