@@ -155,6 +155,8 @@ pub(crate) struct FaultyStore {
     reads: RwLock<()>,
     /// Applies to the keys of puts and reads.
     pub(crate) unreachable: Marker,
+    /// Applies to the keys of deletions.
+    pub(crate) undeletable: Marker,
     /// Whether another writer takes the key of the next backup file first.
     pub(crate) takes_backup_key: AtomicBool,
     in_flight: AtomicUsize,
@@ -205,6 +207,7 @@ impl ColdStore for FaultyStore {
             self.most_in_flight.fetch_max(in_flight, Ordering::SeqCst);
             rt::sleep(DELETION).await;
             self.in_flight.fetch_sub(1, Ordering::SeqCst);
+            self.undeletable.check(key.as_bytes())?;
             self.store.delete(&key).await
         })
     }

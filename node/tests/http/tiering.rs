@@ -1,6 +1,10 @@
-//! Tests of tiering and garbage collection in group 0, mostly of a single node. The node's own worker is idle; the tests run the rounds.
+//! Tests of tiering and garbage collection in group 0, mostly of a single node. Most run the rounds themselves, while the node's own
+//! worker is idle.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,10 +13,10 @@ use net::rt::{self, Either};
 use node::config::{ColdBackend, Config};
 use node::ids::GroupId;
 use node::objects::{ObjectBuilder, Options, Store};
-use node::replication::TieringLimits;
+use node::replication::{Duty, DutyState, TieringLimits};
 use node::server::{Environment, Node};
 use node::stream::{StreamName, group_of};
-use node_controlplane::tiering::{GarbageCollector, GroupRound};
+use node_controlplane::tiering::{GarbageCollector, GroupRound, Setbacks};
 use node_testkit::time::until;
 
 use crate::doubles::{DELETION, FaultyDisk, FaultyStore};
@@ -23,6 +27,9 @@ use crate::three_nodes::{configs, end, until_status};
 const GROUP: GroupId = GroupId(0);
 
 const OBJECT_BYTES: usize = 4 << 10;
+
+/// A part of the keys of the first 16 objects of a term.
+const FIRST_OBJECTS: &str = "-000000000000000";
 
 const EVERYTHING: TieringLimits = TieringLimits {
     age_ms: 0,
@@ -41,6 +48,10 @@ struct Fixture<'a> {
 }
 
 fn with_node(test: impl AsyncFnOnce(&Fixture)) {
+    with_changed_node(|_| {}, test);
+}
+
+fn with_changed_node(change: impl FnOnce(&mut Config), test: impl AsyncFnOnce(&Fixture)) {
     let change = |config: &mut Config| {
         config.cold.backend = ColdBackend::Local;
         config.cold.every = Duration::from_secs(3600);
@@ -48,6 +59,7 @@ fn with_node(test: impl AsyncFnOnce(&Fixture)) {
         config.cold.object = OBJECT_BYTES as u64;
         config.cold.sweep_every = Duration::from_millis(100);
         config.cold.grace = Duration::from_millis(100);
+        change(config);
     };
     let (disk, backend) = (Arc::<FaultyDisk>::default(), Arc::<FaultyStore>::default());
     let environment = Environment {
@@ -112,6 +124,164 @@ impl Fixture<'_> {
     async fn stored_objects(&self) -> usize {
         self.store().objects_of(GROUP).await.unwrap().len()
     }
+
+    /// Creates `count` objects, each with a stream "live-N" of this content and a larger one that is deleted.
+    async fn create_sparse_objects(&self, count: usize) -> Vec<u8> {
+        let mut content = Vec::new();
+        for at in 0..count {
+            self.create("dead", 1, OBJECT_BYTES / 2).await;
+            content = self.create(&format!("live-{at}"), 1, OBJECT_BYTES / 3).await;
+            self.round().run(&mut Setbacks::default()).await.unwrap();
+            self.call("DELETE", "dead", b"").await;
+        }
+        until("the objects are sparse", async || self.sparse_objects() == count).await;
+        content
+    }
+
+    fn sparse_objects(&self) -> usize {
+        let objects = self.node.groups().view(GROUP).objects();
+        objects.values().filter(|row| row.live < row.len).count()
+    }
+
+    fn duty(&self, duty: Duty) -> DutyState {
+        let mut states = self.node.groups().duties().states(rt::Instant::now()).into_iter();
+        let state = states.find(|state| (state.duty, state.group) == (duty, Some(GROUP)));
+        state.expect("the duty is assigned")
+    }
+}
+
+/// Polls a future as a busy thread does: late after each wake-up. Also returns how often it has waited.
+async fn on_busy_thread<T>(future: impl Future<Output = T>) -> (T, u32) {
+    let (mut future, mut waits) = (pin!(future), 0);
+    loop {
+        if let Poll::Ready(output) = poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await {
+            return (output, waits);
+        }
+        waits += 1;
+        rt::sleep(Duration::from_millis(25)).await;
+    }
+}
+
+#[test]
+fn a_round_waits_a_few_times_per_object_and_not_for_each_stream() {
+    const STREAMS: u32 = 320;
+    // Many small objects, or one with many commands.
+    for object_bytes in [OBJECT_BYTES as u64, 1 << 20] {
+        let change = |config: &mut Config| {
+            config.cold.hot_age = Duration::from_millis(100);
+            config.cold.object = object_bytes;
+            config.cache.tail = 0;
+        };
+        with_changed_node(change, async |fixture| {
+            // The object is full with the last stream.
+            let len = (object_bytes / u64::from(STREAMS) + 1).max(256) as usize;
+            for stream in 0..STREAMS {
+                fixture.call("PUT", &format!("s{stream}"), &vec![b'x'; len]).await;
+            }
+            rt::sleep(Duration::from_millis(200)).await;
+            let (more, waits) = on_busy_thread(fixture.round().run(&mut Setbacks::default())).await;
+            assert!(!more.unwrap());
+            assert_eq!(fixture.node.groups().view(GROUP).tier_sizes().hot_streams, 0);
+            println!("{waits} waits");
+            assert!(waits <= 24, "{waits} waits for {STREAMS} streams");
+        });
+    }
+}
+
+#[test]
+fn an_unreadable_stream_is_named_and_blocks_no_other() {
+    let change = |config: &mut Config| {
+        config.cold.every = Duration::from_millis(500);
+        config.cold.hot_age = Duration::from_millis(100);
+        config.cache.tail = 0;
+    };
+    with_changed_node(change, async |fixture| {
+        let view = fixture.node.groups().view(GROUP);
+        fixture.disk.unreadable.set("bad sector", 0);
+        fixture.call("PUT", "bad", b"a bad sector").await;
+        // Other streams make progress for longer than the period of the duty.
+        for _ in 0..8 {
+            fixture.create("good", 1, OBJECT_BYTES).await;
+            rt::sleep(Duration::from_secs(4)).await;
+            assert_eq!(view.tier_sizes().hot_streams, 1);
+            fixture.call("DELETE", "good", b"").await;
+        }
+        let state = fixture.duty(Duty::Tiering);
+        assert!(state.is_overdue && state.stalled_for < state.period, "{state:?}");
+        assert!(state.defects[0].contains("cannot tier the stream"), "{state:?}");
+
+        fixture.disk.unreadable.clear();
+        until("the duty has recovered", async || {
+            !fixture.duty(Duty::Tiering).is_overdue
+        })
+        .await;
+        assert_eq!(view.tier_sizes().hot_streams, 0);
+        assert_eq!(fixture.call("GET", "bad", b"").await, "a bad sector");
+    });
+}
+
+#[test]
+fn objects_that_cannot_be_deleted_are_named_and_block_no_others() {
+    let change = |config: &mut Config| config.cold.every = Duration::from_millis(500);
+    with_changed_node(change, async |fixture| {
+        fixture.backend.undeletable.set(FIRST_OBJECTS, 0);
+        fixture.create("large", 24, OBJECT_BYTES).await;
+        until("it is tiered", async || fixture.stored_objects().await == 24).await;
+        fixture.call("DELETE", "large", b"").await;
+        until("the others are deleted", async || fixture.stored_objects().await == 16).await;
+        let state = fixture.duty(Duty::Collection);
+        assert!(!state.is_overdue && state.last_success.is_some(), "{state:?}");
+
+        rt::sleep(state.period + Duration::from_secs(2)).await;
+        let state = fixture.duty(Duty::Collection);
+        assert_eq!((state.is_overdue, state.backlog), (true, 16));
+        let defect = &state.defects[0];
+        assert!(defect.contains(FIRST_OBJECTS) && defect.contains("15 more"), "{defect}");
+
+        fixture.backend.undeletable.clear();
+        until("the duty has recovered", async || {
+            !fixture.duty(Duty::Collection).is_overdue
+        })
+        .await;
+        assert_eq!(fixture.stored_objects().await, 0);
+    });
+}
+
+#[test]
+fn objects_that_cannot_be_read_are_named_and_block_no_other_compaction() {
+    let change = |config: &mut Config| config.cold.patience = Duration::from_millis(100);
+    with_changed_node(change, async |fixture| {
+        let content = fixture.create_sparse_objects(18).await;
+        fixture.backend.unreachable.set(FIRST_OBJECTS, 0);
+        let mut failed = Setbacks::default();
+        // A round ends after three objects that are unreachable.
+        for _ in 0..6 {
+            fixture.round().compact(&mut failed).await;
+        }
+        assert_eq!(fixture.sparse_objects(), 16);
+        let cause = failed.summary().unwrap();
+        assert!(cause.contains(FIRST_OBJECTS) && cause.contains("15 more"), "{cause}");
+        assert_eq!(fixture.call("GET", "live-17", b"").await, content);
+    });
+}
+
+#[test]
+fn a_read_that_hangs_in_compaction_does_not_delay_tiering() {
+    with_node(async |fixture| {
+        fixture.create_sparse_objects(1).await;
+        let _suspended = fixture.backend.suspend_reads().await;
+        let (round, mut failed) = (fixture.round(), Setbacks::default());
+        let tier = async {
+            fixture.create("new", 1, OBJECT_BYTES).await;
+            let _turn = fixture.store().tiering_turn.lock().await;
+            round.run(&mut Setbacks::default()).await.unwrap();
+        };
+        assert!(matches!(
+            rt::race(round.compact(&mut failed), tier).await,
+            Either::Right(())
+        ));
+        assert_eq!(fixture.node.groups().view(GROUP).hot_bytes(), 0);
+    });
 }
 
 /// The command that commits an upload is still in the log when the next round starts. If that round uploaded the same data with
@@ -148,7 +318,7 @@ fn an_upload_with_an_unknown_outcome_is_not_repeated_with_other_boundaries() {
             proposed.await;
             drop(suspended);
         };
-        let (result, ()) = join(round.run(), resume).await;
+        let (result, ()) = join(round.run(&mut Setbacks::default()), resume).await;
 
         assert_eq!(fixture.stored_objects().await, 1, "the data was uploaded twice");
         result.unwrap();
@@ -157,14 +327,14 @@ fn an_upload_with_an_unknown_outcome_is_not_repeated_with_other_boundaries() {
     });
 }
 
-/// One worker tiers and collects garbage, so nothing is tiered while it deletes.
+/// One worker collects the garbage of all groups, so the others wait while it deletes.
 #[test]
-fn deleting_the_objects_of_a_large_stream_does_not_block_tiering() {
+fn the_objects_of_a_large_stream_are_deleted_in_turns() {
     const OBJECTS: u8 = 24;
     with_node(async |fixture| {
         fixture.create("large", OBJECTS, OBJECT_BYTES).await;
         let round = fixture.round();
-        while round.run().await.unwrap() {}
+        while round.run(&mut Setbacks::default()).await.unwrap() {}
         assert_eq!(fixture.stored_objects().await, usize::from(OBJECTS));
         fixture.call("DELETE", "large", b"").await;
         let view = fixture.node.groups().view(GROUP);
@@ -175,7 +345,8 @@ fn deleting_the_objects_of_a_large_stream_does_not_block_tiering() {
         let mut take_turn = async || {
             collector
                 .collect(round.service, round.store, GROUP, round.term, DELETION / 2)
-                .await;
+                .await
+                .unwrap();
             rt::sleep(Duration::from_millis(2)).await;
         };
         while fixture.stored_objects().await == usize::from(OBJECTS) {
@@ -188,7 +359,7 @@ fn deleting_the_objects_of_a_large_stream_does_not_block_tiering() {
         assert!(fixture.backend.most_in_flight() > 1, "objects were deleted one by one");
 
         let content = fixture.create("other", 1, OBJECT_BYTES).await;
-        round.run().await.unwrap();
+        round.run(&mut Setbacks::default()).await.unwrap();
         assert_eq!(view.tier_sizes().hot_bytes, 0);
 
         while fixture.stored_objects().await > 1 {
@@ -208,7 +379,7 @@ fn a_failed_upload_leaves_the_data_in_the_journal() {
                 store,
                 ..fixture.round()
             };
-            let error = round.run().await.unwrap_err().to_string();
+            let error = round.run(&mut Setbacks::default()).await.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
             assert_eq!(service.names.doubtful(GROUP, round.term).len(), doubtful, "{error}");
             assert_eq!(view.tier_sizes().hot_bytes, OBJECT_BYTES as u64);
@@ -229,7 +400,7 @@ fn an_unreachable_object_is_compacted_in_a_later_round() {
         fixture.create("dead", 1, OBJECT_BYTES / 2).await;
         let content = fixture.create("live", 1, OBJECT_BYTES / 3).await;
         let (round, view) = (fixture.round(), fixture.node.groups().view(GROUP));
-        round.run().await.unwrap();
+        round.run(&mut Setbacks::default()).await.unwrap();
         fixture.call("DELETE", "dead", b"").await;
         let lens = || {
             view.objects()
@@ -248,10 +419,11 @@ fn an_unreachable_object_is_compacted_in_a_later_round() {
         let store = &Arc::new(Store::new(fixture.backend.clone(), options));
         store.set_cluster(fixture.store().cluster().unwrap());
         fixture.backend.unreachable.set("/", 0);
-        GroupRound { store, ..round }.compact().await.unwrap();
+        let mut failed = Setbacks::default();
+        GroupRound { store, ..round }.compact(&mut failed).await;
         assert_eq!(lens(), sparse);
         fixture.backend.unreachable.clear();
-        round.compact().await.unwrap();
+        round.compact(&mut failed).await;
         assert_eq!(lens(), [(live, live)]);
         assert_eq!(fixture.call("GET", "live", b"").await, content);
     });
@@ -262,7 +434,7 @@ fn only_the_leader_of_the_term_finds_garbage() {
     with_node(async |fixture| {
         fixture.create("dead", 1, OBJECT_BYTES).await;
         let round = fixture.round();
-        round.run().await.unwrap();
+        round.run(&mut Setbacks::default()).await.unwrap();
         fixture.call("DELETE", "dead", b"").await;
         let view = fixture.node.groups().view(GROUP);
         until("no object is referenced", async || view.objects().is_empty()).await;
@@ -271,12 +443,12 @@ fn only_the_leader_of_the_term_finds_garbage() {
         let collect = async |collector: &mut GarbageCollector, term| {
             collector
                 .collect(round.service, round.store, GROUP, term, DELETION)
-                .await;
+                .await
         };
         let dead_objects = || round.store.report(GROUP).map_or(0, |report| report.dead_objects);
-        collect(&mut other, round.term + 1).await;
+        collect(&mut other, round.term + 1).await.unwrap_err();
         assert_eq!(dead_objects(), 0);
-        collect(&mut leader, round.term).await;
+        collect(&mut leader, round.term).await.unwrap();
         assert_eq!(dead_objects(), 1);
     });
 }

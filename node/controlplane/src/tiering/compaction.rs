@@ -11,10 +11,11 @@ use futures_util::StreamExt;
 use net::rt::{self, Instant};
 
 use super::error::TieringError;
+use super::setbacks::Setbacks;
 use super::worker::{GroupRound, TURN};
 use crate::ids::GroupId;
 use crate::objects::{Directory, ObjectBuilder, StoredRun, StreamChunk, ToRewrite, first_listed, key_of};
-use crate::replication::GroupView;
+use crate::replication::{Duty, GroupView};
 use crate::{
     keys::ObjectRow,
     stream::{NEW_INCARNATION, ObjectId},
@@ -32,13 +33,14 @@ fn is_mostly_garbage(row: &ObjectRow) -> bool {
 }
 
 impl GroupRound<'_> {
-    /// Rewrites objects that are mostly garbage, those with the fewest live bytes first.
-    pub async fn compact(&self) -> Result<(), TieringError> {
-        let Some(cluster) = self.store.cluster() else {
-            return Ok(());
-        };
+    /// Rewrites objects that are mostly garbage, those with the fewest live bytes first. Failures are recorded in `failed`.
+    pub async fn compact(&self, failed: &mut Setbacks<ObjectId>) {
+        let Some(cluster) = self.store.cluster() else { return };
         let view = self.service.groups.view(self.group);
+        // An object whose runs are still being committed only looks like garbage.
+        let unsettled = self.service.names.unsettled(self.group, self.term);
         let objects = view.objects().into_iter();
+        let objects = objects.filter(|(object, _)| !unsettled.contains(object));
         let mut dead: Vec<(ObjectId, ObjectRow)> = objects.filter(|(_, row)| is_mostly_garbage(row)).collect();
         dead.sort_by_key(|(object, row)| (row.live, *object));
         let run_lists = dead.iter().map(|(object, row)| ToRewrite {
@@ -48,38 +50,84 @@ impl GroupRound<'_> {
         });
         self.store
             .update_report(self.group, |report| report.to_rewrite = first_listed(run_lists));
-        self.rewrite(dead).await
+        let Some(&(first, _)) = dead.first() else { return };
+        let candidates: Vec<ObjectId> = dead.iter().map(|(object, _)| *object).collect();
+        if let Err(because) = self.exclusively(self.rewrite(dead, failed)).await {
+            self.record_failure(failed, cluster, first, &because);
+        }
+        let left = view.objects();
+        if candidates.iter().any(|object| !left.contains_key(object)) {
+            self.duty(Duty::Collection).progressed();
+        }
     }
 
-    /// Moves the live bytes of the first of these objects into new ones, and those of as many more as a round allows.
-    pub async fn rewrite(&self, objects: Vec<(ObjectId, ObjectRow)>) -> Result<(), TieringError> {
+    /// Rewrites cold chunks while no other task does, once all earlier uploads are applied.
+    pub(super) async fn exclusively(
+        &self,
+        work: impl Future<Output = Result<(), TieringError>>,
+    ) -> Result<(), TieringError> {
+        let _turn = self.store.rewrite_turn.lock().await;
+        self.catch_up().await?;
+        work.await
+    }
+
+    /// Forgets the failures of objects that have been rewritten since, or whose data has been deleted.
+    pub(super) fn forget_unreferenced(&self, failed: &mut Setbacks<ObjectId>) {
+        if failed.count() > 0 {
+            let referenced = self.service.groups.view(self.group).objects();
+            failed.retain(|object| referenced.contains_key(object));
+        }
+    }
+
+    fn record_failure(&self, failed: &mut Setbacks<ObjectId>, cluster: u128, object: ObjectId, because: &TieringError) {
+        tracing::warn!(
+            group = self.group.0,
+            ?object,
+            because = because.to_string(),
+            "failed to compact an object; will retry"
+        );
+        let cause = match because {
+            // It has the key.
+            TieringError::ColdRead(error) => error.to_string(),
+            _ => format!(
+                "cannot rewrite object {}: {because}",
+                key_of(cluster, self.group, object)
+            ),
+        };
+        failed.record(object, cause);
+    }
+
+    /// Moves the live bytes of these objects into new ones: of at least one, and of as many as a round allows. Objects that
+    /// cannot be read are recorded in `failed`, and those that are there already come last.
+    pub(super) async fn rewrite(
+        &self,
+        mut objects: Vec<(ObjectId, ObjectRow)>,
+        failed: &mut Setbacks<ObjectId>,
+    ) -> Result<(), TieringError> {
         let cluster = self.store.cluster().ok_or(TieringError::NoCluster)?;
         let view = self.service.groups.view(self.group);
-        let first = objects.first().map_or(0, |(_, row)| row.live);
-        let mut left = first.max(OBJECTS_AT_ONCE * self.service.config.cold.object);
+        objects.sort_by_key(|(object, _)| failed.turn(*object));
+        let budget = OBJECTS_AT_ONCE * self.service.config.cold.object;
         let mut builder = ObjectBuilder::default();
-        let (began, mut unreachable) = (Instant::now(), 0);
+        let (began, mut moved, mut unreachable) = (Instant::now(), 0, 0);
         for (object, row) in objects {
             // Thousands may each have a few live bytes, and other groups wait.
-            if row.live > left || began.elapsed() >= TURN {
+            if moved > 0 && moved + row.live > budget || began.elapsed() >= TURN {
                 break;
             }
             let before = builder.bytes();
-            if let Err(because) = self.collect_live(&view, cluster, (object, row), &mut builder).await {
-                tracing::warn!(
-                    group = self.group.0,
-                    ?object,
-                    because = because.to_string(),
-                    "failed to compact an object; will retry"
-                );
-                unreachable += 1;
-                if unreachable == UNREACHABLE_MAX {
-                    break;
-                }
-                continue;
+            let collected = self.collect_live(&view, cluster, (object, row), &mut builder).await;
+            moved += builder.bytes() - before;
+            unreachable = match &collected {
+                Err(TieringError::ColdRead(error)) if !error.is_for_good() => unreachable + 1,
+                _ => 0,
+            };
+            if let Err(because) = collected {
+                self.record_failure(failed, cluster, object, &because);
             }
-            unreachable = 0;
-            left = left.saturating_sub(builder.bytes() - before);
+            if unreachable == UNREACHABLE_MAX {
+                break;
+            }
             if builder.bytes() >= self.service.config.cold.object {
                 self.upload(std::mem::take(&mut builder)).await?;
             }
@@ -87,7 +135,7 @@ impl GroupRound<'_> {
         self.upload(builder).await
     }
 
-    /// Adds the live bytes of an object; none if it is lost or damaged, which must not stop the others.
+    /// Adds the live bytes of an object. If some of its runs are corrupt, the others are added before that is reported.
     async fn collect_live(
         &self,
         view: &GroupView,
@@ -96,29 +144,20 @@ impl GroupRound<'_> {
         builder: &mut ObjectBuilder,
     ) -> Result<(), TieringError> {
         let key = Arc::from(key_of(cluster, self.group, object));
-        let directory = match self.store.directory(&key).await {
-            Ok(directory) => directory,
-            Err(error) if error.is_for_good() => {
-                tracing::warn!(group = self.group.0, %error, "cannot compact a missing or corrupt object");
-                return Ok(());
-            }
-            Err(error) => return Err(error.into()),
-        };
+        let directory = self.store.directory(&key).await?;
         let (group, view) = (self.group, view.clone());
         let live = rt::blocking(move || live_runs(&view, group, (object, row), &directory)).await??;
         let runs: Vec<StoredRun> = live.keys().copied().collect();
-        let mut reads = self.store.scan(&runs);
+        let (mut reads, mut corrupt) = (self.store.scan(&runs), None);
         for (incarnation, chunk) in live.into_values() {
             match reads.next().await {
                 Some(Ok(bytes)) => builder.add(incarnation, &[chunk], bytes),
-                Some(Err(error)) if error.is_for_good() => {
-                    tracing::debug!(group = group.0, ?object, %error, "skipping data that cannot be read for compaction");
-                }
+                Some(Err(error)) if error.is_for_good() => corrupt = Some(error),
                 Some(Err(error)) => return Err(error.into()),
                 None => break,
             }
         }
-        Ok(())
+        corrupt.map_or(Ok(()), |error| Err(error.into()))
     }
 }
 

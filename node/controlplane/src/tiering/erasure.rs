@@ -1,21 +1,25 @@
 //! Rewrites all objects of a group that contain deleted or trimmed bytes.
 
 use std::collections::BTreeSet;
-use std::io;
 
 use super::error::TieringError;
+use super::setbacks::Setbacks;
 use super::worker::GroupRound;
 use crate::objects::ObjectBuilder;
 use crate::replication::{ErasureWait, ErasureWaiter, TrimmedStream, paced};
 
 impl GroupRound<'_> {
-    /// Returns when the group refers to no object with bytes that are dead by now.
+    /// Returns when the group refers to no object with bytes that are dead by now. Objects that cannot be read are
+    /// reported once all others have been rewritten.
     pub(crate) async fn erase(&self, waiter: &mut ErasureWaiter<'_>) -> Result<(), TieringError> {
         let view = self.service.groups.view(self.group);
+        // A round of tiering or compaction may have read bytes that are dead by now.
+        drop(self.store.tiering_turn.lock().await);
         self.exclusively(async { Ok(()) }).await?;
+        let (mut unclipped, mut failed) = (Setbacks::default(), Setbacks::default());
         let mut trimmed = view.partly_trimmed_streams().await?;
         while !trimmed.is_empty() {
-            paced(self.exclusively(self.clip_runs(&mut trimmed))).await?;
+            paced(self.exclusively(self.clip_runs(&mut trimmed, &mut unclipped))).await?;
         }
         // Afterwards, because a further trim turns a partly trimmed run into garbage.
         self.service.groups.collect_garbage(self.group, waiter).await;
@@ -25,24 +29,23 @@ impl GroupRound<'_> {
             let left: Vec<_> = with_dead_bytes()
                 .filter(|(object, _)| affected.contains(object))
                 .collect();
-            if left.is_empty() {
-                return Ok(());
+            if left.iter().all(|(object, _)| failed.contains(*object)) {
+                self.forget_unreferenced(&mut failed);
+                let blocker = failed.summary().or_else(|| unclipped.summary());
+                return blocker.map_or(Ok(()), |cause| Err(TieringError::Blocked(cause)));
             }
             waiter.pause(ErasureWait::Objects(left.len())).await;
-            paced(self.exclusively(self.rewrite(left))).await?;
+            paced(self.exclusively(self.rewrite(left, &mut failed))).await?;
         }
     }
 
-    /// Works between two rounds of the tiering worker, once all earlier uploads are applied.
-    async fn exclusively(&self, work: impl Future<Output = Result<(), TieringError>>) -> Result<(), TieringError> {
-        let _turn = self.store.tiering_turn.lock().await;
-        self.catch_up().await?;
-        work.await
-    }
-
     /// Takes streams until the live parts of their partly trimmed runs fill an object, and uploads it.
-    async fn clip_runs(&self, streams: &mut Vec<TrimmedStream>) -> Result<(), TieringError> {
-        /// Each needs a request, and tiering waits meanwhile.
+    async fn clip_runs(
+        &self,
+        streams: &mut Vec<TrimmedStream>,
+        failed: &mut Setbacks<u64>,
+    ) -> Result<(), TieringError> {
+        /// Each needs a request, and compaction waits meanwhile.
         const RUNS_MAX: usize = 128;
         let (view, mut builder) = (self.service.groups.view(self.group), ObjectBuilder::default());
         let rest = streams.len().saturating_sub(RUNS_MAX);
@@ -54,10 +57,14 @@ impl GroupRound<'_> {
             let Some((end, chunk)) = found.filter(|(_, chunk)| chunk.location.in_journal().is_none()) else {
                 continue;
             };
-            let bytes = view
-                .run_bytes(stream.incarnation, &[(end, chunk.clone())])
-                .await
-                .map_err(io::Error::other)?;
+            let bytes = match view.run_bytes(stream.incarnation, &[(end, chunk.clone())]).await {
+                Ok(bytes) => bytes,
+                Err(error) => {
+                    failed.record(stream.incarnation, error.to_string());
+                    // It may have waited for a timeout, so the turn ends.
+                    break;
+                }
+            };
             let live = chunk.suffix((end.0 - stream.earliest.0) as u32);
             let bytes = bytes.slice((chunk.len - live.len) as usize..);
             debug_assert_eq!(

@@ -35,6 +35,13 @@ pub enum TieringError {
     MemberWithoutStore(NodeId),
     #[error("this node is no longer the leader")]
     LeadershipLost,
+    #[error("cannot commit an uploaded object: {0}")]
+    CommitRejected(ProposeError),
+    #[error("the disk has less free space than `journal.reserve`")]
+    DiskFull,
+    /// All that is left has failed; the text names it.
+    #[error("{0}")]
+    Blocked(String),
     /// The command may still be committed.
     #[error("cannot commit an uploaded object: {0}")]
     CommitUnknown(ProposeError),

@@ -20,11 +20,13 @@ use storage::disk::Space;
 
 use super::error::TieringError;
 use super::local_space::GarbageTiming;
+use super::setbacks::Setbacks;
 use crate::backup::{GroupRetention, retained_from_now};
 use crate::ids::GroupId;
 use crate::objects::Store;
 use crate::objects::key_of;
 use crate::objects::{ObjectAudit, Purge, Purged, ToDelete, first_listed, object_of, prefix_of};
+use crate::replication::Duty;
 use crate::service::Service;
 use crate::stream::ObjectId;
 
@@ -49,10 +51,14 @@ pub struct GarbageCollector {
     /// The least free space at a listing since there was no garbage. What was found on a low disk goes early, also once other groups
     /// have made space.
     least_space: Option<Space>,
-    /// Since when each object is known to be garbage, or its deletion last failed; and the last entry applied by then.
+    /// Since when each object is known to be garbage, and the last entry applied by then.
     garbage: BTreeMap<ObjectId, (Instant, u64)>,
     /// Objects that are to be deleted now.
     due: VecDeque<ObjectId>,
+    /// Garbage whose last deletion has failed. It is due again after each listing.
+    undeleted: Setbacks<ObjectId>,
+    /// How many objects have waited for the backup for longer than a backup may take.
+    held_by_backup: usize,
     /// The last purge, and what is left of the garbage of its first listing.
     purging: Option<(Purge, BTreeSet<ObjectId>)>,
 }
@@ -76,7 +82,10 @@ impl GarbageCollector {
     }
 
     /// Finds garbage, if it is time to, and deletes what has been garbage for long enough. Deletion stops after `turn` and resumes at
-    /// the next call, because a large stream leaves a hundred thousand objects, and tiering waits meanwhile.
+    /// the next call, because a large stream leaves a hundred thousand objects, and other groups wait meanwhile.
+    ///
+    /// # Errors
+    /// If nothing can be deleted. An object that cannot be deleted is [recorded](Self::undeleted) instead.
     pub async fn collect(
         &mut self,
         service: &Arc<Service>,
@@ -84,17 +93,48 @@ impl GarbageCollector {
         group: GroupId,
         term: u64,
         turn: Duration,
-    ) {
+    ) -> Result<(), TieringError> {
         if self.due.is_empty() && (self.is_due(service) || store.active_purge().is_some()) {
-            self.find(service, store, group, term).await;
+            self.find(service, store, group, term).await.inspect_err(|because| {
+                let because = because.to_string();
+                tracing::debug!(
+                    group = group.0,
+                    because,
+                    "failed to list unreferenced objects; will retry"
+                );
+            })?;
         }
         if !self.due.is_empty() {
-            self.delete(service, store, group, turn).await;
+            self.delete(service, store, group, turn).await?;
+        }
+        match self.held_by_backup {
+            0 => Ok(()),
+            count => Err(TieringError::Blocked(format!(
+                "waiting for the backup, which still refers to {count} unreferenced objects"
+            ))),
         }
     }
 
+    /// The objects whose last deletion has failed.
+    #[must_use]
+    pub fn undeleted(&self) -> &Setbacks<ObjectId> {
+        &self.undeleted
+    }
+
+    /// How many objects should have been deleted by now.
+    pub(super) fn backlog(&self) -> usize {
+        let first_attempts = self.due.iter().filter(|object| !self.undeleted.contains(**object));
+        first_attempts.count() + self.undeleted.count() + self.held_by_backup
+    }
+
     /// Lists the objects, and finds those to delete.
-    async fn find(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: GroupId, term: u64) {
+    async fn find(
+        &mut self,
+        service: &Arc<Service>,
+        store: &Arc<Store>,
+        group: GroupId,
+        term: u64,
+    ) -> Result<(), TieringError> {
         // Entries before this one are in the backup.
         let written = has_backup(service).then(|| store.recorded(group));
         let grace = self
@@ -103,7 +143,7 @@ impl GarbageCollector {
             .max(service.membership.longest_declared("cold.grace"));
         let (purge, was_due) = (store.active_purge(), self.is_due(service));
         let is_written = |index: u64| written.is_none_or(|next| next > index);
-        let Some(cluster) = store.cluster() else { return };
+        let cluster = store.cluster().ok_or(TieringError::NoCluster)?;
         let retention = GroupRetention { store, cluster, group };
         let listed = async {
             let names = self.list(service, store, cluster, group, term).await?;
@@ -114,16 +154,7 @@ impl GarbageCollector {
                 .collect();
             Ok::<_, TieringError>(retention.advance(service, &names, garbage).await?)
         };
-        let retained = match listed.await {
-            Ok(retained) => retained,
-            Err(because) => {
-                return tracing::debug!(
-                    group = group.0,
-                    because = because.to_string(),
-                    "failed to list unreferenced objects; will retry"
-                );
-            }
-        };
+        let retained = listed.await?;
         // The listings of a purge must not postpone compaction.
         if purge.is_none() || was_due {
             self.listed_at = Some(Instant::now());
@@ -155,6 +186,17 @@ impl GarbageCollector {
             self.due.iter().all(|object| object.term <= term),
             "group {group} would delete the upload of a later leader"
         );
+        let due = self.due.make_contiguous();
+        // They are in the order of the map.
+        self.undeleted.retain(|object| due.binary_search(object).is_ok());
+        due.sort_by_key(|object| self.undeleted.turn(*object));
+        let backup_period = Duty::Backup.period(&service.config);
+        let held = self
+            .garbage
+            .iter()
+            .filter(|(object, (since, index))| !is_written(*index) && since.elapsed() > grace(object) + backup_period);
+        self.held_by_backup = held.count();
+        Ok(())
     }
 
     fn publish_purge(
@@ -184,20 +226,25 @@ impl GarbageCollector {
     }
 
     /// Deletes objects, as long as the turn lasts.
-    async fn delete(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: GroupId, turn: Duration) {
+    async fn delete(
+        &mut self,
+        service: &Arc<Service>,
+        store: &Arc<Store>,
+        group: GroupId,
+        turn: Duration,
+    ) -> Result<(), TieringError> {
         // A cluster that was given up for lost may find its bucket again, and the restored one may need what is garbage
         // here.
-        if let Some(cluster) = store.cluster()
-            && let Err(because) = store
-                .generation(cluster, |data| service.membership.is_member_directory(data))
-                .await
-        {
-            return tracing::warn!(
+        let cluster = store.cluster().ok_or(TieringError::NoCluster)?;
+        let owned = store.generation(cluster, |data| service.membership.is_member_directory(data));
+        owned.await.inspect_err(|because| {
+            tracing::warn!(
                 group = group.0,
                 because = because.to_string(),
                 "garbage collection postponed: cannot confirm ownership of the objects"
             );
-        }
+        })?;
+        let (duty, mut has_warned) = (service.groups.duties().of(Duty::Collection, group), false);
         let began = Instant::now();
         while !self.due.is_empty() && began.elapsed() < turn {
             debug_assert!(
@@ -214,21 +261,24 @@ impl GarbageCollector {
                 let Err(because) = deleted else {
                     tracing::debug!(group = group.0, ?object, "deleted an unreferenced object");
                     self.garbage.remove(&object);
+                    self.undeleted.remove(object);
+                    duty.progressed();
                     continue;
                 };
-                tracing::warn!(
-                    group = group.0,
-                    ?object,
-                    because = because.to_string(),
-                    "failed to delete an unreferenced object; will retry"
-                );
-                // Other objects come first the next time.
-                if let Some((since, _)) = self.garbage.get_mut(&object) {
-                    *since = Instant::now();
+                // Once in a turn, since a missing permission fails thousands of deletions.
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(
+                        group = group.0,
+                        ?object,
+                        because = because.to_string(),
+                        "failed to delete an unreferenced object; will retry"
+                    );
                 }
-                self.due.clear();
+                let cause = format!("cannot delete object {}: {because}", key_of(cluster, group, object));
+                self.undeleted.record(object, cause);
             }
         }
+        Ok(())
     }
 
     /// Updates the garbage and the audit, and returns the listing.

@@ -1,28 +1,40 @@
-//! Tiering worker: the leader of a group packs old bytes into objects, and commits where they are.
+//! A round of tiering: the leader of a group packs old bytes into objects, and commits where they are.
 //!
-//! One group after the other, one object after the other, so that appends lose little. Bytes are verified as for any
-//! reader before they move, so damage is found before it spreads.
+//! Bytes are verified as for any reader before they move, so damage is found before it spreads. On a busy node every wait
+//! ends behind the queued requests, so a round waits a few times per object, and never for a single stream.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use net::rng::RngStream;
+use futures_util::future::join_all;
 use net::rt::{self, Instant, Quantum};
-use rand::RngExt;
 
 use super::error::TieringError;
-use super::garbage_collector::GarbageCollector;
 use super::local_space::has_space_to_tier;
+use super::setbacks::Setbacks;
 use crate::ids::GroupId;
-use crate::objects::{ObjectBuilder, Put, Store, key_of, next_run, upload_timeout};
-use crate::replication::{GroupView, Leader, ProposeError, TieringLimits};
+use crate::objects::{ObjectBuilder, Put, Store, key_of, upload_timeout};
+use crate::replication::{Duty, DutyRecorder, FilledObjects, Leader, ProposeError, TieringLimits};
 use crate::service::{Service, expect_outcome};
-use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, Tiered};
+use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, Tiered, TieredRun};
 
 /// Streams that are looked up at once.
 const STREAMS: Quantum = Quantum::new(2..=4096);
+
+/// Unreadable streams that are tried again in a round.
+const RETRIES: Quantum = Quantum::new(2..=64);
+
+/// Small objects are uploaded concurrently: up to this many, and up to this size in all.
+const OBJECTS: Quantum = Quantum::new(1..=8);
+const OBJECTS_BYTES: u64 = 8 << 20;
+
+/// The most commands of one object in flight.
+const WINDOW: Quantum = Quantum::new(1..=32);
+
+/// Several times as long as a command takes to apply.
+const LATENCY_PER_COMMAND: Duration = Duration::from_millis(4);
 
 /// For how many rounds at least bytes that don't fill an object wait for more.
 const ROUNDS_MIN: u32 = 12;
@@ -32,53 +44,6 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 /// How long one group is worked on before the next has its turn.
 pub(super) const TURN: Duration = Duration::from_secs(10);
-
-/// Moves old bytes, compacts objects and collects garbage, until it is dropped.
-pub(crate) async fn run_worker(service: Arc<Service>, store: Arc<Store>, mut rng: RngStream) {
-    let every = service.config.cold.every;
-    let mut led: BTreeMap<GroupId, (u64, GarbageCollector)> = BTreeMap::new();
-    let mut more = false;
-    loop {
-        if !std::mem::take(&mut more) {
-            rt::sleep(every.mul_f64(rng.random_range(0.8..1.2))).await;
-        }
-        for group in service.groups.ids() {
-            let Some(term) = service.groups.leading_term(group).filter(|_| store.is_verified()) else {
-                led.remove(&group);
-                store.remove_report(group);
-                continue;
-            };
-            let (led_in, collector) = led.entry(group).or_default();
-            if *led_in != term {
-                (*led_in, *collector) = (term, GarbageCollector::default());
-            }
-            let round = GroupRound {
-                service: &service,
-                store: &store,
-                group,
-                term,
-            };
-            // Compaction is due as often as garbage collection.
-            let rewrites = collector.is_due(&service);
-            let moved = async {
-                let _turn = store.tiering_turn.lock().await;
-                more |= round.run().await?;
-                if rewrites {
-                    round.compact().await?;
-                }
-                round.resolve_doubtful().await
-            };
-            if let Err(because) = moved.await {
-                tracing::warn!(
-                    group = group.0,
-                    because = because.to_string(),
-                    "tiering failed; will retry"
-                );
-            }
-            collector.collect(&service, &store, group, term, TURN).await;
-        }
-    }
-}
 
 /// One round on one group.
 pub struct GroupRound<'a> {
@@ -90,8 +55,9 @@ pub struct GroupRound<'a> {
 }
 
 impl GroupRound<'_> {
-    /// Moves what exceeds a limit, as long as this node leads. Returns whether there is more.
-    pub async fn run(&self) -> Result<bool, TieringError> {
+    /// Moves what exceeds a limit, as long as this node leads. Returns whether there is more. Streams that cannot be read
+    /// are set aside in `unreadable`, for later rounds.
+    pub async fn run(&self, unreadable: &mut Setbacks<u64>) -> Result<bool, TieringError> {
         self.catch_up().await?;
         let began = Instant::now();
         let view = self.service.groups.view(self.group);
@@ -110,25 +76,63 @@ impl GroupRound<'_> {
             object_bytes: cold.object,
             max_wait_ms: ms((cold.hot_age / 2).max(cold.every.saturating_mul(ROUNDS_MIN))),
         };
+        let duty = self.duty(Duty::Tiering);
+        let most_objects = ((OBJECTS_BYTES / cold.object) as usize).clamp(1, OBJECTS.get());
+        let (mut retries, mut objects) = (unreadable.next_retries(RETRIES.get()), 1);
         loop {
-            let now_ms = self.service.groups.now_ms(self.group);
-            let due = view.streams_to_tier(now_ms, bounds, STREAMS.get())?;
-            if due.is_empty() || !has_space_to_tier(self.service).await {
+            let is_retry = !retries.is_empty();
+            let due = if is_retry {
+                std::mem::take(&mut retries)
+            } else {
+                let now_ms = self.service.groups.now_ms(self.group);
+                view.streams_to_tier_except(now_ms, bounds, STREAMS.get(), |stream| unreadable.contains(stream))?
+            };
+            if due.is_empty() {
+                match unreadable.summary() {
+                    Some(cause) => duty.blocked(cause),
+                    None => duty.idle(),
+                }
                 return Ok(false);
+            }
+            // An upper bound: to add up the streams that are due would take long under the lock of the group.
+            duty.pending(view.hot_bytes());
+            if !has_space_to_tier(self.service).await {
+                return Err(TieringError::DiskFull);
             }
             if began.elapsed() >= TURN {
                 return Ok(true);
             }
-            let builder = build(&view, due, cold.object).await?;
-            // If nothing could move, it is damaged here or being deleted: the next round is soon enough.
-            if builder.is_empty() {
+            let filled = view.fill_objects(due, cold.object, objects).await?;
+            // The streams are being deleted or moved within the journal: the next round is soon enough.
+            if filled.objects.is_empty() && filled.unreadable.is_empty() && !is_retry {
                 return Ok(false);
             }
-            self.upload(builder).await?;
+            self.set_aside(unreadable, &filled);
+            // All uploads run to their end, because the name of an abandoned one would be doubtful.
+            let uploads = join_all(filled.objects.into_iter().map(|builder| self.upload(builder))).await;
+            if uploads.iter().any(Result::is_ok) {
+                duty.progressed();
+            }
+            uploads.into_iter().collect::<Result<(), _>>()?;
             if self.service.groups.leader(self.group) != Leader::ThisNode {
                 return Ok(false);
             }
+            // It grows in steps, so that a group that is just above its limit does not lose much more hot data.
+            objects = most_objects.min(objects * 2);
         }
+    }
+
+    fn set_aside(&self, unreadable: &mut Setbacks<u64>, filled: &FilledObjects) {
+        filled.readable.iter().for_each(|stream| unreadable.remove(*stream));
+        for (incarnation, error) in &filled.unreadable {
+            tracing::debug!(incarnation, %error, "skipping a stream whose data cannot be read for tiering");
+            let cause = format!("cannot tier the stream with incarnation {incarnation}: {error}");
+            unreadable.record(*incarnation, cause);
+        }
+    }
+
+    pub(super) fn duty(&self, duty: Duty) -> DutyRecorder {
+        self.service.groups.duties().of(duty, self.group)
     }
 
     /// Waits until all earlier commands about objects have been applied here, from this leader or another. Bytes looked
@@ -180,29 +184,29 @@ impl GroupRound<'_> {
             bytes,
             "the runs of an object must cover its bytes"
         );
-        for runs in run_lists {
-            let moved = Tiered {
-                object: name.object,
-                bytes,
-                runs,
-            };
-            match self.commit(moved).await {
-                Ok(true) => {}
-                Ok(false) => {
+        let (object, mut run_lists, mut window) = (name.object, VecDeque::from(run_lists), 1);
+        while !run_lists.is_empty() {
+            let began = Instant::now();
+            let commands = take_window(&mut run_lists, window).into_iter();
+            let results = join_all(commands.map(|runs| self.commit(Tiered { object, bytes, runs }))).await;
+            let errors = results.into_iter().filter_map(Result::err);
+            let is_certain =
+                |error: &TieringError| matches!(error, TieringError::LeadershipLost | TieringError::CommitRejected(_));
+            // If any outcome is unknown, the name is doubtful from now on.
+            if let Some(error) = errors.min_by_key(is_certain) {
+                if is_certain(&error) {
                     name.close();
-                    return Err(TieringError::LeadershipLost);
                 }
-                // The name is doubtful from now on.
-                Err(because) => return Err(because),
+                return Err(error);
             }
+            window = window_after(began.elapsed());
         }
         name.close();
         Ok(())
     }
 
-    /// Commits runs of an object; the answer resolves all names that were doubtful before. Returns whether the command
-    /// counted.
-    async fn commit(&self, moved: Tiered) -> Result<bool, TieringError> {
+    /// Commits runs of an object; the answer resolves all names that were doubtful before.
+    async fn commit(&self, moved: Tiered) -> Result<(), TieringError> {
         let doubtful = self.service.names.doubtful(self.group, self.term);
         let command = Command::new(Tiered::placeholder_stream(), Op::Tiered(moved), Bytes::new());
         let deadline = Instant::now() + DEADLINE;
@@ -210,13 +214,10 @@ impl GroupRound<'_> {
             Ok(outcome) => {
                 let is_valid = expect_outcome!(outcome, Outcome::Tiered { is_valid } => is_valid)?;
                 self.service.names.resolve(self.group, &doubtful);
-                Ok(is_valid)
+                is_valid.then_some(()).ok_or(TieringError::LeadershipLost)
             }
             Err(error @ ProposeError::Unknown(_)) => Err(TieringError::CommitUnknown(error)),
-            Err(error) => {
-                tracing::debug!(group = self.group.0, %error, "failed to commit an uploaded object");
-                Ok(false)
-            }
+            Err(error) => Err(TieringError::CommitRejected(error)),
         }
     }
 
@@ -230,39 +231,60 @@ impl GroupRound<'_> {
             bytes: 0,
             runs: Vec::new(),
         };
-        if self.commit(nothing).await? {
-            return Ok(());
-        }
-        Err(TieringError::LeadershipLost)
+        self.commit(nothing).await
     }
 }
 
-/// Fills an object with the bytes that these streams have in the journal, as far as there is room.
-async fn build(view: &GroupView, due: Vec<u64>, object_bytes: u64) -> Result<ObjectBuilder, TieringError> {
-    let mut builder = ObjectBuilder::default();
-    for incarnation in due {
-        let room = object_bytes.saturating_sub(builder.bytes());
-        if room == 0 {
+/// How many commands to propose at once, if the last ones took `latency`.
+///
+/// One at a time would limit tiering to a few streams per commit latency, which is long on a busy node. But appends wait
+/// while the commands of a window are applied, so it grows only where that adds little to their latency.
+fn window_after(latency: Duration) -> usize {
+    let commands = latency.div_duration_f32(LATENCY_PER_COMMAND) as usize;
+    commands.clamp(1, WINDOW.get())
+}
+
+/// Takes the next commands that may be in flight together: up to `count`, of different streams. A leader may reject a
+/// command and accept the next one, and the hot data of a stream must be tiered in order.
+fn take_window(run_lists: &mut VecDeque<Vec<TieredRun>>, count: usize) -> Vec<Vec<TieredRun>> {
+    let (mut window, mut streams) = (Vec::new(), BTreeSet::new());
+    while window.len() < count
+        && let Some(runs) = run_lists.pop_front()
+    {
+        if runs.iter().any(|run| streams.contains(&run.incarnation)) {
+            run_lists.push_front(runs);
             break;
         }
-        // Thousands of rows: too long for a thread that serves requests.
-        let looking = view.clone();
-        let chunks = rt::blocking(move || looking.hot_chunks(incarnation, room)).await??;
-        if chunks.is_empty() {
-            view.refresh_hot_stream(incarnation)?;
-        }
-        let mut rest = &chunks[..];
-        while let Some((run, left)) = next_run(rest) {
-            rest = left;
-            match view.run_bytes(incarnation, run).await {
-                Ok(bytes) => builder.add(incarnation, run, bytes),
-                // A stream that was deleted meanwhile, or is damaged here, stays; others go on.
-                Err(error) => {
-                    tracing::debug!(incarnation, %error, "skipping a stream whose data cannot be read for tiering");
-                    break;
-                }
-            }
-        }
+        streams.extend(runs.iter().map(|run| run.incarnation));
+        window.push(runs);
     }
-    Ok(builder)
+    window
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stream::Offset;
+
+    #[test]
+    fn the_window_grows_with_the_commit_latency() {
+        let windows = [0, 7, 8, 100, 60_000].map(|ms| window_after(Duration::from_millis(ms)));
+        assert_eq!(windows, [1, 1, 2, 25, 32]);
+    }
+
+    #[test]
+    fn a_stream_has_one_command_in_flight() {
+        let run = |incarnation: &u64| TieredRun {
+            incarnation: *incarnation,
+            start: Offset(0),
+            len: 1,
+            at: 0,
+            crc32c: 0,
+            frame_len: None,
+        };
+        let commands: [&[u64]; 6] = [&[1, 1, 2], &[2], &[3], &[4], &[5], &[5, 6]];
+        let mut run_lists = commands.iter().map(|runs| runs.iter().map(run).collect()).collect();
+        let windows = [(); 5].map(|()| take_window(&mut run_lists, 3).len());
+        assert_eq!(windows, [1, 3, 1, 1, 0]);
+    }
 }

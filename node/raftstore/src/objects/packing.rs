@@ -18,6 +18,9 @@ const ROWS_TOLD: Quantum = Quantum::new(4..=1024);
 /// The index seeks for a run cost as much as replacing this many rows.
 const ROWS_PER_RUN: usize = 32;
 
+/// So many appends in a joined or cold row cost as much as replacing one row.
+const APPENDS_PER_ROW: usize = 4;
+
 /// A chunk, and the offset of the stream after it.
 pub type StreamChunk = (Offset, Chunk);
 
@@ -28,6 +31,8 @@ pub struct ObjectBuilder {
     /// The stored form of each run.
     data: Vec<Bytes>,
     frame_lens: Vec<FrameLen>,
+    /// The cost of committing each run, in rows.
+    costs: Vec<usize>,
     bytes: u64,
 }
 
@@ -51,13 +56,15 @@ impl ObjectBuilder {
         let mut before = start;
         let ends = run.iter().flat_map(|(end, chunk)| chunk.append_ends(*end));
         let lens = ends.map(|end| (end.0 - std::mem::replace(&mut before, end.0)) as u32);
-        let len = end.0 - start;
+        let (lens, len): (Vec<u32>, _) = (lens.collect(), end.0 - start);
+        self.costs
+            .push(ROWS_PER_RUN + run.len().max(lens.len() / APPENDS_PER_ROW));
         self.runs.push(RunEntry {
             incarnation,
             start,
             len: len as u32,
             crc32c: crc32c::crc32c(&bytes),
-            lens: lens.collect(),
+            lens,
         });
         self.data.push(bytes);
         self.frame_lens.push(None);
@@ -86,10 +93,10 @@ impl ObjectBuilder {
         let packed = Packed::framed(directory, &self.frame_lens, self.data.clone());
         let mut at = packed.head.len() as u64;
         let (mut run_lists, mut rows) = (Vec::<Vec<TieredRun>>::new(), ROWS_TOLD.get());
-        for (run, &frame_len) in self.runs.iter().zip(&self.frame_lens) {
-            rows += run.lens.len() + ROWS_PER_RUN;
+        for ((run, &frame_len), &cost) in self.runs.iter().zip(&self.frame_lens).zip(&self.costs) {
+            rows += cost;
             if rows > ROWS_TOLD.get() {
-                rows = run.lens.len() + ROWS_PER_RUN;
+                rows = cost;
                 run_lists.push(Vec::new());
             }
             run_lists
@@ -187,6 +194,18 @@ mod tests {
             .map(|runs| runs.iter().map(|run| run.incarnation).collect())
             .collect();
         assert_eq!(run_lists, [vec![0, 1], vec![2], vec![3], vec![4]]);
+    }
+
+    #[test]
+    fn joined_streams_share_a_command() {
+        let mut builder = ObjectBuilder::default();
+        for incarnation in 0..60 {
+            let (end, mut joined) = chunk(500, 500);
+            joined.cuts = (1..500).collect();
+            builder.add(incarnation, &[(end, joined)], Bytes::from(vec![0; 500]));
+        }
+        let (_, run_lists) = builder.packed(1, GroupId(0), ObjectId { term: 1, sequence: 0 }, 5);
+        assert_eq!(run_lists.len(), 10);
     }
 
     #[test]

@@ -140,8 +140,10 @@ traffic! {
 pub struct Store {
     pub(crate) backend: Arc<dyn ColdStore>,
     pub options: Options,
-    /// Held from the lookup of chunks until their new object is committed.
+    /// Held from the lookup of hot chunks until their object is committed.
     pub tiering_turn: tokio::sync::Mutex<()>,
+    /// The same for cold chunks. It is separate, so that an object that cannot be read does not delay tiering.
+    pub rewrite_turn: tokio::sync::Mutex<()>,
     /// Held during a round of the backup.
     pub backup_turn: tokio::sync::Mutex<()>,
     state: Mutex<State>,
@@ -193,6 +195,7 @@ impl Store {
             read_permits: Semaphore::new(READS_MAX),
             decode_permits: Semaphore::new(DECODES_MAX),
             tiering_turn: tokio::sync::Mutex::default(),
+            rewrite_turn: tokio::sync::Mutex::default(),
             backup_turn: tokio::sync::Mutex::default(),
             on_disk: None,
             traffic: Traffic::default(),

@@ -90,6 +90,7 @@ pub use leadership::disk_stall::{DiskStallDetector, DiskState};
 pub use membership::{MembersStatus, WantedMembers};
 pub use observer::{IgnoreChanges, Observer};
 pub use read::error::ReadError;
+pub use read::filling::FilledObjects;
 pub use read::layout::Layout;
 pub use read::observed_row::ObservedRow;
 pub use read::pending::UnconfirmedReference;

@@ -224,6 +224,7 @@ impl Steps {
                 if let Some(store) = &service.cold {
                     // A former leader may still be uploading what it read before the cut.
                     drop(store.tiering_turn.lock().await);
+                    drop(store.rewrite_turn.lock().await);
                     drop(store.backup_turn.lock().await);
                 }
             }

@@ -8,6 +8,7 @@
 //! | `copy` | the appends and producers of a stream, for a copy |
 //! | `observed_row` | what live readers on other nodes are sent |
 //! | `tiers`, `pending` | what background tasks read: the tiers; unfinished forks and bucket deletions |
+//! | `filling` | objects with the hot data of many streams |
 //! | `subscriptions` | rows of subscriptions, watches and the outbox, and the wait for their changes |
 //! | `lookup` | the chunks for one read |
 //! | `prefetch` | read-ahead of cold chunks |
@@ -17,6 +18,7 @@
 pub(super) mod chunks;
 mod copy;
 pub(super) mod error;
+pub(super) mod filling;
 pub(super) mod layout;
 mod lookup;
 pub(super) mod observed_row;

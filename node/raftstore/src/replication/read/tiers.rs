@@ -49,6 +49,20 @@ impl GroupView {
     /// # Errors
     /// If the index fails.
     pub fn streams_to_tier(&self, now_ms: u64, limits: TieringLimits, count: usize) -> io::Result<Vec<u64>> {
+        self.streams_to_tier_except(now_ms, limits, count, |_| false)
+    }
+
+    /// The same among the streams that are not set aside.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn streams_to_tier_except(
+        &self,
+        now_ms: u64,
+        limits: TieringLimits,
+        count: usize,
+        is_set_aside: impl Fn(u64) -> bool,
+    ) -> io::Result<Vec<u64>> {
         let first = self.machine.state().live_segments().next();
         let kept = first.map_or(0, |segment| self.machine.journal_bytes_from(segment));
         let mut state = self.machine.state();
@@ -56,7 +70,7 @@ impl GroupView {
         for name in StreamName::registers() {
             reserved.extend(self.machine.row(&mut state, &name)?.map(|row| row.incarnation));
         }
-        let may_move = |incarnation: &u64| !reserved.contains(incarnation);
+        let may_move = |incarnation: &u64| !reserved.contains(incarnation) && !is_set_aside(*incarnation);
         let older = |before_ms| state.tiers.older(before_ms).filter(may_move).take(count);
         if state.hot_bytes() > limits.group_bytes || kept > limits.journal_bytes {
             return Ok(older(u64::MAX).collect());
@@ -179,6 +193,12 @@ impl GroupView {
     pub fn visibly_refers_to(&self, object: ObjectId) -> bool {
         self.machine
             .visibly(|state| state.tiers.objects().contains_key(&object))
+    }
+
+    /// Bytes of streams in the journal.
+    #[must_use]
+    pub fn hot_bytes(&self) -> u64 {
+        self.machine.state().hot_bytes()
     }
 
     /// The sizes of the tiers.

@@ -307,7 +307,7 @@ impl GroupView {
     }
 
     /// The same, if all of it is in memory and matches the checksums.
-    fn cached_run(&self, incarnation: u64, run: &[(Offset, Chunk)]) -> Option<Bytes> {
+    pub(super) fn cached_run(&self, incarnation: u64, run: &[(Offset, Chunk)]) -> Option<Bytes> {
         let ((first_end, first), (end, _)) = run.first().zip(run.last())?;
         let start = Offset(first_end.0.saturating_sub(first.len.into()));
         let bytes = self.recent(incarnation, start, *end)?.concat();

@@ -20,9 +20,14 @@ pub(crate) struct TierAccounting {
     pub(crate) hot: BTreeMap<u64, HotStream>,
     /// The same, by the time of the first byte.
     by_age: BTreeSet<(u64, u64)>,
+    /// Those with more than [`LARGE_BYTES`], so that each round of tiering need not visit all of them.
+    large: BTreeSet<u64>,
     /// Objects that chunks refer to.
     objects: BTreeMap<ObjectId, ObjectRow>,
 }
+
+/// Far below the usual `cold.hot_stream`, and far above most streams.
+const LARGE_BYTES: u64 = 256 << 10;
 
 /// No stream has this incarnation: a row under it says that there is one for each stream with bytes in the journal.
 const COMPLETE: u64 = u64::MAX;
@@ -142,12 +147,17 @@ impl TierAccounting {
     fn insert_hot(&mut self, incarnation: u64, row: HotRow, end: Offset) {
         let end = end.max(row.from);
         self.by_age.insert((row.since_ms, incarnation));
-        self.hot.insert(incarnation, HotStream { row, end });
+        let hot = HotStream { row, end };
+        if hot.bytes() > LARGE_BYTES {
+            self.large.insert(incarnation);
+        }
+        self.hot.insert(incarnation, hot);
     }
 
     fn take_hot(&mut self, incarnation: u64) -> Option<HotStream> {
         let hot = self.hot.remove(&incarnation)?;
         self.by_age.remove(&(hot.row.since_ms, incarnation));
+        self.large.remove(&incarnation);
         Some(hot)
     }
 
@@ -171,7 +181,11 @@ impl TierAccounting {
             self.set_hot(batch, rows, body.incarnation, row);
         }
         if let Some(hot) = self.hot.get_mut(&body.incarnation) {
+            let was_large = hot.bytes() > LARGE_BYTES;
             hot.end = Offset(body.offset.0 + body.len);
+            if !was_large && hot.bytes() > LARGE_BYTES {
+                self.large.insert(body.incarnation);
+            }
         }
     }
 
@@ -259,13 +273,60 @@ impl TierAccounting {
 
     /// Streams with more than `bytes` in the journal.
     pub(crate) fn larger(&self, bytes: u64) -> impl Iterator<Item = u64> {
-        let larger = self.hot.iter().filter(move |(_, hot)| hot.bytes() > bytes);
-        larger.map(|(incarnation, _)| *incarnation)
+        self.candidates_above(bytes)
+            .filter(move |incarnation| self.hot[incarnation].bytes() > bytes)
+    }
+
+    fn candidates_above(&self, bytes: u64) -> Box<dyn Iterator<Item = u64> + '_> {
+        match bytes >= LARGE_BYTES {
+            true => Box::new(self.large.iter().copied()),
+            false => Box::new(self.hot.keys().copied()),
+        }
     }
 
     /// How many bytes these streams have in the journal.
     pub(crate) fn bytes_of(&self, streams: &[u64]) -> u64 {
         let hot = streams.iter().filter_map(|incarnation| self.hot.get(incarnation));
         hot.map(HotStream::bytes).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::memory::MemoryIndex;
+
+    use super::*;
+    use crate::ids::GroupId;
+
+    #[test]
+    fn the_search_for_large_streams_visits_no_small_ones() {
+        let index = MemoryIndex::default();
+        let rows = Rows {
+            index: &index,
+            group: GroupId(0),
+            generation: 0,
+        };
+        let (mut tiers, batch) = (TierAccounting::load(rows, true).unwrap(), &mut Batch::default());
+        let mut append = |incarnation, offset, len| {
+            let body = StoredBody {
+                incarnation,
+                offset: Offset(offset),
+                len,
+            };
+            tiers.add_hot(batch, rows, &body, 0);
+        };
+        (0..1000).for_each(|incarnation| append(incarnation, 0, 2000));
+        (7..10).for_each(|incarnation| append(incarnation, 2000, incarnation * LARGE_BYTES));
+        assert_eq!(tiers.candidates_above(LARGE_BYTES).count(), 3);
+        assert_eq!(Vec::from_iter(tiers.larger(8 * LARGE_BYTES)), [8, 9]);
+        assert_eq!(tiers.larger(1999).count(), 1000);
+
+        // One stream is tiered, and the two others in part.
+        tiers.remove_hot(batch, rows, 7);
+        for incarnation in [8, 9] {
+            let from = Offset(8 * LARGE_BYTES);
+            tiers.set_hot(batch, rows, incarnation, HotRow { from, since_ms: 0 });
+        }
+        assert_eq!(Vec::from_iter(tiers.candidates_above(LARGE_BYTES)), [9]);
     }
 }
