@@ -13,6 +13,7 @@
 //! | a part of the work is durably done, such as each file of a long round | [`progressed`](DutyRecorder::progressed) | yes |
 //! | all work that was due is done | [`succeeded`](DutyRecorder::succeeded) | yes |
 //! | an attempt has failed, or it waits for something | [`blocked`](DutyRecorder::blocked) | no |
+//! | it has done a step of a long pass, which does not show that an earlier failure is over | [`working`](DutyRecorder::working) | unless it is blocked |
 //! | it has found, or no longer finds, damage that time does not repair | [`set_defect`](DutyRecorder::set_defect) | no: overdue at once |
 //!
 //! Do not call `idle` while a failed attempt waits for its retry: that work is still due.
@@ -55,7 +56,7 @@ pub enum Duty {
     Joining,
     /// Verifies the index and the journal. Per node; the backlog is in segments.
     Scrub,
-    /// Coordinates erasures. Per node, on the leader of group 0; the backlog is in unfinished steps.
+    /// Coordinates erasures. Per node, on the leader of the group with their record; the backlog is in unfinished steps.
     Erasure,
 }
 
@@ -112,10 +113,23 @@ pub struct DutyState {
     /// The time on its clock.
     pub stalled_for: Duration,
     pub backlog: u64,
-    /// Why the last attempt made no progress, and for how long attempts have failed.
-    pub blocker: Option<(String, Duration)>,
+    /// Why the last attempt made no progress.
+    pub blocker: Option<String>,
     pub defects: Vec<String>,
+    /// Whether it must be reported: it is stalled, or has defects.
     pub is_overdue: bool,
+    /// Whether its clock exceeds the period.
+    pub is_stalled: bool,
+    /// Whether its worker has restarted the clock since this node became responsible.
+    pub is_confirmed: bool,
+}
+
+impl DutyState {
+    /// Whether it has missed a round.
+    #[must_use]
+    pub fn is_late(&self) -> bool {
+        self.stalled_for > self.period / ROUNDS_PER_PERIOD
+    }
 }
 
 #[derive(Debug, Default)]
@@ -125,7 +139,7 @@ struct Record {
     restarted_at: Option<Instant>,
     last_success: Option<Instant>,
     backlog: u64,
-    blocker: Option<(String, Instant)>,
+    blocker: Option<String>,
     defects: BTreeMap<&'static str, String>,
 }
 
@@ -135,6 +149,8 @@ type Key = (Duty, Option<GroupId>);
 #[derive(Clone, Default)]
 pub struct Duties {
     records: Arc<Mutex<BTreeMap<Key, Record>>>,
+    /// The duties that were stalled when this node ceased to be responsible, and when that was.
+    abandoned: Arc<Mutex<Vec<(Instant, DutyState)>>>,
 }
 
 impl Duties {
@@ -159,12 +175,33 @@ impl Duties {
 
     /// Sets the duties that this node is responsible for, each with its period. Not for workers.
     pub fn assign(&self, now: Instant, periods: &BTreeMap<(Duty, Option<GroupId>), Duration>) {
+        let key_of = |state: &DutyState| (state.duty, state.group);
+        let mut stalled = self.states(now);
+        stalled.retain(|state| state.is_stalled && !periods.contains_key(&key_of(state)));
+        let mut abandoned = self.abandoned.acquire();
+        // After two periods, the clock of the successor has run out too, however long its election took.
+        abandoned.retain(|(at, state)| {
+            now < *at + state.period * 2 && !stalled.iter().any(|it| key_of(it) == key_of(state))
+        });
+        abandoned.extend(stalled.into_iter().map(|state| (now, state)));
+        drop(abandoned);
         let mut records = self.records.acquire();
         // What a former leader knew is out of date when it leads again.
         records.retain(|key, _| periods.contains_key(key));
         for (key, period) in periods {
             records.entry(*key).or_default().assigned.get_or_insert((now, *period));
         }
+    }
+
+    /// The duties that were stalled when this node gave them up recently. A new leader starts a new clock, which would hide the stall.
+    #[must_use]
+    pub fn abandoned(&self, now: Instant) -> Vec<DutyState> {
+        let abandoned = self.abandoned.acquire();
+        let states = abandoned.iter().map(|(at, state)| DutyState {
+            stalled_for: state.stalled_for + now.saturating_duration_since(*at),
+            ..state.clone()
+        });
+        states.collect()
     }
 
     /// The duties that this node is responsible for.
@@ -192,9 +229,11 @@ impl Duties {
                 last_success: record.last_success,
                 stalled_for,
                 backlog: record.backlog,
-                blocker: record.blocker.clone().map(|(cause, since)| (cause, age(since))),
+                blocker: record.blocker.clone(),
                 defects: record.defects.values().cloned().collect(),
                 is_overdue: stalled_for > allowed || !record.defects.is_empty(),
+                is_stalled: stalled_for > allowed,
+                is_confirmed: record.restarted_at.is_some(),
             })
         });
         states.collect()
@@ -227,6 +266,16 @@ impl DutyRecorder {
         self.update(|record| (record.restarted_at, record.last_success, record.blocker) = (now, now, None));
     }
 
+    /// A step of a long pass is done. Unless the duty is blocked, that restarts the clock: steps that succeed in every pass must not
+    /// hide one that always fails.
+    pub fn working(&self) {
+        self.update(|record| {
+            if record.blocker.is_none() {
+                record.restarted_at = Some(Instant::now());
+            }
+        });
+    }
+
     /// All work that was due is done. Clears the backlog and the blocker.
     pub fn succeeded(&self) {
         self.progressed();
@@ -237,10 +286,7 @@ impl DutyRecorder {
     /// should name the object or the node.
     pub fn blocked(&self, cause: impl Display) {
         let cause = cause.to_string();
-        self.update(|record| {
-            let since = record.blocker.take().map_or_else(Instant::now, |(_, since)| since);
-            record.blocker = Some((cause, since));
-        });
+        self.update(|record| record.blocker = Some(cause));
     }
 
     /// Sets or clears a finding, such as a missing object, that makes the duty overdue at once, whatever its progress. `check` names
@@ -254,5 +300,106 @@ impl DutyRecorder {
 
     fn update(&self, change: impl FnOnce(&mut Record)) {
         change(self.duties.records.acquire().entry(self.key).or_default());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use net::rt;
+
+    use super::*;
+
+    const PERIOD: Duration = Duration::from_secs(30);
+    const STEP: Duration = Duration::from_secs(20);
+
+    /// The backups of so many groups.
+    fn assign(duties: &Duties, groups: u32) {
+        let periods = GroupId::all(groups).map(|group| ((Duty::Backup, Some(group)), PERIOD));
+        duties.assign(Instant::now(), &periods.collect());
+    }
+
+    fn overdue(duties: &Duties) -> Vec<bool> {
+        duties
+            .states(Instant::now())
+            .iter()
+            .map(|state| state.is_overdue)
+            .collect()
+    }
+
+    #[test]
+    fn only_progress_or_the_lack_of_work_keeps_a_duty_from_being_overdue() {
+        // What the worker does in each round, whether the duty is then overdue, and whether it has had a success.
+        type Round = fn(&DutyRecorder);
+        let table: [(Round, bool, bool); 9] = [
+            (|_| {}, true, false),
+            (|duty| duty.pending(7), true, false),
+            (|duty| duty.blocked("denied"), true, false),
+            (DutyRecorder::idle, false, false),
+            (DutyRecorder::working, false, false),
+            (DutyRecorder::progressed, false, true),
+            (DutyRecorder::succeeded, false, true),
+            (
+                |duty| {
+                    duty.blocked("denied");
+                    duty.working();
+                },
+                true,
+                false,
+            ),
+            (
+                |duty| {
+                    duty.set_defect("sizes", Some("an object is empty".into()));
+                    duty.set_defect("names", None);
+                    duty.succeeded();
+                },
+                true,
+                true,
+            ),
+        ];
+        net_testkit::run(async move {
+            for (row, (round, is_overdue, has_succeeded)) in table.into_iter().enumerate() {
+                let duties = Duties::default();
+                assign(&duties, 1);
+                for _ in 0..2 {
+                    round(&duties.of(Duty::Backup, GroupId(0)));
+                    rt::sleep(STEP).await;
+                }
+                let state = duties.states(Instant::now()).remove(0);
+                let found = (state.is_overdue, state.last_success.is_some());
+                assert_eq!(found, (is_overdue, has_succeeded), "row {row}");
+            }
+        });
+    }
+
+    #[test]
+    fn a_group_waits_for_its_turn_for_a_limited_time() {
+        net_testkit::run(async {
+            let duties = Duties::default();
+            assign(&duties, 3);
+            duties.of(Duty::Backup, GroupId(2)).blocked("denied");
+            for step in 1..=5 {
+                duties.of(Duty::Backup, GroupId(0)).progressed();
+                rt::sleep(STEP).await;
+                assert_eq!(overdue(&duties), [false, step == 5, step >= 2], "step {step}");
+            }
+        });
+    }
+
+    #[test]
+    fn a_former_leader_is_not_overdue_but_remembers_a_stall() {
+        net_testkit::run(async {
+            let duties = Duties::default();
+            assign(&duties, 1);
+            rt::sleep(STEP * 2).await;
+            assign(&duties, 0);
+            assert!(overdue(&duties).is_empty());
+            rt::sleep(STEP).await;
+            assign(&duties, 1);
+            assert_eq!(overdue(&duties), [false]);
+            assert!(duties.abandoned(Instant::now())[0].stalled_for >= STEP * 3);
+            rt::sleep(PERIOD * 2).await;
+            assign(&duties, 1);
+            assert!(duties.abandoned(Instant::now()).is_empty());
+        });
     }
 }

@@ -127,6 +127,7 @@ impl OpenedGroups {
             deadline: settings.raft.rpc_deadline,
             suspects,
             scrubbing: tokio::sync::Mutex::default(),
+            duties: Duties::default(),
         };
         Ok(Self {
             settings,
@@ -194,10 +195,10 @@ impl OpenedGroups {
             flush_asked: Arc::new(AtomicBool::new(false)),
             fatal: self.fatal,
             comparisons: Arc::new(comparisons),
+            duties: self.repairer.duties.clone(),
             repairer: self.repairer,
             contradiction: OnceCell::new(),
             ticks: Ticks::begin(),
-            duties: Duties::default(),
             tasks: Mutex::default(),
             commit_loop: Mutex::new(Some(self.commit_loop)),
         };
@@ -268,6 +269,7 @@ fn spawn_tasks(shared: &Shared, is_verified: bool) -> Vec<rt::JoinHandle<()>> {
         due: shared.maintenance_due.clone(),
         asked: shared.flush_asked.clone(),
         fatal: shared.fatal.clone(),
+        duties: shared.duties.clone(),
     };
     let repairs = Worker {
         repairer: repairer.clone(),

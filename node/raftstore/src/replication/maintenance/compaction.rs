@@ -28,6 +28,7 @@ use super::{
 use crate::ids::GroupId;
 use crate::keys::{Chunk, ChunkRef, KeyRange, Location};
 use crate::replication::{
+    duties::{Duties, Duty},
     group::Group,
     read::error::ReadError,
     state_machine::{
@@ -54,6 +55,8 @@ pub(in crate::replication) struct Compactor {
     pacing: Pacing,
     /// The segments from which chunks were joined, and whether that is still going on.
     pub(super) joined: BTreeMap<u64, bool>,
+    /// Where it records its progress. Only the periodic compaction uses the records of the node.
+    pub(in crate::replication) duties: Duties,
 }
 
 impl Compactor {
@@ -63,6 +66,7 @@ impl Compactor {
             groups,
             unreadable: BTreeMap::new(),
             joined: BTreeMap::new(),
+            duties: Duties::default(),
             pacing: Pacing::starting(Instant::now()),
         }
     }
@@ -76,6 +80,7 @@ impl Compactor {
             .pacing
             .is_pass_due(Instant::now(), self.journal.is_short_of_space())
         {
+            self.duties.of_node(Duty::Compaction).working();
             return Ok(false);
         }
         Ok(self.pass().await? > 0)
@@ -95,7 +100,17 @@ impl Compactor {
         let mut usage = JournalUsage::measure(&self.journal, &self.groups);
         usage.joined = self.joined.keys().copied().collect();
         let segments = usage.segments_to_compact(is_available);
-        self.evacuate_segments(segments).await
+        let (duty, selected) = (self.duties.of_node(Duty::Compaction), segments.len());
+        duty.pending((selected + self.unreadable.len()) as u64);
+        let bytes = self.evacuate_segments(segments).await?;
+        let is_full = self.journal.is_full() || self.groups.iter().any(|group| group.machine.index.is_full());
+        match self.unreadable.keys().next() {
+            Some(segment) => duty.blocked(format_args!("journal segment {segment:016x} cannot be read")),
+            None if bytes > 0 => duty.succeeded(),
+            None if selected > 0 && is_full => duty.blocked("the disk is full"),
+            None => duty.idle(),
+        }
+        Ok(bytes)
     }
 
     /// Relocates all readable chunks of these segments. Returns their bytes.
@@ -141,6 +156,10 @@ impl Compactor {
             let verified = self.read(machine, batch).await;
             relocated += machine.relocate(scan.generation, verified).await?;
             self.pacing.record_work(began.elapsed());
+            // Joining shares the task, and waits for the end of the pass.
+            for duty in [Duty::Compaction, Duty::Joining] {
+                self.duties.of_node(duty).working();
+            }
         }
         Ok(relocated)
     }

@@ -32,7 +32,11 @@ use storage::journal::Journal;
 use tokio::sync::Notify;
 
 use crate::config;
-use crate::replication::{fatal::FatalLatch, group::Group};
+use crate::replication::{
+    duties::{Duties, Duty},
+    fatal::FatalLatch,
+    group::Group,
+};
 use compaction::Compactor;
 use joining::Joiner;
 use pacing::Pacing;
@@ -54,6 +58,7 @@ pub(super) struct Maintenance {
     /// Set when an operator asked for a flush.
     pub(super) asked: Arc<AtomicBool>,
     pub(super) fatal: Arc<FatalLatch>,
+    pub(super) duties: Duties,
 }
 
 impl Maintenance {
@@ -69,6 +74,7 @@ impl Maintenance {
     async fn run_compaction(&self, round_ended: &Notify) -> io::Error {
         let mut compactor = Compactor::new(self.journal.clone(), self.groups.clone());
         let mut joiner = Joiner::new(&self.groups, &self.settings);
+        (compactor.duties, joiner.duties) = (self.duties.clone(), self.duties.clone());
         loop {
             if rt::Instant::now() >= joiner.next_pass()
                 && let Err(error) = joiner.pass().await
@@ -124,6 +130,9 @@ impl Maintenance {
                 Ok(()) => {}
                 Err(error) if is_disk_full(&error) => {
                     tracing::warn!(event = "index_not_flushed", %error, "not enough disk space to flush the index; retrying");
+                    // Its passes follow the rounds that succeed.
+                    let cause = "not enough disk space to flush the index";
+                    self.duties.of_node(Duty::Compaction).blocked(cause);
                 }
                 Err(error) => return error,
             }

@@ -333,6 +333,7 @@ mod tests {
                 deadline: Duration::ZERO,
                 suspects: Arc::default(),
                 scrubbing: tokio::sync::Mutex::default(),
+                duties: crate::replication::Duties::default(),
             };
             let nowhere = RecordLocation::NOWHERE;
             let cause = JournalError::Nowhere {

@@ -373,6 +373,7 @@ mod tests {
                         deadline: Duration::ZERO,
                         suspects: Arc::default(),
                         scrubbing: tokio::sync::Mutex::default(),
+                        duties: crate::replication::Duties::default(),
                     };
                     assert_eq!(
                         repairer.fetch(GroupId(0), &[wanted]).await,

@@ -64,7 +64,7 @@ impl Repairer {
                 self.check_reference(&key, chunk, &mut corrupt_segments).await?;
             }
             next = step.next;
-            pace.pause_after(step.bytes).await;
+            pace.pause_after(step.bytes, &self.duties).await;
         }
         Ok(())
     }

@@ -25,6 +25,7 @@ use std::time::Duration;
 use storage::journal::Journal;
 
 use crate::replication::{
+    duties::Duties,
     state_machine::StateMachine,
     suspects::{Outcome, Suspect, Suspects},
     transport::Transport,
@@ -41,6 +42,7 @@ pub(super) struct Repairer {
     pub(super) suspects: Arc<Suspects>,
     /// Held during a scrub on demand.
     pub(super) scrubbing: tokio::sync::Mutex<()>,
+    pub(super) duties: Duties,
 }
 
 impl Repairer {

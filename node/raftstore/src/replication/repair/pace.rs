@@ -4,8 +4,13 @@ use std::time::Duration;
 
 use net::rt::{self, Quantum};
 
+use crate::replication::duties::{Duties, Duty};
+
 /// The most bytes of one step. A step takes a second's worth of the rate, so that an idle node wakes rarely.
 const STEP_BYTES: Quantum = Quantum::new(8 << 10..=4 << 20);
+
+/// The longest sleep. At a low rate, the pause after one large record would exceed the period of the duty.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
 
 /// How fast a scrub reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,9 +27,17 @@ impl Pace {
         }
     }
 
-    pub(super) async fn pause_after(self, bytes: u64) {
+    /// Records a step of so many bytes, and pauses.
+    pub(super) async fn pause_after(self, bytes: u64, duties: &Duties) {
+        let duty = duties.of_node(Duty::Scrub);
+        duty.working();
         if let Self::BytesPerSecond(rate) = self {
-            rt::sleep(Duration::from_secs_f64(bytes as f64 / rate as f64)).await;
+            let mut left = Duration::from_secs_f64(bytes as f64 / rate as f64);
+            while !left.is_zero() {
+                rt::sleep(left.min(SLEEP_MAX)).await;
+                left = left.saturating_sub(SLEEP_MAX);
+                duty.working();
+            }
         }
     }
 }

@@ -10,7 +10,7 @@ use storage::journal::{Journal, JournalError, Position, SegmentInfo};
 
 use super::Repairer;
 use super::pace::Pace;
-use crate::replication::suspects::Finder;
+use crate::replication::{duties::Duty, suspects::Finder};
 use crate::ticks::Ticks;
 
 /// The pause between background passes, and after a start that has verified the whole journal.
@@ -97,7 +97,9 @@ impl Repairer {
         let before = self.suspects.status();
         let mut report = ScrubReport::default();
         let mut first_error = self.scrub_index(pace).await.err().map(ScrubError);
+        let (duty, count) = (self.duties.of_node(Duty::Scrub), segments.len() as u64);
         for segment in segments {
+            duty.pending(count - report.segments);
             match self.scrub_segment(segment.id, segment.bytes, pace).await {
                 Ok(bytes) => report.bytes += bytes,
                 Err(error) => first_error = first_error.or(Some(error)),
@@ -105,8 +107,10 @@ impl Repairer {
             report.segments += 1;
         }
         if let Some(error) = first_error {
+            duty.blocked(&error);
             return Err(error);
         }
+        duty.succeeded();
         self.suspects.count_pass();
         let after = self.suspects.status();
         Ok(ScrubReport {
@@ -137,7 +141,7 @@ impl Repairer {
             self.suspects.count_scrubbed(scrubbed.bytes);
             bytes += scrubbed.bytes;
             next = scrubbed.next;
-            pace.pause_after(scrubbed.bytes).await;
+            pace.pause_after(scrubbed.bytes, &self.duties).await;
         }
         Ok(bytes)
     }

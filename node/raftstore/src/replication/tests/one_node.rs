@@ -38,6 +38,7 @@ pub(super) async fn maintain(groups: &Groups) {
         settings: config::Journal::default(),
         due: Arc::default(),
         fatal: Arc::default(),
+        duties: crate::replication::Duties::default(),
     };
     // The node has its own maintenance, which may run at the same time. Of two that free a segment, the second gets this error, in the last
     // step of the round.

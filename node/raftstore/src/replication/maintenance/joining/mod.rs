@@ -25,6 +25,7 @@ use crate::config;
 use crate::decision_row::DecisionRow;
 use crate::keys::{Chunk, KeyRange, Location};
 use crate::replication::{
+    duties::{Duties, Duty},
     group::Group,
     state_machine::{
         GroupState, StateMachine,
@@ -50,6 +51,8 @@ pub(in crate::replication) struct Joiner {
     next_pass: Instant,
     /// When chunks of each segment were last joined.
     joined_at: BTreeMap<u64, Instant>,
+    /// Where it records its progress.
+    pub(in crate::replication) duties: Duties,
 }
 
 impl Joiner {
@@ -62,12 +65,14 @@ impl Joiner {
             active: ShortAppends::default(),
             pending: VecDeque::new(),
             postponed: Vec::new(),
+            unreadable: None,
         };
         Self {
             groups: groups.iter().map(of_group).collect(),
             period,
             next_pass: Instant::now() + period,
             joined_at: BTreeMap::new(),
+            duties: Duties::default(),
         }
     }
 
@@ -91,11 +96,17 @@ impl Joiner {
             group.begin_period().await?;
         }
         let mut pacing = Pacing::with_factor(Instant::now(), PAUSE_FACTOR);
+        let mut has_joined = false;
         while self.groups.iter().any(GroupJoiner::is_ready) {
             for group in &mut self.groups {
                 if group.is_ready() {
                     let began = Instant::now();
                     let segments = group.join_batch().await?;
+                    has_joined |= !segments.is_empty();
+                    // Compaction shares the task, and waits for the end of the pass.
+                    for duty in [Duty::Joining, Duty::Compaction] {
+                        self.duties.of_node(duty).working();
+                    }
                     self.joined_at.extend(segments.into_iter().map(|id| (id, began)));
                     pacing.record_work(began.elapsed());
                     pacing.pause(false).await;
@@ -110,7 +121,22 @@ impl Joiner {
             let exists = |id: &u64| segments.binary_search_by_key(id, |segment| segment.id).is_ok();
             self.joined_at.retain(|id, _| exists(id));
         }
+        self.record_pass(has_joined);
         Ok(())
+    }
+
+    fn record_pass(&self, has_joined: bool) {
+        let duty = self.duties.of_node(Duty::Joining);
+        let backlog = |group: &GroupJoiner| (group.pending.len() + group.postponed.len()) as u64;
+        let is_full = |group: &GroupJoiner| backlog(group) > 0 && group.machine.index.is_full();
+        match self.groups.iter().find_map(|group| group.unreadable) {
+            Some(segment) => duty.blocked(format_args!("data in journal segment {segment:016x} cannot be read")),
+            None if has_joined => duty.progressed(),
+            None if self.groups.iter().any(is_full) => duty.blocked("the disk is full"),
+            // Joining is optional: without spare space, or during an upgrade, it waits by design.
+            None => duty.idle(),
+        }
+        duty.pending(self.groups.iter().map(backlog).sum());
     }
 }
 
@@ -126,6 +152,8 @@ struct GroupJoiner {
     pending: VecDeque<KeyRange>,
     /// Those to scan again in the next period.
     postponed: Vec<KeyRange>,
+    /// A segment in which a run could not be read during this period.
+    unreadable: Option<u64>,
 }
 
 impl GroupJoiner {
@@ -136,6 +164,7 @@ impl GroupJoiner {
             (state.generation, state.hot_bytes() > 0, appends)
         };
         self.pending.extend(self.postponed.drain(..));
+        self.unreadable = None;
         if self.generation.replace(generation) != Some(generation) || self.pending.len() > STREAMS_MAX {
             let all = KeyRange::all_chunks(self.machine.group, generation);
             self.pending = has_chunks.then_some(all).into_iter().collect();
@@ -198,7 +227,10 @@ impl GroupJoiner {
                     payloads.push(bytes);
                 }
                 // The scrubber repairs it if it is corrupt.
-                None => postpone(&run),
+                None => {
+                    self.unreadable = run.parts.first().map(|part| part.at.segment);
+                    postpone(&run);
+                }
             }
         }
         let mut segments = BTreeSet::new();
