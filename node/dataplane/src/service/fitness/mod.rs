@@ -1,4 +1,7 @@
-//! Fitness to lead: a node whose object store requests fail, or whose syncs are slow, compares itself with its peers.
+//! Fitness to lead: a node whose duties stall, whose object store requests fail, or whose syncs are slow, compares itself with its peers.
+//!
+//! The record of its duties decides whether a leader gives up its groups. A node that does not lead has no such record, so a probe of the
+//! object store tells whether it may receive groups, and whether it is ready.
 //!
 //! A node without such symptoms sends no message and no probe. `rule` decides, and `server::leadership` transfers.
 
@@ -15,6 +18,7 @@ use net::rt::{Instant, Mutex};
 use super::{leaders::Leaders, store_check::StoreCheck};
 use crate::ids::{GroupId, MemberId};
 use crate::peer::Message;
+use crate::replication::{Duty, DutyState};
 pub use rule::Verdict;
 use rule::{CONFIRM_AFTER, Fitness, Hysteresis};
 
@@ -23,6 +27,9 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The age up to which syncs count. It ends before a single burst of slow syncs could be confirmed.
 const SYNC_WINDOW: Duration = CONFIRM_AFTER.saturating_sub(INTERVAL);
+
+/// The duties for which a leader hands over. Not collection: a new leader would begin the grace period again, and hide the stall.
+const TRANSFERABLE: [Duty; 3] = [Duty::Backup, Duty::Audit, Duty::Tiering];
 
 /// Measures this node, and compares it with the other voters of its groups.
 pub struct FitnessMonitor {
@@ -37,8 +44,8 @@ pub struct FitnessMonitor {
 struct State {
     /// Why the last probe failed.
     store_error: Option<String>,
-    /// Whether a successor can use the object store.
-    successor_has_store: bool,
+    /// Whether it receives no groups, because its duties have stalled.
+    is_suspended: bool,
     verdict: Verdict,
 }
 
@@ -66,7 +73,7 @@ impl FitnessMonitor {
     pub fn unready_reason(&self) -> Option<String> {
         let state = self.state.acquire();
         let reason = "this node cannot use the object store, but other nodes can";
-        (state.store_error.is_some() && state.successor_has_store).then(|| reason.to_owned())
+        (state.store_error.is_some() && state.verdict.only_peer_has_store).then(|| reason.to_owned())
     }
 
     /// Responds to [`Message::Fitness`].
@@ -89,7 +96,7 @@ impl FitnessMonitor {
             }
             let own = self.own();
             let peers = if own.is_suspect() {
-                self.ask_voters().await
+                self.ask_voters(own).await
             } else {
                 BTreeMap::new()
             };
@@ -100,21 +107,27 @@ impl FitnessMonitor {
                     event = "leader_impaired",
                     store_error = state.store_error,
                     sync_ms = own.sync_ms,
-                    "the object store or the disk works better on other nodes; transferring leadership to them"
+                    stalled = own.stalled.is_some(),
+                    "other nodes are fitter to lead; this node avoids leadership"
                 ),
                 (true, false) => {
                     tracing::info!(event = "leader_eligible", "this node is eligible for leadership again")
                 }
                 _ => {}
             }
-            state.successor_has_store = verdict.successors.iter().any(|peer| !peers[peer].store_fails);
+            state.is_suspended = hysteresis.is_suspended(Instant::now());
             state.verdict = verdict;
         }
     }
 
     fn own(&self) -> Fitness {
         let sync = self.leaders.groups.journal().median_sync(SYNC_WINDOW);
+        let mut duties = self.leaders.groups.duties().states(Instant::now());
+        duties.retain(|state| TRANSFERABLE.contains(&state.duty));
+        let is_suspended = self.state.acquire().is_suspended;
         Fitness {
+            is_late: is_suspended || duties.iter().any(DutyState::is_late),
+            stalled: duties.iter().filter(|it| it.is_stalled).map(|it| it.period).max(),
             store_fails: self.store_error().is_some() || self.store_check.state().fault().is_some(),
             sync_ms: sync.map(|sync| sync.as_millis() as u64),
         }
@@ -130,12 +143,12 @@ impl FitnessMonitor {
     }
 
     /// The fitness of the voters that share a group with this node. Earlier versions do not respond.
-    async fn ask_voters(&self) -> BTreeMap<MemberId, Fitness> {
+    async fn ask_voters(&self, own: Fitness) -> BTreeMap<MemberId, Fitness> {
         let (config, groups, peers) = (&self.leaders.config, &self.leaders.groups, &self.leaders.peers);
         let local = groups.ids().filter(|group| groups.is_local(*group));
         let mut voters: BTreeSet<_> = local.flat_map(|group| groups.voter_sets(group)).flatten().collect();
         voters.retain(|voter| *voter != groups.member_id() && peers.is_connected(*voter));
-        let request = Bytes::from(vec![u8::from(self.store_error().is_some())]);
+        let request = Bytes::from(vec![u8::from(self.store_error().is_some() || own.stalled.is_some())]);
         let deadline = config.cold.patience + config.raft.rpc_deadline;
         let responses = voters.into_iter().map(|voter| {
             let asking = peers.request(voter, Message::Fitness, GroupId(0), vec![request.clone()], deadline);
