@@ -405,6 +405,19 @@ groups:
             {{ $value }} entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
           runbook: docs/cold.md#what-can-go-wrong
 
+  - name: holdfast-duties
+    rules:
+      # Aggregated by cluster and over time, so that a change of leader, which starts a new period, does not reset `for`.
+      - alert: HoldfastDutyOverdue
+        expr: max by (job, duty) (max_over_time(holdfast_duty_overdue[5m])) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: The {{ $labels.duty }} of {{ $labels.job }} is overdue
+          description: This background work makes no progress, or has found damage. `holdfast cluster status` names the cause.
+          runbook: docs/monitoring.md#a-duty-is-overdue
+
   - name: holdfast-subscriptions
     rules:
       # Aggregated by cluster, so that a change of leader does not reset `for`.

@@ -630,6 +630,22 @@ tests:
               description: >-
                 100 entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
               runbook: docs/cold.md#what-can-go-wrong
+  # The backup stays overdue, except while a new leader's first period runs; tiering is overdue briefly.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_duty_overdue{job="holdfast",instance="a:4437",duty="backup",group="0"}', values: '1x4 stale' }
+      - { series: 'holdfast_duty_overdue{job="holdfast",instance="b:4437",duty="backup",group="0"}', values: '_x5 0 0 1x20' }
+      - { series: 'holdfast_duty_overdue{job="holdfast",instance="b:4437",duty="tiering",group="1"}', values: '1x2 0x20' }
+    alert_rule_test:
+      - { eval_time: 8m, alertname: HoldfastDutyOverdue, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: HoldfastDutyOverdue
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: holdfast, duty: backup }
+            exp_annotations:
+              summary: The backup of holdfast is overdue
+              description: This background work makes no progress, or has found damage. `holdfast cluster status` names the cause.
+              runbook: docs/monitoring.md#a-duty-is-overdue
   # Two subscriptions keep failing while their leader changes; in another cluster, one fails briefly.
   - interval: 1m
     input_series:

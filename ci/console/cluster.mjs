@@ -19,6 +19,7 @@ export async function lostNodes(lane) {
 
   await nodes[2].server.kill();
   await shows(page, ".verdict", /^Degraded[^]*Node 3 is unreachable[^]*4 of 4 groups writable\s+2 of 3 nodes reachable/);
+  await shows(page, ".verdict", /Node 3: [^\n]*refused/);
   await shows(page, "#matrix .down", /^Node 3\s+unreachable/);
   assert.equal(await page.getByRole("img", { name: "voter, unreachable" }).count(), 4);
   await picture(page, "degraded-cluster");

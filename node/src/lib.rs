@@ -6,7 +6,7 @@
 
 pub mod server;
 
-pub use admin::{ProcessFigures, credential_warnings};
+pub use admin::{ProcessFigures, credential_warnings, duties::reports as duty_reports};
 pub use node_api::traces;
 use node_api::{http, listener};
 use node_controlplane::{admin, control_tasks};

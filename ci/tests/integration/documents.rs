@@ -132,3 +132,40 @@ fn all_packages_and_the_changelog_have_the_version_of_the_server() {
         assert!(text(path).contains(&line), "{path} lacks {line:?}");
     }
 }
+
+/// The names that the Rust files below a directory give to the field `event` of their log lines.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "this test reads the sources, and belongs to no node"
+)]
+fn logged_events(directory: &Path, events: &mut BTreeSet<String>) {
+    for entry in fs::read_dir(directory).expect("a directory of sources") {
+        let path = entry.expect("an entry of the directory").path();
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            let source = text(&path);
+            let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+            let names = code
+                .split("event = \"")
+                .skip(1)
+                .filter_map(|rest| rest.split('"').next());
+            events.extend(names.map(str::to_owned));
+        } else if fs::read_dir(&path).is_ok() && !path.ends_with("tests") && !path.ends_with("target") {
+            logged_events(&path, events);
+        }
+    }
+}
+
+#[test]
+fn the_log_events_of_the_server_are_documented() {
+    let mut logged = BTreeSet::new();
+    for directory in ["holdfast", "net", "node", "storage"] {
+        logged_events(&root().join(directory), &mut logged);
+    }
+    assert!(logged.contains("leader_changed"), "no events were found in the sources");
+    let page = text("docs/metrics.md");
+    let (_, table) = page.split_once("## Log events").expect("the section on log events");
+    let first_cells = table.lines().filter_map(|row| row.split('|').nth(1));
+    let documented: BTreeSet<String> = first_cells.flat_map(quoted).map(str::to_owned).collect();
+    let missing: Vec<_> = logged.difference(&documented).collect();
+    assert!(missing.is_empty(), "docs/metrics.md lacks the log events {missing:?}");
+}

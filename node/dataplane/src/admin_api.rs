@@ -17,6 +17,7 @@
 //! A client may be older or newer than the server. So responses have defaults for the fields that earlier versions lack, and accept unknown
 //! fields and values. Requests are strict.
 
+mod duties;
 mod erasure;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,10 +31,11 @@ pub use crate::cluster::roster::{AdminRequest, MoveReason, OperationState, Role,
 #[doc(hidden)]
 pub use crate::cluster::roster::AdminRequest as Order;
 
+pub use self::duties::DutyReport;
 pub use self::erasure::{Erasure, ErasurePhase, NameList, Remains};
 pub use crate::config::NodeRole;
 use crate::ids::{GroupId, MemberId, NodeId};
-pub use crate::replication::ScrubReport;
+pub use crate::replication::{Duty, ScrubReport};
 pub use crate::webhook::Rotation;
 use crate::{cluster::roster, identity::UniqueId};
 
@@ -89,6 +91,26 @@ pub struct ClusterReport {
     pub placement: Option<PlacementReport>,
     /// The most recent operations.
     pub operations: OperationList,
+    /// The background work of the reachable nodes. Earlier versions report none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub duties: Vec<DutyReport>,
+}
+
+impl ClusterReport {
+    /// The problems, with the cause after each one that is about an unreachable node.
+    #[must_use]
+    pub fn explained_problems(&self) -> Vec<String> {
+        let explained = self.problems.iter().map(|problem| {
+            let is_about = |node: &&NodeReport| *problem == format!("node {} is unreachable", node.node);
+            let reason = self
+                .nodes
+                .iter()
+                .find(is_about)
+                .and_then(|node| node.unreachable_reason.as_ref());
+            reason.map_or_else(|| problem.clone(), |reason| format!("{problem}: {reason}"))
+        });
+        explained.collect()
+    }
 }
 
 /// The groups that accept no writes through the server.
@@ -191,6 +213,9 @@ pub struct NodeReport {
     pub role: Extensible<Role>,
     /// Whether it responded to the server.
     pub reachable: bool,
+    /// Why it did not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreachable_reason: Option<String>,
     /// The version that it runs.
     pub version: Option<String>,
     /// Committed entries that it has not applied, over all groups.
@@ -257,7 +282,7 @@ pub struct GroupReport {
     /// The earliest time to which it can be restored, in Unix milliseconds. `None`: only to its latest backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restorable_since_ms: Option<u64>,
-    /// What its membership change waits for, if the server is its leader.
+    /// What its membership change waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
 }

@@ -41,7 +41,7 @@ impl PeerRequests {
                 Message::Notice => lifecycle.notices.answer(from, &payload),
                 Message::ReadIndex => service.leaders.answer_read_index(group).await,
                 Message::Reach => answer_reach(&service, operations.followed().as_deref(), &payload).await,
-                Message::Health => answer_health(&service, &payload).await,
+                Message::Health => answer_health(&operations, &payload).await,
                 Message::BackUp => answer_back_up(&service, &payload),
                 Message::Capacity => Ok(operations.answer_capacity()),
                 Message::Fitness => Ok(service.fitness.answer(&payload).await),

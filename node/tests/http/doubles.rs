@@ -151,7 +151,7 @@ impl File for FaultyFile {
 /// Its deletions are slow.
 #[derive(Default)]
 pub(crate) struct FaultyStore {
-    store: MemoryColdStore,
+    store: Arc<MemoryColdStore>,
     reads: RwLock<()>,
     /// Applies to the keys of puts and reads.
     pub(crate) unreachable: Marker,
@@ -164,6 +164,15 @@ pub(crate) struct FaultyStore {
 }
 
 impl FaultyStore {
+    /// The same objects, with faults of its own.
+    pub(crate) fn share(&self) -> Self {
+        let store = self.store.clone();
+        Self {
+            store,
+            ..Self::default()
+        }
+    }
+
     /// Blocks all reads until the guard is dropped.
     pub(crate) async fn suspend_reads(&self) -> RwLockWriteGuard<'_, ()> {
         self.reads.write().await

@@ -24,6 +24,7 @@
 //! | `cold_data`, `tiering` | data in an object store; single rounds of tiering and garbage collection |
 //! | `cold_traffic` | requests and bytes of the object store; compression |
 //! | `backup` | the audit of the object store, empty nodes on a used store, and restored copies |
+//! | `duties` | background work that stalls, and the handover that follows; why a member is unreachable |
 //! | `access`, `quotas` | rights and limits |
 //! | `authorization` | private responses, missing permissions, and the end of a live read's authorization |
 //! | `slow_uploads` | authorization at the end of a request body |
@@ -53,6 +54,7 @@ mod connections;
 mod content_encoding;
 mod copy;
 mod doubles;
+mod duties;
 mod encryption;
 mod envelope;
 mod expiry;

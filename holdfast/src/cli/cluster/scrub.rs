@@ -5,11 +5,14 @@ use net::rt;
 use node::admin_api::{ClusterScrub, NodeScrub, ScrubState};
 use node::ids::NodeId;
 
-use super::{POLL_INTERVAL, get, parse, print_json, size, table, url};
+use super::{POLL_INTERVAL, get, parse, print_json, printable, show, size, table, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
 /// For how many polls in a row a node that has started its scrub may be unreachable.
 const POLLS_WHILE_UNREACHABLE: u32 = 10;
+
+/// A scrub that ends within so many polls prints only its result.
+const QUIET_POLLS: u32 = 2;
 
 pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failure> {
     let response = server.call(Request::post(url(server, "scrub")?), "").await;
@@ -19,14 +22,17 @@ pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failu
     let mut scrub: ClusterScrub = parse(&body)?;
     let running = scrub.nodes.iter().filter(|node| node.state == ScrubState::Running);
     let started: Vec<_> = running.map(|node| node.node).collect();
-    let mut polls_while_unreachable = 0;
-    loop {
+    let (mut polls_while_unreachable, mut shown) = (0, String::new());
+    for poll in 0_u32.. {
         let of_started = || scrub.nodes.iter().filter(|node| started.contains(&node.node));
         let is_running = of_started().any(|node| node.state == ScrubState::Running);
         let is_unreachable = of_started().any(|node| matches!(node.state, ScrubState::Unreachable { .. }));
         polls_while_unreachable = if is_unreachable { polls_while_unreachable + 1 } else { 0 };
         if !is_running && (!is_unreachable || polls_while_unreachable > POLLS_WHILE_UNREACHABLE) {
             break;
+        }
+        if poll >= QUIET_POLLS {
+            show(server, waiting_for(of_started()), &mut shown, io)?;
         }
         rt::sleep(POLL_INTERVAL).await;
         body = get(server, "scrub").await?;
@@ -40,6 +46,16 @@ pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failu
         io.stdout.flush().map_err(Failure::local)?;
     }
     verdict(&scrub, &started)
+}
+
+/// The nodes that have not finished, and why.
+fn waiting_for<'a>(nodes: impl Iterator<Item = &'a NodeScrub>) -> String {
+    let waits = nodes.filter_map(|NodeScrub { node, state }| match state {
+        ScrubState::Running => Some(format!("node {node}, which is verifying its data")),
+        ScrubState::Unreachable { error } => Some(format!("node {node}, which is unreachable: {}", printable(error))),
+        _ => None,
+    });
+    format!("waiting for {}", waits.collect::<Vec<_>>().join("; "))
 }
 
 /// Succeeds if every node has finished the scrub that this command started, and has no corruption left.
@@ -95,6 +111,20 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+
+    #[test]
+    fn a_waiting_scrub_names_the_unfinished_nodes() {
+        let nodes = json!([
+            { "node": 1, "state": "running" },
+            { "node": 2, "state": "idle" },
+            { "node": 3, "state": "unreachable", "error": "connection refused" },
+        ]);
+        let nodes: Vec<NodeScrub> = serde_json::from_value(nodes).unwrap();
+        assert_eq!(
+            waiting_for(nodes.iter()),
+            "waiting for node 1, which is verifying its data; node 3, which is unreachable: connection refused"
+        );
+    }
 
     #[test]
     fn a_scrub_succeeds_only_if_every_node_is_verified_and_intact() {

@@ -18,11 +18,14 @@ pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failu
         io.print(describe(&report))?;
         io.stdout.flush().map_err(Failure::local)?;
     }
-    match report.problems[..] {
+    let problems = report.explained_problems();
+    match problems[..] {
         [] => Ok(()),
-        _ if server.json => Err(Failure::refused("unhealthy", report.problems.join("; "))),
+        _ if server.json => Err(Failure::refused("unhealthy", problems.join("; "))),
         _ => {
-            let problems = report.problems.join("\n  ");
+            // Causes quote other nodes and the object store.
+            let problems: Vec<String> = problems.iter().map(|it| printable(it)).collect();
+            let problems = problems.join("\n  ");
             Err(Failure::refused(
                 "unhealthy",
                 format!("the cluster is unhealthy:\n  {problems}"),

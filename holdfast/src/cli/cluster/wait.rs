@@ -8,7 +8,7 @@ use node::admin_api::{Action, ClusterReport, NodeProgress, Operation, OperationS
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{POLL_INTERVAL, describe_operation, parse, placement, show, target, url};
+use super::{POLL_INTERVAL, describe_operation, parse, placement, printable, show, target, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
 /// The operations of a [`ClusterReport`] as the server sent them, for `--json`.
@@ -40,12 +40,15 @@ pub(super) async fn wait(
     let others = before.map(|report| report_urls(server, report)).unwrap_or_default();
     urls.extend(others.into_iter().filter(|url| *url != given));
     let mut shown = String::new();
+    let mut failures = 0;
     loop {
         let body = match server.call(Request::get(&urls[0]), "").await {
             Ok(response) => response.into_body(),
             // Another node's advertised address may be unusable from here, or missing from its certificate.
             Err(failure) if failure.is_unreachable() || failure.is_transient() || urls[0] != given => {
-                if urls.len() == 1 {
+                failures += 1;
+                // One node may be down by the operation's own doing.
+                if failures >= urls.len() && (urls.len() == 1 || urls[0] == given) {
                     show(server, format!("holdfast: {failure}; retrying"), &mut shown, io)?;
                 }
                 urls.rotate_left(1);
@@ -55,6 +58,7 @@ pub(super) async fn wait(
             Err(failure) => return Err(failure),
         };
         let report: ClusterReport = parse(&body)?;
+        failures = 0;
         urls.truncate(1);
         for url in report_urls(server, &report).into_iter().chain([given.clone()]) {
             if !urls.contains(&url) {
@@ -69,6 +73,8 @@ pub(super) async fn wait(
         let Some(operation) = report.operations.get(&number) else {
             let is_behind = before.is_some() && report.operations.keys().all(|known| *known < number);
             if is_stale || is_behind {
+                let line = format!("waiting for a node that knows operation {number}");
+                show(server, with_causes(line, &report), &mut shown, io)?;
                 rt::sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -91,8 +97,33 @@ pub(super) async fn wait(
                 describe_operation(number, operation),
             ));
         }
-        show(server, progress(server, &report, operation).await, &mut shown, io)?;
+        let line = progress(server, &report, operation).await;
+        show(server, with_causes(line, &report), &mut shown, io)?;
         rt::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Adds to a line of progress what the groups wait for, and the faults of nodes and groups that may hold the operation up.
+fn with_causes(line: String, report: &ClusterReport) -> String {
+    let mut waits: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for group in &report.groups {
+        if let Some(reason) = &group.waits_for {
+            waits.entry(reason).or_default().push(group.group.to_string());
+        }
+    }
+    let waits = waits.into_iter().map(|(reason, groups)| {
+        let noun = if groups.len() == 1 { "group" } else { "groups" };
+        format!("{noun} {}: {reason}", groups.join(", "))
+    });
+    // These restate the operation, or concern background work, for which it does not wait.
+    let is_cause = |problem: &String| !problem.starts_with("the ") && !problem.starts_with("operation ");
+    let problems = report.explained_problems().into_iter().filter(is_cause);
+    // The lag changes with every poll, and each change would print a line.
+    let problems = problems.map(|problem| problem.split(" (lag ").next().unwrap_or_default().to_owned());
+    let causes: Vec<String> = waits.chain(problems).collect();
+    match causes.is_empty() {
+        true => line,
+        false => format!("{line}; waiting because {}", printable(&causes.join("; "))),
     }
 }
 
@@ -105,6 +136,9 @@ async fn progress(server: &Server, report: &ClusterReport, operation: &Operation
             operation.restarted.len(),
             current.unwrap_or_default()
         );
+    }
+    if let (true, Some(group), Some(node)) = (operation.action == Action::Transfer, operation.group, operation.node) {
+        return format!("transferring the leadership of group {group} to node {node}");
     }
     // A replacement rebuilds the replicas of a node in place.
     if operation.action != Action::Replace
@@ -126,4 +160,29 @@ async fn progress(server: &Server, report: &ClusterReport, operation: &Operation
         text += &format!(", node {} has received {} MiB", node.node, received >> 20);
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_line_of_progress_names_what_the_operation_waits_for() {
+        let report = json!({
+            "problems": [
+                "node 2 has not caught up in group 1 (lag 17)", "node 3 is unreachable",
+                "the membership change of all groups is not finished", "operation 4 is restarting nodes",
+            ],
+            "nodes": [{ "node": 3, "unreachable_reason": "connection refused" }],
+            "groups": [{ "group": 0, "waits_for": "a learner is behind" }, { "group": 1, "waits_for": "a learner is behind" }],
+        });
+        assert_eq!(
+            with_causes("0 done".into(), &serde_json::from_value(report).unwrap()),
+            "0 done; waiting because groups 0, 1: a learner is behind; node 2 has not caught up in group 1; \
+             node 3 is unreachable: connection refused"
+        );
+        assert_eq!(with_causes("0 done".into(), &ClusterReport::default()), "0 done");
+    }
 }

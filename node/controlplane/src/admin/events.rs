@@ -8,6 +8,7 @@
 //! | `disk_filling` | the disk is 85 % full |
 //! | `appends_refused`, `appends_accepted` | the disk has less free space than the reserve, and the end of that |
 //! | `clock_skew`, `clock_agrees` | the clock of another node differs by more than a second, and the end of that |
+//! | `duty_overdue`, `duty_recovered` | background work has made no progress within its period, and the end of that |
 //!
 //! A value that changes often is [counted](change::Change), not logged each time.
 
@@ -18,10 +19,10 @@ mod leaders;
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::join4;
+use futures_util::future::join5;
 use net::rt;
 
-use super::warnings::watch_expiry;
+use super::{duties, warnings::watch_expiry};
 use crate::service::Service;
 
 /// The pause between two events about slow syncs.
@@ -29,11 +30,12 @@ const SLOW_SYNC_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Logs the events of a node until it is dropped.
 pub(crate) async fn report(service: Arc<Service>) {
-    join4(
+    join5(
         leaders::watch(&service),
         slow_syncs(&service),
         clocks::watch(&service),
         watch_expiry(&service),
+        duties::watch(&service),
     )
     .await;
 }

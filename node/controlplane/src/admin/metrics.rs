@@ -194,6 +194,7 @@ pub fn write(service: &Arc<Service>, page: &mut String) {
         service: service.clone(),
     };
     exposition::write(page, METRICS, &node);
+    super::duties::write_metrics(service, page);
 }
 
 impl Node {

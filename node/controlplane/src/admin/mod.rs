@@ -12,6 +12,7 @@
 
 pub mod clocks;
 pub mod connections;
+pub mod duties;
 pub(crate) mod events;
 pub mod exposition;
 pub mod metrics;
@@ -63,6 +64,7 @@ struct Status {
     node: crate::service::NodeStatus,
     journal: Journal,
     tail_cache_bytes: usize,
+    duties: Vec<crate::admin_api::DutyReport>,
 }
 
 #[derive(Serialize)]
@@ -94,6 +96,7 @@ pub fn status(service: &Service, process: &ProcessSource) -> Report {
             poisoned: journal.poisoned(),
         },
         tail_cache_bytes: service.groups.tail_bytes(),
+        duties: duties::reports(service),
     };
     let body = serde_json::to_value(status).unwrap_or_else(|error| json!({ "error": error.to_string() }));
     Report { ok: true, body }

@@ -1,4 +1,4 @@
-// The cluster page: the overview and the matrix, then moves, operations, storage and the details of groups.
+// The cluster page: the overview and the matrix, then moves, operations, storage and the details of duties and groups.
 import { healthUpdates } from "./health.js";
 import { matrix } from "./matrix.js";
 import { overview } from "./overview.js";
@@ -21,7 +21,7 @@ export async function showCluster(view, names, query, signal) {
         const cluster = health.cluster.nodes ? health.cluster : localView(node);
         sections = [
           overview(health, storage), matrix(cluster, node), moves(cluster), operations(cluster), stored(storage, cluster),
-          groups(cluster, node),
+          duties(cluster), groups(cluster, node),
         ];
       }
     } catch (error) {
@@ -64,6 +64,22 @@ function moves({ placement }) {
 function filledTable(caption, columns, rows) {
   const isFilled = (_, at) => rows.some((row) => row[at] !== false);
   return table(caption, columns.filter(isFilled), rows.map((row) => row.filter(isFilled)), true);
+}
+
+function duties({ duties = [] }) {
+  if (!duties.length) return element("section", { hidden: true });
+  const sorted = [...duties].sort((one, other) => other.overdue - one.overdue);
+  const rows = sorted.map(({ duty, node, group, overdue, last_success_age_ms: age, backlog, blocker, defects = [] }) => [
+    `${capital(duty)}${group === undefined ? "" : ` of group ${group}`}`,
+    `node ${node}`,
+    overdue ? element("span", { class: "state" }, "overdue") : "on time",
+    age === undefined ? "none" : ago(Date.now() - age),
+    count(backlog),
+    [...defects, blocker].filter(Boolean).join("; ") || false,
+  ]);
+  return element("section", {}, element("details", {},
+    element("summary", {}, "Background duties"),
+    filledTable("Background duties", ["Duty", "Node", "State", "Last success", ["Backlog", "number"], "Cause"], rows)));
 }
 
 function groups(cluster, node) {

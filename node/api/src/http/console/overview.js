@@ -13,9 +13,19 @@ export function overview({ level, title, problems, activity, cluster }, storage)
     element("div", { role: "status" },
       element("h2", {}, title),
       problems.length > 0 && element("ul", {}, problems.map((problem) => element("li", {}, withCode(capital(problem))))),
+      reasons(cluster).map((text) => element("p", { class: "note" }, withCode(text))),
       activity && element("p", {}, `${capital(activity)}.`),
       [...cluster.warnings ?? [], ...cluster.placement?.unsatisfied ?? []].map((text) => element("p", { class: "note" }, capital(text)))),
     figures && element("dl", { class: "overview" }, figures));
+}
+
+/** Why nodes are unreachable, with one line for all that have the same reason. */
+function reasons({ nodes = [] }) {
+  const texts = new Set(nodes.map((node) => node.unreachable_reason).filter(Boolean));
+  return [...texts].map((text) => {
+    const numbers = nodes.filter((node) => node.unreachable_reason === text).map(({ node }) => node);
+    return `${numbers.length === 1 ? "Node" : "Nodes"} ${numbers.join(", ")}: ${text}`;
+  });
 }
 
 /** The node puts commands between backticks. */

@@ -7,6 +7,7 @@
 //! | `agreement` | settings and object stores that differ between members: pure |
 //! | `routes` | configured nodes that have not joined |
 //! | `audit` | what leaders have found missing in the object store: pure |
+//! | `duties` | background work that is overdue: pure |
 //! | `outage` | which groups accept no writes, and whether only this node is affected: pure |
 //! | `placement` | tolerated zone failures, and the progress of moves: pure |
 //! | `metrics` | placement in `/metrics` |
@@ -16,6 +17,7 @@
 
 mod agreement;
 mod audit;
+mod duties;
 mod metrics;
 mod outage;
 mod placement;
@@ -60,6 +62,6 @@ impl Operations {
     /// # Errors
     /// The first group that has none, and why.
     pub async fn confirm_quorum_without(&self, member: MemberId) -> Result<(), QuorumError> {
-        verdict::quorum_without(&survey::survey(&self.service).await, member)
+        verdict::quorum_without(&survey::survey(self).await, member)
     }
 }

@@ -23,7 +23,7 @@ impl Operations {
     /// # Errors
     /// When the roster cannot be read on this node.
     pub async fn report(&self) -> Result<ClusterReport, AdminRequestRefused> {
-        let survey = survey(&self.service).await;
+        let survey = survey(self).await;
         // After the survey, in which this node has caught up if it can.
         let (roster, warning) = match self.roster_without_quorum(&survey) {
             Some(known) => known,
@@ -35,9 +35,9 @@ impl Operations {
             wanted.are_met_by(&group.voters, &group.members)
         });
         let as_wanted: Vec<bool> = as_wanted.collect();
-        let mut waiting = self.waiting.acquire().clone();
         let groups = (0..).map(GroupId).zip(&as_wanted).map(|(group, as_wanted)| {
-            let waits_for = waiting.remove(&group).filter(|_| !as_wanted);
+            let waits_for = survey.reports.values().find_map(|report| report.waiting.get(&group));
+            let waits_for = waits_for.filter(|_| !as_wanted).cloned();
             group_report(&survey, &roster, group, *as_wanted, waits_for)
         });
         let mut health = verdict(&survey, &roster, &as_wanted);
@@ -55,6 +55,7 @@ impl Operations {
             groups: groups.collect(),
             placement: Some(self.placement(&survey, &roster)),
             operations: Operation::list(roster.operations),
+            duties: survey.duties(),
         })
     }
 
@@ -105,6 +106,7 @@ fn node_reports(survey: &Survey, roster: &Roster) -> Vec<NodeReport> {
             address: node.address.clone(),
             role: Extensible::Known(node.role),
             reachable: report.is_some(),
+            unreachable_reason: survey.unreachable_reasons.get(&node.member).cloned(),
             version: report.and_then(|report| report.version.clone()),
             lag: total_lag(survey, roster, node),
             disk: report.map(|report| report.disk).unwrap_or_default(),

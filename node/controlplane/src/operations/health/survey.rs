@@ -13,12 +13,14 @@ use net::rt::{self, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::agreement::Configuration;
+use super::duties::{self, DutiesReport};
 use super::routes::Routes;
 use crate::ids::{GroupId, MemberId};
 use crate::{
-    admin_api::DiskCondition,
+    admin_api::{DiskCondition, DutyReport},
     objects::{Audit, ObjectAudit},
-    peer::{Message, NotExecuted},
+    operations::Operations,
+    peer::{Message, NotExecuted, PeerError, PeerErrorKind},
     replication::Leader,
     service::Service,
 };
@@ -67,6 +69,12 @@ pub(super) struct MemberReport {
     pub(super) is_impaired: bool,
     /// The members that did not respond to its probes.
     pub(super) unreachable: BTreeSet<MemberId>,
+    /// Why they did not.
+    pub(super) unreachable_reasons: BTreeMap<MemberId, String>,
+    /// `None`: its version does not report them.
+    pub(super) duties: Option<DutiesReport>,
+    /// What the membership changes of the groups that it leads wait for.
+    pub(super) waiting: BTreeMap<GroupId, String>,
     /// The members that reached another state than this one by the same entries.
     pub(super) diverged: BTreeSet<MemberId>,
     pub(super) configuration: Configuration,
@@ -113,6 +121,8 @@ pub(super) struct Survey {
     pub(super) reports: BTreeMap<MemberId, MemberReport>,
     /// The others, except those that are known to have stopped.
     pub(super) silent: BTreeSet<MemberId>,
+    /// Why each of the others did not respond.
+    pub(super) unreachable_reasons: BTreeMap<MemberId, String>,
 }
 
 /// One group, as its leader knows it, or else the most advanced member.
@@ -136,6 +146,16 @@ impl Survey {
     pub(super) fn members_where(&self, holds: impl Fn(&MemberReport) -> bool) -> BTreeSet<MemberId> {
         let reports = self.reports.iter().filter(|(_, report)| holds(report));
         reports.map(|(member, _)| *member).collect()
+    }
+
+    /// The duties of the members that responded.
+    pub(super) fn duties(&self) -> Vec<DutyReport> {
+        let members: Vec<_> = self
+            .reports
+            .values()
+            .filter_map(|report| report.duties.as_ref())
+            .collect();
+        duties::merge(&members)
     }
 
     /// What a member has reported of a group.
@@ -163,7 +183,8 @@ pub(super) fn groups_where(survey: &Survey, holds: impl Fn(usize) -> bool) -> Op
 }
 
 /// Surveys the cluster. Takes a few seconds at most.
-pub(super) async fn survey(service: &Service) -> Survey {
+pub(super) async fn survey(operations: &Operations) -> Survey {
+    let service = &*operations.service;
     let deadline = Instant::now() + CONFIRM_TIMEOUT;
     let indexes = service
         .groups
@@ -174,9 +195,15 @@ pub(super) async fn survey(service: &Service) -> Survey {
         committed: indexes.map(|index| Some(index.ok()? + 1)).collect(),
     };
     let peers = service.peers.known().into_keys();
-    let theirs = peers.map(async |member| Some((member, fetch_report(service, member, &request).await?)));
-    let (own, theirs) = join(own_report(service, &request), join_all(theirs)).await;
-    let mut reports: BTreeMap<MemberId, MemberReport> = theirs.into_iter().flatten().collect();
+    let theirs = peers.map(async |member| (member, fetch_report(service, member, &request).await));
+    let (own, theirs) = join(own_report(operations, &request), join_all(theirs)).await;
+    let (mut reports, mut unreachable_reasons) = (BTreeMap::new(), BTreeMap::new());
+    for (member, report) in theirs {
+        match report {
+            Ok(report) => drop(reports.insert(member, report)),
+            Err(reason) => drop(unreachable_reasons.insert(member, reason)),
+        }
+    }
     let own_id = service.membership.member_id();
     reports.insert(own_id, own);
     let groups = (0..).map(GroupId).zip(request.committed).map(|(group, committed)| {
@@ -193,6 +220,7 @@ pub(super) async fn survey(service: &Service) -> Survey {
         groups,
         reports,
         silent,
+        unreachable_reasons,
     }
 }
 
@@ -230,16 +258,29 @@ fn merge(
     }
 }
 
-/// The report of another member. `None`: it is unreachable.
-async fn fetch_report(service: &Service, member: MemberId, request: &Request) -> Option<MemberReport> {
-    let payload = vec![serde_json::to_vec(request).ok()?.into()];
+/// The report of another member, or why it is unreachable.
+async fn fetch_report(service: &Service, member: MemberId, request: &Request) -> Result<MemberReport, String> {
+    let payload = vec![serde_json::to_vec(request).map_err(|error| error.to_string())?.into()];
     let response = service
         .peers
         .request(member, Message::Health, GroupId(0), payload, REPORT_TIMEOUT);
     match response.await {
-        Ok(report) => serde_json::from_slice(&report).ok(),
-        Err(error) if error.is_unknown_kind() => Some(report_of_earlier_version(service, member, request).await),
-        Err(_) => None,
+        Ok(report) => serde_json::from_slice(&report).map_err(|error| format!("malformed report: {error}")),
+        Err(error) if error.is_unknown_kind() => Ok(report_of_earlier_version(service, member, request).await),
+        Err(error) => Err(unreachable_reason(service, member, error)),
+    }
+}
+
+/// Why a request to a member has failed.
+fn unreachable_reason(service: &Service, member: MemberId, error: PeerError) -> String {
+    match error.kind {
+        PeerErrorKind::NotConnected(reason) => reason,
+        // The request may have waited for a new attempt to connect. The last one tells more than a timeout.
+        PeerErrorKind::Deadline => {
+            let peer = service.peers.status().into_iter().find(|peer| peer.member_id == member);
+            peer.and_then(|peer| peer.reason).unwrap_or_else(|| error.to_string())
+        }
+        _ => error.to_string(),
     }
 }
 
@@ -270,17 +311,18 @@ async fn report_of_earlier_version(service: &Service, member: MemberId, request:
 ///
 /// # Errors
 /// If the request is malformed.
-pub async fn answer_health(service: &Service, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
+pub async fn answer_health(operations: &Operations, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
     if payload.is_empty() {
         return Ok(Vec::new());
     }
     let malformed = |error: serde_json::Error| NotExecuted(format!("malformed health request: {error}"));
     let request = serde_json::from_slice(payload).map_err(malformed)?;
-    let report = serde_json::to_vec(&own_report(service, &request).await).map_err(malformed)?;
+    let report = serde_json::to_vec(&own_report(operations, &request).await).map_err(malformed)?;
     Ok(vec![report.into()])
 }
 
-async fn own_report(service: &Service, request: &Request) -> MemberReport {
+async fn own_report(operations: &Operations, request: &Request) -> MemberReport {
+    let service = &*operations.service;
     let groups = &service.groups;
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let replicas = groups.ids().map(|group| {
@@ -300,6 +342,7 @@ async fn own_report(service: &Service, request: &Request) -> MemberReport {
     } else {
         DiskCondition::Ok
     };
+    let waiting = operations.waiting.acquire().clone();
     MemberReport {
         version: Some(env!("CARGO_PKG_VERSION").to_owned()),
         disk,
@@ -311,7 +354,10 @@ async fn own_report(service: &Service, request: &Request) -> MemberReport {
         is_shutting_down: service.shutdown.is_begun() || journal.poisoned().is_some(),
         store_error: service.fitness.store_error(),
         is_impaired: service.fitness.verdict().is_impaired,
-        unreachable,
+        unreachable: unreachable.keys().copied().collect(),
+        unreachable_reasons: unreachable,
+        duties: Some(DutiesReport::of(service)),
+        waiting,
         configuration: Configuration::of(service),
         diverged: groups.diverged_replicas().iter().map(|replica| replica.node).collect(),
         replicas,
@@ -386,14 +432,14 @@ async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, 
 }
 
 /// Probes all peers. The state of a connection would not do: a partition takes a while to close it.
-async fn unreachable_peers(service: &Service) -> BTreeSet<MemberId> {
+async fn unreachable_peers(service: &Service) -> BTreeMap<MemberId, String> {
     let probe = async |member: MemberId| {
         let response = service
             .peers
             .request(member, Message::Health, GroupId(0), Vec::new(), PROBE_TIMEOUT);
         let error = response.await.err()?;
         // A rejection, as by an earlier version, is a response too.
-        (!error.is_rejection()).then_some(member)
+        (!error.is_rejection()).then(|| (member, unreachable_reason(service, member, error)))
     };
     let probes = join_all(service.peers.known().into_keys().map(probe)).await;
     probes.into_iter().flatten().collect()

@@ -53,6 +53,7 @@ impl Cluster {
                 .map(|member| (member, report.clone()))
                 .collect(),
             silent: BTreeSet::new(),
+            unreachable_reasons: std::collections::BTreeMap::new(),
         };
         Self {
             survey,

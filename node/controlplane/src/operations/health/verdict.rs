@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{
     agreement::disagreements,
-    audit,
+    audit, duties,
     outage::availability,
     survey::{MemberReport, Survey, groups_where},
 };
@@ -55,8 +55,15 @@ pub(super) fn verdict(survey: &Survey, roster: &Roster, as_wanted: &[bool]) -> C
     let disagreements = disagreements(&configurations.collect());
     problems.extend(disagreements.problems);
     problems.extend(audit::problems(survey));
-    let broken_links = broken_links(survey).into_iter();
-    problems.extend(broken_links.map(|(from, to)| format!("node {} cannot reach node {}", from.node(), to.node())));
+    problems.extend(duties::problems(&survey.duties(), |duty| {
+        let member = roster.nodes.get(&duty.node)?.member;
+        survey.reports.get(&member)?.store_error.as_deref()
+    }));
+    problems.extend(broken_links(survey).into_iter().map(|(from, to)| {
+        let reason = survey.reports[&from].unreachable_reasons.get(&to);
+        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        format!("node {} cannot reach node {}{reason}", from.node(), to.node())
+    }));
     if let Some(groups) = groups_where(survey, |group| !as_wanted[group]) {
         let operation = roster
             .open()
@@ -233,7 +240,9 @@ fn warnings(survey: &Survey, roster: &Roster) -> Vec<String> {
     let impaired = survey.members_where(|report| report.is_impaired && report.store_error.is_none());
     let impaired = impaired.into_iter().map(|member| {
         let number = member.node();
-        format!("node {number} avoids leadership: its disk is slow, or it has recently lacked the object store")
+        format!(
+            "node {number} avoids leadership: its disk is slow, or its work in the object store has recently stalled"
+        )
     });
     few_voters
         .into_iter()
