@@ -135,6 +135,7 @@ scenarios! {
     "redeployment": "a renamed bootstrap node starts behind the Service of the cluster, and a node loses its access rules";
     "impeded-joins": "nodes join while all disks are below their reserve, and after another has failed while it joined";
     "impaired-leader": "a leader with a slow disk or without the object store hands over, unless all nodes share the fault";
+    "stalled-duties": "the object store denies uploads or deletions, and the duties that stall are reported within their period";
     "load-balancer": "a load balancer routes by /readyz/serving while nodes and links fail, and an evictor obeys a disruption budget";
     "tiering-thresholds": "data is tiered once it exceeds the limit on its age, its stream or its group, and not before";
 }

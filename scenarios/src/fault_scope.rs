@@ -106,6 +106,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         Fault::ClockSkew { .. } | Fault::ClockDrift { .. } | Fault::ClockJump { .. } => Scope::Clocks,
         Fault::ColdOut
         | Fault::RevokeStore { .. }
+        | Fault::DenyStore { .. }
         | Fault::SlowCold { .. }
         | Fault::ColdFails { .. }
         | Fault::ColdLies { .. } => Scope::ObjectStore,
@@ -157,6 +158,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::StartStranger
         | Fault::StartRestoredCopy
         | Fault::LoseObjects
+        | Fault::StallDuties
         | Fault::CloneNode(_)
         | Fault::StartFormerMember
         | Fault::DenyQuarantine(_)

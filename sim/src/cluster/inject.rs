@@ -256,7 +256,7 @@ impl Cluster {
         for machine in &self.0.machines {
             self.repair_disk(machine);
             self.repair_clock(machine);
-            self.engine().thaw(machine.host);
+            machine.thaw(self.engine());
             self.boot(machine.id);
         }
     }

@@ -58,6 +58,8 @@ pub(super) struct State {
     boots: u64,
     /// Whether it was told to stop, and still runs.
     pub(super) is_stopping: bool,
+    /// The incarnation that is frozen, if one is.
+    pub(super) frozen: Option<u64>,
     /// How often it got another address.
     pub(super) moves: u16,
     /// Whether the cluster took it for none of its members since it got its disk.
@@ -118,6 +120,17 @@ impl Machine {
             rng,
             state: Arc::default(),
         }
+    }
+
+    pub(super) fn freeze(&self, engine: &EngineHandle) {
+        let incarnation = self.incarnation();
+        self.state().frozen = Some(incarnation);
+        engine.freeze(self.host);
+    }
+
+    pub(super) fn thaw(&self, engine: &EngineHandle) {
+        self.state().frozen = None;
+        engine.thaw(self.host);
     }
 
     pub(super) fn node(&self) -> Option<Node> {

@@ -10,7 +10,7 @@
 //! | `compaction.rs` | which chunks were relocated, and which segments remain |
 //! | `machine.rs` | start, stop and restart of nodes |
 //! | `inject.rs`, `overload.rs`, `greedy.rs` | fault injection; more clients than a node admits; a greedy tenant |
-//! | `cold.rs`, `forks.rs` | checks of the cold store and of forks |
+//! | `cold.rs`, `duties.rs`, `forks.rs` | checks of the cold store, of stalled duties and of forks |
 //! | `subscriptions.rs`, `webhooks.rs` | leaks of subscriptions; entropy, and the route to webhook receivers |
 //! | `upgrade.rs` | nodes of an earlier version |
 //! | `levels.rs`, `spans.rs`, `health.rs`, `downtime.rs` | progress, incarnations, leaderships, node states and downtimes |
@@ -32,6 +32,7 @@ mod damage;
 mod deployment;
 mod downtime;
 mod durability;
+mod duties;
 mod erasure;
 mod exemptions;
 pub mod fault;
@@ -232,6 +233,8 @@ struct Inner {
 struct State {
     invariants: Invariants,
     grace_period: ObjectGracePeriod,
+    stalls: crate::invariant::stall_reporting::StallReporting<duties::Work>,
+    reported_stalls: u64,
     names: cold::Names,
     backups: backup_history::BackupHistory,
     /// The first violated invariant, and when, in simulated nanoseconds.

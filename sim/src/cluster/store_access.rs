@@ -1,37 +1,63 @@
 //! The access of one machine to the shared object store, which a fault can revoke.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node::objects::named;
 use storage::{cold::ColdStore, disk::Fut, error::ColdError};
 
 use crate::thread_bound::ThreadBound;
 
-/// What the credentials of a machine permit, in ascending order.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Permission {
-    Nothing,
-    Read,
-    #[default]
-    Write,
+/// The kinds of requests that the store rejects.
+#[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "a policy may deny any combination")]
+pub(crate) struct Denied {
+    pub(crate) puts: bool,
+    pub(crate) gets: bool,
+    pub(crate) lists: bool,
+    pub(crate) deletes: bool,
+}
+
+/// What the store has done for a machine.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Requests {
+    /// Uploads and deletions of backup files that have succeeded.
+    pub(super) backup_changes: u64,
+    /// The same of objects with stream data.
+    pub(super) object_changes: u64,
+    /// The objects that it was not allowed to delete, since it was last allowed to delete any.
+    pub(super) denied_deletions: BTreeSet<String>,
 }
 
 /// The credentials of a machine. Clones are the same credentials.
 #[derive(Clone, Default)]
-pub(crate) struct StoreAccess(Arc<ThreadBound<Permission>>);
+pub(crate) struct StoreAccess {
+    denied: Arc<ThreadBound<Denied>>,
+    requests: Arc<ThreadBound<Requests>>,
+}
 
 impl StoreAccess {
     pub(crate) fn revoke(&self, only_writes: bool) {
-        *self.0.borrow_mut() = if only_writes {
-            Permission::Read
-        } else {
-            Permission::Nothing
-        };
+        self.deny(Denied {
+            puts: true,
+            gets: !only_writes,
+            lists: !only_writes,
+            deletes: true,
+        });
+    }
+
+    pub(crate) fn deny(&self, denied: Denied) {
+        *self.denied.borrow_mut() = denied;
     }
 
     pub(super) fn restore(&self) {
-        *self.0.borrow_mut() = Permission::Write;
+        self.deny(Denied::default());
+    }
+
+    pub(super) fn requests(&self) -> Requests {
+        self.requests.borrow_mut().clone()
     }
 
     /// The store as it responds to these credentials.
@@ -39,12 +65,26 @@ impl StoreAccess {
         Arc::new(Guarded(self.clone(), store))
     }
 
-    fn call<'a, T: Send + 'a>(&self, needed: Permission, call: impl FnOnce() -> Call<'a, T>) -> Call<'a, T> {
-        let granted = *self.0.borrow_mut();
-        if granted >= needed {
+    fn call<'a, T: Send + 'a>(&self, is_denied: fn(Denied) -> bool, call: impl FnOnce() -> Call<'a, T>) -> Call<'a, T> {
+        let denied = *self.denied.borrow_mut();
+        if !is_denied(denied) {
             return call();
         }
         Box::pin(async { Err(ColdError::Io(std::io::ErrorKind::PermissionDenied.into())) })
+    }
+
+    /// Counts an upload or a deletion that succeeds. A retry that finds its own upload has succeeded too.
+    fn counted<'a>(&'a self, key: &str, call: Call<'a, ()>) -> Call<'a, ()> {
+        let (is_object, is_backup) = (named(key).is_some(), key.contains("/record/"));
+        Box::pin(async move {
+            let result = call.await;
+            if matches!(result, Ok(()) | Err(ColdError::Exists)) {
+                let mut requests = self.requests.borrow_mut();
+                requests.object_changes += u64::from(is_object);
+                requests.backup_changes += u64::from(is_backup);
+            }
+            result
+        })
     }
 }
 
@@ -54,18 +94,27 @@ struct Guarded(StoreAccess, Arc<dyn ColdStore>);
 
 impl ColdStore for Guarded {
     fn put_if_absent(&self, key: &str, pieces: Vec<Bytes>) -> Call<'_, ()> {
-        self.0.call(Permission::Write, || self.1.put_if_absent(key, pieces))
+        self.0
+            .call(|it| it.puts, || self.0.counted(key, self.1.put_if_absent(key, pieces)))
     }
 
     fn get_range(&self, key: &str, range: Range<u64>) -> Call<'_, Bytes> {
-        self.0.call(Permission::Read, || self.1.get_range(key, range))
+        self.0.call(|it| it.gets, || self.1.get_range(key, range))
     }
 
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Call<'_, Vec<String>> {
-        self.0.call(Permission::Read, || self.1.list(prefix, after, limit))
+        self.0.call(|it| it.lists, || self.1.list(prefix, after, limit))
     }
 
     fn delete(&self, key: &str) -> Call<'_, ()> {
-        self.0.call(Permission::Write, || self.1.delete(key))
+        let is_denied = self.0.denied.borrow_mut().deletes;
+        if named(key).is_some() {
+            let keys = &mut self.0.requests.borrow_mut().denied_deletions;
+            match is_denied {
+                true => drop(keys.insert(key.to_owned())),
+                false => keys.clear(),
+            }
+        }
+        self.0.call(|it| it.deletes, || self.0.counted(key, self.1.delete(key)))
     }
 }

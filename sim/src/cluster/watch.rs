@@ -22,6 +22,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Every how many checks the nodes are observed. Changes are observed at once, see [`Cluster::follow`].
 const NODE_CHECK_EVERY: u64 = 2;
 
+/// Every how many checks the duties are sampled.
+const DUTY_CHECK_EVERY: u64 = 5;
+
 /// After how many checks the disks are first read, as a power loss would leave them. The interval then grows by a
 /// factor of four, as each time reads all that was ever written. They are also read right before a power loss.
 const FIRST_DISK_CHECK: u64 = 25;
@@ -43,6 +46,9 @@ impl Cluster {
             }
             if checked.is_ok() {
                 checked = self.check_cold_store(CHECK_INTERVAL);
+            }
+            if checked.is_ok() && check.is_multiple_of(DUTY_CHECK_EVERY) {
+                checked = self.check_duties();
             }
             let is_due = is_disk_check(check);
             let restoring = self.state().restoring;

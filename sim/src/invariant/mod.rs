@@ -25,6 +25,7 @@
 //! | [`readiness_accuracy`] | no request that some node could serve is lost to readiness |
 //! | [`mod@fair_share`] | a tenant within its share of a budget is served |
 //! | [`mod@garbage_collection_liveness`] | garbage is collected without a later deletion |
+//! | [`stall_reporting`] | a duty that makes no progress is reported within its period |
 //! | [`compaction_thresholds`] | sparse journal segments are freed, and dense ones are not copied |
 //! | [`erasure_completeness`] | no disk or object contains deleted data after an erasure |
 //! | [`mod@no_fork_leaks`] | failed forks leave no state behind, at the end of a run |
@@ -65,6 +66,7 @@ pub mod raft_state_monotonicity;
 pub mod readiness_accuracy;
 pub mod release_safety;
 pub mod role_safety;
+pub mod stall_reporting;
 pub mod state_machine_safety;
 
 use std::collections::BTreeMap;

@@ -13,6 +13,7 @@ use super::define::faults;
 use super::parameter::Parameter;
 use super::{Property, Target};
 use crate::cluster::Cluster;
+use crate::cluster::store_access::Denied;
 use crate::disk::{FailSync, MisdirectedWrite};
 use crate::engine::Down;
 
@@ -73,7 +74,7 @@ faults! { |cluster|
     Stop(target: Target) = "stop", healed by RESTART => cluster.each(target, |it| cluster.stop(it.id));
 
     /// The process is suspended; its connections stay open.
-    Freeze(target: Target) = "freeze", healed by THAW => cluster.each(target, |it| cluster.engine().freeze(it.host));
+    Freeze(target: Target) = "freeze", healed by THAW => cluster.each(target, |it| it.freeze(cluster.engine()));
 
     /// The node is upgraded: it restarts as the current version, with the index layout of an earlier one.
     OldIndex(target: Target) = "old-index", healed by RESTART
@@ -531,6 +532,10 @@ faults! { |cluster|
     ImpairLeader = "impair-leader", healed by NOTHING, Procedure
         => cluster.queue("impair a leader", cluster.clone().impair_leader());
 
+    /// The object store denies all uploads or all deletions, for longer than the period of any duty. The status must say so.
+    StallDuties = "stall-duties", healed by NOTHING, Procedure
+        => cluster.queue("stall the duties", cluster.clone().stall_duties());
+
     /// A node misses writes to all groups, and must catch up behind a bottleneck.
     SlowCatchUp {
         /// The node.
@@ -613,6 +618,22 @@ faults! { |cluster|
         only_writes: bool = "only-writes",
     } = "revoke-store", healed by COLD_STORE => cluster.each(whom, |it| it.store_access.revoke(*only_writes));
 
+    /// The object store denies some kinds of requests, as the policy of an S3 bucket may.
+    DenyStore {
+        /// The nodes.
+        whom: Target = "{}",
+        /// Uploads.
+        puts: bool = "puts",
+        /// Reads.
+        gets: bool = "gets",
+        /// Listings.
+        lists: bool = "lists",
+        /// Deletions.
+        deletes: bool = "deletes",
+    } = "deny-store", healed by COLD_STORE => cluster.each(whom, |it| {
+        it.store_access.deny(Denied { puts: *puts, gets: *gets, lists: *lists, deletes: *deletes });
+    });
+
     /// Object store requests take longer.
     SlowCold {
         /// Added to every call.
@@ -643,7 +664,7 @@ faults! { |cluster|
 
     /// Suspended processes resume.
     Thaw(target: Target) = "thaw", healed by NOTHING, Repair
-        => cluster.each(target, |it| cluster.engine().thaw(it.host));
+        => cluster.each(target, |it| it.thaw(cluster.engine()));
 
     /// All network faults end.
     Heal = "heal", healed by NOTHING, Repair => cluster.repair_network();

@@ -77,7 +77,7 @@ impl Cluster {
         self.repair_cold();
         let mut is_any_full = false;
         for machine in &self.0.machines {
-            self.engine().thaw(machine.host);
+            machine.thaw(self.engine());
             if machine.disk.is_filled() {
                 is_any_full = true;
                 machine.disk.change(|faults| *faults = Default::default());

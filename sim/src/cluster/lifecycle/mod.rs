@@ -51,6 +51,7 @@ mod redeployment;
 mod second_history;
 mod self_repair;
 mod slow_network;
+mod stalled_duties;
 mod strangers;
 mod tiering;
 mod timeouts;
