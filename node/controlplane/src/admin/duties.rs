@@ -66,7 +66,7 @@ pub(super) async fn watch(service: &Service) {
         for state in duties.states(Instant::now()) {
             let (key, duty, group) = ((state.duty, state.group), state.duty, state.group.map(|group| group.0));
             if state.is_overdue && logged.insert(key) {
-                let because = state.defects.first().or(state.blocker.as_ref());
+                let because = state.defects.first().or(state.blocker.as_ref().map(|(cause, _)| cause));
                 tracing::warn!(event = "duty_overdue", %duty, group, because, "background work is overdue");
             } else if !state.is_overdue && logged.remove(&key) {
                 tracing::info!(event = "duty_recovered", %duty, group, "background work is no longer overdue");

@@ -53,7 +53,7 @@ impl DutyReport {
             stalled_ms: ms(state.stalled_for),
             last_success_age_ms: state.last_success.map(|at| ms(now.saturating_duration_since(at))),
             backlog: state.backlog,
-            blocker: state.blocker,
+            blocker: state.blocker.map(|(cause, _)| cause),
             defects: state.defects,
         }
     }

@@ -113,8 +113,8 @@ pub struct DutyState {
     /// The time on its clock.
     pub stalled_for: Duration,
     pub backlog: u64,
-    /// Why the last attempt made no progress.
-    pub blocker: Option<String>,
+    /// Why the last attempt made no progress, and for how long attempts have failed.
+    pub blocker: Option<(String, Duration)>,
     pub defects: Vec<String>,
     /// Whether it must be reported: it is stalled, or has defects.
     pub is_overdue: bool,
@@ -139,7 +139,7 @@ struct Record {
     restarted_at: Option<Instant>,
     last_success: Option<Instant>,
     backlog: u64,
-    blocker: Option<String>,
+    blocker: Option<(String, Instant)>,
     defects: BTreeMap<&'static str, String>,
 }
 
@@ -229,7 +229,7 @@ impl Duties {
                 last_success: record.last_success,
                 stalled_for,
                 backlog: record.backlog,
-                blocker: record.blocker.clone(),
+                blocker: record.blocker.clone().map(|(cause, since)| (cause, age(since))),
                 defects: record.defects.values().cloned().collect(),
                 is_overdue: stalled_for > allowed || !record.defects.is_empty(),
                 is_stalled: stalled_for > allowed,
@@ -286,7 +286,10 @@ impl DutyRecorder {
     /// should name the object or the node.
     pub fn blocked(&self, cause: impl Display) {
         let cause = cause.to_string();
-        self.update(|record| record.blocker = Some(cause));
+        self.update(|record| {
+            let since = record.blocker.take().map_or_else(Instant::now, |(_, since)| since);
+            record.blocker = Some((cause, since));
+        });
     }
 
     /// Sets or clears a finding, such as a missing object, that makes the duty overdue at once, whatever its progress. `check` names
