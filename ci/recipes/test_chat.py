@@ -274,7 +274,8 @@ def test_stop_aborts_a_running_answer_and_prevents_a_queued_one(app, window):
     window.ask("Next")
     assert app.model_call().send("delegate").messages == [("user", "Running"), ("assistant", "Well"), ("user", "Next")]
     expect(window.page.locator("article").last).to_contain_text("You asked: Next 1")
-    window.press("Stop")
+    # Unlike `press`, this does not wait for the button, which is disabled if the mock has already finished.
+    window.page.evaluate("document.forms[0].stop.click()")
 
 
 @pytest.mark.parametrize("user", ["bob", "bob/../ann"])
