@@ -3,9 +3,9 @@
 //!
 //! | property | meaning |
 //! |---|---|
-//! | `erasure-completeness` | no deleted marker is stored, except where the report says so, and in a backup only for its retention |
+//! | `erasure-completeness` | no deleted marker is stored unless a fork inherits it or the report says so, and in a backup only for its retention |
 //! | `erasure-completion` | a requested erasure completes, and with `erasure.every` one does without a request |
-//! | `erasure-safety` | the live bytes are unchanged |
+//! | `erasure-safety` | the live bytes are unchanged, also those that forks inherit |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use jepsen::transport::Transport;
 use jepsen::workload::RunState;
 use net::rng::RngStream;
 use net::rt;
-use node::admin_api::Erasure;
+use node::admin_api::{Erasure, Remains};
 use node::config::OnSnapshot;
 use node::ids::NodeId;
-use node::stream::LOG_FORMAT_STORAGE;
+use node::stream::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_STORAGE};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use sim::cluster::{Cluster, Exemption};
@@ -37,6 +37,7 @@ pub(crate) const FINISHES_WITHIN: Duration = Duration::from_secs(180);
 const DEADLINE: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(200);
 const STREAMS_PER_ROUND: usize = 10;
+const FORKS_PER_STREAM: usize = 3;
 
 /// The longest `erasure.every` and `cold.backup_retention` that the eraser waits for.
 const PERIOD_MAX: Duration = Duration::from_secs(20);
@@ -51,18 +52,22 @@ enum Step {
     Snapshot,
     /// At a random marker, which may be within an append.
     Trim,
+    /// Of the stream or of one of its forks, at a random marker.
     Fork,
+    /// Only of a fork that has a fork, so that it stays as a source.
+    DeleteFork,
     Delete,
     /// Some streams are tiered meanwhile.
     Wait,
 }
 
 /// The steps with their weights.
-const STEPS: [(Step, u32); 6] = [
+const STEPS: [(Step, u32); 7] = [
     (Step::Append, 5),
     (Step::Snapshot, 1),
     (Step::Trim, 3),
-    (Step::Fork, 1),
+    (Step::Fork, 3),
+    (Step::DeleteFork, 1),
     (Step::Delete, 1),
     (Step::Wait, 2),
 ];
@@ -76,7 +81,7 @@ struct Subject {
     exists: bool,
     /// Whether a write of this round had an unknown outcome, and so may still be in flight.
     is_in_doubt: bool,
-    /// A marker, which is also part of the producer id and of the fork's name.
+    /// A marker, which is also part of the producer id and of the names of its forks.
     name: String,
     /// The markers that are its data.
     live: Vec<String>,
@@ -85,8 +90,18 @@ struct Subject {
     trimmed: usize,
     /// How many markers precede its snapshot, and the markers in that.
     snapshot: (usize, Vec<String>),
-    /// The data of its fork.
-    fork: Option<Vec<String>>,
+    /// Its descendants, including deleted ones.
+    forks: Vec<Fork>,
+}
+
+/// A fork without data of its own.
+struct Fork {
+    /// The number of the fork that is its source; `None` for the subject itself.
+    source: Option<usize>,
+    exists: bool,
+    /// How many markers precede its first one.
+    start: usize,
+    inherited: Vec<String>,
 }
 
 /// Runs rounds until the run is stopped, and one is conclusive.
@@ -123,20 +138,26 @@ async fn run_rounds(cluster: &Cluster, transport: &Arc<SimTransport>, state: &Ru
         join_all(subjects[earlier..].iter_mut().map(Subject::create)).await;
 
         let is_periodic = !every.is_zero() && every <= PERIOD_MAX && rng.random_bool(0.7);
+        let is_exact = knows_inherited_ranges(cluster);
         let Some(report) = erase(cluster, era, is_periodic).await? else {
             continue;
         };
         // At once, because other background work may remove what the erasure has missed.
-        let searched = search(cluster, &report, &subjects).await;
+        let searched = search(cluster, &report, is_exact, &subjects).await;
         let verified = join_all(subjects.iter_mut().map(Subject::verify)).await;
         if is_rolled_back(cluster, era) {
             continue;
         }
         verified.into_iter().collect::<Result<(), _>>()?;
         if searched? && state.is_stopped() {
-            return outlast_backups(cluster, report, &subjects).await;
+            return outlast_backups(cluster, report, is_exact, &subjects).await;
         }
     }
+}
+
+/// Whether references are narrowed to what their forks inherit.
+fn knows_inherited_ranges(cluster: &Cluster) -> bool {
+    cluster.log_format() >= LOG_FORMAT_ATTEMPTS
 }
 
 /// `era` is an earlier number of rollbacks.
@@ -177,14 +198,14 @@ async fn erase(cluster: &Cluster, era: usize, is_periodic: bool) -> Result<Optio
 }
 
 /// Searches all storage. Returns whether the result is conclusive.
-async fn search(cluster: &Cluster, report: &Erasure, subjects: &[Subject]) -> Result<bool, Failure> {
+async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &[Subject]) -> Result<bool, Failure> {
     let (covered, others) = cluster.files_after(report).await;
     let covered = erasure_completeness::find_markers(&covered);
     let mut anywhere = erasure_completeness::find_markers(&others);
     anywhere.extend(&covered);
     let mut is_conclusive = true;
     for subject in subjects {
-        match subject.check(report, &covered, &anywhere) {
+        match subject.check(report, is_exact, &covered, &anywhere) {
             Ok(()) => {}
             Err(_) if cluster.exempt_if(subject.is_in_doubt, Exemption::ErasureBeforeLateWrite) => {
                 is_conclusive = false
@@ -201,7 +222,12 @@ async fn search(cluster: &Cluster, report: &Erasure, subjects: &[Subject]) -> Re
 }
 
 /// What an erasure has left in backups must disappear after their retention, without another erasure.
-async fn outlast_backups(cluster: &Cluster, mut report: Erasure, subjects: &[Subject]) -> Result<(), Failure> {
+async fn outlast_backups(
+    cluster: &Cluster,
+    mut report: Erasure,
+    is_exact: bool,
+    subjects: &[Subject],
+) -> Result<(), Failure> {
     let retention = cluster.shape().config.cold.backup_retention.unwrap_or_default();
     if report.remains.backup_until_ms.take().is_none() || retention > PERIOD_MAX || !cluster.has_right_clocks() {
         return Ok(());
@@ -209,7 +235,7 @@ async fn outlast_backups(cluster: &Cluster, mut report: Erasure, subjects: &[Sub
     cluster.sleep(retention).await;
     let began = rt::Instant::now();
     loop {
-        match search(cluster, &report, subjects).await {
+        match search(cluster, &report, is_exact, subjects).await {
             Err(_) if began.elapsed() < SWEPT_WITHIN => cluster.sleep(DEADLINE).await,
             Err((property, because)) => return Err((property, format!("after the backup retention, {because}"))),
             Ok(_) => return Ok(()),
@@ -232,20 +258,44 @@ impl Subject {
             deleted: Vec::new(),
             trimmed: 0,
             snapshot: (0, Vec::new()),
-            fork: None,
+            forks: Vec::new(),
         }
     }
 
-    fn check(&self, report: &Erasure, covered: &Found<'_>, anywhere: &Found<'_>) -> Result<(), String> {
-        // A fork keeps all data of its source.
-        let is_retained = self.fork.is_some() && (!self.exists || self.trimmed > 0);
-        let deleted = if is_retained { &[][..] } else { &self.deleted };
-        let checked = erasure_completeness::check(covered, deleted, &[]);
-        checked
-            .and(erasure_completeness::check(anywhere, &[], &self.live))
-            .map_err(|found| found.because)?;
-        if report.remains.fork_sources.names.contains(&self.name) != is_retained {
-            return Err(format!("retained by a fork: {is_retained}, but {report:?}"));
+    /// Unless the erasure `is_exact`, a source may not know what its forks inherit, and keep more.
+    fn check(&self, report: &Erasure, is_exact: bool, covered: &Found<'_>, anywhere: &Found<'_>) -> Result<(), String> {
+        let forks = || self.forks.iter().enumerate().filter(|(_, fork)| fork.exists);
+        let inherited: Vec<String> = forks().flat_map(|(_, fork)| fork.inherited.clone()).collect();
+        let live = [&self.live[..], &inherited].concat();
+        erasure_completeness::check(anywhere, &[], &live).map_err(|found| found.because)?;
+        let has_forks = forks().next().is_some();
+        let may_keep_more = has_forks && !is_exact && (!self.exists || self.trimmed > 0);
+        if self.cluster.exempt_if(may_keep_more, Exemption::ActorDuringUpgrade) {
+            return Ok(());
+        }
+        let is_kept = |marker: &String| inherited.contains(marker) || has_forks && *marker == self.name;
+        let (kept, erased): (Vec<_>, Vec<_>) = self.deleted.iter().cloned().partition(is_kept);
+        erasure_completeness::check(covered, &erased, &[]).map_err(|found| found.because)?;
+
+        // A long list is cut off.
+        let Remains {
+            fork_sources: sources,
+            forks: named,
+            ..
+        } = &report.remains;
+        if named.count > named.names.len() {
+            return Ok(());
+        }
+        if sources.names.contains(&self.name) == kept.is_empty() {
+            return Err(format!("forks retain {kept:?}, but {report:?}"));
+        }
+        for (number, fork) in forks() {
+            let source_exists = fork.source.map_or(self.exists, |source| self.forks[source].exists);
+            let is_retaining =
+                !source_exists || fork.source.is_none() && fork.inherited.iter().any(|it| kept.contains(it));
+            if is_retaining && !named.names.iter().any(|named| named.fork == self.fork_name(number)) {
+                return Err(format!("fork {number} is missing from {report:?}"));
+            }
         }
         Ok(())
     }
@@ -261,8 +311,12 @@ impl Subject {
         format!("stream/{}", self.name)
     }
 
-    fn fork_stream(&self) -> String {
-        self.stream() + "-fork"
+    fn fork_name(&self, number: usize) -> String {
+        format!("{}-fork{number}", self.name)
+    }
+
+    fn fork_stream(&self, number: usize) -> String {
+        format!("stream/{}", self.fork_name(number))
     }
 
     /// The target of a route at the offset behind so many markers.
@@ -300,16 +354,16 @@ impl Subject {
 
     /// Changes a stream that has survived an erasure. After a rollback its state is unknown, so it is deleted.
     async fn age(&mut self, is_rolled_back: bool) {
-        // A late request may have created it or its fork again.
+        // A late request may have created it or a fork again.
         let was_in_doubt = std::mem::take(&mut self.is_in_doubt);
-        let drops_fork = if self.fork.is_some() {
-            self.rng.random_bool(0.7)
-        } else {
-            was_in_doubt
-        };
-        if is_rolled_back || drops_fork {
-            self.send("DELETE", &self.fork_stream(), &[], String::new()).await;
-            self.fork = None;
+        for number in 0..self.forks.len() {
+            let is_dropped = match self.forks[number].exists {
+                true => self.rng.random_bool(0.5),
+                false => was_in_doubt,
+            };
+            if is_rolled_back || is_dropped {
+                self.delete_fork(number).await;
+            }
         }
         if is_rolled_back || was_in_doubt && !self.exists {
             self.delete().await;
@@ -329,18 +383,12 @@ impl Subject {
                 Step::Snapshot => self.replace_snapshot().await,
                 Step::Trim if self.live.is_empty() => continue,
                 Step::Trim => self.trim().await,
-                Step::Fork if earlier > 0 => continue,
-                Step::Fork => {
-                    let source = format!("/v1/{}", self.stream());
-                    self.send(
-                        "PUT",
-                        &self.fork_stream(),
-                        &[("Stream-Forked-From", &source)],
-                        String::new(),
-                    )
-                    .await;
-                    self.fork = Some(self.live.clone());
-                }
+                Step::Fork if earlier >= FORKS_PER_STREAM => continue,
+                Step::Fork => self.fork().await,
+                Step::DeleteFork => match self.forks.iter().rev().find_map(|fork| fork.source) {
+                    Some(source) => self.delete_fork(source).await,
+                    None => continue,
+                },
                 Step::Delete => self.delete().await,
                 Step::Wait => {
                     let time = Duration::from_millis(self.rng.random_range(0..3000));
@@ -349,6 +397,37 @@ impl Subject {
             }
             self.steps.push(step);
         }
+    }
+
+    async fn fork(&mut self) {
+        // Before log format 12, an erasure does not wait for the releases of a long chain.
+        let may_nest = knows_inherited_ranges(&self.cluster) && self.rng.random_bool(0.6);
+        let source = self.forks.iter().rposition(|fork| may_nest && fork.exists);
+        let (path, start, markers) = match source {
+            Some(number) => (
+                self.fork_stream(number),
+                self.forks[number].start,
+                &self.forks[number].inherited,
+            ),
+            None => (self.stream(), self.trimmed, &self.live),
+        };
+        let inherited = markers[..self.rng.random_range(0..=markers.len())].to_vec();
+        let offset = format!("{:020}", (start + inherited.len()) * self.name.len());
+        let path = format!("/v1/{path}");
+        let headers = [("Stream-Forked-From", &*path), ("Stream-Fork-Offset", &*offset)];
+        self.send("PUT", &self.fork_stream(self.forks.len()), &headers, String::new())
+            .await;
+        self.forks.push(Fork {
+            source,
+            exists: true,
+            start,
+            inherited,
+        });
+    }
+
+    async fn delete_fork(&mut self, number: usize) {
+        self.send("DELETE", &self.fork_stream(number), &[], String::new()).await;
+        self.forks[number].exists = false;
     }
 
     async fn append(&mut self, seq: usize) {
@@ -407,8 +486,11 @@ impl Subject {
         if self.exists {
             self.expect_data(self.stream(), self.live.concat()).await?;
         }
-        if let Some(markers) = &self.fork {
-            self.expect_data(self.fork_stream(), markers.concat()).await?;
+        for number in 0..self.forks.len() {
+            if self.forks[number].exists {
+                let expected = self.forks[number].inherited.concat();
+                self.expect_data(self.fork_stream(number), expected).await?;
+            }
         }
         Ok(())
     }

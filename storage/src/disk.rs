@@ -5,7 +5,7 @@
 //! - writes without a later [`File::sync`], whole or torn at any byte, and in any combination across files;
 //! - creations, renames and removals of files without a later [`Disk::sync_dir`].
 
-use std::{future::Future, io, pin::Pin, sync::Arc};
+use std::{collections::BTreeSet, future::Future, io, pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 
@@ -37,6 +37,11 @@ pub trait Disk: Send + Sync + 'static {
 
     /// The sorted names of the files directly in a folder; none if the folder doesn't exist.
     fn list(&self, folder: &str) -> Fut<'_, io::Result<Vec<String>>>;
+
+    /// The sorted names of everything directly in a folder: also of folders, and of what the program has not created.
+    fn entries(&self, folder: &str) -> Fut<'_, io::Result<Vec<String>>> {
+        self.list(folder)
+    }
 
     /// Renames a file, and replaces one with the new name. Durable after [`Disk::sync_dir`] of the folder.
     fn rename(&self, from: &str, to: &str) -> Fut<'_, io::Result<()>>;
@@ -75,4 +80,18 @@ pub trait File: Send + Sync + 'static {
 
     /// Truncates the file to `len`, or extends it with zeros. Durable after [`File::sync`].
     fn set_len(&self, len: u64) -> Fut<'_, io::Result<()>>;
+}
+
+/// [`Disk::entries`] of a disk that knows only the paths of its files.
+#[must_use]
+pub fn entries_among<'a>(paths: impl IntoIterator<Item = &'a String>, folder: &str) -> Vec<String> {
+    let entry = |path: &'a String| {
+        let below = match folder {
+            "" => path.as_str(),
+            _ => path.strip_prefix(folder)?.strip_prefix('/')?,
+        };
+        below.split('/').next()
+    };
+    let names: BTreeSet<&str> = paths.into_iter().filter_map(entry).collect();
+    names.into_iter().map(str::to_owned).collect()
 }

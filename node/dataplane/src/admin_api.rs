@@ -32,7 +32,7 @@ pub use crate::cluster::roster::{AdminRequest, MoveReason, OperationState, Role,
 pub use crate::cluster::roster::AdminRequest as Order;
 
 pub use self::duties::DutyReport;
-pub use self::erasure::{Erasure, ErasurePhase, NameList, Remains};
+pub use self::erasure::{Erasure, ErasurePhase, NameList, Remains, RetainingFork};
 pub use crate::config::NodeRole;
 use crate::ids::{GroupId, MemberId, NodeId};
 pub use crate::replication::{Duty, ScrubReport};

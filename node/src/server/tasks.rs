@@ -42,6 +42,7 @@ pub(super) fn spawn_all(
     spawn_until_shutdown(service, "buckets", tasks::finish_bucket_deletions(service));
     spawn_until_shutdown(service, "uploads", tasks::drop_stalled_uploads(service));
     spawn_until_shutdown(service, "forks", tasks::reconcile_forks(service));
+    spawn_until_shutdown(service, "fork ranges", tasks::narrow_forks(service));
     if let Some(store) = &service.cold {
         spawn_for_object_store(service, lifecycle, store, rng);
     }

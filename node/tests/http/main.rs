@@ -21,6 +21,7 @@
 //! | `subscriptions`, `webhook_keys` | pull-wake and webhook subscriptions; the keys that sign webhooks |
 //! | `copy` | reads for a copy, and imports |
 //! | `expiry` | expiry and retention |
+//! | `erasure` | what sources keep for their forks; what an erasure reports |
 //! | `cold_data`, `tiering` | data in an object store; single rounds of tiering and garbage collection |
 //! | `cold_traffic` | requests and bytes of the object store; compression |
 //! | `backup` | the audit of the object store, empty nodes on a used store, and restored copies |
@@ -57,6 +58,7 @@ mod doubles;
 mod duties;
 mod encryption;
 mod envelope;
+mod erasure;
 mod expiry;
 mod follow;
 mod forks;

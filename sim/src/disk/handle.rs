@@ -139,6 +139,16 @@ impl Disk for Mounted {
         })
     }
 
+    fn entries(&self, folder: &str) -> Fut<'_, io::Result<Vec<String>>> {
+        let folder = folder.to_owned();
+        Box::pin(async move {
+            self.perform(OperationKind::Name, |state| {
+                Ok(storage::disk::entries_among(state.store.names.keys(), &folder))
+            })
+            .await
+        })
+    }
+
     fn rename(&self, from: &str, to: &str) -> Fut<'_, io::Result<()>> {
         let (from, to) = (from.to_owned(), to.to_owned());
         Box::pin(async move {

@@ -107,6 +107,7 @@ mod tests {
             reference_index: 3,
             earliest: Offset(0),
             confirmed: true,
+            ranges: None,
         };
         let row = |incarnation| StreamRow::new(incarnation, "text/plain".into(), 0);
         let (mut a, mut b) = (row(1), row(4));

@@ -81,6 +81,7 @@ pub async fn a_folder_lists_its_files_sorted(disk: &dyn Disk) {
     }
     assert_eq!(list(disk, "listed").await, ["a", "b", "c"]);
     assert_eq!(list(disk, "listed/below").await, ["d"]);
+    assert_eq!(disk.entries("listed").await.expect("list"), ["a", "b", "below", "c"]);
 }
 
 /// A rename replaces an existing file.

@@ -62,7 +62,8 @@ pub(super) fn file_name(folder: &str, segment: u64) -> String {
 }
 
 /// The segment of a file name.
-pub(super) fn segment_of(name: &str) -> Option<u64> {
+#[must_use]
+pub fn segment_of(name: &str) -> Option<u64> {
     let segment = u64::from_str_radix(name.strip_suffix(".seg")?, 16).ok()?;
     // Other spellings of the number aren't valid.
     (file_name("", segment) == name).then_some(segment)

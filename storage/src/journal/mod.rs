@@ -59,6 +59,7 @@ pub use self::{
     commit::CommitLoop,
     corruption::{CorruptRecord, Corruption, CorruptionKind, Extent, Scanned},
     error::JournalError,
+    format::segment_of,
     plug::Plug,
     record::{MAX_PAYLOAD, Position, Record, RecordKind, RecordLocation, RecoveredRecord},
     rewrite::with_padding,

@@ -164,6 +164,19 @@ impl Disk for LocalDisk {
         Box::pin(async move { self.names(&folder) })
     }
 
+    fn entries(&self, folder: &str) -> Fut<'_, io::Result<Vec<String>>> {
+        let (path, is_root) = (self.path(folder), folder.is_empty());
+        Box::pin(async move {
+            let mut names = Vec::new();
+            for entry in entries(&path?)? {
+                names.push(entry.file_name().to_string_lossy().into_owned());
+            }
+            names.retain(|name| !(is_root && name == LOCK));
+            names.sort_unstable();
+            Ok(names)
+        })
+    }
+
     fn rename(&self, from: &str, to: &str) -> Fut<'_, io::Result<()>> {
         let (from, to) = (self.writable(from), self.writable(to));
         Box::pin(async move {

@@ -84,6 +84,10 @@ impl Disk for MemoryDisk {
         Box::pin(ready(Ok(names)))
     }
 
+    fn entries(&self, folder: &str) -> Fut<'_, io::Result<Vec<String>>> {
+        Box::pin(ready(Ok(crate::disk::entries_among(self.files().keys(), folder))))
+    }
+
     fn rename(&self, from: &str, to: &str) -> Fut<'_, io::Result<()>> {
         let mut files = self.files();
         let file = files.remove(from).ok_or(io::ErrorKind::NotFound.into());

@@ -4,12 +4,17 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use http::Request;
 use net::rt;
-use node::admin_api::{Erasure, ErasurePhase, NameList};
+use node::admin_api::{Erasure, ErasurePhase, NameList, RetainingFork};
 
 use super::{POLL_INTERVAL, get, parse, print_json, printable, retry, show, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
-pub(super) async fn run(server: &Server, only_status: bool, wait: bool, io: &mut IoStreams) -> Result<(), Failure> {
+pub(super) async fn run(
+    server: &Server,
+    only_status: bool,
+    wait: bool,
+    io: &mut IoStreams,
+) -> Result<Erasure, Failure> {
     let target = url(server, "erasure")?;
     let request = || {
         if only_status {
@@ -40,9 +45,21 @@ pub(super) async fn run(server: &Server, only_status: bool, wait: bool, io: &mut
         }
     }
     if server.json {
-        return print_json(&body, io);
+        print_json(&body, io)?;
+    } else {
+        report(&erasure).iter().try_for_each(|line| io.print(printable(line)))?;
     }
-    report(&erasure).iter().try_for_each(|line| io.print(printable(line)))
+    Ok(erasure)
+}
+
+/// `--fail-on-remainder`.
+pub(super) fn require_complete(erasure: &Erasure) -> Result<(), Failure> {
+    let message = match erasure.completes(erasure.requested.max(1)) {
+        true if erasure.remains.is_empty() => return Ok(()),
+        true => "deleted data remains; remove what the report lists, and erase again",
+        false => "the erasure has not completed",
+    };
+    Err(Failure::refused("erasure_incomplete", message))
 }
 
 fn progress(erasure: &Erasure) -> Option<String> {
@@ -79,8 +96,18 @@ fn report(erasure: &Erasure) -> Vec<String> {
     let nodes: Vec<_> = erasure.confirmed.iter().map(ToString::to_string).collect();
     lines.push(format!("confirmed by nodes: {}", nodes.join(", ")));
     let remains = &erasure.remains;
-    let mut left = listed(&remains.fork_sources, "data that forks use, in stream");
-    left.extend(listed(&remains.subscriptions, "stream names, in subscription"));
+    let mut left = listed(&remains.fork_sources, |name| {
+        format!("data that forks use, in stream {name}")
+    });
+    left.extend(listed(&remains.forks, |RetainingFork { source, fork }| {
+        format!("what fork {fork} inherits from {source}")
+    }));
+    left.extend(listed(&remains.subscriptions, |id| {
+        format!("stream names, in subscription {id}")
+    }));
+    left.extend(listed(&remains.wake_streams, |name| {
+        format!("stream names, in wake stream {name}")
+    }));
     left.extend(
         remains
             .backup_until_ms
@@ -91,6 +118,9 @@ fn report(erasure: &Erasure) -> Vec<String> {
     }
     let directories = remains.directories.iter();
     left.extend(directories.map(|(node, name)| format!("directory `{name}` on node {node}; delete it manually")));
+    left.extend(listed(&remains.unknown_files, |(node, path)| {
+        format!("unknown file `{path}` in the data directory of node {node}")
+    }));
     if remains.object_versions {
         left.push("noncurrent object versions and incomplete uploads, if the S3 bucket keeps them".into());
     }
@@ -98,8 +128,8 @@ fn report(erasure: &Erasure) -> Vec<String> {
     lines
 }
 
-fn listed(list: &NameList, what: &str) -> Vec<String> {
-    let mut lines: Vec<_> = list.names.iter().map(|name| format!("{what} {name}")).collect();
+fn listed<T>(list: &NameList<T>, describe: impl Fn(&T) -> String) -> Vec<String> {
+    let mut lines: Vec<_> = list.names.iter().map(describe).collect();
     if let Some(last) = lines.last_mut().filter(|_| list.count > list.names.len()) {
         *last += &format!(", and {} more", list.count - list.names.len());
     }

@@ -93,6 +93,9 @@ enum ClusterCommand {
         /// Wait for the erasure to complete, which is the default without --status.
         #[arg(long)]
         wait: bool,
+        /// Exit with 1 if deleted data or names remain anywhere, or if the latest erasure is incomplete.
+        #[arg(long)]
+        fail_on_remainder: bool,
     },
     /// Replace a node's lost data directory with its new, empty one, and rebuild it from its peers.
     Replace {
@@ -233,7 +236,12 @@ async fn execute(
 ) -> Result<(), Failure> {
     let (order, confirmation) = match command {
         ClusterCommand::Status => return status::run(server, io).await,
-        ClusterCommand::Erase { status, wait, confirm } => {
+        ClusterCommand::Erase {
+            status,
+            wait,
+            confirm,
+            fail_on_remainder,
+        } => {
             let plan = node_transfer::Plan {
                 summary: format!("erase all deleted, trimmed and expired data at {}", server.url),
                 steps: Vec::new(),
@@ -241,7 +249,11 @@ async fn execute(
             if !status && !confirm.approve_as(server.json, &plan, io)? {
                 return Ok(());
             }
-            return erase::run(server, status, wait || !status, io).await;
+            let erasure = erase::run(server, status, wait || !status, io).await?;
+            return match fail_on_remainder {
+                true => erase::require_complete(&erasure),
+                false => Ok(()),
+            };
         }
         ClusterCommand::Scrub { .. } => return scrub::run(server, io).await,
         ClusterCommand::RotateWebhookKey { wait } => return rotate_webhook_key(server, wait, io).await,

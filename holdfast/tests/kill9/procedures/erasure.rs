@@ -1,4 +1,4 @@
-//! docs/retention.md: one user's streams are erased from aged data.
+//! docs/erasure.md: one user's streams are erased from aged data.
 
 use std::fs;
 
@@ -53,6 +53,10 @@ fn an_erasure_removes_names_and_bytes_and_reports_what_a_fork_uses() {
             .admin("erase")
             .await
             .assert(0, &["confirmed by nodes: 1", "forks use, in stream shelf/3-carol"]);
+        cluster[1]
+            .admin("erase --status --fail-on-remainder")
+            .await
+            .assert(1, &["fork shelf/fork inherits from shelf/3-carol"]);
         assert_eq!(files_with(&cluster[1], "alice"), [""; 0]);
         let fork = send(&cluster[1], "GET", "fork", &[], "").await.unwrap();
         assert_eq!(fork.body(), &content("3-carol", 320));
@@ -66,6 +70,8 @@ fn an_erasure_removes_names_and_bytes_and_reports_what_a_fork_uses() {
         })
         .await;
         assert_eq!(files_with(&cluster[1], "carol"), [""; 0]);
+        // Every file of an aged directory is known.
+        cluster[1].admin("erase --fail-on-remainder").await.assert(0, &[]);
         data.verify(&cluster).await;
     });
 }

@@ -6,7 +6,7 @@ use super::error::TieringError;
 use super::setbacks::Setbacks;
 use super::worker::GroupRound;
 use crate::objects::ObjectBuilder;
-use crate::replication::{ErasureWait, ErasureWaiter, TrimmedStream, paced};
+use crate::replication::{ErasureWait, ErasureWaiter, MixedChunk, paced};
 
 impl GroupRound<'_> {
     /// Returns when the group refers to no object with bytes that are dead by now. Objects that cannot be read are
@@ -17,9 +17,9 @@ impl GroupRound<'_> {
         drop(self.store.tiering_turn.lock().await);
         self.exclusively(async { Ok(()) }).await?;
         let (mut unclipped, mut failed) = (Setbacks::default(), Setbacks::default());
-        let mut trimmed = view.partly_trimmed_streams().await?;
-        while !trimmed.is_empty() {
-            paced(self.exclusively(self.clip_runs(&mut trimmed, &mut unclipped))).await?;
+        let mut mixed = view.mixed_chunks().await?;
+        while !mixed.is_empty() {
+            paced(self.exclusively(self.clip_runs(&mut mixed, &mut unclipped))).await?;
         }
         // Afterwards, because a further trim turns a partly trimmed run into garbage.
         self.service.groups.collect_garbage(self.group, waiter).await;
@@ -39,40 +39,34 @@ impl GroupRound<'_> {
         }
     }
 
-    /// Takes streams until the live parts of their partly trimmed runs fill an object, and uploads it.
-    async fn clip_runs(
-        &self,
-        streams: &mut Vec<TrimmedStream>,
-        failed: &mut Setbacks<u64>,
-    ) -> Result<(), TieringError> {
+    /// Takes chunks until their live pieces fill an object, and uploads it.
+    async fn clip_runs(&self, chunks: &mut Vec<MixedChunk>, failed: &mut Setbacks<u64>) -> Result<(), TieringError> {
         /// Each needs a request, and compaction waits meanwhile.
         const RUNS_MAX: usize = 128;
         let (view, mut builder) = (self.service.groups.view(self.group), ObjectBuilder::default());
-        let rest = streams.len().saturating_sub(RUNS_MAX);
-        while streams.len() > rest
+        let (rest, mut taken) = (chunks.len().saturating_sub(RUNS_MAX), BTreeSet::new());
+        while chunks.len() > rest
             && builder.bytes() < self.service.config.cold.object
-            && let Some(stream) = streams.pop()
+            && let Some(mixed) = chunks.pop()
         {
-            let found = view.partly_trimmed_chunk(stream)?;
+            let found = view.resolve_mixed(&mixed)?;
             let Some((end, chunk)) = found.filter(|(_, chunk)| chunk.location.in_journal().is_none()) else {
                 continue;
             };
-            let bytes = match view.run_bytes(stream.incarnation, &[(end, chunk.clone())]).await {
+            if !taken.insert((mixed.incarnation, end)) {
+                continue;
+            }
+            let bytes = match view.run_bytes(mixed.incarnation, &[(end, chunk.clone())]).await {
                 Ok(bytes) => bytes,
                 Err(error) => {
-                    failed.record(stream.incarnation, error.to_string());
+                    failed.record(mixed.incarnation, error.to_string());
                     // It may have waited for a timeout, so the turn ends.
                     break;
                 }
             };
-            let live = chunk.suffix((end.0 - stream.earliest.0) as u32);
-            let bytes = bytes.slice((chunk.len - live.len) as usize..);
-            debug_assert_eq!(
-                end.0 - bytes.len() as u64,
-                stream.earliest.0,
-                "a rewritten run must begin at the trim"
-            );
-            builder.add(stream.incarnation, &[(end, live)], bytes);
+            let pieces = mixed.live_pieces(chunk.range(end), &bytes).into_iter();
+            let pieces = pieces.map(|(range, bytes)| ((range.end, chunk.piece(end, &range)), bytes));
+            builder.add_pieces(mixed.incarnation, pieces);
         }
         self.upload(builder).await
     }

@@ -63,25 +63,54 @@ pub enum ErasurePhase {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Remains {
-    /// Deleted or trimmed streams that have forks.
+    /// Deleted or trimmed streams whose name or data is kept for forks.
     pub fork_sources: NameList,
+    /// Those forks.
+    pub forks: NameList<RetainingFork>,
     /// Subscriptions that store the name of a deleted stream.
     pub subscriptions: NameList,
+    /// Wake streams with an event that names a deleted stream.
+    pub wake_streams: NameList,
     /// About when the last backup with deleted data leaves `cold.backup_retention`.
     pub backup_until_ms: Option<u64>,
     /// Whether backup files are left from before backups were disabled.
     pub disabled_backup: bool,
     /// Quarantined and other unused directories in the data directory of a node.
     pub directories: BTreeSet<(NodeId, String)>,
+    /// Files and directories in the data directory of a node that it has not created.
+    pub unknown_files: NameList<(NodeId, String)>,
     /// Whether the cluster uses S3, which may keep noncurrent object versions.
     pub object_versions: bool,
 }
 
+/// A fork that inherits deleted or trimmed data.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RetainingFork {
+    /// The stream that had the data.
+    pub source: String,
+    /// The fork. If it is deleted itself, it is also listed as a source.
+    pub fork: String,
+}
+
 impl Remains {
+    /// Whether nothing is known to remain. [`Remains::object_versions`] is no finding: it only says that the cluster
+    /// cannot tell.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self
+            == Self {
+                object_versions: self.object_versions,
+                ..Self::default()
+            }
+    }
+
     /// Adds the findings of another group or member.
     pub fn merge(&mut self, other: Self) {
         self.fork_sources.merge(other.fork_sources);
+        self.forks.merge(other.forks);
         self.subscriptions.merge(other.subscriptions);
+        self.wake_streams.merge(other.wake_streams);
+        self.unknown_files.merge(other.unknown_files);
         self.backup_until_ms = self.backup_until_ms.max(other.backup_until_ms);
         self.disabled_backup |= other.disabled_backup;
         self.directories.extend(other.directories);
@@ -90,28 +119,37 @@ impl Remains {
 }
 
 /// A bounded list of names.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct NameList {
-    /// How many there are.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, bound(deserialize = "T: Deserialize<'de>"))]
+pub struct NameList<T = String> {
+    /// How many there are. A name beyond the first hundred counts for each group that has found it.
     pub count: usize,
     /// The first hundred, sorted.
-    pub names: Vec<String>,
+    pub names: Vec<T>,
 }
 
-impl NameList {
+impl<T> Default for NameList<T> {
+    fn default() -> Self {
+        let (count, names) = Default::default();
+        Self { count, names }
+    }
+}
+
+impl<T: Ord> NameList<T> {
     const NAMES_MAX: usize = 100;
 
     fn merge(&mut self, other: Self) {
-        self.count += other.count;
         self.names.extend(other.names);
         self.names.sort();
+        let listed = self.names.len();
+        self.names.dedup();
+        self.count = (self.count + other.count).saturating_sub(listed - self.names.len());
         self.names.truncate(Self::NAMES_MAX);
     }
 }
 
-impl FromIterator<String> for NameList {
-    fn from_iter<I: IntoIterator<Item = String>>(names: I) -> Self {
+impl<T: Ord> FromIterator<T> for NameList<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(names: I) -> Self {
         let (names, mut list) = (Vec::from_iter(names), Self::default());
         list.merge(Self {
             count: names.len(),

@@ -29,6 +29,7 @@
 //! | `subscriptions` | subscriptions, and the tasks that wake their workers |
 //! | `tasks` | the background tasks of all parts |
 //! | `waiters` | readers that wait for a stream to change |
+//! | `wake_names` | whether a wake stream names a deleted stream |
 //! | `mirror` | live reads of streams whose group has no replica here |
 //!
 //! Each part has the parts that it needs; [`Service`] puts them together. Nothing here knows HTTP.
@@ -75,6 +76,7 @@ pub mod tasks;
 mod upload_ahead;
 pub(crate) mod view;
 pub mod waiters;
+mod wake_names;
 mod window;
 pub(crate) mod write;
 

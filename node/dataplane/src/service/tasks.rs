@@ -27,6 +27,10 @@ pub fn reconcile_forks(service: &Service) -> Task {
     Box::pin(forks::reconcile(service.forks.clone()))
 }
 
+pub fn narrow_forks(service: &Service) -> Task {
+    Box::pin(forks::narrow_periodically(service.forks.clone()))
+}
+
 pub fn wake_subscribers(service: &Service) -> Task {
     Box::pin(subscriptions::run(service.subscriptions.clone()))
 }

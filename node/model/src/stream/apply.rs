@@ -229,9 +229,12 @@ impl<'a> Evaluation<'a> {
             Op::SetRetention(set) => self.set_retention(set),
             Op::WakeEvent => self.append_wake_event(),
             // These have no stream, and are applied elsewhere.
-            Op::Bucket(_) | Op::Tiered(_) | Op::Clip(_) | Op::StartHistory { .. } | Op::Subscription(_) => {
-                Err(Refusal::NotFound)
-            }
+            Op::Bucket(_)
+            | Op::Tiered(_)
+            | Op::Clip(_)
+            | Op::Carve(_)
+            | Op::StartHistory { .. }
+            | Op::Subscription(_) => Err(Refusal::NotFound),
             Op::Snapshot(op) => self.snapshot(op),
         }
     }

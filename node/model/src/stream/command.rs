@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::bucket::BucketOp;
-use super::clip::Clip;
+use super::clip::{Carve, Clip};
 use super::close_reason::CloseReason;
 use super::copy::Import;
 use super::etag::Condition;
@@ -178,7 +178,7 @@ pub enum Op {
     KeepAlive,
     /// Close it as abandoned, if its idle timeout has passed.
     CloseIdle,
-    /// Clip chunks of different streams. The command's stream is [`Tiered::placeholder_stream`].
+    /// Clip different chunks. The command's stream is [`Tiered::placeholder_stream`].
     Clip(Vec<Clip>),
     /// `DELETE` with `Stream-Discard`: delete it, if it is open and has no forks.
     Discard,
@@ -190,6 +190,8 @@ pub enum Op {
         /// Unix milliseconds.
         at_ms: u64,
     },
+    /// Carve different chunks. The command's stream is [`Tiered::placeholder_stream`].
+    Carve(Vec<Carve>),
 }
 
 /// `PATCH`. The sender computes the new policy and its marks from the stream's row. The command is refused if the stream
@@ -381,6 +383,7 @@ impl Command {
             Op::Bucket(BucketOp::Seal { .. } | BucketOp::Fence { .. })
             | Op::Tiered(_)
             | Op::Clip(_)
+            | Op::Carve(_)
             | Op::StartHistory { .. } => group.0 < groups,
             Op::Bucket(_) => group == REGISTRY_GROUP,
         }
@@ -407,6 +410,7 @@ impl Command {
             | Op::Fork(_)
             | Op::Tiered(_)
             | Op::Clip(_)
+            | Op::Carve(_)
             | Op::EvictProducer(_)
             | Op::StartHistory { .. }
             | Op::SetRetention(_)

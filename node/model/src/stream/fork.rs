@@ -9,12 +9,17 @@
 //! 2. **add reference** (source's group): stores a [`Reference`] under that token. From now on the source's bytes are
 //!    kept.
 //! 3. **commit** (fork's group): creates the fork and deletes the intent, if the intent is still open.
-//! 4. **confirm** (source's group): marks the reference as one whose fork exists.
+//! 4. **confirm** (source's group): marks the reference as one whose fork exists. From log format 12 on, this step is
+//!    a [`Narrow`], which also limits the reference to the bytes that the fork inherits.
 //!
 //! A token is live as long as its intent is open or a stream is based on it, and never becomes live again. So leftovers
 //! are found from both ends: an intent that stays open is aborted, and an unconfirmed reference is checked in the
 //! fork's group. When a fork is deleted or aborted, the same transition stores an intent with a pending release, which
 //! is deleted after the source has released the reference. Every step is idempotent.
+//!
+//! A source keeps the bytes that its own readers or one of its references need. That set only shrinks, apart from
+//! appends: a new fork inherits only what its source can still read. So whatever a possibly stale view finds to be
+//! unneeded is unneeded for ever.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,9 +28,19 @@ use super::lifetime::Lifetime;
 use super::name::StreamName;
 use super::offset::Offset;
 use super::outcome::Refusal;
+use super::range_set::{RangeSet, UNBOUNDED};
 use super::retention::Retention;
-use super::versioned::stored;
+use super::versioned::{self, BadFormat, stored};
 use crate::ids::GroupId;
+
+/// Version byte of a [`Reference`]: the row.
+const REFERENCE_VERSION: u8 = 1;
+
+/// Version byte of a [`Reference`] that was narrowed: the row, then its ranges.
+const REFERENCE_VERSION_NARROWED: u8 = 2;
+
+/// Most ranges of a reference. It has several only if its fork is itself a trimmed source.
+const REFERENCE_RANGES_MAX: usize = 64;
 
 /// Identifies a fork, or an attempt to create one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -123,6 +138,21 @@ pub enum ForkOp {
         /// Index of the token.
         token: u64,
     },
+    /// Source's group: as [`ForkOp::Confirm`], and the reference keeps no other bytes than these any more.
+    Narrow(Box<Narrow>),
+}
+
+/// [`ForkOp::Narrow`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Narrow {
+    /// The fork's token.
+    pub token: Token,
+    /// The source's incarnation.
+    pub incarnation: u64,
+    /// Log index of the reference.
+    pub reference_index: u64,
+    /// The bytes that the fork, or a fork of it, can still read through the reference.
+    pub needed: RangeSet,
 }
 
 /// [`ForkOp::Prepare`].
@@ -264,10 +294,54 @@ pub struct Reference {
     pub earliest: Offset,
     /// Whether the fork is known to exist.
     pub confirmed: bool,
+    /// The bytes that it keeps, once it is [narrowed](Narrow). Version 1 lacks the field, so a format that embeds the
+    /// row stores it separately.
+    #[serde(skip)]
+    pub ranges: Option<RangeSet>,
 }
 
 stored!(ForkIntent, 1, "fork intent");
-stored!(Reference, 1, "reference");
+
+impl Reference {
+    /// The bytes that it keeps. Until it is narrowed, the source does not know where the fork begins.
+    #[must_use]
+    pub fn kept(&self) -> RangeSet {
+        self.ranges.clone().unwrap_or_else(|| (self.earliest..UNBOUNDED).into())
+    }
+
+    /// The bytes that it keeps if only these are needed. They never grow, so a late [`Narrow`] is harmless.
+    #[must_use]
+    pub fn narrowed(&self, needed: &RangeSet) -> RangeSet {
+        let exact = self.kept().intersection(needed);
+        if exact.ranges().len() <= REFERENCE_RANGES_MAX {
+            return exact;
+        }
+        self.kept().intersection(&needed.hull())
+    }
+
+    /// The stored form.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        match &self.ranges {
+            None => versioned::encode(REFERENCE_VERSION, self),
+            Some(ranges) => versioned::encode(REFERENCE_VERSION_NARROWED, &(self, ranges)),
+        }
+    }
+
+    /// Reads the stored form.
+    ///
+    /// # Errors
+    /// When the bytes are damaged or of an unknown version.
+    pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
+        let what = "reference";
+        if bytes.first() == Some(&REFERENCE_VERSION) {
+            return versioned::decode(what, REFERENCE_VERSION, bytes);
+        }
+        let (row, ranges) = versioned::decode(what, REFERENCE_VERSION_NARROWED, bytes)?;
+        let ranges = Some(ranges);
+        Ok(Self { ranges, ..row })
+    }
+}
 
 /// A change of an intent or a reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -305,6 +379,7 @@ impl ForkOp {
     pub fn reference(&self) -> Option<(u64, Token)> {
         match self {
             Self::AddReference(add) => Some((add.incarnation, add.token)),
+            Self::Narrow(narrow) => Some((narrow.incarnation, narrow.token)),
             Self::Release { token, incarnation } | Self::Confirm { token, incarnation, .. } => {
                 Some((*incarnation, *token))
             }

@@ -6,7 +6,7 @@ use super::bucket::check_registry_index;
 use super::command::{Delete, LifecycleOptions, SequenceHeaders};
 use super::content_type::same_content_type;
 use super::fork::{
-    AddReference, CommitFork, ForkBase, ForkChange, ForkIntent, ForkOp, ForkOutcome, ForkRefusal, ForkRequest,
+    AddReference, CommitFork, ForkBase, ForkChange, ForkIntent, ForkOp, ForkOutcome, ForkRefusal, ForkRequest, Narrow,
     PendingRelease, PrepareFork, Reference, Token,
 };
 use super::lifetime::Lifetime;
@@ -14,8 +14,10 @@ use super::limits::{FORK_DEPTH_MAX, FORKS_MAX};
 use super::name::StreamName;
 use super::offset::Offset;
 use super::outcome::{Outcome, Refusal};
+use super::range_set::{RangeSet, UNBOUNDED};
 use super::retention::Retention;
-use super::row::StreamRow;
+use super::row::{Closing, StreamRow};
+use super::transient::Cohorts;
 
 impl Evaluation<'_> {
     pub(super) fn fork(self, op: &ForkOp) -> Result<Transition, Refusal> {
@@ -32,6 +34,7 @@ impl Evaluation<'_> {
             } => Ok(self.confirm_reference(token, incarnation, reference_index)),
             ForkOp::Finish { token } => Ok(self.finish_release(token)),
             ForkOp::Detach { token } => Ok(self.detach(token)),
+            ForkOp::Narrow(ref narrow) => Ok(self.narrow_reference(narrow)),
         }
     }
 
@@ -68,6 +71,7 @@ impl Evaluation<'_> {
             reference_index: self.index,
             earliest: row.earliest,
             confirmed: false,
+            ranges: None,
         };
         let outcome = added(&reference);
         let change = ForkChange::Reference(add.incarnation, add.token, Some(reference));
@@ -168,6 +172,28 @@ impl Evaluation<'_> {
             }
             _ => self.unchanged(Outcome::Fork(ForkOutcome::Confirmed)),
         }
+    }
+
+    fn narrow_reference(self, narrow: &Narrow) -> Transition {
+        let is_meant = |reference: &&Reference| reference.reference_index == narrow.reference_index;
+        let Some(reference) = self.state.reference.filter(is_meant) else {
+            return self.unchanged(Outcome::Fork(ForkOutcome::Confirmed));
+        };
+        let reference = Reference {
+            confirmed: true,
+            ranges: Some(reference.narrowed(&narrow.needed)),
+            ..reference.clone()
+        };
+        let change = ForkChange::Reference(narrow.incarnation, narrow.token, Some(reference));
+        let mut transition = self.with_fork_change(ForkOutcome::Confirmed, change);
+        // Not with the deletion itself, which replicas of earlier versions must apply alike.
+        if let Some(row) = self.state.row.filter(|row| row.is_tombstone_with_producers()) {
+            let mut row = row.clone();
+            (row.producers, row.lifecycle.cohorts) = (0, Cohorts::default());
+            row.closed = row.closed.map(|_| Closing { by: None });
+            transition.row = RowChange::Put(row);
+        }
+        transition
     }
 
     fn finish_release(self, token: u64) -> Transition {
@@ -300,6 +326,28 @@ impl StreamRow {
     #[must_use]
     pub fn is_based_on(&self, token: u64) -> bool {
         self.base.as_ref().is_some_and(|base| base.token == token)
+    }
+
+    /// The bytes that its own readers and future forks can read, including later appends.
+    #[must_use]
+    pub fn readable(&self) -> RangeSet {
+        match self.is_tombstone {
+            true => RangeSet::default(),
+            false => (self.earliest..UNBOUNDED).into(),
+        }
+    }
+
+    /// Whether it is a source that may have bytes which only forks can read.
+    #[must_use]
+    pub fn is_retained_by_forks(&self) -> bool {
+        self.refs > 0 && (self.is_tombstone || self.earliest > Offset(0))
+    }
+
+    /// Whether it is deleted, but still has the ids of producers, which no fork inherits. A [`Narrow`] removes them.
+    #[must_use]
+    pub fn is_tombstone_with_producers(&self) -> bool {
+        let has_closer = self.closed.as_ref().is_some_and(|closing| closing.by.is_some());
+        self.is_tombstone && (self.producers > 0 || self.lifecycle.cohorts != Cohorts::default() || has_closer)
     }
 
     /// The row that is kept for the forks of a deleted or expired stream. It never expires.

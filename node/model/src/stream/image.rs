@@ -9,6 +9,7 @@ use super::copy::Origin;
 use super::fork::{ForkIntent, Reference, Token};
 use super::history::History;
 use super::name::StreamName;
+use super::range_set::RangeSet;
 use super::row::{Lifecycle, ProducerState, StreamRow};
 use super::snapshot::BlobRow;
 use super::subscription::SubscriptionRow;
@@ -114,6 +115,7 @@ enum Extension {
     Stream(Lifecycle),
     Producer(TransientState),
     Copy(Lifecycle, Origin),
+    Reference(RangeSet),
 }
 
 impl ImageRow {
@@ -127,10 +129,15 @@ impl ImageRow {
         }
     }
 
-    /// Whether it is the row of a copy, which requires [`LOG_FORMAT_ATTEMPTS`](super::LOG_FORMAT_ATTEMPTS).
+    /// Whether it is the row of a copy or a narrowed reference, which require
+    /// [`LOG_FORMAT_ATTEMPTS`](super::LOG_FORMAT_ATTEMPTS).
     #[must_use]
-    pub fn is_copy(&self) -> bool {
-        matches!(self, Self::Stream { row, .. } if row.origin.is_some())
+    pub fn needs_attempts(&self) -> bool {
+        match self {
+            Self::Stream { row, .. } => row.origin.is_some(),
+            Self::Reference { row, .. } => row.ranges.is_some(),
+            _ => false,
+        }
     }
 
     fn extension(&self) -> Option<Extension> {
@@ -140,6 +147,7 @@ impl ImageRow {
                 None => (row.lifecycle != Lifecycle::default()).then_some(Extension::Stream(row.lifecycle)),
             },
             Self::Producer { producer_state, .. } => producer_state.transient.map(Extension::Producer),
+            Self::Reference { row, .. } => row.ranges.clone().map(Extension::Reference),
             _ => None,
         }
     }
@@ -155,7 +163,7 @@ pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
             .any(|row| matches!(row, ImageRow::Subscription(row) if row.log_format() >= log_format))
     };
     if rows.iter().any(ImageRow::needs_endings) {
-        let version = if needs(super::LOG_FORMAT_ATTEMPTS) || rows.iter().any(ImageRow::is_copy) {
+        let version = if needs(super::LOG_FORMAT_ATTEMPTS) || rows.iter().any(ImageRow::needs_attempts) {
             VERSION_ATTEMPTS
         } else {
             VERSION_ENDINGS
@@ -202,6 +210,7 @@ pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
             (Some(ImageRow::Producer { producer_state, .. }), Extension::Producer(transient)) => {
                 producer_state.transient = Some(transient);
             }
+            (Some(ImageRow::Reference { row, .. }), Extension::Reference(ranges)) => row.ranges = Some(ranges),
             _ => {
                 let because = format!("row {at} has the extension of another kind of row");
                 return Err(BadFormat::Damaged { what, because });

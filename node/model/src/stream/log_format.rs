@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::bucket::BucketOp;
 use super::command::{Append, Command, CreateKind, ExternalBody, LifecycleOptions, Op, PIECE_BYTES, WriteOptions};
 use super::etag::Condition;
+use super::fork::ForkOp;
 use super::tiered::FrameLen;
 use super::versioned::{self, BadFormat};
 
@@ -76,7 +77,8 @@ pub const LOG_FORMAT_ENDINGS: u8 = VERSION_ENDINGS;
 /// The first format with compression, imported streams, erasure and revoked access tokens.
 pub const LOG_FORMAT_STORAGE: u8 = VERSION_STORAGE;
 
-/// The first format with claims, discards, faithful copies, and subscriptions that skip what a fork inherits.
+/// The first format with claims, discards, faithful copies, subscriptions that skip what a fork inherits, and sources
+/// that keep only that.
 pub const LOG_FORMAT_ATTEMPTS: u8 = VERSION_ATTEMPTS;
 
 /// The newest format that this program reads. It reads all older ones, too.
@@ -92,6 +94,7 @@ impl Command {
         };
         match &self.op {
             Op::Discard | Op::Import(_) | Op::RestartTtl { .. } => VERSION_ATTEMPTS,
+            Op::Carve(_) | Op::Fork(ForkOp::Narrow(_)) => VERSION_ATTEMPTS,
             Op::Append(append) if append.is_claim(self.body_len()) => VERSION_ATTEMPTS,
             _ if self.frame_lens().iter().any(Option::is_some) => VERSION_STORAGE,
             Op::Subscription(op) => op.log_format(),

@@ -24,7 +24,8 @@
 //! | `subscription` | subscriptions: cursors, wakes and leases; watches and their outbox |
 //! | `copy` | importing the appends and producers of another stream; whether a copy is current |
 //! | `reconcile` | repairing references between groups that were restored from different moments |
-//! | `clip` | removing the trimmed beginning of a chunk |
+//! | `range_set` | sets of offsets: what a source keeps for its forks |
+//! | `clip` | removing the dead bytes of a chunk |
 //! | `tiered` | moving cold data to the object store |
 //! | `plan` | which bytes answer a read |
 //! | `image` | all rows of a group, for Raft snapshots |
@@ -53,6 +54,7 @@ mod offset;
 mod outcome;
 mod plan;
 mod producer;
+mod range_set;
 mod reconcile;
 mod request;
 mod retention;
@@ -70,7 +72,7 @@ pub use apply::{LogPosition, RowChange, StateRead, StoredBody, Transition, apply
 pub use bucket::{
     BucketChange, BucketOp, BucketOutcome, BucketRefusal, BucketRow, BucketStateRead, BucketTransition, apply_bucket,
 };
-pub use clip::Clip;
+pub use clip::{Carve, Clip, KeptPiece};
 pub use close_reason::CloseReason;
 pub use command::{
     Append, Command, Create, CreateKind, Delete, EvictProducer, ExternalBody, LifecycleOptions, NEW_INCARNATION, Op,
@@ -80,7 +82,7 @@ pub use command::{
 pub use content_type::{has_json_suffix, is_json, same_content_type};
 pub use etag::{BadCondition, Condition, ETag, Tag};
 pub use fork::{
-    AddReference, CommitFork, ForkBase, ForkChange, ForkIntent, ForkOp, ForkOutcome, ForkRefusal, ForkRequest,
+    AddReference, CommitFork, ForkBase, ForkChange, ForkIntent, ForkOp, ForkOutcome, ForkRefusal, ForkRequest, Narrow,
     PendingRelease, PrepareFork, Reference, Token,
 };
 pub use history::History;
@@ -102,6 +104,7 @@ pub use offset::{BadOffset, Offset, ReadPosition};
 pub use outcome::{Field, LastAccepted, Outcome, Refusal, StreamPosition};
 pub use plan::{ReadPlan, ReadRefusal, plan};
 pub use producer::find_duplicate;
+pub use range_set::{RangeSet, UNBOUNDED};
 pub use reconcile::{CrossGroupState, LostRange, Reconciliation, reconcile};
 pub use request::{RequestId, deletion_slot};
 pub use retention::{Mark, Retention, RetentionChange};

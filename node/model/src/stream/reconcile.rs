@@ -164,19 +164,31 @@ impl Groups<'_> {
     /// The first inherited byte that a fork can still read from its source; `None` if the source is lost or ends too
     /// early.
     fn first_readable(&self, fork: &StreamName, base: &ForkBase) -> Option<Offset> {
+        self.readable_before(fork, base, base.offset)
+    }
+
+    /// The same for the bytes that precede `until` without a gap. A source from a later moment than its fork may have
+    /// freed bytes that the fork did not need any more by then.
+    fn readable_before(&self, fork: &StreamName, base: &ForkBase, until: Offset) -> Option<Offset> {
         let group = self.0.get(self.group_of(&base.source).index())?;
         let source = group.streams.get(&base.source)?;
         if source.incarnation != base.incarnation || source.tail < base.offset {
             return None;
         }
         let kept = match self.reference(fork, base) {
-            Some(reference) => reference.earliest,
+            Some(reference) => {
+                let kept = reference.kept();
+                let mut ranges = kept.ranges().iter();
+                let last = ranges.find(|range| range.start < until && until <= range.end);
+                last.map_or(until.max(reference.earliest), |range| range.start)
+            }
             // It needs a new reference, which may be refused.
             None => source.check_fork_offset(base.offset).ok().map(|()| source.earliest)?,
         };
         let older = source.base.as_deref().filter(|older| kept < older.offset);
         let from = older.map_or(kept, |older| {
-            kept.max(self.first_readable(&base.source, older).unwrap_or(older.offset))
+            let readable = self.readable_before(&base.source, older, until.min(older.offset));
+            kept.max(readable.unwrap_or(older.offset))
         });
         (from <= base.offset).then_some(from)
     }

@@ -155,7 +155,8 @@ key_layout! {
     /// A [`SegmentRow`]: what the generation's chunks refer to in a journal segment.
     0x04 SegmentLive { segment: u64 } segments;
     /// Chunks of a stream that are to be deleted. Empty: all of them, as the stream is deleted. A [`number`]: those
-    /// that end at this offset or before, as the stream is trimmed.
+    /// that end at this offset or before, as the stream is trimmed. The number 0: those that neither the stream nor
+    /// its forks can read.
     0x05 Garbage { incarnation: u64 } garbage;
     /// Empty: at this time, in Unix milliseconds of the group's time, the stream or some of its bytes may expire.
     0x06 Deadline { deadline_ms: u64, bucket: &'a str => Terminated, name: &'a str };

@@ -1,5 +1,7 @@
 //! Values of the index that do not belong to the stream state machine: positions, locations of chunks, and counters.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use storage::journal::Position;
@@ -276,6 +278,29 @@ impl Chunk {
             checksums: Vec::new(),
             ..*self
         }
+    }
+
+    /// The bytes at some offsets of a chunk that is not joined, and ends at `end`. The caller sets their location and
+    /// checksum. They count as the end of an append, as the offset of a fork does.
+    #[must_use]
+    pub fn piece(&self, end: Offset, range: &Range<Offset>) -> Self {
+        let len = self.len - (end.0 - range.end.0) as u32;
+        let cuts = self.cuts.partition_point(|cut| *cut < len);
+        let prefix = Self {
+            len,
+            ends: self.ends || len < self.len,
+            cuts: self.cuts[..cuts].to_vec(),
+            times: self.part_times().take(cuts + 1).collect(),
+            checksums: Vec::new(),
+            ..*self
+        };
+        prefix.suffix((range.end.0 - range.start.0) as u32)
+    }
+
+    /// Its offsets, if it ends at `end`.
+    #[must_use]
+    pub fn range(&self, end: Offset) -> Range<Offset> {
+        Offset(end.0.saturating_sub(self.len.into()))..end
     }
 
     /// The commit time of each part between its cuts, in Unix milliseconds: one for each of [`Chunk::append_ends`], and one more if

@@ -1,5 +1,7 @@
 //! Packing: chunks become runs, and runs an object.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use net::rt::Quantum;
 
@@ -33,6 +35,8 @@ pub struct ObjectBuilder {
     frame_lens: Vec<FrameLen>,
     /// The cost of committing each run, in rows.
     costs: Vec<usize>,
+    /// The runs that must be in the same command as the previous one.
+    tied: BTreeSet<usize>,
     bytes: u64,
 }
 
@@ -71,6 +75,16 @@ impl ObjectBuilder {
         self.bytes += len;
     }
 
+    /// Adds the live pieces of one chunk, each as a run. One command commits them all, because the first deletes the
+    /// row of the chunk.
+    pub fn add_pieces(&mut self, incarnation: u64, pieces: impl IntoIterator<Item = (StreamChunk, Bytes)>) {
+        let first = self.runs.len();
+        for (piece, bytes) in pieces {
+            self.add(incarnation, &[piece], bytes);
+        }
+        self.tied.extend(first + 1..self.runs.len());
+    }
+
     /// Compresses the runs, which requires [`LOG_FORMAT_STORAGE`](crate::stream::LOG_FORMAT_STORAGE). CPU-bound.
     #[must_use]
     pub fn compressed(mut self) -> Self {
@@ -93,9 +107,10 @@ impl ObjectBuilder {
         let packed = Packed::framed(directory, &self.frame_lens, self.data.clone());
         let mut at = packed.head.len() as u64;
         let (mut run_lists, mut rows) = (Vec::<Vec<TieredRun>>::new(), ROWS_TOLD.get());
-        for ((run, &frame_len), &cost) in self.runs.iter().zip(&self.frame_lens).zip(&self.costs) {
+        let runs = self.runs.iter().zip(&self.frame_lens).zip(&self.costs);
+        for (place, ((run, &frame_len), &cost)) in runs.enumerate() {
             rows += cost;
-            if rows > ROWS_TOLD.get() {
+            if rows > ROWS_TOLD.get() && !self.tied.contains(&place) {
                 rows = cost;
                 run_lists.push(Vec::new());
             }

@@ -111,7 +111,7 @@ stored! {
         source, incarnation, offset, fork_offset, sub, token, reference_index, depth, has_own_lifetime => Forks;
     }
     struct stream::ForkIntent { fork, source, incarnation, release_pending => Forks; }
-    struct stream::Reference { source, fork, reference_index, earliest, confirmed => Forks; }
+    struct stream::Reference { source, fork, reference_index, earliest, confirmed, ranges => Forks; }
     struct stream::BucketRow {
         retention => Buckets;
         created_ms => Provenance;

@@ -145,6 +145,24 @@ fn the_return_of_erased_data_is_announced() {
 }
 
 #[test]
+fn a_source_comes_back_with_the_data_that_no_fork_inherited() {
+    with_site(async |site| {
+        site.script("PUT users/ann < [1,2,3]; POST users/ann < 4").await;
+        let fork = "stream-forked-from=/v1/stream/users/ann stream-fork-offset=00000000000000000002";
+        site.script(&format!("PUT shared/1 {fork}")).await;
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("DELETE users/ann; POST /cluster/erasure").await;
+        until("the erasure is complete", async || {
+            site.http("GET /cluster/erasure", "").await["erased_before_ms"].is_u64()
+        })
+        .await;
+        site.extract("users/ann undone", since).await.unwrap();
+        assert_eq!(site.read("undone").await, json!([1, 2, 3, 4]));
+        assert_eq!(site.read("shared/1").await, json!([1]));
+    });
+}
+
+#[test]
 fn an_extract_across_a_rollback_revives_none_of_the_discarded_writes() {
     within(async {
         let site = Site::start(Some(Duration::from_secs(3600))).await;

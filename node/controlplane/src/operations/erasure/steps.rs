@@ -9,13 +9,13 @@ use net::rt::{self, Instant, Quantum};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use crate::admin_api::{ErasurePhase, Remains};
+use crate::admin_api::{ErasurePhase, Remains, RetainingFork};
 use crate::backup::file_prefix;
 use crate::config::ColdBackend;
 use crate::ids::GroupId;
 use crate::objects::{Purge, Purged, StoreError};
-use crate::replication::{ErasureWait, ErasureWaiter, ProposeError, SegmentSummaries};
-use crate::service::{ReadError, Service};
+use crate::replication::{ErasureWait, ErasureWaiter, GroupView, JournalEdits, ProposeError, SegmentSummaries};
+use crate::service::{ReadError, Service, forks::CleanupError};
 use crate::stream::{Command, Op, StreamName, Tiered};
 use crate::tiering::{GroupRound, TieringError};
 
@@ -24,7 +24,7 @@ const GRACE: Duration = Duration::from_secs(5);
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Chunks that one command clips.
+/// Chunks that one command clips or carves.
 const CLIPS: Quantum = Quantum::new(1..=128);
 
 /// The payload of [`Message::Erase`](crate::peer::Message::Erase).
@@ -52,6 +52,8 @@ pub(super) enum StepError {
     Io(#[from] io::Error),
     #[error(transparent)]
     Barrier(#[from] ReadError),
+    #[error("cannot determine what forks inherit: {0}")]
+    Forks(#[from] CleanupError),
     #[error(transparent)]
     Propose(#[from] ProposeError),
     #[error(transparent)]
@@ -146,17 +148,17 @@ impl Steps {
         match (step.phase, &service.cold) {
             (ErasurePhase::Deletions, _) => view.finish_deletions(groups.now_ms(group), waiter).await?,
             (ErasurePhase::References, _) => {
+                waiter.report(ErasureWait::Forks);
+                service.forks.narrow_all(group).await?;
                 // Deletions in other groups may have released streams of this one.
                 view.finish_deletions(0, waiter).await?;
-                remains.fork_sources = view.retained_by_forks().await?.iter().map(StreamName::path).collect();
-                remains.subscriptions = view
-                    .retaining_subscriptions()
-                    .await?
-                    .iter()
-                    .map(ToString::to_string)
-                    .collect();
-                for clips in view.journal_clips().await?.chunks(CLIPS.get()) {
-                    let command = Command::new(Tiered::placeholder_stream(), Op::Clip(clips.to_vec()), Bytes::new());
+                waiter.report(ErasureWait::Scan);
+                remains = self.remains_in(&view).await?;
+                let JournalEdits { clips, carves } = view.journal_edits().await?;
+                let clips = clips.chunks(CLIPS.get()).map(|clips| Op::Clip(clips.to_vec()));
+                let carves = carves.chunks(CLIPS.get()).map(|carves| Op::Carve(carves.to_vec()));
+                for op in clips.chain(carves).collect::<Vec<_>>() {
+                    let command = Command::new(Tiered::placeholder_stream(), op, Bytes::new());
                     groups.propose(group, command, Instant::now() + DEADLINE).await?;
                 }
             }
@@ -176,6 +178,31 @@ impl Steps {
         Ok(Confirmation {
             cut: Some(view.applied_next().saturating_sub(1)),
             remains,
+        })
+    }
+
+    /// What the forks and subscriptions of a group retain.
+    async fn remains_in(&self, view: &GroupView) -> Result<Remains, StepError> {
+        let (forks, subscriptions) = (view.retained_by_forks().await?, view.retaining_subscriptions().await?);
+        let mut wake_streams = Vec::new();
+        for stream in view.wake_streams().await? {
+            match self.service.reader.names_deleted_stream(&stream).await {
+                Ok(false) => {}
+                // An unreadable wake stream may have such names, and must not block the erasure of everything else.
+                Ok(true) | Err(ReadError::Failed(_)) => wake_streams.push(stream.path()),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let retaining = |(source, fork): &(StreamName, StreamName)| RetainingFork {
+            source: source.path(),
+            fork: fork.path(),
+        };
+        Ok(Remains {
+            fork_sources: forks.iter().map(|(source, _)| source.path()).collect(),
+            forks: forks.iter().map(retaining).collect(),
+            subscriptions: subscriptions.iter().map(ToString::to_string).collect(),
+            wake_streams: wake_streams.into_iter().collect(),
+            ..Remains::default()
         })
     }
 
@@ -243,6 +270,8 @@ impl Steps {
                     .await?;
                 let node = service.membership.member_id().node();
                 confirmation.remains.directories = unused.into_iter().map(|name| (node, name)).collect();
+                let unknown = groups.unknown_files().await?.into_iter();
+                confirmation.remains.unknown_files = unknown.map(|path| (node, path)).collect();
             }
             _ => return Err(StepError::Unsupported),
         }

@@ -8,9 +8,9 @@ use crate::{
     stream::StreamName,
 };
 
-/// Why a reference or an intent could not be confirmed, released or aborted. The step may be repeated.
+/// Why a reference or an intent could not be confirmed, narrowed, released or aborted. The step may be repeated.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CleanupError {
+pub enum CleanupError {
     #[error(transparent)]
     Write(#[from] WriteError),
     #[error(transparent)]

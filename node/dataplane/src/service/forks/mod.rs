@@ -4,6 +4,7 @@
 //! repeats each while its outcome is unknown. What a crash leaves over is finished by [`reconcile()`].
 
 mod error;
+mod narrow;
 mod origin;
 mod reconcile;
 
@@ -12,6 +13,8 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use net::rt::{self, Instant};
 
+pub use error::CleanupError;
+pub(crate) use narrow::narrow_periodically;
 pub use origin::NoOrigin;
 pub(crate) use origin::Origin;
 pub(super) use reconcile::QUERIES;
@@ -26,10 +29,9 @@ use crate::expect_outcome;
 use crate::ids::GroupId;
 use crate::stream::{
     AddReference, BucketRefusal, Command, CommitFork, CreateKind, ForkBase, ForkOp, ForkOutcome, ForkRefusal,
-    ForkRequest, LifecycleOptions, Op, Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders, SequencedCreate,
-    StreamName, Token, WriteOptions, group_of,
+    ForkRequest, LifecycleOptions, Narrow, Op, Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders,
+    SequencedCreate, StreamName, Token, WriteOptions, group_of,
 };
-use error::CleanupError;
 
 /// How long a request waits for steps that don't change its response.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -140,7 +142,13 @@ impl Forks {
             "a fork is committed before its intent {index}"
         );
         if matches!(outcome, Outcome::Created { .. }) {
-            self.confirm_soon(source, token, incarnation, reference_index);
+            let narrow = Narrow {
+                token,
+                incarnation,
+                reference_index,
+                needed: (earliest..origin.offset).into(),
+            };
+            self.confirm_soon(source, narrow);
         } else {
             self.withdraw(fork, index).await;
         }
@@ -235,13 +243,17 @@ impl Forks {
         }
     }
 
-    /// Confirms the source's reference in the background, so that [`reconcile()`] need not look it up.
-    fn confirm_soon(self: &Arc<Self>, source: StreamName, token: Token, incarnation: u64, reference_index: u64) {
+    /// Confirms the source's reference in the background, so that [`reconcile()`] need not look it up, and narrows it
+    /// if the log format permits.
+    fn confirm_soon(self: &Arc<Self>, source: StreamName, narrow: Narrow) {
         let forks = self.clone();
-        let confirm = ForkOp::Confirm {
-            token,
-            incarnation,
-            reference_index,
+        let confirm = match self.can_narrow() {
+            true => ForkOp::Narrow(Box::new(narrow)),
+            false => ForkOp::Confirm {
+                token: narrow.token,
+                incarnation: narrow.incarnation,
+                reference_index: narrow.reference_index,
+            },
         };
         drop(rt::spawn("fork: confirm", async move {
             let done = forks.done(&source, confirm, Instant::now() + AFTERMATH).await;

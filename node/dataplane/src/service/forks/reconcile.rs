@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use net::rt::{self, Instant};
 use serde::{Deserialize, Serialize};
 
-use super::{Forks, error::CleanupError};
+use super::{Forks, error::CleanupError, narrow::NeedsOf};
 use crate::ids::GroupId;
 use crate::service::{
     error::{ReadError, ReadFailure},
@@ -21,7 +21,7 @@ use crate::{
     stream::{ForkOp, ForkOutcome, PendingRelease, StreamName, Token, group_of},
 };
 
-pub(in crate::service) const QUERIES: &[Handler] = &[Handler::of::<StateOf>()];
+pub(in crate::service) const QUERIES: &[Handler] = &[Handler::of::<StateOf>(), Handler::of::<NeedsOf>()];
 
 /// The pause between two rounds.
 const EVERY: Duration = Duration::from_secs(1);

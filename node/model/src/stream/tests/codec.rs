@@ -321,6 +321,7 @@ fn forks_are_written_as_they_were_by_the_first_release() {
         reference_index: 300,
         earliest: Offset(5),
         confirmed: false,
+        ranges: None,
     };
     let (of_fork, of_source) = ("085f64656661756c74036c6f67", "085f64656661756c7403737263");
     let pledged = format!("{of_fork}{of_source}ac0201");
@@ -329,6 +330,7 @@ fn forks_are_written_as_they_were_by_the_first_release() {
     assert_eq!(hex(&reference.encode()), format!("01{referred}"));
     assert_eq!(ForkIntent::decode(&intent.encode()), Ok(intent.clone()));
     assert_eq!(Reference::decode(&reference.encode()), Ok(reference.clone()));
+    let reference_row = reference.encode();
     let rows = [
         ImageRow::ForkIntent { token: 7, row: intent },
         ImageRow::Reference {
@@ -342,6 +344,46 @@ fn forks_are_written_as_they_were_by_the_first_release() {
         format!("01020607{pledged}070705ac02{referred}")
     );
     assert_eq!(decode_rows(&encode_rows(&rows)), Ok(rows.to_vec()));
+
+    let ranges = RangeSet::from_iter([Offset(5)..Offset(7), Offset(9)..Offset(300)]);
+    let (incarnation, row) = (7, Reference::decode(&reference_row).expect("valid"));
+    let row = Reference {
+        ranges: Some(ranges.clone()),
+        ..row
+    };
+    assert_eq!(hex(&row.encode()), format!("02{referred}02050709ac02"));
+    assert_eq!(Reference::decode(&row.encode()), Ok(row.clone()));
+    let rows = [ImageRow::Reference {
+        incarnation,
+        token,
+        row,
+    }];
+    let block = encode_rows(&rows);
+    assert_eq!(hex(&block), format!("0601070705ac02{referred}0001000302050709ac02"));
+    assert_eq!(decode_rows(&block), Ok(rows.to_vec()));
+    let narrow = ForkOp::Narrow(Box::new(Narrow {
+        token,
+        incarnation,
+        reference_index: 8,
+        needed: ranges,
+    }));
+    let carve = Carve {
+        incarnation,
+        chunk: Offset(1)..Offset(9),
+        pieces: vec![KeptPiece {
+            range: Offset(2)..Offset(4),
+            crc32c: 6,
+        }],
+    };
+    for (op, expected) in [
+        (Op::Fork(narrow), "080805ac02070802050709ac02"),
+        (Op::Carve(vec![carve]), "160107010901020406"),
+    ] {
+        let command = Command::new(source.clone(), op, Bytes::new());
+        let (meta, body) = command.encode();
+        assert_eq!(hex(&meta), format!("0c00000000{of_source}{expected}00000000000000"));
+        assert_eq!(Command::decode(&meta, body), Ok(command));
+    }
 
     let mut row = TestStream::stream("text/plain").row.expect("there");
     let plain = hex(&row.encode());

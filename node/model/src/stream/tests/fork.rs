@@ -209,6 +209,8 @@ impl Groups {
                     "a replica that has applied it has the source's bytes"
                 );
                 assert!(base.offset <= row.tail && row.earliest <= row.tail);
+                let lost = row.readable().intersection(&reference.kept().complement());
+                assert!(!lost.overlaps(&(Offset(0)..base.offset)), "{stream} has lost {lost:?}");
             }
             let alive = |of: &u64| group.rows.values().any(|row| row.incarnation == *of);
             assert!(
@@ -255,6 +257,30 @@ impl Groups {
                 pending = pending_release.map(|pending_release| *pending_release);
             }
             self.apply(op(&intent.fork, ForkOp::Finish { token }));
+        }
+    }
+
+    /// The bytes of a stream that it or its forks can read.
+    fn kept(&self, stream: &StreamName, row: &StreamRow) -> RangeSet {
+        let references = self.groups[group_index(stream)].references.iter();
+        let own = references.filter(|((of, _), _)| *of == row.incarnation);
+        own.fold(row.readable(), |kept, (_, reference)| kept.union(&reference.kept()))
+    }
+
+    /// Narrows the references of the existing forks of a stream.
+    pub(super) fn narrow(&mut self, source: &StreamName) {
+        for ((incarnation, token), reference) in self.groups[group_index(source)].references.clone() {
+            let fork = self.row(&reference.fork).filter(|row| row.is_based_on(token.index));
+            if let Some(fork) = fork.filter(|_| reference.source == *source) {
+                let inherited = RangeSet::from(Offset(0)..fork.inherited());
+                let narrow = Narrow {
+                    token,
+                    incarnation,
+                    reference_index: reference.reference_index,
+                    needed: self.kept(&reference.fork, fork).intersection(&inherited),
+                };
+                self.apply(op(source, ForkOp::Narrow(Box::new(narrow))));
+            }
         }
     }
 
@@ -685,6 +711,32 @@ fn the_effects_of_late_steps_are_cleaned_up() {
     assert_eq!(groups.row(&name("a")).unwrap().refs, 0);
 }
 
+#[test]
+fn a_reference_only_shrinks_and_takes_the_producers_of_a_deleted_source_along() {
+    let mut groups = ten();
+    let at_four = ForkRequest {
+        offset: Some(Offset(4)),
+        ..request("a")
+    };
+    groups.fork("d", &at_four, "");
+    let kept = |groups: &Groups| groups.kept(&name("a"), groups.row(&name("a")).unwrap());
+    groups.delete("a");
+    let rows = &mut groups.groups[group_index(&name("a"))].rows;
+    rows.get_mut(&name("a")).unwrap().producers = 2;
+    assert_eq!(kept(&groups), (Offset(0)..UNBOUNDED).into());
+
+    groups.narrow(&name("a"));
+    assert_eq!(kept(&groups), (Offset(0)..Offset(4)).into());
+    assert_eq!(groups.row(&name("a")).unwrap().producers, 0);
+
+    let first = groups.commands.last().unwrap().clone();
+    let (incarnation, below) = (groups.row(&name("d")).unwrap().incarnation, Offset(3));
+    groups.apply(on("d", Op::Trim(Trim { incarnation, below })));
+    groups.narrow(&name("a"));
+    groups.apply(first);
+    assert_eq!(kept(&groups), (Offset(3)..Offset(4)).into());
+}
+
 /// One event, in any order.
 #[derive(Debug, Clone)]
 pub(super) enum Event {
@@ -701,6 +753,8 @@ pub(super) enum Event {
     CleanUp,
     Expire(u8, u64),
     Trim(u8),
+    /// Narrow the references to a stream to what their forks need now.
+    Narrow(u8),
 }
 
 pub(super) fn any_event() -> impl Strategy<Value = Event> {
@@ -716,7 +770,8 @@ pub(super) fn any_event() -> impl Strategy<Value = Event> {
         4 => any::<usize>().prop_map(Event::Repeat),
         1 => Just(Event::CleanUp),
         1 => (stream.clone(), 0..3_u64).prop_map(|(stream, late)| Event::Expire(stream, late)),
-        1 => stream.prop_map(Event::Trim),
+        1 => stream.clone().prop_map(Event::Trim),
+        3 => stream.prop_map(Event::Narrow),
     ]
 }
 
@@ -786,6 +841,7 @@ pub(super) fn run(events: Vec<Event>) -> Groups {
                     });
                 }
             }
+            Event::Narrow(of) => groups.narrow(&name(&stream(of))),
             Event::Step(_) | Event::Abandon(_) | Event::Repeat(_) => {}
         }
     }

@@ -89,8 +89,10 @@ fn read(groups: &Groups, stream: &StreamName, from: Offset, to: Offset) -> Vec<u
             index: base.token,
         };
         let references = &groups.groups[group_index(&base.source)].references;
+        let reference = &references[&(base.incarnation, token)];
+        let freed = reference.kept().complement();
         assert!(
-            references[&(base.incarnation, token)].earliest <= from,
+            reference.earliest <= from && !freed.overlaps(&(from..Offset(begins.min(to.0)))),
             "kept for {stream}"
         );
         found = read(groups, &base.source, from, Offset(begins.min(to.0)));

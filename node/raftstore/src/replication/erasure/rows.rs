@@ -1,37 +1,18 @@
-//! Rows that still refer to deleted data: unfinished deletions, forks, subscriptions, and partly trimmed chunks.
+//! Rows that still refer to deleted data: unfinished deletions, forks and subscriptions.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
 use net::rt;
-use storage::index::Batch;
 
 use super::wait::{ErasureWait, ErasureWaiter, paced};
 use crate::ids::GroupId;
-use crate::keys::{Chunk, Key, KeyRange, number};
+use crate::keys::{Key, KeyRange};
 use crate::replication::read::view::GroupView;
 use crate::replication::state_machine::rows::{PAGE, next_key};
-use crate::stream::subscription::{Phase, RegistrationState, SubscriptionId, SubscriptionRow};
-use crate::stream::{Clip, Offset, StreamName, StreamRow};
-
-/// A stream with trimmed bytes that no fork needs.
-#[derive(Debug, Clone, Copy)]
-pub struct TrimmedStream {
-    pub incarnation: u64,
-    pub earliest: Offset,
-}
-
-impl TrimmedStream {
-    fn of(row: &[u8]) -> io::Result<Option<Self>> {
-        let StreamRow {
-            incarnation,
-            earliest,
-            refs,
-            ..
-        } = StreamRow::decode(row)?;
-        Ok((refs == 0 && earliest > Offset(0)).then_some(Self { incarnation, earliest }))
-    }
-}
+use crate::stream::subscription::{Delivery, Phase, RegistrationState, SubscriptionId, SubscriptionRow};
+use crate::stream::{Offset, Reference, StreamName};
 
 impl GroupView {
     /// Waits until the streams that are due at `now_ms` have expired, and until other groups have processed the
@@ -89,16 +70,31 @@ impl GroupView {
         }
     }
 
-    /// The deleted or trimmed streams whose data is kept for their forks.
-    pub async fn retained_by_forks(&self) -> io::Result<Vec<StreamName>> {
-        let retained = |_: &Self, key: Key<'_>, value: &[u8]| {
-            let (Key::Stream { bucket, name, .. }, row) = (key, StreamRow::decode(value)?) else {
+    /// The forks that keep the name or trimmed data of their source, each after its source.
+    pub async fn retained_by_forks(&self) -> io::Result<Vec<(StreamName, StreamName)>> {
+        let retaining = |view: &Self, _: Key<'_>, value: &[u8]| {
+            let reference = Reference::decode(value)?;
+            let is_retained = view
+                .row(&reference.source)?
+                .is_some_and(|source| source.is_tombstone || reference.kept().overlaps(&(Offset(0)..source.earliest)));
+            Ok(is_retained.then_some((reference.source, reference.fork)))
+        };
+        self.select(&KeyRange::references, retaining).await
+    }
+
+    /// The streams to which the subscriptions of the group append their wake events.
+    pub async fn wake_streams(&self) -> io::Result<BTreeSet<StreamName>> {
+        let wake_stream = |_: &Self, _: Key<'_>, value: &[u8]| {
+            let SubscriptionRow::Subscription(subscription) = SubscriptionRow::decode(value)? else {
                 return Ok(None);
             };
-            let is_retained = row.refs > 0 && (row.is_tombstone || row.earliest > Offset(0));
-            Ok(is_retained.then(|| StreamName::from_parts(bucket, name)))
+            Ok(match &subscription.config.delivery {
+                Delivery::PullWake { wake_stream } => Some(wake_stream.clone()),
+                Delivery::Webhook { .. } => None,
+            })
         };
-        self.select(&KeyRange::streams, retained).await
+        let streams = self.select(&KeyRange::subscription_rows, wake_stream).await?;
+        Ok(streams.into_iter().collect())
     }
 
     /// The subscriptions that store the name of a deleted or unlinked stream.
@@ -130,83 +126,8 @@ impl GroupView {
         Ok(ids)
     }
 
-    /// Marks all trimmed chunks as garbage. Those of a run that was recalled from an object store are not marked yet.
-    pub(super) async fn mark_trimmed_chunks(&self) -> io::Result<()> {
-        let with_trimmed_chunks = |view: &Self, _: Key<'_>, value: &[u8]| {
-            let Some(stream) = TrimmedStream::of(value)? else {
-                return Ok(None);
-            };
-            let rows = view.machine.rows(&view.machine.state());
-            let trimmed = rows.chunks_ending_in(stream.incarnation, Offset(0)..stream.earliest);
-            Ok(rows.chunks(trimmed, 1).next().transpose()?.map(|_| stream))
-        };
-        for TrimmedStream { incarnation, earliest } in self.select(&KeyRange::streams, with_trimmed_chunks).await? {
-            let mut state = self.machine.state();
-            let (key, mut batch) = (self.machine.rows(&state).garbage_key(incarnation), Batch::default());
-            if !state.backlog.garbage.contains(&key) {
-                batch.put(key, number::encode(earliest.0));
-            }
-            state.swept.insert(incarnation, Offset(0));
-            state.has_garbage = true;
-            state.rewrites.record(incarnation);
-            state.backlog.observe(&batch);
-            self.machine.index.write(batch)?;
-        }
-        Ok(())
-    }
-
-    /// The streams that have a [partly trimmed chunk](GroupView::partly_trimmed_chunk).
-    pub async fn partly_trimmed_streams(&self) -> io::Result<Vec<TrimmedStream>> {
-        let trimmed = |view: &Self, _: Key<'_>, value: &[u8]| {
-            let Some(stream) = TrimmedStream::of(value)? else {
-                return Ok(None);
-            };
-            Ok(view.partly_trimmed_chunk(stream)?.map(|_| stream))
-        };
-        self.select(&KeyRange::streams, trimmed).await
-    }
-
-    /// The chunk that has both trimmed and live bytes of a stream, with its end.
-    pub fn partly_trimmed_chunk(&self, stream: TrimmedStream) -> io::Result<Option<(Offset, Chunk)>> {
-        let rows = self.machine.rows(&self.machine.state());
-        let first = rows
-            .chunks(rows.chunks_from(stream.incarnation, stream.earliest), 1)
-            .next();
-        Ok(first
-            .transpose()?
-            .filter(|(end, chunk)| end.0 - u64::from(chunk.len) < stream.earliest.0))
-    }
-
-    /// The clips that remove the trimmed bytes from chunks in the journal.
-    pub async fn journal_clips(&self) -> io::Result<Vec<Clip>> {
-        let mut clips = Vec::new();
-        for stream @ TrimmedStream { incarnation, earliest } in self.partly_trimmed_streams().await? {
-            let found = self
-                .partly_trimmed_chunk(stream)?
-                .filter(|(_, row)| row.location.in_journal().is_some());
-            // Only the parts of a joined row are the same on all replicas.
-            let part = found.and_then(|(end, row)| row.parts(end).into_iter().find(|(end, _)| *end > earliest));
-            let Some((end, chunk)) = part else { continue };
-            let start = Offset(end.0 - u64::from(chunk.len));
-            if start < earliest {
-                let bytes = self
-                    .run_bytes(incarnation, &[(end, chunk)])
-                    .await
-                    .map_err(io::Error::other)?;
-                let crc32c = crc32c::crc32c(&bytes[(earliest.0 - start.0) as usize..]);
-                clips.push(Clip {
-                    incarnation,
-                    earliest,
-                    end,
-                    crc32c,
-                });
-            }
-        }
-        Ok(clips)
-    }
-
     /// Filters and maps the rows of one kind, a page at a time on a blocking thread.
-    async fn select<T: Send + 'static>(
+    pub(super) async fn select<T: Send + 'static>(
         &self,
         kind: &(dyn Fn(GroupId, u64) -> KeyRange + Sync),
         filter: impl Fn(&Self, Key<'_>, &[u8]) -> io::Result<Option<T>> + Copy + Send + 'static,

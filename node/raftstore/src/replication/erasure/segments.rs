@@ -63,7 +63,7 @@ impl Summary {
         }
         let command = Command::decode(&envelope.meta, envelope.body).ok()?;
         match command.op {
-            Op::Tiered(_) | Op::Clip(_) | Op::StartHistory { .. } => {}
+            Op::Tiered(_) | Op::Clip(_) | Op::Carve(_) | Op::StartHistory { .. } => {}
             Op::Bucket(_) | Op::Fork(_) | Op::Subscription(_) => return None,
             _ => drop(
                 self.streams

@@ -14,6 +14,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErasureWait {
     Deletions,
+    Forks,
+    Scan,
     CatchUp(GroupId),
     Followers(GroupId),
     Readers(GroupId),
@@ -29,6 +31,8 @@ impl fmt::Display for ErasureWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Deletions => write!(f, "waiting for expiry, forks, snapshot uploads or subscriptions"),
+            Self::Forks => write!(f, "determining what forks inherit"),
+            Self::Scan => write!(f, "scanning streams, subscriptions and wake streams"),
             Self::CatchUp(group) => write!(f, "catching up in group {group}"),
             Self::Followers(group) => write!(f, "waiting for the followers of group {group}"),
             Self::Readers(group) => write!(f, "waiting for reads of deleted data in group {group}"),
@@ -51,6 +55,11 @@ pub struct ErasureWaiter<'a> {
 impl<'a> ErasureWaiter<'a> {
     pub fn new(report: &'a (dyn Fn(ErasureWait) + Sync)) -> Self {
         Self { report, last: None }
+    }
+
+    /// Reports a reason without pausing, before work that may take long.
+    pub fn report(&self, reason: ErasureWait) {
+        (self.report)(reason);
     }
 
     /// Backs off exponentially while the reason stays the same.

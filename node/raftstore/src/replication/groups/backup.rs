@@ -3,6 +3,7 @@
 //! They are what a follower would be sent: the pieces of a snapshot, then the entries committed after it. Nothing depends on the leader:
 //! any node that has applied an entry can back it up.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
@@ -132,11 +133,24 @@ impl Groups {
                 inventory.streams.push((name, row));
             }
         }
+        // The view still has the garbage of sources, whose objects may be deleted.
+        let (current, mut kept) = (view.machine.rows(&view.machine.state()), BTreeMap::new());
+        for (_, row) in inventory.streams.iter().filter(|(_, row)| row.is_retained_by_forks()) {
+            kept.insert(row.incarnation, current.kept(row)?);
+        }
+        let is_live = |located: &LocatedChunk| {
+            let kept = kept.get(&located.incarnation);
+            kept.is_none_or(|kept| kept.overlaps(&located.chunk.range(located.end)))
+        };
         while let Some(located) = hot.next().await? {
-            inventory.hot_bytes += u64::from(located.chunk.len);
+            if is_live(&located) {
+                inventory.hot_bytes += u64::from(located.chunk.len);
+            }
         }
         while let Some(located) = cold.next().await? {
-            inventory.runs.extend(ColdRunLocation::of(&located));
+            inventory
+                .runs
+                .extend(ColdRunLocation::of(&located).filter(|_| is_live(&located)));
         }
         inventory
             .runs

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 
 use super::Groups;
 use crate::ids::GroupId;
@@ -9,7 +10,7 @@ use crate::keys::{Chunk, Key, KeyRange, Location, SegmentRow, number};
 use crate::replication::group::{Group, PROPOSALS};
 use crate::replication::read::view::GroupView;
 use crate::replication::state_machine::garbage::next_streams;
-use crate::stream::StreamRow;
+use crate::stream::{Offset, RangeSet, Reference, StreamRow};
 
 /// What the rows of a group are found to hold.
 #[derive(Default)]
@@ -18,6 +19,8 @@ struct Found {
     owners: BTreeSet<u64>,
     /// Where those begin that no fork needs.
     earliest: BTreeMap<u64, u64>,
+    /// What the others or their forks can read, and their chunks.
+    sources: BTreeMap<u64, (RangeSet, Vec<Range<Offset>>)>,
     /// Those of chunks, producers and positions.
     owned: BTreeMap<u64, &'static str>,
     /// Bytes that chunks refer to, by segment.
@@ -66,6 +69,8 @@ impl Found {
                 self.owners.insert(row.incarnation);
                 if row.refs == 0 {
                     self.earliest.insert(row.incarnation, row.earliest.0);
+                } else {
+                    self.sources.insert(row.incarnation, (row.readable(), Vec::new()));
                 }
                 if row.deadline_key_ms.is_some() {
                     self.with_deadline.insert((bucket.to_owned(), name.to_owned()));
@@ -103,6 +108,18 @@ impl Found {
                 let chunk = Chunk::decode(value)?;
                 if let Location::Journal(at) = chunk.location {
                     *self.live.entry(at.segment).or_default() += u64::from(chunk.len);
+                }
+                if let Some((_, chunks)) = self.sources.get_mut(&incarnation) {
+                    chunks.extend(chunk.parts(end).iter().map(|(end, part)| part.range(*end)));
+                }
+            }
+            Key::Reference {
+                incarnation,
+                generation,
+                ..
+            } if generation == current => {
+                if let Some((kept, _)) = self.sources.get_mut(&incarnation) {
+                    *kept = kept.union(&Reference::decode(value)?.kept());
                 }
             }
             Key::SegmentLive {
@@ -148,6 +165,11 @@ impl Found {
     fn problem(mut self) -> Option<String> {
         if let Some(other) = self.other {
             return Some(other);
+        }
+        for (source, (kept, chunks)) in &self.sources {
+            if let Some(dead) = chunks.iter().find(|chunk| !kept.overlaps(chunk)) {
+                return Some(format!("data of stream {source} at {dead:?} that no fork inherits"));
+            }
         }
         let lost = self.owned.iter().find(|(owner, _)| !self.owners.contains(owner));
         if let Some((owner, what)) = lost {

@@ -171,6 +171,12 @@ impl Groups {
         self.group(GroupId(0)).machine.cluster.restores()
     }
 
+    /// The newest log format that every member reads.
+    #[must_use]
+    pub fn log_format(&self) -> u8 {
+        self.group(GroupId(0)).machine.cluster.log_format()
+    }
+
     /// The state of a group on this node, for reading. It is empty or out of date unless the group [is local](Groups::local_epoch).
     #[must_use]
     pub fn view(&self, group: GroupId) -> GroupView {

@@ -9,6 +9,7 @@
 //! | `observed_row` | what live readers on other nodes are sent |
 //! | `tiers`, `pending` | what background tasks read: the tiers; unfinished forks and bucket deletions |
 //! | `filling` | objects with the hot data of many streams |
+//! | `forks` | what sources keep for their forks |
 //! | `subscriptions` | rows of subscriptions, watches and the outbox, and the wait for their changes |
 //! | `lookup` | the chunks for one read |
 //! | `prefetch` | read-ahead of cold chunks |
@@ -19,6 +20,7 @@ pub(super) mod chunks;
 mod copy;
 pub(super) mod error;
 pub(super) mod filling;
+pub(super) mod forks;
 pub(super) mod layout;
 mod lookup;
 pub(super) mod observed_row;

@@ -347,6 +347,12 @@ impl GroupView {
         Ok(Some((row, guards)))
     }
 
+    /// For the replay of a backup: from this time of the group on, erasures remove nothing that [`GroupView::hold`]
+    /// keeps. The chunks then differ from those of other replicas, so the group must never get any.
+    pub fn spare_held_from(&self, time_ms: u64) {
+        self.machine.state().spares_retained_from_ms = Some(time_ms);
+    }
+
     /// The blobs of the group that are being uploaded.
     pub fn uploads(&self) -> Vec<(u64, BlobRow)> {
         let state = self.machine.state();
@@ -404,8 +410,12 @@ impl GroupView {
         for chunk in rows.chunks(rows.chunks_from(incarnation, offset), CHUNKS_OF_APPEND) {
             let (end, chunk) = chunk?;
             if end.0.saturating_sub(chunk.len.into()) > last.unwrap_or(offset).0 {
-                // The chunks before this one are trimmed.
-                return Ok(None);
+                // Either the byte is trimmed by now, or a source has freed the rest of its append.
+                let first = rows
+                    .chunks(rows.chunks_from(incarnation, offset), 1)
+                    .next()
+                    .transpose()?;
+                return Ok(last.filter(|_| first.is_some_and(|(end, chunk)| chunk.range(end).start <= offset)));
             }
             // In the cold store, one chunk may hold several appends.
             if let Some(append_end) = chunk.append_ends(end).find(|end| *end > offset) {

@@ -22,6 +22,7 @@ use crate::replication::{
         StateMachine,
         backlog::Backlog,
         position::{AppliedPosition, RaftSnapshotMeta},
+        sources,
     },
     transport::runs::{ColdRun, Run},
 };
@@ -150,7 +151,7 @@ impl IncomingSnapshot {
         let rows = self.machine.rows_of(self.generation);
         let mut batch = Batch::default();
         for row in decode_rows(block)? {
-            if row.is_copy() {
+            if row.needs_attempts() {
                 self.require_log_format(LOG_FORMAT_ATTEMPTS)?;
             }
             if row.needs_endings() {
@@ -160,6 +161,10 @@ impl IncomingSnapshot {
                 ImageRow::Stream { name, row } => {
                     if let Some(deadline_ms) = row.deadline_key_ms {
                         batch.put(rows.deadline_key(deadline_ms, &name), Bytes::new());
+                    }
+                    // The sender may not have collected the garbage of a source yet.
+                    if row.is_retained_by_forks() {
+                        batch.put(rows.garbage_key(row.incarnation), sources::MARK);
                     }
                     batch.put(rows.stream_key(&name), row.encode());
                 }
@@ -365,7 +370,8 @@ impl StateMachine {
             state.history = history;
             state.row_cache.clear();
             state.last_producers.clear();
-            state.has_garbage = false;
+            state.has_garbage = backlog.garbage.keys_from(&[]).next().is_some();
+            state.source_passes.clear();
             state.swept.clear();
             state.backlog = backlog;
             state.subscriptions = subscriptions;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use net::rt::Quantum;
 
 use super::changes::{ChangedStream, Changes};
-use super::clip::apply_clip;
+use super::clip::{apply_carve, apply_clip};
 use super::tiering::apply_tiered;
 use super::{GroupState, StateMachine, imports};
 use crate::keys::{Location, ObjectLocation};
@@ -63,7 +63,10 @@ impl StateMachine {
                     state.unflushed_bytes += envelope.body.len();
                     let command = Command::decode_up_to(self.limits.log_format, &envelope.meta, envelope.body.clone())?;
                     has_only_appends &= matches!(command.op, Op::Append(_)) && !command.stream.is_reserved();
-                    if matches!(command.op, Op::Tiered(_) | Op::Clip(_) | Op::EvictProducer(_)) {
+                    if matches!(
+                        command.op,
+                        Op::Tiered(_) | Op::Clip(_) | Op::Carve(_) | Op::EvictProducer(_)
+                    ) {
                         // These read rows that entries of this very batch may have changed.
                         changed.extend(self.write(state, std::mem::replace(&mut changes, Changes::new(rows)))?);
                     }
@@ -144,6 +147,11 @@ impl StateMachine {
         if let Op::Clip(clips) = &command.op {
             state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
             clips.iter().try_for_each(|clip| apply_clip(state, changes, clip))?;
+            return Ok(Outcome::Tiered { is_valid: true });
+        }
+        if let Op::Carve(carves) = &command.op {
+            state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
+            carves.iter().try_for_each(|carve| apply_carve(state, changes, carve))?;
             return Ok(Outcome::Tiered { is_valid: true });
         }
         if let Op::StartHistory { restores } = command.op {
@@ -285,6 +293,9 @@ impl StateMachine {
         if old.is_some() && old.map(identity) != new.map(identity) {
             changes.record_deletion(&command.stream, index)?;
         }
+        if let (Some(old), Some(new)) = (old, new.filter(|new| new.is_retained_by_forks())) {
+            changes.free_uninherited(old, new, &transition.forks)?;
+        }
         changes.set_forks(transition.forks);
         if let Some(body) = &transition.stored {
             self.store(state, changes, index, body, &command, transition.imported.as_deref())?;
@@ -424,6 +435,7 @@ impl StateMachine {
             if !state.backlog.garbage.contains(&rows.garbage_key(incarnation)) {
                 state.swept.entry(incarnation).or_insert(from);
             }
+            state.outdate_source_pass(incarnation);
         }
         state.backlog.observe(&changes.batch);
         self.index.write(changes.batch)?;

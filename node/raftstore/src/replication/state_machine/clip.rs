@@ -1,4 +1,4 @@
-//! What a [`Clip`] does to the row of its chunk. The trimmed bytes become dead bytes of their segment.
+//! What a [`Clip`] or a [`Carve`] does to the row of its chunk. The removed bytes become dead bytes of their segment.
 
 use std::io;
 
@@ -7,13 +7,24 @@ use storage::journal::Position;
 use super::GroupState;
 use super::changes::Changes;
 use crate::keys::{Chunk, Location};
-use crate::stream::Clip;
+use crate::stream::{Carve, Clip, KeptPiece};
+
+impl GroupState {
+    /// Whether the dead bytes of an incarnation stay in its chunks, because a replay holds it as it was before.
+    pub(super) fn is_spared(&self, incarnation: u64) -> bool {
+        let from_ms = self.spares_retained_from_ms;
+        from_ms.is_some_and(|ms| ms <= self.position.last_now_ms) && self.retained.contains_key(&incarnation)
+    }
+}
 
 /// Does nothing if the chunk has been deleted, tiered or clipped. All earlier entries must be in the index.
 ///
 /// # Errors
 /// If the index fails.
 pub(super) fn apply_clip(state: &mut GroupState, changes: &mut Changes<'_>, clip: &Clip) -> io::Result<()> {
+    if state.is_spared(clip.incarnation) {
+        return Ok(());
+    }
     let rows = changes.rows;
     rows.split_joined(state, clip.incarnation, clip.earliest)?;
     rows.split_joined(state, clip.incarnation, clip.end)?;
@@ -45,5 +56,47 @@ pub(super) fn apply_clip(state: &mut GroupState, changes: &mut Changes<'_>, clip
     state.release(&chunk, &mut changes.segments, &mut Vec::new());
     state.add_live(at.segment, len);
     changes.batch.put(key, clipped.encode());
+    Ok(())
+}
+
+/// Does nothing if the chunk has been deleted, tiered, clipped or carved. All earlier entries must be in the index.
+///
+/// # Errors
+/// If the index fails.
+pub(super) fn apply_carve(state: &mut GroupState, changes: &mut Changes<'_>, carve: &Carve) -> io::Result<()> {
+    let (rows, incarnation, end) = (changes.rows, carve.incarnation, carve.chunk.end);
+    if state.is_spared(incarnation) {
+        return Ok(());
+    }
+    rows.split_joined(state, incarnation, carve.chunk.start)?;
+    rows.split_joined(state, incarnation, end)?;
+    let key = rows.chunk_key(incarnation, end);
+    let found = rows.get(&key, Chunk::decode)?;
+    let Some(chunk) = found.filter(|chunk| chunk.range(end) == carve.chunk) else {
+        return Ok(());
+    };
+    let Location::Journal(at) = chunk.location else {
+        return Ok(());
+    };
+    state.rewrites.record(incarnation);
+    state.release(&chunk, &mut changes.segments, &mut Vec::new());
+    changes.batch.delete(key);
+    for KeptPiece { range, crc32c } in &carve.pieces {
+        debug_assert!(
+            carve.chunk.start <= range.start && range.start < range.end && range.end <= end,
+            "the piece {range:?} is not within its chunk {:?}",
+            carve.chunk
+        );
+        let offset = at.offset + (range.start.0 - carve.chunk.start.0);
+        let piece = Chunk {
+            location: Location::Journal(Position { offset, ..at }),
+            crc32c: *crc32c,
+            ..chunk.piece(end, range)
+        };
+        state.add_live(at.segment, piece.len.into());
+        changes
+            .batch
+            .put(rows.chunk_key(incarnation, range.end), piece.encode());
+    }
     Ok(())
 }

@@ -4,7 +4,10 @@ use std::io;
 
 use super::changes::Changes;
 use super::rows::Rows;
-use crate::stream::{Command, ForkChange, ForkIntent, Reference, Token};
+use super::sources;
+use crate::ids::GroupId;
+use crate::keys::{Key, KeyRange};
+use crate::stream::{Command, ForkChange, ForkIntent, Offset, RangeSet, Reference, StreamRow, Token};
 
 impl Rows<'_> {
     pub(crate) fn intent(self, token: u64) -> io::Result<Option<ForkIntent>> {
@@ -17,6 +20,40 @@ impl Rows<'_> {
             Some(confirmed) => Some(confirmed),
             None => row(false)?,
         })
+    }
+
+    /// The keys of the unconfirmed and of the confirmed references to an incarnation. A scan in this order misses none
+    /// that is confirmed meanwhile.
+    pub(crate) fn references_to(self, incarnation: u64) -> [KeyRange; 2] {
+        let (group, index) = (GroupId(0), 0);
+        [false, true].map(|confirmed| KeyRange {
+            from: self.reference_key(confirmed, incarnation, Token { group, index }),
+            to: self.reference_key(confirmed, incarnation + 1, Token { group, index }),
+        })
+    }
+
+    /// Visits the references to a stream. Needs no lock: one that is added after `source` was read keeps only bytes
+    /// that are readable in `source`.
+    pub(crate) fn each_reference(self, source: &StreamRow, mut visit: impl FnMut(Token, Reference)) -> io::Result<()> {
+        if source.refs == 0 {
+            return Ok(());
+        }
+        for range in self.references_to(source.incarnation) {
+            self.each(&range, |key, value| {
+                if let Key::Reference { token, .. } = key {
+                    visit(token, Reference::decode(value)?);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The bytes of a stream that it or one of its forks can read.
+    pub(crate) fn kept(self, row: &StreamRow) -> io::Result<RangeSet> {
+        let mut kept = row.readable();
+        self.each_reference(row, |_, reference| kept = kept.union(&reference.kept()))?;
+        Ok(kept)
     }
 }
 
@@ -32,6 +69,29 @@ impl Changes<'_> {
             None => self.rows.reference(key.0, key.1),
         });
         Ok((intent.transpose()?.flatten(), reference.transpose()?.flatten()))
+    }
+
+    /// Marks what a stream may have ceased to keep for its forks as garbage. The rows are those before and after a
+    /// command, and `forks` are its other changes.
+    pub(super) fn free_uninherited(
+        &mut self,
+        old: &StreamRow,
+        new: &StreamRow,
+        forks: &[ForkChange],
+    ) -> io::Result<()> {
+        let shrinks = |change: &ForkChange| match change {
+            ForkChange::Reference(_, _, reference) => reference.as_ref().is_none_or(|row| row.ranges.is_some()),
+            ForkChange::ForkIntent(..) => false,
+        };
+        let is_trimmed = (old.earliest, old.is_tombstone) != (new.earliest, new.is_tombstone);
+        if is_trimmed || forks.iter().any(shrinks) {
+            self.batch.put(self.rows.garbage_key(new.incarnation), sources::MARK);
+            self.garbage.push((new.incarnation, Offset(0)));
+        }
+        if new.is_tombstone && !new.is_tombstone_with_producers() && forks.iter().any(shrinks) {
+            self.delete_producers(new.incarnation)?;
+        }
+        Ok(())
     }
 
     /// Puts and deletes intents and references.

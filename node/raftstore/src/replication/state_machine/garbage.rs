@@ -9,7 +9,7 @@ use net::rt::Quantum;
 use storage::index::Batch;
 
 use super::rows::Rows;
-use super::{GroupState, StateMachine};
+use super::{GroupState, StateMachine, sources};
 use crate::decision_row::DecisionRow;
 use crate::keys::{Chunk, Key, number};
 use crate::lock_labels;
@@ -82,6 +82,7 @@ impl Garbage {
         // The stream may have been trimmed further, or deleted, since the scan.
         if self.is_complete && rows.index.get(&key)?.as_ref() == Some(&self.below) {
             state.swept.remove(&self.incarnation);
+            state.source_passes.remove(&self.incarnation);
             batch.delete(key);
             // An object may have been made of its bytes after it was deleted.
             if self.below.is_empty() {
@@ -116,8 +117,12 @@ impl StateMachine {
         let (mut found, mut budget) = (Vec::new(), ROWS.get());
         for (incarnation, swept) in streams {
             let garbage = Garbage::scan(rows, incarnation, swept, budget)?;
-            budget -= garbage.as_ref().map_or(0, |garbage| garbage.chunks.len());
-            found.push((incarnation, garbage));
+            if garbage.as_ref().is_some_and(|garbage| garbage.below == sources::MARK) {
+                budget -= self.sweep_source(incarnation, budget)?;
+            } else {
+                budget -= garbage.as_ref().map_or(0, |garbage| garbage.chunks.len());
+                found.push((incarnation, garbage));
+            }
             if budget == 0 {
                 break;
             }

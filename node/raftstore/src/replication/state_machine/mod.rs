@@ -39,6 +39,7 @@ pub(super) mod retention;
 pub(super) mod rewrites;
 pub(super) mod rows;
 pub(super) mod short_appends;
+pub(super) mod sources;
 pub(super) mod subscriptions;
 pub(super) mod tier_accounting;
 pub(super) mod tiering;
@@ -176,6 +177,10 @@ pub(crate) struct GroupState {
     pub(crate) has_garbage: bool,
     /// For incarnations with garbage, where known: the offset up to which their chunks are deleted already.
     pub(crate) swept: BTreeMap<u64, Offset>,
+    /// The sources whose garbage is being collected.
+    pub(crate) source_passes: BTreeMap<u64, sources::SourcePass>,
+    /// In the replay of a backup: the time from which erasures leave the chunks of retained incarnations whole.
+    pub(crate) spares_retained_from_ms: Option<u64>,
     /// Incarnations whose bytes are kept for readers, and for how many.
     pub(crate) retained: BTreeMap<u64, usize>,
     pub(crate) backlog: Backlog,
@@ -243,6 +248,8 @@ impl StateMachine {
             pins: BTreeMap::new(),
             has_garbage: true,
             swept: BTreeMap::new(),
+            source_passes: BTreeMap::new(),
+            spares_retained_from_ms: None,
             retained: BTreeMap::new(),
             backlog: Backlog::load(rows)?,
             rewrites: Rewrites::default(),

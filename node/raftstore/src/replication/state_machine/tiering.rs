@@ -4,6 +4,7 @@
 //! Replicas differ in two ways: a joined chunk is split where a run begins or ends, and garbage that is deleted already
 //! is not replaced. A segment of the journal is free when no row refers to it, and that is durable.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use storage::index::Batch;
@@ -12,7 +13,7 @@ use super::GroupState;
 use super::changes::Changes;
 use super::rows::{PAGE, Rows};
 use crate::decision_row::DecisionRow;
-use crate::keys::{Chunk, HotRow, Location, ObjectLocation};
+use crate::keys::{Chunk, CommitTimes, HotRow, Location, ObjectLocation};
 use crate::stream::{Offset, Tiered, TieredRun};
 
 /// Replaces the rows of the chunks that an object was made of by those of the object. Everything that came before it in the log
@@ -23,26 +24,27 @@ use crate::stream::{Offset, Tiered, TieredRun};
 pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, tiered: &Tiered) -> io::Result<()> {
     let (rows, batch) = (changes.rows, &mut changes.batch);
     let mut objects = vec![tiered.object];
+    let mut divided = BTreeSet::new();
     for run in &tiered.runs {
         state.rewrites.record(run.incarnation);
         let mut replaced = replaced_chunks(state, rows, run)?;
         for (end, chunk) in &mut replaced {
-            state.release(chunk, &mut changes.segments, &mut objects);
-            // An erasure rewrites a run without its trimmed beginning.
-            if end.0 - run.start.0 < u64::from(chunk.len) {
-                *chunk = chunk.suffix((end.0 - run.start.0) as u32);
+            if !exceeds(run, *end, chunk) {
+                state.release(chunk, &mut changes.segments, &mut objects);
+                continue;
             }
+            // An erasure rewrites a run without its dead bytes. All pieces of one chunk are in the same command.
+            if divided.insert((run.incarnation, *end)) {
+                state.release(chunk, &mut changes.segments, &mut objects);
+                batch.delete(rows.chunk_key(run.incarnation, *end));
+            }
+            let piece = chunk.range(*end).start.max(run.start)..run.end().min(*end);
+            (*chunk, *end) = (chunk.piece(*end, &piece), piece.end);
         }
-        let Some(((_, first), (last_end, last))) = replaced.first().zip(replaced.last()) else {
+        bridge_gaps(&mut replaced, run.end());
+        let Some(((_, first), (_, last))) = replaced.first().zip(replaced.last()) else {
             continue;
         };
-        if *last_end != run.end() {
-            return Err(io::Error::other(format!(
-                "a tiered run of incarnation {} ends at {:?}, but the last local chunk ends at {last_end:?}",
-                run.incarnation,
-                run.end()
-            )));
-        }
         debug_assert!(
             replaced.is_sorted_by(|(before, _), (end, chunk)| before.0 + u64::from(chunk.len) <= end.0),
             "a tiered run of incarnation {} replaces chunks that overlap",
@@ -88,26 +90,63 @@ fn part_times(chunks: &[(Offset, Chunk)]) -> impl Iterator<Item = Option<u64>> {
     })
 }
 
+/// Makes up for the dead chunks of a source that this replica has deleted from the middle or the end of a run, so that
+/// the live appends keep their ends and commit times.
+fn bridge_gaps(chunks: &mut Vec<(Offset, Chunk)>, run_end: Offset) {
+    let mut next = run_end;
+    for (end, chunk) in chunks.iter_mut().rev() {
+        chunk.ends |= *end < next;
+        next = chunk.range(*end).start;
+    }
+    if let Some((end, last)) = chunks.last().filter(|(end, _)| *end < run_end) {
+        let missing = Chunk {
+            len: (run_end.0 - end.0) as u32,
+            cuts: Vec::new(),
+            times: CommitTimes::single(last.part_times().last().flatten()),
+            checksums: Vec::new(),
+            ..*last
+        };
+        chunks.push((run_end, missing));
+    }
+}
+
+/// Whether a chunk has bytes outside of a run.
+fn exceeds(run: &TieredRun, end: Offset, chunk: &Chunk) -> bool {
+    chunk.range(end).start < run.start || end > run.end()
+}
+
 /// The chunks that a run was made of, as far as they are there, with their ends.
 fn replaced_chunks(state: &mut GroupState, rows: Rows<'_>, run: &TieredRun) -> io::Result<Vec<(Offset, Chunk)>> {
     let scan = || -> io::Result<Vec<_>> {
         let range = rows.chunks_ending_in(run.incarnation, run.start..run.end());
-        rows.chunks(range, PAGE.get()).collect()
+        let mut chunks = rows.chunks(range, PAGE.get()).collect::<io::Result<Vec<_>>>()?;
+        if chunks.last().is_none_or(|(end, _)| *end != run.end()) {
+            let next = rows.chunks(rows.chunks_from(run.incarnation, run.end()), 1).next();
+            chunks.extend(
+                next.transpose()?
+                    .filter(|(end, chunk)| chunk.range(*end).start < run.end()),
+            );
+        }
+        Ok(chunks)
     };
-    let begins_earlier = |(end, chunk): &(Offset, Chunk)| end.0.saturating_sub(chunk.len.into()) < run.start.0;
+    let is_divided = |(end, chunk): &(Offset, Chunk)| exceeds(run, *end, chunk);
     let mut chunks = scan()?;
-    if chunks.first().is_some_and(begins_earlier) || chunks.last().is_none_or(|(end, _)| *end != run.end()) {
+    if chunks.iter().any(is_divided) {
         rows.split_joined(state, run.incarnation, run.start)?;
         rows.split_joined(state, run.incarnation, run.end())?;
         chunks = scan()?;
     }
+    if state.is_spared(run.incarnation) && chunks.iter().any(is_divided) {
+        return Ok(Vec::new());
+    }
     if chunks
-        .first()
-        .is_some_and(|first| begins_earlier(first) && first.1.location.in_journal().is_some())
+        .iter()
+        .any(|found| is_divided(found) && found.1.location.in_journal().is_some())
     {
         return Err(io::Error::other(format!(
-            "a tiered run of incarnation {} begins at {:?}, inside a local chunk",
-            run.incarnation, run.start
+            "the tiered run {:?} of incarnation {} begins or ends inside a local chunk",
+            run.start..run.end(),
+            run.incarnation
         )));
     }
     Ok(chunks)

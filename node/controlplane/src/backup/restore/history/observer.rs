@@ -59,6 +59,10 @@ impl Observer<'_> {
         replay_state(backup, self.part.group, chain.state, &mut self.restoration).await?;
         self.apply(batch).await?;
         self.history.parts.push(self.part.clone());
+        if self.keep == Keep::Streams {
+            // Not before, because the objects that an earlier erasure has replaced may have left the backup.
+            self.part.view.spare_held_from(self.since_ms);
+        }
         let mut now_ms = self.part.view.now_ms();
         let mut pieces = backup.frames(self.part.group, chain.log);
         while let Some(frames) = pieces.next().await {
@@ -100,9 +104,12 @@ impl Observer<'_> {
                 }
                 return Ok(());
             }
-            Op::Subscription(_) | Op::Bucket(_) | Op::Tiered(_) | Op::Clip(_) => return Ok(()),
+            Op::Subscription(_) | Op::Bucket(_) | Op::Tiered(_) | Op::Clip(_) | Op::Carve(_) => return Ok(()),
             Op::Fork(ForkOp::Release { incarnation, .. }) if self.keep == Keep::Streams => {
                 self.hold_source(batch, stream, *incarnation).await?;
+            }
+            Op::Fork(ForkOp::Narrow(narrow)) if self.keep == Keep::Streams => {
+                self.hold_source(batch, stream, narrow.incarnation).await?;
             }
             _ => {}
         }

@@ -1,0 +1,163 @@
+//! Narrowing: a deleted or trimmed source learns which bytes its forks still need, and frees the others.
+//!
+//! The request that creates a fork narrows its reference to the fork offset. This module covers the rest: forks from
+//! before log format 12, requests that crashed, and forks that need less since they were trimmed, or deleted while
+//! they have forks themselves. The leader of the source's group polls for that, so no group has to remember a message.
+
+use std::{sync::Arc, time::Duration};
+
+use net::rt::{self, Instant};
+use serde::{Deserialize, Serialize};
+
+use super::{Forks, error::CleanupError};
+use crate::ids::GroupId;
+use crate::replication::{ForkNeeds, GroupView, Leader, ReferenceId, RetainingReference};
+use crate::service::{
+    error::{ReadError, ReadFailure},
+    view::Query,
+};
+use crate::stream::{ForkOp, LOG_FORMAT_ATTEMPTS, Narrow, RangeSet, StreamName, Token};
+
+/// The pauses between two passes over all references, and between two pages of them.
+const EVERY: Duration = Duration::from_secs(10);
+const PAGE_PAUSE: Duration = Duration::from_millis(250);
+
+/// How long one request may take.
+const EFFORT: Duration = Duration::from_secs(5);
+
+/// Narrows the references in the groups that this node leads, until it is dropped.
+pub(crate) async fn narrow_periodically(forks: Arc<Forks>) {
+    let groups = &forks.reader.leaders.groups;
+    loop {
+        rt::sleep(EVERY).await;
+        for group in groups.ids() {
+            let mut after = None;
+            while forks.can_narrow() && groups.leader(group) == Leader::ThisNode {
+                match forks.narrow_page(group, after, false).await {
+                    Ok(None) => break,
+                    Ok(next) => after = next,
+                    Err(because) => {
+                        tracing::debug!(group = group.0, %because, "failed to narrow fork references; will retry");
+                        break;
+                    }
+                }
+                rt::sleep(PAGE_PAUSE).await;
+            }
+        }
+    }
+}
+
+impl Forks {
+    pub(super) fn can_narrow(&self) -> bool {
+        self.reader.leaders.groups.log_format() >= LOG_FORMAT_ATTEMPTS
+    }
+
+    /// Narrows all references in a group that this node leads to what their forks need now.
+    ///
+    /// # Errors
+    /// If the group of a fork is unavailable. It may be repeated.
+    pub async fn narrow_all(&self, group: GroupId) -> Result<(), CleanupError> {
+        let mut after = None;
+        while self.can_narrow() {
+            after = self.narrow_page(group, after, true).await?;
+            if after.is_none() {
+                break;
+            }
+            rt::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Returns where to continue. Unless `is_current` is set, it may miss the latest trims and deletions of forks.
+    async fn narrow_page(
+        &self,
+        group: GroupId,
+        after: Option<ReferenceId>,
+        is_current: bool,
+    ) -> Result<Option<ReferenceId>, CleanupError> {
+        // A former leader may have released its replica.
+        let view = self.reader.views.of(group);
+        let Some(page) = view.locally(|replica| replica.retaining_references(after)) else {
+            return Ok(None);
+        };
+        let (references, next) = page?;
+        let leaders = &self.reader.leaders;
+        if is_current && !references.is_empty() {
+            for group in leaders.groups.ids() {
+                leaders.barrier(group, Instant::now() + EFFORT).await?;
+            }
+        }
+        let mut cleaned = None;
+        for RetainingReference {
+            token,
+            reference,
+            source,
+        } in references
+        {
+            let needed = loop {
+                match self.needed(token, &reference.fork, reference.kept()).await? {
+                    // Its release is on the way up the chain. An erasure waits for it, to remove the names as well.
+                    None if is_current => rt::sleep(PAGE_PAUSE).await,
+                    needed => break reference.narrowed(&needed.unwrap_or_default()),
+                }
+            };
+            // One command removes the producers, whichever reference it names.
+            let has_producers =
+                source.is_tombstone_with_producers() && cleaned.replace(source.incarnation) != Some(source.incarnation);
+            if needed != reference.kept() || has_producers {
+                let narrow = ForkOp::Narrow(Box::new(Narrow {
+                    token,
+                    incarnation: source.incarnation,
+                    reference_index: reference.reference_index,
+                    needed,
+                }));
+                self.done(&reference.source, narrow, Instant::now() + EFFORT).await?;
+            }
+        }
+        Ok(next)
+    }
+
+    /// Those of the bytes `kept` that a fork or one of its descendants can read; `None` if all of them are deleted. It
+    /// follows the chain, so that the result does not depend on which groups have narrowed their references already.
+    async fn needed(&self, token: Token, fork: &StreamName, kept: RangeSet) -> Result<Option<RangeSet>, CleanupError> {
+        let (mut needed, mut has_reader) = (RangeSet::default(), false);
+        let mut pending = vec![(token, fork.clone(), kept)];
+        while let Some((token, fork, ranges)) = pending.pop() {
+            let undecided = ranges.intersection(&needed.complement());
+            if undecided.is_empty() && has_reader {
+                continue;
+            }
+            let view = self.reader.views.of(token.group).until(Instant::now() + EFFORT);
+            let token = token.index;
+            let needs = view.query(NeedsOf { token, fork }).await.map_err(ReadError::from)?;
+            // A fork that is being created, or that the replica lacks so far, may need everything.
+            let needs = needs.unwrap_or_else(|| ForkNeeds {
+                own: undecided.clone(),
+                ..ForkNeeds::default()
+            });
+            has_reader |= !needs.is_deleted;
+            needed = needed.union(&undecided.intersection(&needs.own));
+            for (token, fork, ranges) in needs.forks {
+                pending.push((token, fork, undecided.intersection(&ranges)));
+            }
+        }
+        Ok(has_reader.then_some(needed))
+    }
+}
+
+/// What a fork needs of its source, in the group of the fork.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct NeedsOf {
+    token: u64,
+    fork: StreamName,
+}
+
+impl Query for NeedsOf {
+    const NAME: &'static str = "fork-needs";
+    const SCANS: bool = true;
+    type Output = Option<ForkNeeds>;
+
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
+        Ok(replica.fork_needs(&self.fork, self.token)?)
+    }
+}
