@@ -43,6 +43,7 @@ GUIDES = (
     Guide("follow.md"),
     Guide("snapshots.md"),
     Guide("retention.md"),
+    Guide("erasure.md"),
     Guide("copy.md"),
     Guide("subscriptions.md"),
     Guide("backup.md", "Back up a single node"),
