@@ -63,7 +63,11 @@ pub(super) fn require_complete(erasure: &Erasure) -> Result<(), Failure> {
 }
 
 fn progress(erasure: &Erasure) -> Option<String> {
-    let activity = match erasure.phase? {
+    let Some(phase) = erasure.phase else {
+        let is_queued = erasure.requested > erasure.number;
+        return is_queued.then(|| format!("erasure {}: waiting to begin", erasure.requested));
+    };
+    let activity = match phase {
         ErasurePhase::Deletions | ErasurePhase::References => "finishing deletions",
         ErasurePhase::Replicas => "purging logs",
         ErasurePhase::Objects | ErasurePhase::CatchUp => "rewriting objects",

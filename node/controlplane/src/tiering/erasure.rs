@@ -19,6 +19,7 @@ impl GroupRound<'_> {
         let (mut unclipped, mut failed) = (Setbacks::default(), Setbacks::default());
         let mut mixed = view.mixed_chunks().await?;
         while !mixed.is_empty() {
+            waiter.report(ErasureWait::Runs(mixed.len()));
             paced(self.exclusively(self.clip_runs(&mut mixed, &mut unclipped))).await?;
         }
         // Afterwards, because a further trim turns a partly trimmed run into garbage.

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Mutex};
 
 use super::record::{ErasureError, Record};
 use super::steps::{Confirmation, Step, is_per_group, next_phase};
 use super::worker::{StepState, Worker};
 use crate::admin_api::{Erasure, ErasurePhase};
 use crate::ids::{GroupId, MemberId};
-use crate::operations::store::RosterStore;
+use crate::operations::{health::unreachable_reason, store::RosterStore};
 use crate::peer::{Message, NotExecuted};
-use crate::replication::Leader;
+use crate::replication::{Duty, DutyRecorder, ErasureWait, Leader};
 use crate::service::{Service, log_format};
 use crate::stream::{LOG_FORMAT_STORAGE, StreamName, group_of};
 
@@ -39,16 +39,50 @@ enum Assignee {
 
 type Confirmations = BTreeMap<Assignee, Confirmation>;
 
+/// The least work that each step of a phase has had left. A step that fails begins again, which is no progress.
+#[derive(Default)]
+struct Progress {
+    phase: Option<(u64, ErasurePhase)>,
+    least: BTreeMap<(Assignee, String), usize>,
+}
+
+impl Progress {
+    /// Whether a step has come further than ever before.
+    fn advances(&mut self, phase: (u64, ErasurePhase), assignee: Assignee, state: &StepState) -> bool {
+        if self.phase.replace(phase) != Some(phase) {
+            self.least.clear();
+        }
+        let left = match state {
+            Ok(_) => Some(("", 0)),
+            Err(reason) => ErasureWait::work_left(reason),
+        };
+        left.is_some_and(|(kind, left)| {
+            let least = self.least.entry((assignee, kind.to_owned())).or_insert(usize::MAX);
+            let is_less = left < *least;
+            *least = left.min(*least);
+            is_less
+        })
+    }
+}
+
 /// The erasures of a cluster, as one node takes part in them.
 pub struct Erasures {
     service: Arc<Service>,
     worker: Arc<Worker>,
+    duty: DutyRecorder,
+    progress: Mutex<Progress>,
 }
 
 impl Erasures {
     pub(crate) fn new(service: Arc<Service>) -> Self {
         let worker = Arc::new(Worker::new(service.clone()));
-        Self { service, worker }
+        let duty = service.groups.duties().of_node(Duty::Erasure);
+        Self {
+            service,
+            worker,
+            duty,
+            progress: Mutex::default(),
+        }
     }
 
     /// The latest erasure.
@@ -74,11 +108,19 @@ impl Erasures {
         let mut cached = None;
         loop {
             self.service.groups.ticks().wait(IDLE_INTERVAL).await;
-            if self.is_coordinator() && self.has_work(&mut cached).await {
-                if let Err(error) = self.coordinate().await {
-                    tracing::debug!(%error, "erasure interrupted; retrying");
+            if !self.is_coordinator() {
+                continue;
+            }
+            match self.has_work(&mut cached).await {
+                Ok(false) => self.duty.idle(),
+                Ok(true) => {
+                    if let Err(error) = self.coordinate().await {
+                        tracing::debug!(%error, "erasure interrupted; retrying");
+                        self.duty.blocked(error);
+                    }
+                    rt::sleep(REPORT_LIFETIME_MIN).await;
                 }
-                rt::sleep(REPORT_LIFETIME_MIN).await;
+                Err(error) => self.duty.blocked(error),
             }
         }
     }
@@ -102,19 +144,17 @@ impl Erasures {
     }
 
     /// `cached` is the record with the tail of its stream, so that an idle cluster sends no requests.
-    async fn has_work(&self, cached: &mut Option<(u64, Record)>) -> bool {
+    async fn has_work(&self, cached: &mut Option<(u64, Record)>) -> Result<bool, ErasureError> {
         let Ok(Some(row)) = self.service.groups.view(self.group()).row(&StreamName::erasure()) else {
-            return self.is_due(&Record::default());
+            return Ok(self.is_due(&Record::default()));
         };
-        if cached.as_ref().is_none_or(|(tail, _)| *tail != row.tail.0) {
-            *cached = Record::read(&self.service)
-                .await
-                .ok()
-                .map(|record| (row.tail.0, record));
-        }
-        cached
-            .as_ref()
-            .is_some_and(|(_, record)| record.erasure.phase.is_some() || self.is_due(record))
+        let record = match cached.take().filter(|(tail, _)| *tail == row.tail.0) {
+            Some((_, record)) => record,
+            None => Record::read(&self.service).await?,
+        };
+        let has_work = record.erasure.phase.is_some() || self.is_due(&record);
+        *cached = Some((row.tail.0, record));
+        Ok(has_work)
     }
 
     /// Begins or resumes an erasure, and runs it until it completes or another node takes over.
@@ -148,6 +188,7 @@ impl Erasures {
             record = self
                 .update(&record, |record| complete_phase(record, &confirmations))
                 .await?;
+            self.duty.succeeded();
             if record.erasure.phase.is_none() {
                 tracing::info!(
                     event = "erasure_done",
@@ -183,6 +224,7 @@ impl Erasures {
         while self.service.groups.leading_term(self.group()) == Some(term) {
             // Each time, because a lost node may have been replaced or removed.
             let Some(mut pending) = self.assignees(phase).await else {
+                self.duty.blocked("cannot read the members of the cluster");
                 break;
             };
             pending.retain(|assignee| !confirmations.contains_key(assignee));
@@ -192,6 +234,13 @@ impl Erasures {
             let states = join_all(pending.iter().map(|assignee| self.poll(*assignee, record, phase))).await;
             let mut waiting = Vec::new();
             for (assignee, state) in pending.into_iter().zip(states) {
+                if self
+                    .progress
+                    .acquire()
+                    .advances((record.erasure.number, phase), assignee, &state)
+                {
+                    self.duty.progressed();
+                }
                 match (state, assignee) {
                     (Ok(confirmation), _) => drop(confirmations.insert(assignee, confirmation)),
                     (Err(reason), Assignee::LeaderOf(group)) => waiting.push(format!("group {group}: {reason}")),
@@ -201,7 +250,9 @@ impl Erasures {
             if waiting.is_empty() {
                 continue;
             }
+            self.duty.pending(waiting.len() as u64);
             waiting.truncate(REASONS_MAX);
+            self.duty.blocked(waiting.join("; "));
             if !has_warned && record.is_older(self.service.groups.wall_clock_ms(), self.service.config.erasure.every) {
                 has_warned = true;
                 tracing::warn!(
@@ -261,7 +312,8 @@ impl Erasures {
             .service
             .peers
             .request(member, Message::Erase, GroupId(0), payload, RESPONSE_TIMEOUT);
-        let response = request.await.map_err(|_| "unreachable")?;
+        let unreachable = |error| format!("unreachable: {}", unreachable_reason(&self.service, member, error));
+        let response = request.await.map_err(unreachable)?;
         serde_json::from_slice(&response).map_err(|error| format!("malformed response: {error}"))?
     }
 }
@@ -286,5 +338,32 @@ fn complete_phase(record: &mut Record, confirmations: &Confirmations) {
             "an erasure completes, but no node has confirmed its disk"
         );
         erasure.erased_before_ms = Some(erasure.began_ms);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_work_that_no_earlier_attempt_has_done_is_progress() {
+        let (mut progress, assignee) = (Progress::default(), Assignee::LeaderOf(GroupId(0)));
+        let left = |count| Err(ErasureWait::Objects(count).to_string());
+        let table = [
+            // The number of the erasure, the state of the step; whether it is progress.
+            (1, left(5), true),
+            (1, left(5), false),
+            (1, Err("access denied".to_owned()), false),
+            (1, left(6), false),
+            (1, left(5), false),
+            (1, left(4), true),
+            (1, Ok(Confirmation::default()), true),
+            (1, Ok(Confirmation::default()), false),
+            (2, left(9), true),
+        ];
+        for (number, state, expected) in table {
+            let phase = (number, ErasurePhase::Objects);
+            assert_eq!(progress.advances(phase, assignee, &state), expected, "{state:?}");
+        }
     }
 }

@@ -108,7 +108,7 @@ impl Steps {
             if let (ErasureWait::LogPurge(_), Some(store)) = (wait, &self.service.cold) {
                 store.request_backup();
             }
-            report(wait.to_string());
+            report(self.with_causes(wait, step.group));
         };
         let waiter = &mut ErasureWaiter::new(&report);
         let Some(group) = step.group else {
@@ -128,6 +128,23 @@ impl Steps {
         (groups.leading_term(group) == Some(term))
             .then_some(confirmation)
             .ok_or(StepError::NotLeader)
+    }
+
+    /// A reason for waiting, with what blocks the duties that the step waits for.
+    fn with_causes(&self, wait: ErasureWait, group: Option<GroupId>) -> String {
+        let group = match wait {
+            ErasureWait::LogPurge(group) => Some(group),
+            ErasureWait::Backup | ErasureWait::Objects(_) => group,
+            _ => return wait.to_string(),
+        };
+        let mut reason = wait.to_string();
+        let duties = self.service.groups.duties().states(Instant::now());
+        for state in duties.into_iter().filter(|state| state.group == group) {
+            for cause in state.blocker.map(|(cause, _)| cause).into_iter().chain(state.defects) {
+                reason += &format!(" ({}: {cause})", state.duty);
+            }
+        }
+        reason
     }
 
     async fn as_leader(

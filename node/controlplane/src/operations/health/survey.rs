@@ -272,7 +272,7 @@ async fn fetch_report(service: &Service, member: MemberId, request: &Request) ->
 }
 
 /// Why a request to a member has failed.
-fn unreachable_reason(service: &Service, member: MemberId, error: PeerError) -> String {
+pub(in crate::operations) fn unreachable_reason(service: &Service, member: MemberId, error: PeerError) -> String {
     match error.kind {
         PeerErrorKind::NotConnected(reason) => reason,
         // The request may have waited for a new attempt to connect. The last one tells more than a timeout.

@@ -37,7 +37,7 @@ impl Groups {
                 .filter_map(|segment| segment.sealed.then_some(segment.id))
                 .collect::<Vec<_>>()
         };
-        let mut affected = summaries.affected(self, sealed()).await?;
+        let mut affected = summaries.affected(self, sealed(), waiter).await?;
         let after = affected.last().map_or(0, |last| last + 1);
         let ends = self
             .all()

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use net::rt;
 use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord};
 
-use super::wait::paced;
+use super::wait::{ErasureWait, ErasureWaiter, paced};
 use crate::ids::GroupId;
 use crate::replication::{adapter::types::Payload, groups::Groups, log::codec::decode_entry};
 use crate::stream::{Command, Op, StreamName};
@@ -97,10 +97,16 @@ pub struct SegmentSummaries(BTreeMap<u64, Arc<Summary>>);
 
 impl SegmentSummaries {
     /// Those of these sealed segments that may contain deleted data.
-    pub(super) async fn affected(&mut self, groups: &Groups, segments: Vec<u64>) -> io::Result<Vec<u64>> {
+    pub(super) async fn affected(
+        &mut self,
+        groups: &Groups,
+        segments: Vec<u64>,
+        waiter: &mut ErasureWaiter<'_>,
+    ) -> io::Result<Vec<u64>> {
         let mut cached = std::mem::take(&mut self.0);
         let (mut affected, mut names) = (Vec::new(), 0);
-        for segment in segments {
+        for (later, segment) in (0..segments.len()).rev().zip(segments) {
+            waiter.report(ErasureWait::UnreadSegments(later + 1));
             if live_bytes(groups, segment) == 0 {
                 affected.push(segment);
                 continue;

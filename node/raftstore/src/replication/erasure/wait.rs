@@ -10,6 +10,9 @@ use crate::ids::GroupId;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
+/// Separates a kind of work from its count.
+const LEFT: &str = " left: ";
+
 /// What a step of an erasure waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErasureWait {
@@ -20,11 +23,23 @@ pub enum ErasureWait {
     Followers(GroupId),
     Readers(GroupId),
     LogPurge(GroupId),
+    UnreadSegments(usize),
     Segments(usize),
     DiskSpace,
     IndexViews,
+    Runs(usize),
     Objects(usize),
     Backup,
+}
+
+impl ErasureWait {
+    /// The kind of work that a reason counts, and how much of it is left. Nodes send reasons as text, which may
+    /// continue with a cause.
+    #[must_use]
+    pub fn work_left(reason: &str) -> Option<(&str, usize)> {
+        let (kind, rest) = reason.split_once(LEFT)?;
+        Some((kind, rest.split(' ').next()?.parse().ok()?))
+    }
 }
 
 impl fmt::Display for ErasureWait {
@@ -37,10 +52,12 @@ impl fmt::Display for ErasureWait {
             Self::Followers(group) => write!(f, "waiting for the followers of group {group}"),
             Self::Readers(group) => write!(f, "waiting for reads of deleted data in group {group}"),
             Self::LogPurge(group) => write!(f, "purging the log of group {group}"),
-            Self::Segments(count) => write!(f, "journal segments left: {count}"),
+            Self::UnreadSegments(count) => write!(f, "unread journal segments{LEFT}{count}"),
+            Self::Segments(count) => write!(f, "journal segments{LEFT}{count}"),
             Self::DiskSpace => write!(f, "not enough disk space to rewrite a journal segment"),
             Self::IndexViews => write!(f, "waiting for a Raft snapshot or a backup to release the index"),
-            Self::Objects(count) => write!(f, "objects left: {count}"),
+            Self::Runs(count) => write!(f, "partly deleted runs{LEFT}{count}"),
+            Self::Objects(count) => write!(f, "objects{LEFT}{count}"),
             Self::Backup => write!(f, "waiting for the backup and for garbage collection"),
         }
     }
@@ -79,4 +96,16 @@ pub async fn paced<T>(work: impl Future<Output = T>) -> T {
     // A stalled disk or process is no work.
     rt::sleep((began.elapsed() * 4).min(PAUSE_MAX * 5)).await;
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_count_of_a_reason_is_read_back() {
+        let with_cause = format!("{} (tiering: 403)", ErasureWait::Objects(7));
+        assert_eq!(ErasureWait::work_left(&with_cause), Some(("objects", 7)));
+        assert_eq!(ErasureWait::work_left(&ErasureWait::Backup.to_string()), None);
+    }
 }
