@@ -157,6 +157,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::JoinWithOtherStore
         | Fault::StartStranger
         | Fault::StartRestoredCopy
+        | Fault::StartNeighbour
         | Fault::LoseObjects
         | Fault::StallDuties
         | Fault::CloneNode(_)

@@ -184,7 +184,7 @@ fn a_backup_that_cannot_be_rewritten_is_reported_and_has_no_age() {
 }
 
 #[test]
-fn an_empty_node_bootstraps_beside_a_backup_only_if_told_to() {
+fn an_empty_node_bootstraps_beside_the_backup_of_a_stopped_node_only_if_told_to() {
     within(async {
         let (server, store) = backed_up_node().await;
         let cluster = server.node.status().membership.cluster.unwrap().to_string();
@@ -210,16 +210,85 @@ fn an_empty_node_bootstraps_beside_a_backup_only_if_told_to() {
     });
 }
 
+fn cluster_of(server: &Server) -> String {
+    server.node.status().membership.cluster.unwrap().to_string()
+}
+
+/// Longer than several checks of an empty node.
+const SEVERAL_CHECKS: Duration = Duration::from_secs(12);
+
+#[test]
+fn a_single_node_starts_beside_running_ones_but_not_in_place_of_a_lost_one() {
+    within(async {
+        let (first, store) = backed_up_node().await;
+        let owned = async |part: &str| objects(&store, &format!("{}/{part}", cluster_of(&first))).await;
+        let before = (owned("owner/").await, owned("group-").await);
+        assert!(!before.0.is_empty() && !before.1.is_empty());
+
+        let second = start_empty(&store, ExistingBackup::Wait).await;
+        until_status(&second, "/readyz/cluster", 200).await;
+        assert_eq!(second.call("GET", "a", &[], b"").await.status(), 404);
+        write(&second).await;
+        until_backed_up(&second, &store, 0).await;
+        // Both collect garbage meanwhile.
+        rt::sleep(Duration::from_secs(2)).await;
+        assert_eq!((owned("owner/").await, owned("group-").await), before);
+        for server in [&first, &second] {
+            assert_eq!(server.read("a").await, DATA.repeat(1000));
+            until_healthy(server).await;
+        }
+
+        let lost = cluster_of(&second);
+        end(vec![second]).await;
+        let replacement = start_empty(&store, ExistingBackup::Wait).await;
+        // Neither may take the running node's backup, or start empty.
+        let restoring = start_empty(&store, ExistingBackup::Restore).await;
+        rt::sleep(SEVERAL_CHECKS).await;
+        until_waiting(&restoring, "--cluster ID").await;
+        until_waiting(&replacement, &lost).await;
+        let advice = replacement.node.status().membership.waiting_for.concat();
+        assert!(
+            advice.contains("--cluster ID") && !advice.contains(&cluster_of(&first)),
+            "{advice}"
+        );
+        assert!(first.node.fatal().now_or_never().is_none());
+        end(vec![first, replacement, restoring]).await;
+    });
+}
+
+#[test]
+fn a_heartbeat_that_outlives_its_sender_does_not_let_a_replacement_start_empty() {
+    within(async {
+        let (server, store) = backed_up_node().await;
+        until("there is a heartbeat", async || {
+            !objects(&store, "/alive/").await.is_empty()
+        })
+        .await;
+        let cluster = cluster_of(&server);
+        end(vec![server]).await;
+        let (name, heartbeat) = objects(&store, "/alive/").await.pop().unwrap();
+        let replacement = start_empty(&store, ExistingBackup::Wait).await;
+        until_waiting(&replacement, &cluster).await;
+        rt::sleep(Duration::from_millis(100)).await;
+        put(&store, vec![(format!("{name}0"), heartbeat)]).await;
+        rt::sleep(SEVERAL_CHECKS).await;
+        until_waiting(&replacement, &cluster).await;
+        end(vec![replacement]).await;
+    });
+}
+
 #[test]
 fn all_nodes_name_the_backup_of_the_single_node_from_which_they_may_have_grown() {
     within(async {
         let (server, store) = backed_up_node().await;
         let cluster = server.node.status().membership.cluster.unwrap().to_string();
-        end(vec![server]).await;
         let mut servers = Vec::new();
         for config in configs(audited) {
             servers.push(Server::start(config, on(&store)).await);
         }
+        // Also while its owner runs, which may be the rest of their cluster.
+        rt::sleep(SEVERAL_CHECKS).await;
+        end(vec![server]).await;
         for server in &servers {
             until_waiting(server, &cluster).await;
         }

@@ -183,6 +183,7 @@ mod tests {
         "other-store n1",
         "join-with-other-store",
         "restart-empty",
+        "start-neighbour",
         "lose-objects",
         "start-restored-copy",
         "start-stranger",

@@ -194,7 +194,8 @@ pub async fn prepare(
     }
     let origin = UniqueId::generate();
     if let Some(store) = &store {
-        Silence::begin(store, cluster).await?.wait(progress).await?;
+        let silence = Silence::begin(store, cluster).await.map_err(RestoreError::from)?;
+        silence.wait(progress).await?;
         let owner = Owner {
             data: origin.0,
             cluster_name: status.cluster_name,

@@ -180,8 +180,7 @@ impl ClusterMembership {
                         responses.may_have_backup = obstacle.is_some();
                         self.set_backup_obstacle(obstacle);
                     }
-                    let obstacle = self.observed().backup_obstacle.clone();
-                    if let Some(obstacle) = obstacle {
+                    if let Some(obstacle) = self.backup_obstacle() {
                         DecisionRow::StartupAwaitRestore.record();
                         self.wait_for(vec![obstacle]).await;
                     }
@@ -205,6 +204,12 @@ impl ClusterMembership {
         self.update_log_format();
         drop(rt::spawn("routes", self.clone().follow_routes(peers.clone())));
         Ok(Joined::Serving)
+    }
+
+    /// Why the S3 bucket keeps this node from bootstrapping the cluster, if it does.
+    #[must_use]
+    pub fn backup_obstacle(&self) -> Option<String> {
+        self.observed().backup_obstacle.clone()
     }
 
     /// Tells operators and peers why the S3 bucket keeps this node from bootstrapping the cluster.

@@ -433,6 +433,10 @@ faults! { |cluster|
     RestartEmpty = "restart-empty", healed by NOTHING, Procedure
         => cluster.queue("restart empty nodes", cluster.clone().restart_empty_nodes());
 
+    /// A second single node gets the S3 bucket of the cluster. It must start, also if the backup has no name.
+    StartNeighbour = "start-neighbour", healed by NOTHING, Procedure
+        => cluster.queue("start a neighbour", cluster.clone().start_neighbour());
+
     /// Backup files, ownership records or cold data vanish from the object store. They must be rewritten or reported.
     LoseObjects = "lose-objects", healed by NOTHING, Procedure
         => cluster.queue("lose objects", cluster.clone().lose_objects());

@@ -3,6 +3,8 @@
 use node::backup::BackupFiles;
 use node::config::ExistingBackup;
 use node::ids::GroupId;
+use node::objects::{HEARTBEATS_MISSED, heartbeat_every, heartbeat_prefix};
+use storage::cold::ColdStore;
 
 use super::{Cluster, Outcome};
 
@@ -20,6 +22,9 @@ impl Cluster {
             }
             self.wait_for("the empty nodes do not name their backup").await;
         };
+        if !self.deployment().is_clustered {
+            self.deliver_late_heartbeat(cluster).await;
+        }
         self.shut_down(1).await;
         if advice.contains("\"restore\"") && self.chance(0.7) {
             self.change_deployment(|deployment| deployment.existing_backup = ExistingBackup::Restore);
@@ -40,5 +45,22 @@ impl Cluster {
         self.start_restored().await;
         self.change_deployment(|deployment| deployment.existing_backup = ExistingBackup::Wait);
         Ok(())
+    }
+
+    /// The store completes an upload of the lost node. Its replacement must not conclude that it still runs.
+    async fn deliver_late_heartbeat(&self, cluster: u128) {
+        let (store, prefix) = (self.0.cold.objects(), heartbeat_prefix(cluster));
+        let Some(last) = self.cold_names().into_iter().rfind(|key| key.starts_with(&prefix)) else {
+            return;
+        };
+        let heartbeat = store.get_range(&last, 0..u64::MAX).await.expect("it was listed");
+        let every = heartbeat_every(self.0.shape.config.cold.record_every);
+        self.sleep(every).await;
+        let late = format!("{last}0");
+        store
+            .put_if_absent(&late, vec![heartbeat])
+            .await
+            .expect("the name is new");
+        self.sleep(every * HEARTBEATS_MISSED).await;
     }
 }

@@ -9,6 +9,7 @@
 //! | `configuration.rs` | restart with other settings, add an S3 bucket |
 //! | `recovery.rs` | restore from a backup, forced recovery |
 //! | `empty_nodes.rs` | a supervisor that restarts the nodes after the loss of all disks |
+//! | `neighbour.rs` | a second single node with the same S3 bucket |
 //! | `vanished_objects.rs` | objects that another program deletes |
 //! | `mistakes.rs` | a wrong configuration, a clone, a former member |
 //! | `timeouts.rs` | Raft timeouts that differ between nodes |
@@ -40,6 +41,7 @@ mod impeded_join;
 mod inspection;
 mod membership;
 mod mistakes;
+mod neighbour;
 mod older_copy;
 mod other_store;
 mod outage;

@@ -1,10 +1,13 @@
 //! Bootstrap guard: a new cluster over the backup of a lost one would report that acknowledged streams do not exist.
+//!
+//! Single nodes have no name that tells their backups apart. So an empty one takes every such backup for its own, unless
+//! the owner is running. It then gets a cluster id of its own, which separates its objects from the owner's.
 
 use std::sync::Arc;
 
-use futures_util::future::try_join;
+use futures_util::future::{try_join, try_join_all};
 
-use super::{BackupReader, Found, RestoreError, Silence, check_groups, found, take_over};
+use super::{BackupReader, Found, RestoreError, Silence, check_groups, found, silence, take_over};
 use crate::backup::file_prefix;
 use crate::cluster::ClusterMembership;
 use crate::config::ExistingBackup;
@@ -29,6 +32,8 @@ pub(super) enum Obstacle {
          `cold.existing_backup = \"ignore\"` to start empty"
     )]
     Ambiguous { clusters: Vec<UniqueId>, node: NodeId },
+    #[error("{0}. Beside single nodes that are running, this node starts by itself after two of their heartbeats")]
+    UnlessRunning(Box<Obstacle>),
     #[error("cannot restore the backup of cluster {cluster}: {error}")]
     Restore {
         cluster: UniqueId,
@@ -60,18 +65,45 @@ pub(super) async fn check(
         }
     }
     let node = status.node_id;
+    let clusters = [&named[..], &unnamed[..]].concat();
+    let obstacle = |clusters: Vec<UniqueId>| match clusters[..] {
+        [cluster] if unnamed.is_empty() && named.len() == 1 => Obstacle::Backup { cluster, node },
+        _ => Obstacle::Ambiguous { clusters, node },
+    };
     match (&named[..], &unnamed[..]) {
         ([], []) => Ok(()),
-        (&[cluster], []) if policy == ExistingBackup::Wait => Err(Obstacle::Backup { cluster, node }),
-        (&[cluster], []) => {
+        (&[cluster], []) if policy == ExistingBackup::Restore => {
             let prepared = prepare(store, membership, cluster, now_ms).await.map_err(Box::new);
             prepared.map_err(|error| Obstacle::Restore { cluster, error })
         }
-        _ => Err(Obstacle::Ambiguous {
-            clusters: [named, unnamed].concat(),
-            node,
-        }),
+        // Only a single node: a node with a cluster name may be a member of the running cluster that has lost its disk.
+        // A node that is to restore a backup is a replacement, and must not start empty while its predecessor stops.
+        _ if policy == ExistingBackup::Wait && status.cluster_name.is_empty() => {
+            let obstacle = |clusters| Obstacle::UnlessRunning(Box::new(obstacle(clusters)));
+            // The operator of a lost node needs the remedy now. A later check keeps the result of the one before.
+            if membership.backup_obstacle().is_none() {
+                membership.set_backup_obstacle(Some(obstacle(clusters.clone()).to_string()));
+            }
+            let silent = silent_among(store, &clusters).await?;
+            if !silent.is_empty() {
+                return Err(obstacle(silent));
+            }
+            tracing::warn!(
+                event = "object_store_shared",
+                ?clusters,
+                "other single nodes are running with this S3 bucket and prefix; starting empty beside them"
+            );
+            Ok(())
+        }
+        _ => Err(obstacle(clusters)),
     }
+}
+
+/// The clusters that do not evidently run. All are watched at once, so that the evidence for each is recent.
+async fn silent_among(store: &Store, clusters: &[UniqueId]) -> Result<Vec<UniqueId>, StoreError> {
+    let running = try_join_all(clusters.iter().map(|cluster| silence::is_running(store, *cluster))).await?;
+    let silent = clusters.iter().zip(running).filter(|(_, is_running)| !is_running);
+    Ok(silent.map(|(cluster, _)| *cluster).collect())
 }
 
 async fn prepare(

@@ -1,4 +1,4 @@
-//! The wait that shows that a cluster no longer runs: as long as it would need for several heartbeats.
+//! The waits that show whether a cluster runs. It counts as lost after the time that it would need for several heartbeats.
 
 use std::time::Duration;
 
@@ -6,10 +6,25 @@ use net::rt::{self, Instant};
 
 use super::{Progress, RestoreError};
 use crate::identity::UniqueId;
-use crate::objects::{HEARTBEATS_MISSED, Store};
+use crate::objects::{HEARTBEATS_MISSED, Store, StoreError};
 
 /// The longest pause between two checks for a heartbeat.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// How many successive heartbeats show that a cluster runs. One is too few: the store may complete an upload after its
+/// sender was lost.
+const HEARTBEATS_SEEN: u32 = 2;
+
+/// Whether a cluster evidently runs. The age of a stored heartbeat is no evidence, because clocks may be wrong.
+pub(super) async fn is_running(store: &Store, cluster: UniqueId) -> Result<bool, StoreError> {
+    for _ in 0..HEARTBEATS_SEEN {
+        let silence = Silence::begin(store, cluster).await?;
+        if silence.next_heartbeat(&mut ()).await?.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
 
 /// A wait that has begun. Whatever is done before [`Silence::wait`] counts towards it.
 pub(crate) struct Silence<'a> {
@@ -21,7 +36,7 @@ pub(crate) struct Silence<'a> {
 }
 
 impl<'a> Silence<'a> {
-    pub(crate) async fn begin(store: &'a Store, cluster: UniqueId) -> Result<Self, RestoreError> {
+    pub(crate) async fn begin(store: &'a Store, cluster: UniqueId) -> Result<Self, StoreError> {
         let (known, duration) = match store.heartbeats(cluster.0).await? {
             Some((known, last)) => (known, Duration::from_millis(last.every_ms.max(100)) * HEARTBEATS_MISSED),
             None => (Vec::new(), Duration::ZERO),
@@ -37,6 +52,15 @@ impl<'a> Silence<'a> {
 
     /// Fails if there was a heartbeat since the beginning.
     pub(crate) async fn wait(&self, progress: &mut dyn Progress) -> Result<(), RestoreError> {
+        let cluster = self.cluster;
+        match self.next_heartbeat(progress).await? {
+            Some(heartbeat) => Err(RestoreError::StillRunning { cluster, heartbeat }),
+            None => Ok(()),
+        }
+    }
+
+    /// The name of a heartbeat since the beginning, or `None` if the wait ends without one.
+    async fn next_heartbeat(&self, progress: &mut dyn Progress) -> Result<Option<String>, StoreError> {
         let (cluster, duration) = (self.cluster, self.duration);
         loop {
             let waited = self.began.elapsed().min(duration);
@@ -48,11 +72,8 @@ impl<'a> Silence<'a> {
             // Any new one, not only the last: an earlier cluster may have left one behind that sorts after all others.
             let heartbeats = self.store.heartbeats(cluster.0).await?;
             let new = heartbeats.and_then(|(names, _)| names.into_iter().find(|name| !self.known.contains(name)));
-            if let Some(heartbeat) = new {
-                return Err(RestoreError::StillRunning { cluster, heartbeat });
-            }
-            if waited == duration {
-                return Ok(());
+            if new.is_some() || waited == duration {
+                return Ok(new);
             }
             rt::sleep(CHECK_EVERY.min(duration - waited)).await;
         }
