@@ -99,8 +99,8 @@ pub const STEPS: &[Step] = &[
     Step::new("client-runtimes", "the same suite in Bun, Deno and workerd", client_runtimes).needs(SERVER).after(&["tools", "clients"]).in_background()
         .only_in_full(&["clients/typescript/src/"]).installs(&["ci/clients/run install bun deno workerd"]),
     // Its browser tests time out on a busy machine, and cannot be changed.
-    Step::new("compatibility", "the guides, examples and TypeScript client of the previous release", |shell| script(shell, "ci/compatibility")).needs(SERVER).after(&["tools", "clients", "client-runtimes", "packages", "kubernetes", "stores", "examples", "chat-recovery", "typescript", "python-faults"]).in_background()
-        .only_in_full(&["ci/compatibility", "clients/typescript/src/"]).installs(&["ci/compatibility install"]),
+    Step::new("compatibility", "the guides, examples and clients of earlier releases, and an upgrade from the last one", |shell| script(shell, "ci/compatibility")).needs(SERVER).after(&["tools", "clients", "client-runtimes", "packages", "kubernetes", "stores", "examples", "chat-recovery", "typescript", "python-faults"]).in_background()
+        .only_in_full(&["ci/compatibility", "ci/releases/", "clients/typescript/src/", "clients/python/src/"]).installs(&["ci/compatibility install"]),
     // It fills disks as fast as it can, so only simulations run beside it.
     Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "chat-recovery", "typescript", "ecosystem", "python", "python-faults", "compatibility"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
