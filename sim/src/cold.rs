@@ -15,7 +15,12 @@ use net::{
     rt,
 };
 use rand::RngExt;
-use storage::{cold::ColdStore, disk::Fut, error::ColdError, memory::MemoryColdStore};
+use storage::{
+    cold::{ColdStore, ObjectInfo},
+    disk::Fut,
+    error::ColdError,
+    memory::MemoryColdStore,
+};
 
 pub use crate::compat::cold::*;
 use crate::events::{EventSink, word_of};
@@ -265,6 +270,19 @@ impl ColdStore for SimulatedColdStore {
         Box::pin(async move {
             self.call("list", &prefix, self.objects.list(&prefix, after.as_deref(), limit))
                 .await
+        })
+    }
+
+    fn list_objects(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Fut<'_, Result<Vec<ObjectInfo>, ColdError>> {
+        let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
+        Box::pin(async move {
+            let listing = self.objects.list_objects(&prefix, after.as_deref(), limit);
+            self.call("list", &prefix, listing).await
         })
     }
 

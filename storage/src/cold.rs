@@ -9,6 +9,28 @@ use crate::{disk::Fut, error::ColdError};
 /// The longest key, in bytes.
 pub const KEY_LEN_MAX: usize = 512;
 
+/// What a listing tells about an object.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ObjectInfo {
+    /// Its name.
+    pub key: String,
+    /// Its length in bytes, if the store lists lengths.
+    pub len: Option<u64>,
+    /// Whether it is in a storage class from which it must be restored before it can be read.
+    pub is_archived: bool,
+}
+
+impl From<String> for ObjectInfo {
+    /// An object of which only the name is known.
+    fn from(key: String) -> Self {
+        Self {
+            key,
+            len: None,
+            is_archived: false,
+        }
+    }
+}
+
 /// A store of immutable objects. [`check_key`] defines the valid keys.
 pub trait ColdStore: Send + Sync + 'static {
     /// Writes an object under an unused name. After success the object is durable. An incomplete object is never visible.
@@ -28,6 +50,20 @@ pub trait ColdStore: Send + Sync + 'static {
     /// # Errors
     /// Those of the store.
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>>;
+
+    /// As [`ColdStore::list`], with the length and storage class of each object. The default knows only the names.
+    ///
+    /// # Errors
+    /// Those of the store.
+    fn list_objects(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Fut<'_, Result<Vec<ObjectInfo>, ColdError>> {
+        let keys = self.list(prefix, after, limit);
+        Box::pin(async move { Ok(keys.await?.into_iter().map(ObjectInfo::from).collect()) })
+    }
 
     /// As [`ColdStore::list`] without a prefix, but with the objects of other programs, whose names need not be valid
     /// keys. The caller can then skip ranges of them.

@@ -6,7 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use node::objects::named;
-use storage::{cold::ColdStore, disk::Fut, error::ColdError};
+use storage::{
+    cold::{ColdStore, ObjectInfo},
+    disk::Fut,
+    error::ColdError,
+};
 
 use crate::thread_bound::ThreadBound;
 
@@ -104,6 +108,11 @@ impl ColdStore for Guarded {
 
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Call<'_, Vec<String>> {
         self.0.call(|it| it.lists, || self.1.list(prefix, after, limit))
+    }
+
+    fn list_objects(&self, prefix: &str, after: Option<&str>, limit: usize) -> Call<'_, Vec<ObjectInfo>> {
+        self.0
+            .call(|it| it.lists, || self.1.list_objects(prefix, after, limit))
     }
 
     fn delete(&self, key: &str) -> Call<'_, ()> {

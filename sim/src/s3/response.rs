@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use storage::cold::ObjectInfo;
 
 use super::body::ResponseBody;
 use super::request::{Listing, to_token};
@@ -34,6 +35,7 @@ errors! {
     InternalError = 500, "We encountered an internal error. Please try again.";
     InvalidAccessKeyId = 403, "The AWS access key ID that you provided does not exist in our records.";
     InvalidArgument(what: &'static str) = 400, what;
+    InvalidObjectState = 403, "The operation is not valid for the storage class of the object.";
     InvalidPart = 400, "One or more of the specified parts could not be found, or is another.";
     InvalidRange = 416, "The requested range is not satisfiable";
     InvalidRequest(what: &'static str) = 400, what;
@@ -110,13 +112,15 @@ pub(super) fn whole(bytes: Bytes) -> Response<ResponseBody> {
 }
 
 /// A page of keys; `more`: it is not the last one. Keys hold nothing that XML would have to escape.
-pub(super) fn page(listing: &Listing, keys: &[String], more: bool) -> Response<ResponseBody> {
-    let contents: String = keys
-        .iter()
-        .map(|key| format!("<Contents><Key>{key}</Key><StorageClass>STANDARD</StorageClass></Contents>"))
-        .collect();
+pub(super) fn page(listing: &Listing, keys: &[ObjectInfo], more: bool) -> Response<ResponseBody> {
+    let element = |ObjectInfo { key, len, is_archived }: &ObjectInfo| {
+        let size = len.map_or_else(String::new, |len| format!("<Size>{len}</Size>"));
+        let class = if *is_archived { "GLACIER" } else { "STANDARD" };
+        format!("<Contents><Key>{key}</Key>{size}<StorageClass>{class}</StorageClass></Contents>")
+    };
+    let contents: String = keys.iter().map(element).collect();
     let next = keys.last().filter(|_| more).map_or_else(String::new, |last| {
-        format!("<NextContinuationToken>{}</NextContinuationToken>", to_token(last))
+        format!("<NextContinuationToken>{}</NextContinuationToken>", to_token(&last.key))
     });
     let result = format!(
         "<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Name>{}</Name><Prefix>{}</Prefix>{next}\

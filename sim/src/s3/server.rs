@@ -160,6 +160,9 @@ impl SimulatedS3 {
                 Ok(response::done(204))
             }
             Operation::Get { key, range } => {
+                if cold.objects().info(&key).is_some_and(|info| info.is_archived) {
+                    return Err(S3Error::InvalidObjectState);
+                }
                 let found = cold.objects().get_range(&key, 0..u64::MAX).await;
                 let object = found.map_err(|_| S3Error::NoSuchKey)?;
                 let total = object.len() as u64;
@@ -189,6 +192,9 @@ impl SimulatedS3 {
                 // A page without a key could not say where the next one begins.
                 let more = page.len() > most && most > 0;
                 page.truncate(most);
+                // A stale listing has objects that no longer exist.
+                let info = |key: String| cold.objects().info(&key).unwrap_or_else(|| key.into());
+                let page: Vec<_> = page.into_iter().map(info).collect();
                 Ok(response::page(&listing, &page, more))
             }
             Operation::Delete { key } => {

@@ -4,7 +4,11 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use storage::{cold::ColdStore, disk::Fut, error::ColdError};
+use storage::{
+    cold::{ColdStore, ObjectInfo},
+    disk::Fut,
+    error::ColdError,
+};
 use tokio::sync::OnceCell;
 
 use super::S3ColdStore;
@@ -55,6 +59,15 @@ impl ColdStore for ProbedOnFirstPut {
 
     fn list_unfiltered(&self, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
         self.cold.list_unfiltered(after, limit)
+    }
+
+    fn list_objects(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Fut<'_, Result<Vec<ObjectInfo>, ColdError>> {
+        self.cold.list_objects(prefix, after, limit)
     }
 
     fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {

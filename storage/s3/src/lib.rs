@@ -26,11 +26,12 @@ use aws_sdk_s3::{
     config::{self, AsyncSleep, SharedAsyncSleep},
     error::ProvideErrorMetadata,
     primitives::ByteStream,
+    types::ObjectStorageClass,
 };
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{Either, select};
 use storage::{
-    cold::{ColdStore, KEY_LEN_MAX, check_key},
+    cold::{ColdStore, KEY_LEN_MAX, ObjectInfo, check_key},
     disk::Fut,
     error::ColdError,
 };
@@ -183,13 +184,13 @@ impl S3ColdStore {
         }
     }
 
-    async fn keys(
+    async fn objects(
         &self,
         prefix: &str,
         after: Option<&str>,
         limit: usize,
         listing: Listing,
-    ) -> Result<Vec<String>, ColdError> {
+    ) -> Result<Vec<ObjectInfo>, ColdError> {
         let prefix = format!("{}{prefix}", self.prefix);
         let mut last = after.map(|after| format!("{}{after}", self.prefix));
         let mut keys = Vec::new();
@@ -206,7 +207,8 @@ impl S3ColdStore {
                 .max_keys(page as i32);
             let response = request.send().await;
             let response = response.map_err(|error| self.address.error(&error, "ListObjectsV2", &prefix))?;
-            for full in response.contents().iter().filter_map(|object| object.key()) {
+            for object in response.contents() {
+                let Some(full) = object.key() else { continue };
                 let is_sorted = listing == Listing::Unfiltered || last.as_deref().is_none_or(|last| full > last);
                 let is_next = full.starts_with(&prefix) && is_sorted;
                 let Some(key) = full.strip_prefix(&self.prefix).filter(|_| is_next) else {
@@ -219,7 +221,15 @@ impl S3ColdStore {
                 };
                 // Other objects, for example the folder markers of consoles, aren't part of this store.
                 if listing == Listing::Unfiltered || check_key(key).is_ok() {
-                    keys.push(key.to_owned());
+                    keys.push(ObjectInfo {
+                        key: key.to_owned(),
+                        len: object.size().and_then(|size| size.try_into().ok()),
+                        // `GLACIER_IR` can be read at once. A restored copy of these two expires.
+                        is_archived: matches!(
+                            object.storage_class(),
+                            Some(ObjectStorageClass::Glacier | ObjectStorageClass::DeepArchive)
+                        ),
+                    });
                 }
                 last = Some(full.to_owned());
             }
@@ -260,18 +270,40 @@ impl ColdStore for S3ColdStore {
 
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
         let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
-        Box::pin(async move { self.keys(&prefix, after.as_deref(), limit, Listing::Keys).await })
+        Box::pin(async move {
+            self.objects(&prefix, after.as_deref(), limit, Listing::Keys)
+                .await
+                .map(keys_of)
+        })
+    }
+
+    fn list_objects(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Fut<'_, Result<Vec<ObjectInfo>, ColdError>> {
+        let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
+        Box::pin(async move { self.objects(&prefix, after.as_deref(), limit, Listing::Keys).await })
     }
 
     fn list_unfiltered(&self, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
         let after = after.map(str::to_owned);
-        Box::pin(async move { self.keys("", after.as_deref(), limit, Listing::Unfiltered).await })
+        Box::pin(async move {
+            self.objects("", after.as_deref(), limit, Listing::Unfiltered)
+                .await
+                .map(keys_of)
+        })
     }
 
     fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {
         let key = key.to_owned();
         Box::pin(async move { self.remove(&key).await })
     }
+}
+
+fn keys_of(objects: Vec<ObjectInfo>) -> Vec<String> {
+    objects.into_iter().map(|object| object.key).collect()
 }
 
 /// Reads a body of exactly `length` bytes, or returns why it has another length.

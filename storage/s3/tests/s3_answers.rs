@@ -426,6 +426,25 @@ fn listed(keys: &[String], next: Option<usize>) -> Reply {
 }
 
 #[tokio::test]
+async fn only_the_storage_classes_that_need_a_restore_count_as_archived() {
+    let fake = ScriptedStore::new(|_, _| {
+        let classes = ["DEEP_ARCHIVE", "GLACIER", "GLACIER_IR", "OTHER", "STANDARD"];
+        let listed = classes
+            .map(|it| format!("<Contents><Key>{it}</Key><Size>7</Size><StorageClass>{it}</StorageClass></Contents>"));
+        answer(
+            "200 OK",
+            "",
+            &format!("<ListBucketResult>{}</ListBucketResult>", listed.concat()),
+        )
+    })
+    .await;
+    let listed = open(fake.options()).await.list_objects("", None, 9).await.unwrap();
+    assert!(listed.iter().all(|object| object.len == Some(7)));
+    let archived: Vec<bool> = listed.iter().map(|object| object.is_archived).collect();
+    assert_eq!(archived, [true, true, false, false, false]);
+}
+
+#[tokio::test]
 async fn a_list_is_continued_over_several_responses() {
     let keys: Vec<String> = (0..2500).map(|n| format!("below/k{n:05}")).collect();
     let fake = ScriptedStore::new(move |_, request| {

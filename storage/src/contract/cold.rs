@@ -20,6 +20,7 @@ pub async fn all(make: Make<'_>) {
     one_of_several_concurrent_puts_succeeds(make).await;
     ranges_end_with_the_object(make).await;
     lists_are_sorted_and_paged(make).await;
+    listed_objects_have_their_lengths(make).await;
     a_repeated_delete_succeeds(make).await;
     a_name_may_be_the_prefix_of_another(make).await;
     invalid_keys_are_refused(make).await;
@@ -166,6 +167,17 @@ pub async fn invalid_keys_are_refused(make: Make<'_>) {
     }
     assert!(list(&*cold, "", None, 10).await.is_empty());
     cold.put_if_absent("Az09/_._=-", vec![]).await.unwrap();
+}
+
+/// Objects are listed as their keys are. A new one is not archived.
+pub async fn listed_objects_have_their_lengths(make: Make<'_>) {
+    let cold = make();
+    for (key, text) in [("p/a", "1"), ("p/b", ""), ("p/c", "123"), ("p/d", "1"), ("q", "1")] {
+        put(&*cold, key, text).await.unwrap();
+    }
+    let listed = cold.list_objects("p/", Some("p/a"), 2).await.unwrap();
+    let listed: Vec<_> = listed.iter().map(|it| (&it.key[..], it.len, it.is_archived)).collect();
+    assert_eq!(listed, [("p/b", Some(0), false), ("p/c", Some(3), false)]);
 }
 
 async fn put(cold: &dyn ColdStore, key: &str, text: &str) -> Result<(), ColdError> {

@@ -20,7 +20,7 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
-    cold::{ColdStore, check_key},
+    cold::{ColdStore, ObjectInfo, check_key},
     disk::Fut,
     error::ColdError,
     local::{
@@ -159,6 +159,24 @@ impl ColdStore for LocalColdStore {
             }
             Ok(page.into_iter().collect())
         })
+    }
+
+    fn list_objects(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Fut<'_, Result<Vec<ObjectInfo>, ColdError>> {
+        let keys = self.list(prefix, after, limit);
+        let info = |key: String| {
+            // A file that was deleted meanwhile stays in the page: a short page would end the listing.
+            let metadata = self.path(&key).ok().and_then(|path| fs::metadata(path).ok());
+            ObjectInfo {
+                len: metadata.map(|metadata| metadata.len()),
+                ..key.into()
+            }
+        };
+        Box::pin(async move { Ok(keys.await?.into_iter().map(info).collect()) })
     }
 
     fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    io,
     ops::{Bound, Range},
     sync::{Mutex, MutexGuard, PoisonError},
 };
@@ -9,7 +10,7 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
-    cold::{ColdStore, check_key},
+    cold::{ColdStore, ObjectInfo, check_key},
     disk::Fut,
     error::ColdError,
 };
@@ -18,6 +19,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub struct MemoryColdStore {
     objects: Mutex<BTreeMap<String, Bytes>>,
+    archived: Mutex<BTreeSet<String>>,
 }
 
 impl MemoryColdStore {
@@ -29,6 +31,28 @@ impl MemoryColdStore {
     /// The names of all objects.
     pub fn keys(&self) -> BTreeSet<String> {
         self.objects().keys().cloned().collect()
+    }
+
+    /// Moves an object to an archive, in which it is listed but cannot be read, or back.
+    pub fn set_archived(&self, key: &str, is_archived: bool) {
+        match is_archived {
+            true => self.archived().insert(key.to_owned()),
+            false => self.archived().remove(key),
+        };
+    }
+
+    /// What a listing tells about an object, if it exists.
+    pub fn info(&self, key: &str) -> Option<ObjectInfo> {
+        let len = self.objects().get(key)?.len() as u64;
+        Some(ObjectInfo {
+            key: key.to_owned(),
+            len: Some(len),
+            is_archived: self.archived().contains(key),
+        })
+    }
+
+    fn archived(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.archived.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn objects(&self) -> MutexGuard<'_, BTreeMap<String, Bytes>> {
@@ -57,6 +81,9 @@ impl ColdStore for MemoryColdStore {
         Box::pin(async move {
             check_key(&key)?;
             let object = self.objects().get(&key).cloned().ok_or(ColdError::NotFound)?;
+            if self.archived().contains(&key) {
+                return Err(io::Error::other(format!("object {key} is archived")).into());
+            }
             let clamp = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(object.len());
             let (start, end) = (clamp(range.start), clamp(range.end));
             Ok(object.slice(start..end.max(start)))
@@ -77,11 +104,24 @@ impl ColdStore for MemoryColdStore {
         })
     }
 
+    fn list_objects(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Fut<'_, Result<Vec<ObjectInfo>, ColdError>> {
+        let keys = self.list(prefix, after, limit);
+        // An object that another thread deletes meanwhile stays in the page: a short page would end the listing.
+        let info = |key: String| self.info(&key).unwrap_or_else(|| key.into());
+        Box::pin(async move { Ok(keys.await?.into_iter().map(info).collect()) })
+    }
+
     fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {
         let key = key.to_owned();
         Box::pin(async move {
             check_key(&key)?;
             self.objects().remove(&key);
+            self.archived().remove(&key);
             Ok(())
         })
     }

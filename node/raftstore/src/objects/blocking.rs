@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt;
-use storage::cold::ColdStore;
+use storage::cold::{ColdStore, ObjectInfo};
 use storage::disk::Fut;
 use storage::error::ColdError;
 
@@ -34,6 +34,16 @@ impl<C: ColdStore> ColdStore for Blocking<C> {
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
         let (store, prefix, after) = (self.0.clone(), prefix.to_owned(), after.map(str::to_owned));
         offload(async move { store.list(&prefix, after.as_deref(), limit).await })
+    }
+
+    fn list_objects(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Fut<'_, Result<Vec<ObjectInfo>, ColdError>> {
+        let (store, prefix, after) = (self.0.clone(), prefix.to_owned(), after.map(str::to_owned));
+        offload(async move { store.list_objects(&prefix, after.as_deref(), limit).await })
     }
 
     fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {
