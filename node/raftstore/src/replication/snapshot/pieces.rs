@@ -147,7 +147,11 @@ impl Pieces {
         let count = rows_in(self.piece_bytes);
         let rows = self.rows.take_bytes(count, SUBSCRIPTION_BYTES_MAX.get(), size).await?;
         if !rows.is_empty() {
-            return Ok(Some((PieceContent::Rows, vec![Bytes::from(encode_rows(&rows))])));
+            // Encoding and freeing a page of rows would delay requests, page after page.
+            let encoded = rt::blocking(move || encode_rows(&rows))
+                .await
+                .map_err(io::Error::other)?;
+            return Ok(Some((PieceContent::Rows, vec![Bytes::from(encoded)])));
         }
         let size_if_missing = |located: &LocatedChunk| {
             let is_known = self.known.contains(self.next_run);
