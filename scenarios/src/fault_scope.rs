@@ -159,6 +159,8 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::StartRestoredCopy
         | Fault::StartNeighbour
         | Fault::LoseObjects
+        | Fault::TruncateObjects
+        | Fault::ArchiveObjects
         | Fault::StallDuties
         | Fault::CloneNode(_)
         | Fault::StartFormerMember

@@ -4,10 +4,12 @@ mod deletions;
 #[cfg(test)]
 mod tests;
 
-use std::{cell::Cell, io, sync::Arc};
+use std::{cell::Cell, io, io::Write, pin::pin, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use clap::Args;
-use http::Request;
+use http::{Request, Response, Uri};
+use net::rt::{self, Either};
 use node::admin_api::Acknowledged;
 use node::backup::restore::{Progress, Scratch};
 use node::config::Config;
@@ -26,6 +28,10 @@ use super::{
 pub(crate) use deletions::DeletionsArgs;
 
 const SELECTION_HELP: &str = "A stream, a prefix that ends in / or *, or * for all streams";
+
+/// When `backup now` asks what the backup waits for.
+const FIRST_NOTICE_AFTER: Duration = Duration::from_secs(2);
+const NOTICE_EVERY: Duration = Duration::from_secs(10);
 
 /// The help of `--at`.
 pub(crate) const AT_HELP: &str =
@@ -53,7 +59,13 @@ impl BackupNowArgs {
         self.server
             .run(variables, io, async |server, io| {
                 let url = target::stream(&server.url, "/cluster/backup")?;
-                let response = retry::call(&server, || Request::post(&url), io).await;
+                let mut retry = retry::Retry::new(&server);
+                let response = loop {
+                    match request_backup(&server, &url, io).await {
+                        Err(failure) if failure.is_unavailable() => retry.after(failure, io).await?,
+                        response => break response,
+                    }
+                };
                 let done: Acknowledged =
                     parse(response.map_err(|failure| failure.of_new_route("`backup now`"))?.body())?;
                 if server.json {
@@ -63,6 +75,32 @@ impl BackupNowArgs {
                 }
             })
             .await
+    }
+}
+
+/// Requests a backup, and says what it waits for if it takes long.
+async fn request_backup(server: &Server, url: &Uri, io: &mut IoStreams) -> Result<Response<Bytes>, Failure> {
+    let mut backup = pin!(server.call(Request::post(url), Bytes::new()));
+    let (mut pause, mut last_notice) = (FIRST_NOTICE_AFTER, String::new());
+    loop {
+        // A second request gives up early with the reason. Repeating the first would restart its verification.
+        let inquiry = async move {
+            rt::sleep(pause).await;
+            server
+                .call(Request::post(url).header("prefer", "wait=1"), Bytes::new())
+                .await
+        };
+        match rt::race(&mut backup, inquiry).await {
+            Either::Left(response) => return response,
+            Either::Right(Ok(response)) => return Ok(response),
+            Either::Right(Err(failure)) if server.json || failure.to_string() == last_notice => {}
+            Either::Right(Err(failure)) => {
+                last_notice = failure.to_string();
+                // The command does not depend on standard error.
+                let _ = writeln!(io.stderr, "holdfast: {last_notice}; waiting");
+            }
+        }
+        pause = NOTICE_EVERY;
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::OnceCell;
 use super::{lifecycle::Lifecycle, usage_exchange};
 use crate::{
     admin::{answer_reach, clocks::encode_clock},
-    backup::answer_back_up,
+    backup::{answer_back_up, answer_backup_status},
     ids::{GroupId, MemberId},
     operations::{Operations, answer_health},
     peer::{Handler, Message, NotExecuted, Reply},
@@ -43,6 +43,7 @@ impl PeerRequests {
                 Message::Reach => answer_reach(&service, operations.followed().as_deref(), &payload).await,
                 Message::Health => answer_health(&operations, &payload).await,
                 Message::BackUp => answer_back_up(&service, &payload),
+                Message::BackupStatus => answer_backup_status(&service, &payload),
                 Message::Capacity => Ok(operations.answer_capacity()),
                 Message::Fitness => Ok(service.fitness.answer(&payload).await),
                 Message::FindMark => service.store_check.answer(&payload).await,

@@ -1,6 +1,8 @@
 //! The audit of the object store, empty nodes on a used store, and restored copies.
 
 mod history;
+mod integrity;
+mod long_history;
 
 use std::{sync::Arc, time::Duration};
 
@@ -101,6 +103,22 @@ async fn until_waiting(server: &Server, part: &str) {
     })
     .await;
     assert_eq!(server.node.status().membership.cluster, None);
+}
+
+/// The status and body of the response to a request for a backup.
+async fn request_backup(server: &Server, headers: &[(&str, &str)]) -> (u16, String) {
+    let response = server.call_at("POST", "/cluster/backup", headers, b"").await;
+    let body = String::from_utf8_lossy(response.body()).into_owned();
+    (response.status().as_u16(), body)
+}
+
+/// Restores the backup on an empty node, and reads the stream `a`.
+async fn restored(store: &Arc<FaultyStore>) -> Vec<u8> {
+    let server = start_empty(store, ExistingBackup::Restore).await;
+    until_status(&server, "/readyz/cluster", 200).await;
+    let data = server.read("a").await.to_vec();
+    end(vec![server]).await;
+    data
 }
 
 async fn text_at(server: &Server, path: &str) -> String {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use net::rt;
 use node::keys::Key;
-use storage::cold::ColdStore;
+use storage::cold::{ColdStore, ObjectInfo};
 use storage::disk::{Disk, File, Fut};
 use storage::error::ColdError;
 use storage::index::{Batch, Index, Page, View};
@@ -157,6 +157,8 @@ pub(crate) struct FaultyStore {
     pub(crate) unreachable: Marker,
     /// Applies to the keys of deletions.
     pub(crate) undeletable: Marker,
+    /// Applies to the keys after which listings continue.
+    pub(crate) unlistable: Marker,
     /// Whether another writer takes the key of the next backup file first.
     pub(crate) takes_backup_key: AtomicBool,
     in_flight: AtomicUsize,
@@ -176,6 +178,10 @@ impl FaultyStore {
     /// Blocks all reads until the guard is dropped.
     pub(crate) async fn suspend_reads(&self) -> RwLockWriteGuard<'_, ()> {
         self.reads.write().await
+    }
+
+    pub(crate) fn set_archived(&self, key: &str, is_archived: bool) {
+        self.store.set_archived(key, is_archived);
     }
 
     /// The highest number of concurrent deletions so far.
@@ -207,6 +213,18 @@ impl ColdStore for FaultyStore {
 
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
         self.store.list(prefix, after, limit)
+    }
+
+    fn list_objects(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Fut<'_, Result<Vec<ObjectInfo>, ColdError>> {
+        match self.unlistable.check(after.unwrap_or_default().as_bytes()) {
+            Ok(()) => self.store.list_objects(prefix, after, limit),
+            Err(error) => Box::pin(async { Err(error.into()) }),
+        }
     }
 
     fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {

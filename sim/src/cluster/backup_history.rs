@@ -183,10 +183,12 @@ impl Cluster {
     }
 
     fn has_lost_objects(&self) -> bool {
-        self.state()
-            .injected_faults
-            .iter()
-            .any(|(_, fault)| *fault == Fault::LoseObjects)
+        self.state().injected_faults.iter().any(|(_, fault)| {
+            matches!(
+                fault,
+                Fault::LoseObjects | Fault::TruncateObjects | Fault::ArchiveObjects
+            )
+        })
     }
 
     /// Whether the period must have every time since it began, within the retention.

@@ -185,6 +185,8 @@ mod tests {
         "restart-empty",
         "start-neighbour",
         "lose-objects",
+        "truncate-objects",
+        "archive-objects",
         "start-restored-copy",
         "start-stranger",
         "wipe-first-nodes",

@@ -111,8 +111,7 @@ impl ColdStore for Guarded {
     }
 
     fn list_objects(&self, prefix: &str, after: Option<&str>, limit: usize) -> Call<'_, Vec<ObjectInfo>> {
-        self.0
-            .call(|it| it.lists, || self.1.list_objects(prefix, after, limit))
+        self.0.call(|it| it.lists, || self.1.list_objects(prefix, after, limit))
     }
 
     fn delete(&self, key: &str) -> Call<'_, ()> {

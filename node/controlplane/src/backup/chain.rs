@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::format::{SectionContent, StateName, file_prefix, sections_in};
+use storage::cold::ObjectInfo;
+
+use super::format::{SectionContent, StateName, sections_in};
 use crate::identity::BackupPosition;
 use crate::ids::GroupId;
-use crate::objects::{Store, StoreError};
 
 /// The backup files of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,8 +29,20 @@ pub(super) struct StoredState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct File {
     key: String,
+    len: Option<u64>,
     generation: u64,
     sections: Vec<(GroupId, SectionContent)>,
+}
+
+impl File {
+    fn piece(&self, holds: SectionContent) -> Piece {
+        Piece {
+            key: self.key.clone(),
+            holds,
+            file_len: self.len,
+            estimated_len: self.len.unwrap_or(0) / self.sections.len() as u64,
+        }
+    }
 }
 
 /// A section and its file.
@@ -39,6 +52,10 @@ pub struct Piece {
     pub key: String,
     /// What is in the section.
     pub holds: SectionContent,
+    /// The length of the file, if the listing has it.
+    pub(super) file_len: Option<u64>,
+    /// An equal share of that.
+    pub(super) estimated_len: u64,
 }
 
 /// What can be restored of a group.
@@ -75,11 +92,6 @@ impl Chain {
 }
 
 impl BackupFiles {
-    /// Lists them, for a restore or an audit.
-    pub(crate) async fn list(store: &Store, cluster: u128) -> Result<Self, StoreError> {
-        Ok(Self::among(cluster, store.names(&file_prefix(cluster), None).await?))
-    }
-
     /// Whether this generation of the cluster has written any of them.
     pub(super) fn has_generation(&self, generation: u64) -> bool {
         self.files.iter().any(|file| file.generation == generation)
@@ -88,28 +100,28 @@ impl BackupFiles {
     /// Finds them among names; others are ignored.
     #[must_use]
     pub fn among(cluster: u128, names: impl IntoIterator<Item = String>) -> Self {
-        let file = |key: String| {
+        Self::in_listing(cluster, names.into_iter().map(ObjectInfo::from))
+    }
+
+    /// The same among listed objects. CPU-bound for a long history.
+    pub(super) fn in_listing(cluster: u128, objects: impl IntoIterator<Item = ObjectInfo>) -> Self {
+        let file = |ObjectInfo { key, len, .. }| {
             let (generation, sections) = sections_in(cluster, &key)?;
             Some(File {
                 key,
+                len,
                 generation,
                 sections,
             })
         };
-        let files: Vec<File> = names.into_iter().filter_map(file).collect();
+        let files: Vec<File> = objects.into_iter().filter_map(file).collect();
         // The parts of each state, and how many it must have.
         let mut found = BTreeMap::<_, (BTreeMap<u32, Piece>, Option<usize>)>::new();
         for file in &files {
             for &(group, holds) in &file.sections {
                 if let SectionContent::State { state, part, is_last } = holds {
                     let (parts, count) = found.entry((group, file.generation, state)).or_default();
-                    parts.insert(
-                        part,
-                        Piece {
-                            key: file.key.clone(),
-                            holds,
-                        },
-                    );
+                    parts.insert(part, file.piece(holds));
                     *count = count.or(is_last.then_some(part.saturating_add(1) as usize));
                 }
             }
@@ -169,23 +181,20 @@ impl BackupFiles {
                 if let SectionContent::Log { from, to } = *holds
                     && to > state.name.index
                 {
-                    logs.push((from, to, &file.key));
+                    logs.push((from, to, file));
                 }
             }
         }
-        logs.sort_unstable();
+        logs.sort_unstable_by_key(|&(from, to, file)| (from, to, &file.key));
         let (mut log, mut end, mut rest) = (Vec::new(), state.name.index, &logs[..]);
         while end < last {
             // Among pieces that begin early enough, the one that reaches furthest.
             let (begun, later) = rest.split_at(rest.partition_point(|(from, ..)| *from <= end + 1));
-            let Some(&(from, to, key)) = begun.iter().filter(|(_, to, _)| *to > end).max_by_key(|(_, to, _)| *to)
+            let Some(&(from, to, file)) = begun.iter().filter(|(_, to, _)| *to > end).max_by_key(|(_, to, _)| *to)
             else {
                 break;
             };
-            log.push(Piece {
-                key: key.clone(),
-                holds: SectionContent::Log { from, to },
-            });
+            log.push(file.piece(SectionContent::Log { from, to }));
             (end, rest) = (to, later);
         }
         Chain {

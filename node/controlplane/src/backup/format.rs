@@ -1,8 +1,8 @@
 //! Format of backup files: the states of groups, in parts, and their logs.
 //!
 //! A file holds sections of many groups, so that a quiet group costs no upload of its own. Its name says what is in it,
-//! so that a list of names is enough to know what can be restored. No two writers choose the same name, because it has
-//! a random number; and they write the same, because it was committed.
+//! so that a list of names is enough to know what can be restored. Two writers write the same, because it was committed;
+//! the [nonce](super::nonce) keeps their names apart.
 //!
 //! ```text
 //! CLUSTER/record/NONCE/SECTION/SECTION…
@@ -90,6 +90,11 @@ pub struct StateName {
 }
 
 impl Head {
+    /// The length of the file.
+    pub(super) fn file_len(&self) -> u64 {
+        BACKUP.seal(self).len() as u64 + self.sections.iter().map(|section| section.len).sum::<u64>()
+    }
+
     /// Finds a section in the file.
     #[must_use]
     pub fn find(&self, group: GroupId, holds: SectionContent) -> Option<(std::ops::Range<u64>, &Section)> {
@@ -138,6 +143,11 @@ pub(super) fn sections_in(cluster: u128, key: &str) -> Option<(u64, Vec<(GroupId
     // Each name has one spelling.
     let is_ours = !sections.is_empty() && file_key(cluster, generation, nonce, sections.iter().copied()) == key;
     is_ours.then_some((generation, sections))
+}
+
+/// The nonce in the name of a backup file.
+pub(super) fn nonce_in(key: &str) -> Option<u64> {
+    u64::from_str_radix(key.split_once("/record/")?.1.get(..16)?, 16).ok()
 }
 
 fn section_name(group: GroupId, holds: SectionContent) -> String {
@@ -227,26 +237,16 @@ impl FileBuilder {
 
     /// Whether its name has room for one more section.
     pub(super) fn takes_another(&self) -> bool {
-        self.key(0, u64::MAX, 0).len() + SECTION_NAME_MAX <= KEY_LEN_MAX
-    }
-
-    fn key(&self, cluster: u128, generation: u64, nonce: u64) -> String {
         let sections = self.open.iter().map(|open| (open.section.group, open.section.holds));
-        file_key(cluster, generation, nonce, sections)
+        file_key(0, u64::MAX, 0, sections).len() + SECTION_NAME_MAX <= KEY_LEN_MAX
     }
 
-    /// The file, its name and its sections; none if it is empty. CPU-bound.
-    pub(super) fn packed(
-        mut self,
-        cluster: u128,
-        generation: u64,
-        nonce: u64,
-    ) -> Option<(String, Packed, Vec<Section>)> {
+    /// The file and its head; none if it is empty. CPU-bound.
+    pub(super) fn packed(mut self, cluster: u128) -> Option<(Packed, Head)> {
         self.open.retain(|open| !open.frames.is_empty());
         if self.open.is_empty() {
             return None;
         }
-        let key = self.key(cluster, generation, nonce);
         let (mut sections, mut data) = (Vec::new(), Vec::new());
         let mut encoder = Encoder::default();
         for open in self.open {
@@ -265,7 +265,7 @@ impl FileBuilder {
             head: BACKUP.seal(&head),
             data,
         };
-        Some((key, packed, head.sections))
+        Some((packed, head))
     }
 }
 
@@ -314,19 +314,28 @@ mod tests {
         file
     }
 
+    fn named(file: FileBuilder, cluster: u128, generation: u64, nonce: u64) -> (String, Packed, Vec<Section>) {
+        let (packed, head) = file.packed(cluster).expect("it holds something");
+        assert_eq!(head.file_len(), packed.pieces().concat().len() as u64);
+        let sections = head.sections.iter().map(|section| (section.group, section.holds));
+        let key = file_key(cluster, generation, nonce, sections);
+        assert_eq!(nonce_in(&key), Some(nonce));
+        (key, packed, head.sections)
+    }
+
     fn hex(bytes: &[u8]) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     #[test]
     fn a_backup_is_written_as_by_the_first_release() {
-        let (key, packed, _) = file().packed(0x0102, 0, 0x77).expect("it holds something");
+        let (key, packed, _) = named(file(), 0x0102, 0, 0x77);
         let sections = "s3.12c.000000000000abcd.1.last/l9.7.8";
         assert_eq!(
             key,
             format!("00000000000000000000000000000102/record/0000000000000077/{sections}")
         );
-        let (restored, ..) = file().packed(0x0102, 0x1a, 0x77).expect("it holds something");
+        let (restored, ..) = named(file(), 0x0102, 0x1a, 0x77);
         assert_eq!(
             restored,
             format!("00000000000000000000000000000102/record/0000000000000077-1a/{sections}")
@@ -340,14 +349,14 @@ mod tests {
 
     #[test]
     fn each_section_is_found_where_the_head_says_and_its_frames_are_what_was_added() {
-        let (key, packed, group_progress) = file().packed(0x0102, 2, 0x77).expect("it holds something");
+        let (key, packed, group_progress) = named(file(), 0x0102, 2, 0x77);
         let whole: Bytes = packed.pieces().concat().into();
         let (head, _): (Head, Bytes) = BACKUP.unseal(&whole).expect("what was written");
         assert_eq!(head.sections, group_progress);
-        let (generation, named) = sections_in(0x0102, &key).expect("a valid name");
+        let (generation, listed) = sections_in(0x0102, &key).expect("a valid name");
         assert_eq!(generation, 2);
         let mut found = Vec::new();
-        for (group, holds) in named {
+        for (group, holds) in listed {
             let (range, _) = head.find(group, holds).expect("what its name says");
             let section = whole.slice(range.start as usize..range.end as usize);
             found.push(frames(&section).expect("what was written"));
@@ -362,7 +371,7 @@ mod tests {
 
     #[test]
     fn any_flipped_bit_is_detected() {
-        let (_, packed, sections) = file().packed(1, 0, 1).expect("it holds something");
+        let (_, packed, sections) = named(file(), 1, 0, 1);
         let whole = packed.pieces().concat();
         let head_len = packed.head.len();
         for at in 0..whole.len() {
@@ -416,7 +425,7 @@ mod tests {
                 count += 1;
             }
             assert!(count >= at_least, "{holds:?}: {count}");
-            let (key, ..) = file.packed(u128::MAX, u64::MAX, u64::MAX).expect("it holds something");
+            let (key, ..) = named(file, u128::MAX, u64::MAX, u64::MAX);
             storage::cold::check_key(&key).expect("a valid key");
             assert_eq!(
                 sections_in(u128::MAX, &key).map(|(_, sections)| sections.len()),

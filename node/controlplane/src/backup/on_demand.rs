@@ -1,18 +1,20 @@
-//! A backup on request: waits until the leaders have backed up everything that was committed before.
+//! A backup on request: waits until the leaders have backed up everything that was committed before, and have verified
+//! since the request that a restore would find the ownership record, the latest chains and the cold data.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use net::rt::{self, Instant};
 
-use crate::ids::{GroupId, NodeId};
-use crate::peer::{Message, NotExecuted};
+use super::exchange::Exchange;
+use super::findings::object_audit;
+use super::status::{Question, Verdict, answer, ask, ask_earlier_version};
+use crate::ids::{GroupId, MemberId, NodeId};
+use crate::objects::{ObjectAudit, Store, StoreError};
 use crate::service::Service;
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Below the common idle timeout of proxies.
@@ -27,17 +29,25 @@ pub enum BackupNowError {
     Unsupported(NodeId),
     #[error("group {0} has no leader")]
     NoLeader(GroupId),
-    #[error(
-        "the backup of group {0} did not complete in time, and continues; `holdfast cluster status` shows any failure"
-    )]
-    Incomplete(GroupId),
+    #[error("the backup of group {group} is not complete yet: {wait}")]
+    Incomplete { group: GroupId, wait: String },
+    #[error("the backup of group {group} cannot be restored: {defect}; see docs/object-store.md#errors")]
+    NotRestorable { group: GroupId, defect: String },
 }
 
-/// Returns once the backup has all writes that were acknowledged before the call.
+/// Returns once the backup can be restored with all writes that were acknowledged before the call.
 ///
 /// # Errors
 /// See [`BackupNowError`].
 pub async fn back_up_now(service: &Service) -> Result<(), BackupNowError> {
+    back_up_within(service, TIMEOUT).await
+}
+
+/// The same, which gives up earlier. The backup continues.
+///
+/// # Errors
+/// See [`BackupNowError`].
+pub async fn back_up_within(service: &Service, timeout: Duration) -> Result<(), BackupNowError> {
     if !service.config.cold.has_backup() {
         return Err(BackupNowError::Disabled);
     }
@@ -48,59 +58,106 @@ pub async fn back_up_now(service: &Service) -> Result<(), BackupNowError> {
             .map(|index| index + 1)
             .map_err(|_| BackupNowError::NoLeader(group))
     });
-    let entries = try_join_all(committed).await?;
-    let payload = &Bytes::from(serde_json::json!(entries).to_string());
-    let mut done = BTreeSet::new();
+    let mut question = Question {
+        entries: try_join_all(committed).await?,
+        is_urgent: true,
+        verified_within: None,
+    };
+    let no_leader = |group| (group, "its leader does not respond".to_owned());
+    let mut pending: BTreeMap<GroupId, String> = service.groups.ids().map(no_leader).collect();
     loop {
-        done.extend(poll(service, &entries));
-        let requests = service.peers.known().into_keys().map(|member| async move {
-            let request = service.peers.request(
-                member,
-                Message::BackUp,
-                GroupId(0),
-                vec![payload.clone()],
-                RESPONSE_TIMEOUT,
-            );
-            (member, request.await)
-        });
-        for (member, response) in join_all(requests).await {
-            match response {
-                Ok(groups) => done.extend(serde_json::from_slice::<Vec<GroupId>>(&groups).unwrap_or_default()),
-                Err(error) if error.is_unknown_kind() => return Err(BackupNowError::Unsupported(member.node())),
-                // Its groups elect other leaders.
-                Err(_) => {}
+        question.verified_within = Some(began.elapsed());
+        let own = answer(service, &question).into_iter().map(|it| (it.group, it.verdict));
+        let mut verdicts = vec![(service.groups.member_id(), own.collect::<Vec<_>>())];
+        let members: Vec<MemberId> = service.peers.known().into_keys().collect();
+        let requests: Vec<_> = members
+            .iter()
+            .map(|member| verdicts_of(service, *member, &question))
+            .collect();
+        for (member, response) in members.iter().zip(join_all(requests).await) {
+            verdicts.push((*member, response?));
+        }
+        for (member, verdicts) in verdicts {
+            for (group, verdict) in verdicts {
+                let Some(wait) = pending.get_mut(&group) else { continue };
+                match verdict {
+                    Verdict::Done => drop(pending.remove(&group)),
+                    Verdict::Waiting(what) => *wait = format!("node {} waits for {what}", member.node()),
+                    Verdict::Disabled => *wait = format!("its leader, node {}, makes no backups", member.node()),
+                    Verdict::Defective(defect) => return Err(BackupNowError::NotRestorable { group, defect }),
+                }
             }
         }
-        let Some(pending) = service.groups.ids().find(|group| !done.contains(group)) else {
+        // The longest is the most likely to have a cause.
+        let Some((&group, wait)) = pending.iter().max_by_key(|(_, wait)| wait.len()) else {
             return Ok(());
         };
-        if began.elapsed() >= TIMEOUT || service.shutdown.is_begun() {
-            return Err(BackupNowError::Incomplete(pending));
+        if began.elapsed() >= timeout.min(TIMEOUT) || service.shutdown.is_begun() {
+            let wait = wait.clone();
+            return Err(BackupNowError::Incomplete { group, wait });
         }
         rt::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Responds to [`Message::BackUp`].
-///
-/// # Errors
-/// If the request is malformed.
-pub fn answer_back_up(service: &Service, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
-    let malformed = |error| NotExecuted(format!("malformed backup request: {error}"));
-    let entries: Vec<u64> = serde_json::from_slice(payload).map_err(malformed)?;
-    Ok(vec![serde_json::json!(poll(service, &entries)).to_string().into()])
-}
-
-/// The groups that this node leads, and whose backup has so many entries. Starts a round if it leads others.
-fn poll(service: &Service, entries: &[u64]) -> Vec<GroupId> {
-    let Some(store) = &service.cold else { return Vec::new() };
-    let mut done = Vec::new();
-    for (group, entries) in service.groups.ids().zip(entries) {
-        match service.groups.leading_term(group) {
-            Some(_) if store.recorded(group) >= *entries => done.push(group),
-            Some(_) => store.request_backup(),
-            None => {}
+/// The verdicts of another node. An unreachable one has none, and its groups elect other leaders.
+async fn verdicts_of(
+    service: &Service,
+    member: MemberId,
+    question: &Question,
+) -> Result<Vec<(GroupId, Verdict)>, BackupNowError> {
+    match ask(service, member, question).await {
+        Err(error) if error.is_unknown_kind() => {}
+        answers => {
+            let answers = answers.unwrap_or_default().into_iter();
+            return Ok(answers.map(|it| (it.group, it.verdict)).collect());
         }
     }
-    done
+    match ask_earlier_version(service, member, &question.entries).await {
+        Err(error) if error.is_unknown_kind() => Err(BackupNowError::Unsupported(member.node())),
+        done => {
+            let done = done.unwrap_or_default().into_iter();
+            Ok(done.map(|group| (group, Verdict::Done)).collect())
+        }
+    }
+}
+
+/// Checks the cold data of each group for which that is requested. The garbage collector's audit would be too late, and
+/// also lists all garbage.
+pub(super) async fn check_objects(service: &Service, store: &Store, exchange: &Exchange) {
+    loop {
+        exchange.objects_wanted.notified().await;
+        let Some(cluster) = store.cluster() else { continue };
+        for group in service.groups.ids() {
+            if !store.with_backup_state(group, |state| state.wants_objects_check) {
+                continue;
+            }
+            let began = Instant::now();
+            let finding = audit_objects(service, store, cluster, group).await;
+            let finding = finding.unwrap_or_else(|error| ObjectAudit::Failed(error.to_string()));
+            store.with_backup_state(group, |state| {
+                (state.objects_checked, state.wants_objects_check) = (Some((began, finding)), false);
+            });
+        }
+    }
+}
+
+async fn audit_objects(
+    service: &Service,
+    store: &Store,
+    cluster: u128,
+    group: GroupId,
+) -> Result<ObjectAudit, StoreError> {
+    let term = service.groups.leading_term(group);
+    let referenced = service.groups.view(group).objects();
+    let objects: Vec<_> = referenced.keys().copied().collect();
+    let listing = store.list_among(cluster, group, &objects).await?;
+    let mut defects = store.defects(cluster, group, &referenced, &listing).await;
+    let in_use = service.groups.view(group).objects();
+    // The rows of a former leader may be out of date, or released. Another store lacks the objects for another reason.
+    if term.is_none() || service.groups.leading_term(group) != term || !store.is_verified() {
+        return Ok(ObjectAudit::Pending);
+    }
+    defects.retain(|object, _| in_use.contains_key(object));
+    Ok(object_audit(cluster, group, &defects))
 }

@@ -62,7 +62,7 @@ pub use error::RestoreError;
 pub use extract::Extraction;
 pub use found::{Found, GroupFound, Target, timestamp};
 pub use history::{Deletion, DeletionKind, History, Keep, PastCursor, PastStream};
-pub(crate) use reader::BackupReader;
+pub(crate) use reader::{BackupReader, Heads};
 pub use rehearsal::Request;
 pub use replay::RestoringBootstrap;
 pub(crate) use replay::{FilledGroups, add_members, last_object_term, make_ready, replay_as_leader, replay_backup};

@@ -5,34 +5,37 @@
 //! groups. States and logs are in separate files: a state is needed as long as its group is quiet, and would keep the
 //! logs of others.
 //!
-//! A state is written again when the log after it has grown to several times its size, or has many pieces. So backups
-//! are a small multiple of what was appended, and a restore never reads more.
+//! The time of a round depends only on what is new. The [auditor](super::auditor) does everything that concerns the
+//! whole history.
 
-mod audit;
+mod check;
 mod history;
-mod purge;
+mod progress;
 mod shutdown;
 mod throttle;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures_util::future::join4;
 use net::rng::RngStream;
 use net::rt::{self, Either, Instant, Quantum};
 use rand::RngExt;
 
-use super::format::{FileBuilder, Section, SectionContent, StateName};
-use super::restore::{BackupReader, RestoreError};
+use super::auditor::audit_backup;
+use super::exchange::{Exchange, Led, poll_interval};
+use super::follower::{keep_logs, retain_unconfirmed};
+use super::format::{FileBuilder, Head, SectionContent, StateName, file_key};
+use super::nonce::nonce;
+use super::on_demand::check_objects;
 use crate::ids::GroupId;
-use crate::objects::{Put, Store, StoreError, upload_timeout};
+use crate::objects::{Packed, Put, Store, StoreError, upload_timeout};
+use crate::replication::{Duty, DutyRecorder};
 use crate::service::Service;
 use crate::stream::LOG_FORMAT_STORAGE;
+use progress::GroupProgress;
 pub(crate) use shutdown::back_up_before_stop;
 use throttle::Throttle;
-
-/// The longest log after a state, in sizes of the state.
-const LOG_PER_STATE: u64 = 4;
 
 /// The highest compression ratio that counts in these sizes: the time of a restore depends on the uncompressed log.
 const COMPRESSION_MAX: u64 = 8;
@@ -48,12 +51,8 @@ const REST_MAX: u32 = 64;
 /// Bytes of entries read at once.
 const READ_BYTES: Quantum = Quantum::new(2048..=1 << 20);
 
-/// After so many rounds a state is written anew, however short its log: a restore fetches a piece for each round, and a
-/// shared file is kept for all its groups.
-const ROUNDS_PER_STATE: u32 = 256;
-
-/// The longest pause between two checks whether an audit is due.
-const POLL: Duration = Duration::from_secs(2);
+/// Names that are tried for a file. Nodes that stop together upload the same entries within a second.
+const NAMES_MAX: u64 = 3;
 
 /// Why a round of the backup was abandoned.
 #[derive(Debug, thiserror::Error)]
@@ -64,87 +63,35 @@ enum BackupError {
     Encoding(#[from] rt::JoinError),
     #[error("backup file {key} was already written by another node")]
     KeyTaken { key: String },
-    #[error(transparent)]
-    Read(#[from] RestoreError),
 }
 
-/// How far one group is backed up.
-#[derive(Debug, Default)]
-struct GroupProgress {
-    term: u64,
-    /// The first entry that is not backed up; none while no state is.
-    next: Option<u64>,
-    /// The least that `next` was before backup files were lost.
-    next_before_loss: Option<u64>,
-    state_bytes: u64,
-    /// Bytes of a state whose last part is still to come.
-    partial_state_bytes: u64,
-    log_bytes: u64,
-    /// Rounds since the last state.
-    log_rounds: u32,
-    /// The pause after a state could not be written, in rounds, and how many of them are left.
-    rest: (u32, u32),
-    /// A state is due that sorts after this one, however short the log is.
-    renews: Option<StateName>,
-    /// Whether the group is known to have a retention record.
-    has_period: bool,
-}
-
-/// Backs up the groups that this node leads, until it is dropped. Apart from tiering, which may take long.
+/// Runs the tasks of the backup, until it is dropped. Apart from tiering, which may take long.
 pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng: RngStream) {
-    let every = service.config.cold.record_every;
-    let poll = POLL.min(service.config.cold.sweep_every);
-    let mut worker = BackupWorker::new(service, store, rng);
-    let mut next_round = Instant::now() + every;
-    let mut revoked = worker.service.access.revoked().len();
-    loop {
-        let pause = rt::sleep_until(next_round.min(Instant::now() + poll));
-        let is_requested = matches!(
-            rt::race(pause, worker.store.backup_requested()).await,
-            Either::Right(())
-        );
-        worker.throttle = Throttle::periodic(every);
-        if is_requested {
-            worker.throttle = Throttle::default();
-            // The leaders back up now, and an erasure waits for the purge of this log.
-            worker.applied_before.clear();
-        }
-        // A restore must not bring back a token that was revoked just before the loss of the cluster.
-        let revoked_before = std::mem::replace(&mut revoked, worker.service.access.revoked().len());
-        let is_due = is_requested || revoked > revoked_before || Instant::now() >= next_round;
-        if let Some(cluster) = worker.store.cluster() {
-            let store = worker.store.clone();
-            let _turn = store.backup_turn.lock().await;
-            worker.step(cluster, is_due).await;
-        }
-        if is_due {
-            let interval = every.mul_f64(worker.rng.random_range(0.8..1.2));
-            next_round = Instant::now() + interval.saturating_sub(worker.throttle.paused());
-        }
-    }
+    let worker = BackupWorker::new(service.clone(), store.clone(), rng);
+    let exchange = worker.exchange.clone();
+    join4(
+        Box::pin(keep_logs(&service, &store, &exchange)),
+        Box::pin(worker.run()),
+        Box::pin(audit_backup(&service, &store, &exchange)),
+        Box::pin(check_objects(&service, &store, &exchange)),
+    )
+    .await;
 }
 
 struct BackupWorker {
     service: Arc<Service>,
     store: Arc<Store>,
+    exchange: Arc<Exchange>,
     rng: RngStream,
     throttle: Throttle,
-    /// See [`Store::generation`]; none before it was read.
-    generation: Option<u64>,
-    /// When the last audit ended; `None` after a failure.
-    audited_at: Option<Instant>,
+    /// Whether the last step failed. The chains are then checked again.
+    has_failed: bool,
+    /// Whether this step has changed what an audit would find.
+    wants_audit: bool,
     /// Since when this node has led a group without a verified store.
     unverified_since: Option<Instant>,
     /// The groups that this node leads.
     groups: BTreeMap<GroupId, GroupProgress>,
-    /// Files that no group needs, and since when this is known.
-    obsolete: BTreeMap<String, Instant>,
-    /// The last listing, for its cached heads.
-    listing: Option<Arc<BackupReader>>,
-    /// How many entries of each group were applied at recent times, oldest first. Only with retention.
-    applied_before: VecDeque<(Instant, Vec<u64>)>,
-    /// The longest restorable period of any group at the last listing; `None` if a listing is due.
-    stored_retention: Option<Duration>,
 }
 
 impl BackupWorker {
@@ -152,52 +99,132 @@ impl BackupWorker {
         Self {
             service,
             store,
+            exchange: Arc::default(),
             rng,
             throttle: Throttle::default(),
-            generation: None,
-            audited_at: None,
+            has_failed: false,
+            wants_audit: false,
             unverified_since: None,
             groups: BTreeMap::new(),
-            obsolete: BTreeMap::new(),
-            listing: None,
-            applied_before: VecDeque::new(),
-            stored_retention: None,
         }
     }
 
-    /// Audits the backup and adds to it, as far as either is due, and publishes the result.
+    async fn run(mut self) {
+        let (store, exchange) = (self.store.clone(), self.exchange.clone());
+        let (every, poll) = (self.service.config.cold.record_every, poll_interval(&self.service));
+        let mut next_round = Instant::now() + every;
+        let mut revoked = self.service.access.revoked().len();
+        loop {
+            let pause = rt::sleep_until(next_round.min(Instant::now() + poll));
+            let pause = rt::race(pause, exchange.has_findings.notified());
+            let is_requested = matches!(rt::race(pause, store.backup_requested()).await, Either::Right(()));
+            self.throttle = Throttle::periodic(every);
+            if is_requested {
+                self.throttle = Throttle::default();
+                exchange.positions_wanted.notify_one();
+                exchange.objects_wanted.notify_one();
+            }
+            // A restore must not bring back a token that was revoked just before the loss of the cluster.
+            let revoked_before = std::mem::replace(&mut revoked, self.service.access.revoked().len());
+            let is_due = is_requested || revoked > revoked_before || Instant::now() >= next_round;
+            if let Some(cluster) = store.cluster() {
+                let _turn = store.backup_turn.lock().await;
+                self.step(cluster, is_due).await;
+            }
+            if is_due {
+                let interval = every.mul_f64(self.rng.random_range(0.8..1.2));
+                next_round = Instant::now() + interval.saturating_sub(self.throttle.paused());
+            }
+        }
+    }
+
+    /// Checks the chains and adds to them, as far as either is due, and publishes the result.
     async fn step(&mut self, cluster: u128, is_round_due: bool) {
         let (began, groups) = (Instant::now(), self.service.groups.clone());
         let applied: Vec<_> = groups.ids().map(|group| groups.applied(group)).collect();
-        let audited = self.audit(cluster).await;
-        let writes = match &audited {
-            Ok(is_behind) => *is_behind || is_round_due,
+        let terms = self.update_led();
+        // A purge waits for the log up to its cuts.
+        let is_round_due = self.take_findings() || is_round_due || self.store.active_purge().is_some();
+        let checked = self.check_if_due(cluster, terms.clone()).await;
+        let writes = match &checked {
+            Ok(is_checked) => *is_checked || is_round_due,
             Err(BackupError::Store(StoreError::TakenOver { .. })) => false,
             // Uploads may work while listings fail.
             Err(_) => is_round_due,
         };
-        let mut result = audited.map(drop);
+        let (is_checked, mut result) = (matches!(checked, Ok(true)), checked.map(drop));
         if writes && self.store.is_verified() {
             result = result.and(self.round(cluster).await);
         }
+        self.has_failed = result.is_err();
         if let Err(because) = &result {
             tracing::warn!(because = because.to_string(), "backup failed; will retry");
-            self.audited_at = None;
         }
         // Also for groups that wrote nothing: garbage collection depends on it, and a new leader has no report yet.
-        for (group, group_progress) in &self.groups {
-            let next = group_progress.next.unwrap_or(0);
-            let is_complete = result.is_ok() && applied[group.index()].is_some_and(|applied| applied.index < next);
-            self.store.update_report(*group, |report| {
-                report.recorded_entries = next;
-                report.backed_up_until = is_complete.then_some(began).or(report.backed_up_until);
-            });
+        for &group in terms.keys() {
+            let next = self.groups.get(&group).and_then(GroupProgress::position).unwrap_or(0);
+            let backlog = applied[group.index()].map(|applied| (applied.index + 1).saturating_sub(next));
+            self.duty(group).pending(backlog.unwrap_or(0));
+            match &result {
+                Err(error) => self.duty(group).blocked(error),
+                Ok(()) if self.unverified_since.is_some() => self.duty(group).blocked(StoreError::Unverified),
+                Ok(()) if backlog == Some(0) => {
+                    self.duty(group).idle();
+                    self.store
+                        .update_report(group, |report| report.backed_up_until = Some(began));
+                }
+                Ok(()) => {}
+            }
+            self.publish_position(group);
+            self.publish_finding(group, result.as_ref().err());
+            if is_checked && result.is_ok() {
+                self.store.with_backup_state(group, |state| {
+                    (state.chain_checked_at, state.wants_chain_check) = (Some(began), false);
+                });
+            }
         }
-        self.sample_applied();
-        for group in groups.ids() {
-            self.publish_audit(group, result.as_ref().err());
-            self.retain_log(group);
+        // It would be out of date when this node leads again.
+        for group in groups.ids().filter(|group| !terms.contains_key(group)) {
+            self.store.update_audit(group, |audit| audit.backup = None);
         }
+        if std::mem::take(&mut self.wants_audit) {
+            self.exchange.audit_wanted.notify_one();
+        }
+    }
+
+    fn duty(&self, group: GroupId) -> DutyRecorder {
+        self.service.groups.duties().of(Duty::Backup, group)
+    }
+
+    /// Publishes how far a group is backed up, and retains its log from there.
+    fn publish_position(&self, group: GroupId) {
+        let Some(progress) = self.groups.get(&group) else {
+            return retain_unconfirmed(&self.service, &self.store, group);
+        };
+        let (next, revision) = (progress.position(), progress.revision());
+        self.exchange.shared().led.insert(group, Led { next, revision });
+        self.store.with_backup_state(group, |state| state.position = next);
+        self.store
+            .update_report(group, |report| report.recorded_entries = next.unwrap_or(0));
+        self.service.groups.retain_log_from(group, self.unwritten(group));
+    }
+
+    /// Publishes what is wrong with the backup of a group.
+    fn publish_finding(&self, group: GroupId, failure: Option<&BackupError>) {
+        let incomplete = self.groups.get(&group).and_then(|progress| {
+            let lacks_state = progress.rest.0 > 0 && self.unwritten(group).is_none();
+            let text = "is incomplete, and has not been rewritten yet";
+            match &progress.defect {
+                Some(defect) => Some(format!("{text}: {defect}")),
+                None => (lacks_state || progress.next < progress.next_before_loss).then(|| text.to_owned()),
+            }
+        });
+        let defect = incomplete.as_ref().map(|it| format!("the backup {it}"));
+        self.duty(group).set_defect("chain", defect);
+        let audit_failure = self.exchange.shared().audit_failure.clone();
+        let failure = failure.map(ToString::to_string).or(audit_failure);
+        let finding = failure.map(|error| format!("is failing: {error}")).or(incomplete);
+        self.store.update_audit(group, |audit| audit.backup = finding);
     }
 
     async fn round(&mut self, cluster: u128) -> Result<(), BackupError> {
@@ -218,37 +245,12 @@ impl BackupWorker {
         }
         self.put(cluster, file).await?;
         // With retention, a new state makes nothing obsolete yet.
-        if self.begin_periods(cluster).await? || !without_log.is_empty() && self.retention().is_zero() {
-            let backup = self.list_files(cluster).await?;
-            self.review(&backup).await?;
-        }
-        self.clear().await;
-        Ok(())
-    }
-
-    async fn list_files(&mut self, cluster: u128) -> Result<Arc<BackupReader>, BackupError> {
-        let backup = BackupReader::open_to(&self.store, cluster, Vec::new()).await?;
-        if let Some(earlier) = self.listing.replace(backup.clone()) {
-            backup.inherit_heads(&earlier);
-        }
-        Ok(backup)
-    }
-
-    /// Finds the files that no group needs, and the states that are due.
-    async fn review(&mut self, backup: &BackupReader) -> Result<(), BackupError> {
-        let starts = self.review_periods(backup).await?;
-        let now = Instant::now();
-        let obsolete = backup.expired(&starts).await?.into_iter().map(|key| {
-            let since = self.obsolete.get(&key).copied().unwrap_or(now);
-            (key, since)
-        });
-        self.obsolete = obsolete.collect();
-        self.review_purge(&backup.backup_files);
-        Ok(())
+        self.wants_audit |= !without_log.is_empty() && self.exchange.retention(&self.service).is_zero();
+        self.begin_periods(cluster).await
     }
 
     /// The nonce of a new state. It decides between two states of the same entry.
-    fn nonce(&mut self, group: GroupId) -> u64 {
+    fn state_nonce(&mut self, group: GroupId) -> u64 {
         match self.groups.get(&group).and_then(|progress| progress.renews) {
             Some(old) => old.nonce.saturating_add(self.rng.random_range(1..1 << 40)),
             None => self.rng.random(),
@@ -266,24 +268,15 @@ impl BackupWorker {
 
     fn wants_state(&self, group: GroupId) -> bool {
         let object = self.service.config.cold.object;
-        self.groups.get(&group).is_none_or(|group_progress| {
-            group_progress.next.is_none()
-                || group_progress.renews.is_some()
-                || group_progress.log_bytes > LOG_PER_STATE * group_progress.state_bytes.max(object)
-                || group_progress.log_rounds >= ROUNDS_PER_STATE
-        })
+        self.groups
+            .get(&group)
+            .is_none_or(|progress| progress.wants_state(object))
     }
 
     /// The first entry that is still to be backed up, if the log holds it. If not, the whole state is due.
     fn unwritten(&self, group: GroupId) -> Option<u64> {
         let next = self.groups.get(&group)?.next?;
         self.service.groups.log_contains(group, next).then_some(next)
-    }
-
-    /// Retains the log from the first entry that is not backed up.
-    fn retain_log(&self, group: GroupId) {
-        let from = self.unwritten(group).or(self.recently_applied(group));
-        self.service.groups.retain_log_from(group, from);
     }
 
     /// Whether a state may be written that failed before.
@@ -301,7 +294,7 @@ impl BackupWorker {
         let Some(group_progress) = self.groups.get_mut(&group) else {
             return Ok(true);
         };
-        group_progress.log_rounds += u32::from(group_progress.log_rounds > 0);
+        group_progress.count_round();
         let (Some(applied), Some(mut next)) = (self.service.groups.applied(group), group_progress.next) else {
             return Ok(false);
         };
@@ -314,6 +307,7 @@ impl BackupWorker {
                 // Other groups can be backed up all the same.
                 Err(error) => {
                     tracing::warn!(group = group.0, %error, "failed to back up a group; will retry");
+                    self.duty(group).blocked(format_args!("cannot read the log: {error}"));
                     return Ok(true);
                 }
             };
@@ -353,10 +347,11 @@ impl BackupWorker {
             Ok(None) => return Ok(()),
             Err(error) => {
                 tracing::warn!(group = group.0, %error, "failed to back up a group; will retry");
+                self.duty(group).blocked(format_args!("cannot read the state: {error}"));
                 return Ok(());
             }
         };
-        let (index, term, nonce) = (taken.at.index, taken.at.term, self.nonce(group));
+        let (index, term, nonce) = (taken.at.index, taken.at.term, self.state_nonce(group));
         let at_ms = at_ms.max(taken.time_ms);
         self.close_gap(cluster, group, index).await?;
         // The log after the state must still be there when all of it is written. Where the log continues the present
@@ -386,10 +381,9 @@ impl BackupWorker {
         if let Err(error) = next {
             // A state without its last part is ignored. It is written again only when it is due.
             tracing::warn!(group = group.0, %error, "failed to back up the state of a group; will retry");
+            self.duty(group).blocked(format_args!("cannot read the state: {error}"));
             if let Some(group_progress) = self.groups.get_mut(&group) {
-                (group_progress.log_bytes, group_progress.log_rounds) = (0, 1);
-                let rounds = (2 * group_progress.rest.0).clamp(1, REST_MAX);
-                group_progress.rest = (rounds, rounds);
+                group_progress.postpone_state(REST_MAX);
             }
             return Ok(());
         }
@@ -405,70 +399,46 @@ impl BackupWorker {
     }
 
     async fn put(&mut self, cluster: u128, mut file: FileBuilder) -> Result<(), BackupError> {
-        let (bytes, generation, nonce) = (file.bytes(), self.generation.unwrap_or(0), self.rng.random());
+        let bytes = file.bytes();
         let timeout = upload_timeout(bytes);
         file.is_compressed = self.service.membership.log_format() >= LOG_FORMAT_STORAGE;
-        let Some((key, packed, sections)) = rt::blocking(move || file.packed(cluster, generation, nonce)).await? else {
+        let Some((packed, head)) = rt::blocking(move || file.packed(cluster)).await? else {
             return Ok(());
         };
-        match self.store.put(&key, &packed, Instant::now() + timeout).await? {
-            Put::Stored => {}
-            Put::Taken => return Err(BackupError::KeyTaken { key }),
-        }
-        let stored: u64 = sections.iter().map(|section| section.len).sum();
-        for mut section in sections {
+        self.upload(&head, &packed, Instant::now() + timeout).await?;
+        let stored: u64 = head.sections.iter().map(|section| section.len).sum();
+        for mut section in head.sections {
             section.len *= bytes.div_ceil(stored * COMPRESSION_MAX).max(1);
-            if let Some(group_progress) = self.groups.get_mut(&section.group) {
-                group_progress.add_stored(&section);
-                self.retain_log(section.group);
+            let Some(group_progress) = self.groups.get_mut(&section.group) else {
+                continue;
+            };
+            group_progress.add_stored(&section);
+            // Before its last part, the log after a first state must stay retained.
+            if !matches!(section.holds, SectionContent::State { is_last: false, .. }) {
+                self.publish_position(section.group);
             }
+            self.duty(section.group).progressed();
         }
         Ok(())
     }
 
-    /// Deletes files that were needed by no group for long enough.
-    async fn clear(&mut self) {
-        let grace = self.service.membership.longest_declared("cold.grace");
-        let grace = self.store.active_purge().map_or(grace, |purge| purge.grace.min(grace));
-        let due = self.obsolete.iter().filter(|(_, since)| since.elapsed() >= grace);
-        for key in due.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-            if let Err(because) = self.store.remove(&key).await {
-                tracing::debug!(
-                    key,
-                    because = because.to_string(),
-                    "failed to delete an obsolete backup file; will retry"
-                );
-                // Other files come first the next time.
-                self.obsolete.insert(key, Instant::now());
-                return;
-            }
-            self.obsolete.remove(&key);
-        }
-    }
-}
-
-impl GroupProgress {
-    /// Notes that a section of the group is stored.
-    fn add_stored(&mut self, section: &Section) {
-        match section.holds {
-            SectionContent::Log { from, to } => {
-                debug_assert!(
-                    Some(from) <= self.next,
-                    "entries from {from} on count as backed up after a gap"
-                );
-                self.next = Some(to + 1);
-                self.log_bytes += section.len;
-                self.log_rounds = self.log_rounds.max(1);
-            }
-            SectionContent::State { state, part, is_last } => {
-                let before = if part == 0 { 0 } else { self.partial_state_bytes };
-                self.partial_state_bytes = before + section.len;
-                if is_last {
-                    self.next = self.next.max(Some(state.index + 1));
-                    (self.state_bytes, self.log_bytes, self.log_rounds) = (self.partial_state_bytes, 0, 0);
-                    (self.rest, self.renews) = ((0, 0), None);
-                }
+    /// Stores a file under an unused name.
+    async fn upload(&mut self, head: &Head, packed: &Packed, deadline: Instant) -> Result<(), BackupError> {
+        let sections = || head.sections.iter().map(|section| (section.group, section.holds));
+        let has_states = sections().any(|(_, holds)| matches!(holds, SectionContent::State { .. }));
+        let generation = self.exchange.shared().generation.unwrap_or(0);
+        let (now_ms, random) = (self.service.groups.wall_clock_ms(), u64::from(self.rng.random::<u32>()));
+        // All groups wait for this upload, which is repeated for a minute before it fails.
+        let duties: Vec<_> = self.groups.keys().map(|group| self.duty(*group)).collect();
+        let on_failure = |error: &StoreError| duties.iter().for_each(|duty| duty.blocked(error));
+        let mut key = String::new();
+        for attempt in 0..NAMES_MAX {
+            let nonce = nonce(has_states, now_ms, head.file_len(), random + attempt);
+            key = file_key(head.cluster, generation, nonce, sections());
+            if self.store.put_observed(&key, packed, deadline, &on_failure).await? == Put::Stored {
+                return Ok(());
             }
         }
+        Err(BackupError::KeyTaken { key })
     }
 }

@@ -8,7 +8,7 @@
 //! leader from when it first saw the garbage, so that no clock matters. And it stays until the backup no longer refers
 //! to it, or a restored cluster would miss it. With `cold.backup_retention`, that includes the earlier backups.
 //!
-//! The same listing audits the group: every object that it references must exist.
+//! The same listing audits the group: every object that it references must be readable.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use storage::disk::Space;
 use super::error::TieringError;
 use super::local_space::GarbageTiming;
 use super::setbacks::Setbacks;
-use crate::backup::{GroupRetention, retained_from_now};
+use crate::backup::{GroupRetention, object_audit, publish_object_audit, retained_from_now};
 use crate::ids::GroupId;
 use crate::objects::Store;
 use crate::objects::key_of;
@@ -293,18 +293,17 @@ impl GarbageCollector {
         self.least_space = self.space(service);
         let began = Instant::now();
         // Before the listing, which may lack objects that are uploaded meanwhile.
-        let mut unlisted = service.groups.view(group).objects();
-        let names = store
-            .names(&prefix_of(cluster, group), None)
+        let referenced = service.groups.view(group).objects();
+        let listing = store
+            .list(&prefix_of(cluster, group), None)
             .await
             .inspect_err(|error| {
-                store.update_audit(group, |audit| audit.objects = ObjectAudit::Failed(error.to_string()));
+                publish_object_audit(service, store, group, ObjectAudit::Failed(error.to_string()));
             })?;
-        let stored: Vec<ObjectId> = names.iter().filter_map(|key| object_of(cluster, group, key)).collect();
-        for object in &stored {
-            unlisted.remove(object);
-        }
         self.listing = began.elapsed();
+        let mut defects = store.defects(cluster, group, &referenced, &listing).await;
+        let names: Vec<String> = listing.into_iter().map(|object| object.key).collect();
+        let stored: Vec<ObjectId> = names.iter().filter_map(|key| object_of(cluster, group, key)).collect();
         // After the list, and before the rows: each object uploaded by now is either an open name or in the rows.
         let unsettled = service.names.unsettled(group, term);
         // After the list, so that everything committed by then has been applied here.
@@ -327,26 +326,10 @@ impl GarbageCollector {
             .into_iter()
             .map(|object| (object, before.get(&object).copied().unwrap_or((now, applied))))
             .collect();
-        let missing = unlisted.into_keys().filter(|object| in_use.contains_key(object));
-        self.publish_audit(store, group, &missing.collect::<Vec<_>>());
+        defects.retain(|object, _| in_use.contains_key(object));
+        self.has_missing = !defects.is_empty();
+        publish_object_audit(service, store, group, object_audit(cluster, group, &defects));
         Ok(names)
-    }
-
-    fn publish_audit(&mut self, store: &Store, group: GroupId, missing: &[ObjectId]) {
-        let Some(cluster) = store.cluster() else { return };
-        self.has_missing = !missing.is_empty();
-        let finding = missing.first().map_or(ObjectAudit::Complete, |first| {
-            let (count, first) = (missing.len() as u64, key_of(cluster, group, *first));
-            tracing::error!(
-                event = "objects_missing",
-                group = group.0,
-                count,
-                first,
-                "referenced objects are missing from the object store"
-            );
-            ObjectAudit::Missing { count, first }
-        });
-        store.update_audit(group, |audit| audit.objects = finding);
     }
 }
 

@@ -93,6 +93,8 @@ messages! {
     Scrub = 0x49, Ordinary, "one byte, 1 to start a scrub first" => "`ScrubState` as JSON";
     /// Asks the receiver to back up the groups that it leads.
     BackUp = 0x58, Ordinary, "the number of entries of each group, as JSON" => "the groups whose backup has them, as JSON";
+    /// Asks how far the groups that the receiver leads are backed up, and optionally for a verified backup.
+    BackupStatus = 0x59, Ordinary, "`Question` as JSON" => "an `Answer` for each of these groups, as JSON";
     /// Asks whether every group has a healthy quorum without the sender.
     ConfirmQuorum = 0x4a, Ordinary, "empty" => "empty, or a rejection if not";
     /// Asks the leader to confirm that the sender is no member, so that it may delete its replica.
@@ -153,7 +155,8 @@ mod tests {
             kinds.collect::<Vec<_>>().join(" "),
             "AppendEntries=01 Vote=02 PreVote=03 TransferLeader=04 Compare=05 ReadIndex=40 Clock=41 Notice=42 Usage=43 Announce=44 \
              Revocations=51 \
-             Reach=47 Health=48 Scrub=49 BackUp=58 ConfirmQuorum=4a Release=4b Refill=4c Capacity=4d Fitness=4f FindMark=50 \
+             Reach=47 Health=48 Scrub=49 BackUp=58 BackupStatus=59 \
+             ConfirmQuorum=4a Release=4b Refill=4c Capacity=4d Fitness=4f FindMark=50 \
              Erase=5c SnapshotPiece=81 SnapshotOffer=82 Repair=83 Forward=c0 Query=c1 Wait=c2"
         );
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::rt::{self, Instant, Quantum};
 use serde::de::DeserializeOwned;
+use storage::cold::ObjectInfo;
 use storage::disk::Fut;
 use storage::error::ColdError;
 
@@ -17,7 +18,7 @@ use crate::ids::GroupId;
 use crate::stream::ObjectId;
 
 /// Names listed at once.
-pub(super) const PAGE: Quantum = Quantum::new(4..=1000);
+pub const PAGE: Quantum = Quantum::new(4..=1000);
 
 /// The longest file that is read whole, in bytes: owners and heartbeats. No more than a block, since larger reads get
 /// more time before they count as slow.
@@ -49,9 +50,23 @@ impl Store {
     /// # Errors
     /// When it is unknown whether it was stored.
     pub async fn put(&self, key: &str, packed: &Packed, until: Instant) -> Result<Put, StoreError> {
+        self.put_observed(key, packed, until, &|_| {}).await
+    }
+
+    /// The same, and tells why each attempt failed: the result comes only at the deadline.
+    ///
+    /// # Errors
+    /// As [`Store::put`].
+    pub async fn put_observed(
+        &self,
+        key: &str,
+        packed: &Packed,
+        until: Instant,
+        on_failure: &(dyn Fn(&StoreError) + Sync),
+    ) -> Result<Put, StoreError> {
         self.check_verified()?;
         self.claim_ownership(until).await?;
-        self.put_unowned(key, packed, until).await
+        self.retry_put(key, packed, until, on_failure).await
     }
 
     /// The same in a store that need not be verified, and without [claiming ownership](Store::claim_ownership) first.
@@ -59,6 +74,16 @@ impl Store {
     /// # Errors
     /// As [`Store::put`].
     pub(crate) async fn put_unowned(&self, key: &str, packed: &Packed, until: Instant) -> Result<Put, StoreError> {
+        self.retry_put(key, packed, until, &|_| {}).await
+    }
+
+    async fn retry_put(
+        &self,
+        key: &str,
+        packed: &Packed,
+        until: Instant,
+        on_failure: &(dyn Fn(&StoreError) + Sync),
+    ) -> Result<Put, StoreError> {
         let mut backoff = retries(until);
         let pieces = packed.pieces();
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
@@ -70,6 +95,7 @@ impl Store {
             let because = match rt::timeout_at(until, call).await {
                 Ok(Ok(Ok(()))) => {
                     count(&self.traffic.put_bytes, bytes as u64);
+                    self.remember_len(key, bytes as u64);
                     return Ok(Put::Stored);
                 }
                 Ok(Ok(Err(ColdError::Exists))) => match self.is_ours(key, packed, until).await {
@@ -82,6 +108,7 @@ impl Store {
                 Err(rt::Elapsed) => return Err(self.count_failure(StoreError::TimedOut)),
             };
             count(&self.traffic.failures, 1);
+            on_failure(&because);
             if !backoff.wait().await {
                 return Err(because);
             }
@@ -103,11 +130,20 @@ impl Store {
     /// # Errors
     /// If the object store is unreachable, or rejects the request.
     pub async fn names(&self, prefix: &str, after: Option<&str>) -> Result<Vec<String>, StoreError> {
+        let objects = self.list(prefix, after).await?;
+        Ok(objects.into_iter().map(|object| object.key).collect())
+    }
+
+    /// The same with lengths and storage classes.
+    ///
+    /// # Errors
+    /// If the object store is unreachable, or rejects the request.
+    pub async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Vec<ObjectInfo>, StoreError> {
         let (mut found, mut after) = (Vec::new(), after.map(str::to_owned));
         loop {
-            let page = self.page(prefix, after.as_deref(), PAGE.get()).await?;
+            let page = self.object_page(prefix, after.as_deref(), PAGE.get()).await?;
             let is_last = page.len() < PAGE.get();
-            after = page.last().cloned();
+            after = page.last().map(|object| object.key.clone());
             found.extend(page);
             if is_last {
                 return Ok(found);
@@ -123,10 +159,24 @@ impl Store {
         self.retry_listing(|| self.backend.list(prefix, after, limit)).await
     }
 
-    pub(super) async fn retry_listing<'a>(
+    /// As [`Store::page`], with lengths and storage classes.
+    ///
+    /// # Errors
+    /// If the object store is unreachable, or rejects the request.
+    pub async fn object_page(
         &self,
-        list: impl Fn() -> Fut<'a, Result<Vec<String>, ColdError>>,
-    ) -> Result<Vec<String>, StoreError> {
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<ObjectInfo>, StoreError> {
+        self.retry_listing(|| self.backend.list_objects(prefix, after, limit))
+            .await
+    }
+
+    pub(super) async fn retry_listing<'a, T>(
+        &self,
+        list: impl Fn() -> Fut<'a, Result<Vec<T>, ColdError>>,
+    ) -> Result<Vec<T>, StoreError> {
         let mut backoff = retries(Instant::now() + self.options.patience);
         loop {
             count(&self.traffic.lists, 1);

@@ -17,6 +17,7 @@
 //! | `names` | names of objects, and those of them that a command of unknown outcome may refer to |
 //! | `garbage_report` | what will be deleted or rewritten, for operators |
 //! | `audit` | what a restore of a group would lack, for operators |
+//! | `integrity` | which referenced objects are missing, truncated or archived |
 //! | `requests`, `request_state` | requests to back up, or to delete garbage, ahead of schedule |
 //! | `discovery` | the clusters in a store that other programs may share |
 //! | `owner`, `claim` | which cluster the objects belong to |
@@ -38,6 +39,7 @@ mod error;
 mod fetch;
 pub mod frame;
 mod garbage_report;
+mod integrity;
 mod marks;
 mod names;
 mod object;
@@ -52,9 +54,9 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use audit::{Audit, ObjectAudit, RestorablePeriod};
+pub use audit::{Audit, Defect, ObjectAudit, RestorablePeriod};
 pub use blocking::Blocking;
-pub use calls::{Put, upload_timeout};
+pub use calls::{PAGE, Put, upload_timeout};
 pub use claim::Owner;
 pub(crate) use disk_cache::FOLDER as DISK_CACHE_FOLDER;
 pub use envelope::{BadObject, Kind};
@@ -68,6 +70,6 @@ pub use owner::{
     wait_for_new_owner,
 };
 pub use packing::{ObjectBuilder, StreamChunk, next_run};
-pub use request_state::{Purge, PurgeProgress, Purged};
+pub use request_state::{BackupState, Purge, PurgeProgress, Purged};
 pub use run::StoredRun;
 pub use store::{Options, READS_MAX, Store, Traffic, TrafficNow, count};

@@ -6,6 +6,7 @@ use std::time::Duration;
 use net::rt::{Instant, Mutex};
 use tokio::sync::Notify;
 
+use super::audit::ObjectAudit;
 use crate::ids::GroupId;
 
 /// A request to delete unreferenced objects and older backup files ahead of their schedule.
@@ -41,8 +42,25 @@ pub struct PurgeProgress {
     pub objects: Purged,
 }
 
+/// What a node knows of the backup of a group, and what it was asked to verify.
+#[derive(Debug, Clone, Default)]
+pub struct BackupState {
+    /// The first entry that the backup lacks, if that is known. A follower learns it from its leader.
+    pub position: Option<u64>,
+    /// When the last successful check of the latest chain began.
+    pub chain_checked_at: Option<Instant>,
+    pub wants_chain_check: bool,
+    /// When the last requested check of the referenced objects began, and its finding.
+    pub objects_checked: Option<(Instant, ObjectAudit)>,
+    pub wants_objects_check: bool,
+    /// Whether the files and the objects were audited since the audit last counted as done.
+    pub has_audited_files: bool,
+    pub has_audited_objects: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Requests {
+    pub(super) backups: Mutex<BTreeMap<GroupId, BackupState>>,
     pub(super) backup: Notify,
     pub(super) purge: Mutex<Option<ActivePurge>>,
 }

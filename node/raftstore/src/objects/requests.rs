@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use net::rt::Instant;
 
-use super::request_state::{ActivePurge, Purge, PurgeProgress, Purged};
+use super::request_state::{ActivePurge, BackupState, Purge, PurgeProgress, Purged};
 use super::store::Store;
 use crate::ids::GroupId;
 
@@ -21,6 +21,11 @@ impl Store {
     /// Waits for [`Store::request_backup`].
     pub async fn backup_requested(&self) {
         self.requests.backup.notified().await;
+    }
+
+    /// Reads or changes what this node knows of the backup of a group.
+    pub fn with_backup_state<T>(&self, group: GroupId, access: impl FnOnce(&mut BackupState) -> T) -> T {
+        access(self.requests.backups.acquire().entry(group).or_default())
     }
 
     /// Starts or polls a purge. Only the leader of the group makes progress.

@@ -30,6 +30,7 @@ use super::request_state::Requests;
 use super::run_cache::Runs;
 use crate::config;
 use crate::ids::GroupId;
+use crate::stream::ObjectId;
 
 /// Blocks for which a large call gets more time before it is hedged.
 const MOST_AT_ONCE: u64 = 64;
@@ -167,6 +168,8 @@ pub(crate) struct State {
     /// The garbage reports of the groups that this node leads.
     report: BTreeMap<GroupId, GarbageReport>,
     audits: BTreeMap<GroupId, Audit>,
+    /// The lengths with which objects were written, as far as they are known.
+    pub(super) object_lens: BTreeMap<GroupId, BTreeMap<ObjectId, u64>>,
 }
 
 /// The pauses between attempts at a call that failed.
@@ -187,6 +190,7 @@ impl Store {
             runs: Runs::new(options.cache_bytes, options.block_bytes),
             report: BTreeMap::new(),
             audits: BTreeMap::new(),
+            object_lens: BTreeMap::new(),
         };
         Self {
             backend,
@@ -305,7 +309,8 @@ impl Store {
     /// # Errors
     /// When it cannot be read; see [`ColdReadError`].
     pub async fn directory(&self, key: &Arc<str>) -> Result<Directory, ColdReadError> {
-        self.head_of_either(OBJECT, FRAMED_OBJECT, key).await
+        let decode = |_, encoded: &Bytes, crc32c| decode_head(encoded, crc32c);
+        self.head_of_either(OBJECT, FRAMED_OBJECT, key, decode).await
     }
 
     /// Counts a fetch that could not be decoded. Succeeds if it is to be repeated.
@@ -341,15 +346,17 @@ impl Store {
     }
 
     pub async fn head<T: DeserializeOwned>(&self, kind: Kind, key: &Arc<str>) -> Result<T, ColdReadError> {
-        self.head_of_either(kind, kind, key).await
+        let decode = |_, encoded: &Bytes, crc32c| decode_head(encoded, crc32c);
+        self.head_of_either(kind, kind, key, decode).await
     }
 
-    /// The head of a file in one of two versions, whose heads both begin with a `T`.
-    async fn head_of_either<T: DeserializeOwned>(
+    /// The head of a file in one of two versions. `decode` is given the version, the head and its checksum.
+    pub(super) async fn head_of_either<T>(
         &self,
         old: Kind,
         new: Kind,
         key: &Arc<str>,
+        decode: impl Fn(Kind, &Bytes, u32) -> Result<T, BadObject>,
     ) -> Result<T, ColdReadError> {
         let kind = |bytes: &Bytes| if old.is_version_of(bytes) { old } else { new };
         let mut refetch = Refetch::default();
@@ -358,7 +365,7 @@ impl Store {
             let header = |bytes: &Bytes| Ok((kind(bytes).header(bytes)?, bytes.clone()));
             let ((len, crc32c), header) = self.decoded(key, 0..HEADER_BYTES, header).await?;
             let encoded = self.get(key, HEADER_BYTES..HEADER_BYTES + len).await?;
-            match decode_head(&encoded, crc32c) {
+            match decode(kind(&header), &encoded, crc32c) {
                 Ok(head) => return Ok(head),
                 Err(bad) => self.retry_or_fail(key, &mut refetch, &[&header, &encoded], bad)?,
             }

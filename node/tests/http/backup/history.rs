@@ -272,9 +272,9 @@ fn a_backup_on_request_is_rejected_without_an_s3_bucket() {
 }
 
 #[test]
-fn a_follower_keeps_the_log_that_a_lost_leader_has_not_backed_up() {
+fn a_follower_keeps_the_log_that_a_lost_leader_has_not_backed_up_also_during_an_erasure() {
     within(async {
-        let store = Arc::default();
+        let store = Arc::<FaultyStore>::default();
         let configure = |config: &mut Config| {
             audited(config);
             config.cold.record_every = 4 * PERIOD;
@@ -285,16 +285,20 @@ fn a_follower_keeps_the_log_that_a_lost_leader_has_not_backed_up() {
         let mut servers = three_in(|| on(&store), configure).await;
         back_up(&servers[0]).await;
         rt::sleep(Duration::from_secs(1)).await;
+        store.unreachable.set("/record/", 0);
         servers[0].create("a").await;
         servers[0].append("a", DATA).await;
         let intact_ms = now_ms().await;
         servers[0].call("DELETE", "a", &[], b"").await;
-        rt::sleep(Duration::from_secs(2)).await;
+        let erasure = servers[0].call_at("POST", "/cluster/erasure", &[], b"").await;
+        assert!(erasure.status().is_success());
+        rt::sleep(Duration::from_secs(4)).await;
         let group = group_of(&StreamName::flat("a").unwrap(), servers[0].node.groups().count());
         let leader = servers
             .iter()
             .position(|server| server.node.groups().leading_term(group).is_some());
         end(vec![servers.remove(leader.unwrap())]).await;
+        store.unreachable.clear();
         back_up(&servers[0]).await;
         assert_eq!(extract(&store, intact_ms).await.unwrap().unwrap(), DATA);
         end(servers).await;

@@ -439,7 +439,15 @@ faults! { |cluster|
 
     /// Backup files, ownership records or cold data vanish from the object store. They must be rewritten or reported.
     LoseObjects = "lose-objects", healed by NOTHING, Procedure
-        => cluster.queue("lose objects", cluster.clone().lose_objects());
+        => cluster.queue("lose objects", cluster.clone().lose_objects(node::objects::Defect::Missing));
+
+    /// Backup files or cold data lose their ends. They must be superseded or reported.
+    TruncateObjects = "truncate-objects", healed by NOTHING, Procedure
+        => cluster.queue("truncate objects", cluster.clone().lose_objects(node::objects::Defect::Truncated));
+
+    /// A lifecycle rule archives backup files or cold data. They must be superseded or reported.
+    ArchiveObjects = "archive-objects", healed by NOTHING, Procedure
+        => cluster.queue("archive objects", cluster.clone().lose_objects(node::objects::Defect::Archived));
 
     /// A cluster that was restored from a copy of the S3 bucket gets the routes of the original, which must not exit.
     StartRestoredCopy = "start-restored-copy", healed by NOTHING, Procedure

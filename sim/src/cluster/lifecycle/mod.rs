@@ -10,7 +10,7 @@
 //! | `recovery.rs` | restore from a backup, forced recovery |
 //! | `empty_nodes.rs` | a supervisor that restarts the nodes after the loss of all disks |
 //! | `neighbour.rs` | a second single node with the same S3 bucket |
-//! | `vanished_objects.rs` | objects that another program deletes |
+//! | `vanished_objects.rs` | objects that another program deletes, truncates or archives |
 //! | `mistakes.rs` | a wrong configuration, a clone, a former member |
 //! | `timeouts.rs` | Raft timeouts that differ between nodes |
 //! | `other_store.rs` | nodes with another object store |

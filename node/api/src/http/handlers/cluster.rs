@@ -3,6 +3,8 @@
 //! Without access rules, requests that change the cluster are accepted only on `server.second_listen` or, if that is not set, from the
 //! same host; and never from a web page, which could send them from an operator's browser.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::{Method, StatusCode, header, request::Parts};
 use http_body::Body;
@@ -11,7 +13,7 @@ use serde_json::json;
 use super::{context::Context, revocation, subscriptions};
 use crate::{
     admin_api::{Accepted, Acknowledged, AdminRequest, Checked, ClusterScrub},
-    backup::{BackupNowError, back_up_now},
+    backup::{BackupNowError, back_up_within},
     http::{
         body,
         errors::{ApiError, ErrorCode},
@@ -71,7 +73,10 @@ pub(super) async fn cluster(
         }
         ClusterPath::RevokeToken => json!(revocation::revoke(cx, head, body).await?),
         ClusterPath::Backup => {
-            Box::pin(back_up_now(&cx.node)).await.map_err(not_backed_up)?;
+            let timeout = preferred_wait(&head.headers).unwrap_or(Duration::MAX);
+            Box::pin(back_up_within(&cx.node, timeout))
+                .await
+                .map_err(not_backed_up)?;
             let status = "all earlier writes are backed up".into();
             json!(Acknowledged { status })
         }
@@ -121,11 +126,20 @@ fn check_operator(cx: &Context, head: &Parts) -> Result<(), ApiError> {
     ))
 }
 
+/// The preference `wait` of RFC 7240, by which a malformed one is ignored.
+fn preferred_wait(headers: &http::HeaderMap) -> Option<Duration> {
+    let values = headers.get_all("prefer").iter().filter_map(|value| value.to_str().ok());
+    let mut preferences = values.flat_map(|value| value.split(','));
+    preferences.find_map(|it| it.trim().strip_prefix("wait=")?.parse().ok().map(Duration::from_secs))
+}
+
 fn not_backed_up(error: BackupNowError) -> ApiError {
     let code = match error {
-        BackupNowError::Disabled | BackupNowError::Unsupported(_) => ErrorCode::AdminRequestRefused,
+        BackupNowError::Disabled | BackupNowError::Unsupported(_) | BackupNowError::NotRestorable { .. } => {
+            ErrorCode::AdminRequestRefused
+        }
         BackupNowError::NoLeader(_) => ErrorCode::NoLeader,
-        BackupNowError::Incomplete(_) => ErrorCode::ColdUnreachable,
+        BackupNowError::Incomplete { .. } => ErrorCode::ColdUnreachable,
     };
     code.with_message(error.to_string())
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use net::rt::Mutex;
 
@@ -11,22 +12,42 @@ use super::{GroupFound, RestoreError};
 use crate::identity::BackupPosition;
 use crate::ids::GroupId;
 use crate::{
-    backup::{BackupFiles, Chain, Head, Piece, Section, backup_frames, backup_head},
-    objects::{Store, StoreError},
+    backup::format::BACKUP,
+    backup::listing::{Listing, compute},
+    backup::{BackupFiles, Chain, Head, Piece, Section, backup_frames, backup_head, file_prefix, section},
+    objects::{BadObject, ColdReadError, Store, StoreError},
 };
 
-/// Sections fetched ahead.
+/// Batches of sections fetched ahead.
 const AHEAD: usize = 4;
+
+/// A batch has one section, or up to so many from small files. The log of a quiet group is thousands of those.
+const BATCH_PIECES: usize = 16;
+const SMALL_FILE_BYTES: u64 = 64 << 10;
+
+/// A file up to this length is fetched whole, in one request for all its groups. So many of them are cached.
+const TINY_FILE_BYTES: u64 = 4 << 10;
+const TINY_FILES_MAX: usize = 16 << 10;
+
+/// An audit passes over so many files that cannot be fetched. Beyond that, the store is more likely to be at fault.
+const UNREACHABLE_MAX: usize = 3;
+
+/// Cached heads of files: each has sections of many groups.
+pub(crate) type Heads = BTreeMap<String, Arc<Head>>;
 
 /// The backup of a cluster.
 pub(crate) struct BackupReader {
     pub(super) store: Arc<Store>,
     pub(super) cluster: u128,
-    pub(crate) backup_files: BackupFiles,
+    pub(crate) backup_files: Arc<BackupFiles>,
     /// The last entry to restore, by group. Empty for the latest backup.
     ends: Vec<BackupPosition>,
-    /// Heads of files: each has sections of many groups.
-    heads: Mutex<BTreeMap<String, Arc<Head>>>,
+    heads: Mutex<Heads>,
+    tiny_files: Mutex<BTreeMap<String, Bytes>>,
+    /// For an audit: the files that count as damaged without a request.
+    audited: Option<Arc<Listing>>,
+    /// For an audit: why files could not be fetched.
+    unreachable: Mutex<BTreeMap<String, String>>,
 }
 
 impl BackupReader {
@@ -41,23 +62,47 @@ impl BackupReader {
         cluster: u128,
         ends: Vec<BackupPosition>,
     ) -> Result<Arc<Self>, StoreError> {
+        let objects = store.list(&file_prefix(cluster), None).await?;
+        let files = compute(move || BackupFiles::in_listing(cluster, objects)).await?;
         Ok(Arc::new(Self {
-            store: store.clone(),
-            cluster,
-            backup_files: BackupFiles::list(store, cluster).await?,
             ends,
-            heads: Mutex::default(),
+            ..Self::new(store, cluster, Arc::new(files))
         }))
     }
 
-    /// Takes over the cached heads of the files that still exist.
-    pub(crate) fn inherit_heads(&self, earlier: &Self) {
-        let mut cached = std::mem::take(&mut *earlier.heads.acquire());
-        let existing = self
-            .backup_files
-            .files()
-            .filter_map(|(key, ..)| cached.remove_entry(key));
-        *self.heads.acquire() = existing.collect();
+    /// A reader for an audit, which one unreadable file must not stop. It begins with the heads of the last one.
+    pub(in crate::backup) fn for_audit(store: &Arc<Store>, cluster: u128, listing: Arc<Listing>, heads: Heads) -> Self {
+        let reader = Self::new(store, cluster, listing.files.clone());
+        Self {
+            heads: Mutex::new(heads),
+            audited: Some(listing),
+            ..reader
+        }
+    }
+
+    fn new(store: &Arc<Store>, cluster: u128, backup_files: Arc<BackupFiles>) -> Self {
+        Self {
+            store: store.clone(),
+            cluster,
+            backup_files,
+            ends: Vec::new(),
+            heads: Mutex::default(),
+            tiny_files: Mutex::default(),
+            audited: None,
+            unreachable: Mutex::default(),
+        }
+    }
+
+    /// Takes the cached heads of the files that still exist. CPU-bound for a long history.
+    pub(crate) fn take_heads(&self) -> Heads {
+        let mut cached = std::mem::take(&mut *self.heads.acquire());
+        let existing = self.backup_files.files();
+        existing.filter_map(|(key, ..)| cached.remove_entry(key)).collect()
+    }
+
+    /// The errors of the files that an audit has passed over.
+    pub(crate) fn unreachable(&self) -> Vec<String> {
+        self.unreachable.acquire().values().cloned().collect()
     }
 
     /// What is restored of a group.
@@ -123,16 +168,49 @@ impl BackupReader {
         pieces: Vec<Piece>,
     ) -> BoxStream<'static, Result<Vec<Bytes>, RestoreError>> {
         let backup = self.clone();
-        let fetch = move |piece: Piece| {
+        let fetch = move |batch: Vec<Piece>| {
             let backup = backup.clone();
             async move {
-                let head = backup.head(&piece.key).await?;
-                let (range, _) = found(&head, group, &piece)?;
-                let frames = backup_frames(&backup.store, &piece.key.into(), range).await;
-                Ok(frames?)
+                let reads: Vec<_> = batch.iter().map(|piece| backup.frames_of(group, piece)).collect();
+                // Each has its own result: a restore may end before a damaged piece.
+                stream::iter(join_all(reads).await)
             }
         };
-        stream::iter(pieces).map(fetch).buffered(AHEAD).boxed()
+        let is_small = |piece: &Piece| piece.file_len.is_some_and(|len| len <= SMALL_FILE_BYTES);
+        let runs = pieces.chunk_by(|a, b| is_small(a) && is_small(b));
+        let batches: Vec<Vec<Piece>> = runs
+            .flat_map(|run| run.chunks(BATCH_PIECES))
+            .map(<[Piece]>::to_vec)
+            .collect();
+        stream::iter(batches).map(fetch).buffered(AHEAD).flatten().boxed()
+    }
+
+    async fn frames_of(&self, group: GroupId, piece: &Piece) -> Result<Vec<Bytes>, RestoreError> {
+        let key: Arc<str> = piece.key.as_str().into();
+        if piece.file_len.is_none_or(|len| len > TINY_FILE_BYTES) {
+            let head = self.head(&key).await?;
+            let (range, _) = found(&head, group, piece)?;
+            return Ok(backup_frames(&self.store, &key, range).await?);
+        }
+        let decode = |file: &Bytes| -> Result<Option<Vec<Bytes>>, BadObject> {
+            let (head, _): (Head, Bytes) = BACKUP.unseal(file)?;
+            let within = |at: u64| (at as usize).min(file.len());
+            let range = head.find(group, piece.holds).map(|(range, _)| range);
+            let encoded = range.map(|range| file.slice(within(range.start)..within(range.end)));
+            encoded.as_ref().map(section::decode).transpose()
+        };
+        // The sections of other groups were not verified when the file was cached.
+        let cached = self.tiny_files.acquire().get(&piece.key).cloned();
+        if let Some(Ok(Some(frames))) = cached.as_ref().map(&decode) {
+            return Ok(frames);
+        }
+        let with_file = |file: &Bytes| Ok((decode(file)?, Bytes::copy_from_slice(file)));
+        let (frames, file) = self.store.decoded(&key, 0..TINY_FILE_BYTES, with_file).await?;
+        let mut tiny_files = self.tiny_files.acquire();
+        if tiny_files.len() < TINY_FILES_MAX {
+            tiny_files.insert(piece.key.clone(), file);
+        }
+        frames.ok_or_else(|| RestoreError::MissingSection { key: piece.key.clone() })
     }
 
     /// Reads all that is restored of a group, which verifies its checksums.
@@ -147,11 +225,33 @@ impl BackupReader {
 
     async fn head(&self, key: &str) -> Result<Arc<Head>, RestoreError> {
         let heads = || self.heads.acquire();
+        let damaged = || ColdReadError::Bad {
+            key: key.into(),
+            bad: BadObject::Damaged("the audit has found it unreadable".into()),
+        };
+        let has_defect = self
+            .audited
+            .as_ref()
+            .is_some_and(|listing| listing.defects.contains_key(key));
+        if has_defect || self.unreachable.acquire().contains_key(key) {
+            return Err(damaged().into());
+        }
         if let Some(head) = heads().get(key) {
             return Ok(head.clone());
         }
-        let head = backup_head(&self.store, &key.into()).await;
-        let head = Arc::new(head?);
+        let head = match backup_head(&self.store, &key.into()).await {
+            Err(error @ ColdReadError::Unreachable { .. }) if self.audited.is_some() => {
+                let mut unreachable = self.unreachable.acquire();
+                unreachable.insert(key.to_owned(), error.to_string());
+                return Err(if unreachable.len() > UNREACHABLE_MAX {
+                    error
+                } else {
+                    damaged()
+                }
+                .into());
+            }
+            head => Arc::new(head?),
+        };
         heads().insert(key.to_owned(), head.clone());
         Ok(head)
     }

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use futures_util::stream::StreamExt;
 
 use super::{BackupReader, GroupFound, Progress, RestoreError};
-use crate::backup::{GroupRetention, Piece, chain::StoredState, retention::StoredPeriod};
+use crate::backup::{GroupRetention, Piece, chain::StoredState, listing::compute, retention::StoredPeriod};
 use crate::identity::BackupPosition;
 use crate::ids::GroupId;
 use crate::objects::{HEARTBEATS_MISSED, RestorablePeriod};
@@ -21,6 +21,17 @@ const NEIGHBOURS: usize = 4;
 
 /// How far the clock of a node may differ from another without counting as wrong.
 const SKEW_MS: u64 = 5000;
+
+/// A time from the head of a file, or a substitute if that is damaged.
+fn or_if_damaged(time_ms: Result<u64, RestoreError>, substitute_ms: u64) -> Result<u64, RestoreError> {
+    time_ms.or_else(|error| {
+        if error.is_damage() {
+            Ok(substitute_ms)
+        } else {
+            Err(error)
+        }
+    })
+}
 
 impl BackupReader {
     /// The recorded period of each group.
@@ -41,18 +52,23 @@ impl BackupReader {
 
     /// The files that no time from these starts on needs.
     pub(crate) async fn expired(&self, starts: &BTreeMap<GroupId, u64>) -> Result<Vec<String>, RestoreError> {
-        let mut kept = BTreeMap::new();
-        for (group, start_ms) in starts {
-            if let Some(state) = self.states_from(*group, *start_ms).await?.first() {
-                kept.insert(*group, state);
-            }
+        let mut skipped = BTreeMap::new();
+        for (&group, start_ms) in starts {
+            let later = self.states_from(group, *start_ms).await?.len();
+            skipped.insert(group, self.backup_files.states(group).len() - later);
         }
-        let expired: Vec<String> = self.backup_files.before(kept.clone()).cloned().collect();
-        debug_assert!(
-            !self.backup_files.needs_any(&kept, &expired),
-            "a restore needs one of the expired files {expired:?}"
-        );
-        Ok(expired)
+        let files = self.backup_files.clone();
+        let expired = compute(move || {
+            let first_kept = |(group, skipped): (GroupId, usize)| Some((group, files.states(group).get(skipped)?));
+            let kept: BTreeMap<_, _> = skipped.into_iter().filter_map(first_kept).collect();
+            let expired: Vec<String> = files.before(kept.clone()).cloned().collect();
+            debug_assert!(
+                !files.needs_any(&kept, &expired),
+                "a restore needs one of the expired files {expired:?}"
+            );
+            expired
+        });
+        Ok(expired.await?)
     }
 
     /// The restorable period of a group with this recorded start.
@@ -63,14 +79,18 @@ impl BackupReader {
             if reached >= Some((state.generation, Some(state.name.index))) {
                 continue;
             }
-            period
-                .since_ms
-                .get_or_insert(self.time_of(group, state).await?.max(start_ms));
-            let chain = self.backup_files.chain_from(group, state, u64::MAX);
+            let time_ms = match self.time_of(group, state).await {
+                // No time can be restored from it.
+                Err(error) if error.is_damage() => continue,
+                time_ms => time_ms?,
+            };
+            period.since_ms.get_or_insert(time_ms.max(start_ms));
+            let (files, from) = (self.backup_files.clone(), state.clone());
+            let chain = compute(move || files.chain_from(group, &from, u64::MAX)).await?;
             if let Some(next) = self.backup_files.state_after(group, state.generation, &chain) {
-                period
-                    .gaps
-                    .push((self.as_of_ms(group, &chain).await?, self.time_of(group, next).await?));
+                let from_ms = or_if_damaged(self.as_of_ms(group, &chain).await, time_ms)?;
+                let to_ms = or_if_damaged(self.time_of(group, next).await, from_ms)?;
+                period.gaps.push((from_ms, to_ms));
             }
             reached = Some((state.generation, chain.end()));
         }

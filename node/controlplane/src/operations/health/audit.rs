@@ -17,8 +17,8 @@ pub(super) fn problems(survey: &Survey) -> Vec<String> {
         .clone()
         .filter_map(|group| match &audit_of(survey, group)?.objects {
             ObjectAudit::Pending | ObjectAudit::Complete => None,
-            ObjectAudit::Missing { count, first } => Some(format!(
-                "object {first} is missing from the object store ({count} in group {group}), so reads fail and the \
+            ObjectAudit::Missing { count, first, defect } => Some(format!(
+                "object {first} {defect} ({count} in group {group}), so reads fail and the \
              backup is incomplete; see docs/object-store.md#errors"
             )),
             ObjectAudit::Failed(error) => Some(format!("the objects of group {group} cannot be audited: {error}")),
@@ -54,5 +54,8 @@ pub(super) fn period_warnings(survey: &Survey) -> Vec<String> {
             gaps.len()
         ))
     });
-    not_begun.into_iter().chain(gaps).collect()
+    let audits = (0..survey.groups.len()).filter_map(|group| audit_of(survey, group));
+    // Groups share files.
+    let files: BTreeSet<String> = audits.flat_map(|audit| audit.file_warnings.clone()).collect();
+    not_begun.into_iter().chain(gaps).chain(files).collect()
 }

@@ -62,7 +62,9 @@ impl StateBackup {
     /// If bytes of a stream cannot be read here.
     pub async fn next(&mut self) -> Result<Option<Vec<Bytes>>, ReadError> {
         let piece = self.pieces.next().await?;
-        Ok(piece.map(|(content, tail)| wire::encode(&content, tail)))
+        // A piece describes thousands of runs, and a large state has thousands of pieces.
+        let encoding = rt::blocking(move || piece.map(|(content, tail)| wire::encode(&content, tail)));
+        Ok(encoding.await.map_err(io::Error::other)?)
     }
 }
 
@@ -177,7 +179,7 @@ impl Groups {
     }
 
     /// Keeps the entries from this one on in the log of a group until they are backed up, as far as `raft.hold_bytes` allows. `None`:
-    /// this node doesn't back up the group, or not by its log.
+    /// the backup does not need this log.
     pub fn retain_log_from(&self, group: GroupId, entry: Option<u64>) {
         let retention = &self.group(group).machine.retention;
         retention.set_backup_from(entry.unwrap_or(u64::MAX));
@@ -186,7 +188,13 @@ impl Groups {
     /// Whether the log of a group has this entry, or will have it.
     #[must_use]
     pub fn log_contains(&self, group: GroupId, entry: u64) -> bool {
-        self.group(group).machine.log.state().first <= entry
+        self.log_start(group) <= entry
+    }
+
+    /// The first entry of a group that is not purged.
+    #[must_use]
+    pub fn log_start(&self, group: GroupId) -> u64 {
+        self.group(group).machine.log.state().first
     }
 
     /// The applied entries from this index on, about `bytes` of them, but at least one. None if the first is purged, or not applied yet.

@@ -3,7 +3,7 @@
 //! - **A follower that is sent a snapshot** needs the entries after it, while clients go on writing. Were they purged meanwhile, it would
 //!   need another snapshot, and so on as long as clients are busy.
 //! - **The backup worker** comes every half minute, and a busy group has more entries by then than a log keeps. Were they purged, it would
-//!   have to store the whole state each time.
+//!   have to store the whole state each time. Followers keep them too: the leader may be lost before it has uploaded them.
 //!
 //! Neither may fill the disk of this node: the log is kept for a bounded time, and while it is not too large for
 //! `raft.hold_bytes` and the free space (`maintenance::usage`).

@@ -1,0 +1,155 @@
+//! The messages that ask a leader about its backup: how far it is, and whether it can be restored.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use net::rt::Instant;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{GroupId, MemberId};
+use crate::objects::{ObjectAudit, Store};
+use crate::peer::{Message, NotExecuted, PeerError};
+use crate::replication::Duty;
+use crate::service::Service;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The payload of [`Message::BackupStatus`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Question {
+    /// How many entries of each group the sender waits for.
+    pub(super) entries: Vec<u64>,
+    /// Whether a backup that lacks them is continued at once.
+    pub(super) is_urgent: bool,
+    /// Asks for a verification that began at most this long ago.
+    pub(super) verified_within: Option<Duration>,
+}
+
+/// What the leader of a group responds.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Answer {
+    pub(super) group: GroupId,
+    /// The first entry that the backup lacks, if that is known.
+    pub(super) position: Option<u64>,
+    pub(super) verdict: Verdict,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Verdict {
+    /// The backup has the entries, and is verified if that was asked for.
+    Done,
+    /// What the leader waits for.
+    Waiting(String),
+    /// Why the backup cannot be restored, until an operator acts.
+    Defective(String),
+    /// The leader makes no backups.
+    Disabled,
+}
+
+/// Asks another node about the groups that it leads.
+pub(super) async fn ask(service: &Service, member: MemberId, question: &Question) -> Result<Vec<Answer>, PeerError> {
+    request(service, member, Message::BackupStatus, serde_json::json!(question)).await
+}
+
+/// Asks a node of 0.4.0 which of its groups have so many entries in their backup. It starts a round for the others.
+pub(super) async fn ask_earlier_version(
+    service: &Service,
+    member: MemberId,
+    entries: &[u64],
+) -> Result<Vec<GroupId>, PeerError> {
+    request(service, member, Message::BackUp, serde_json::json!(entries)).await
+}
+
+async fn request<T: DeserializeOwned>(
+    service: &Service,
+    member: MemberId,
+    message: Message,
+    payload: serde_json::Value,
+) -> Result<Vec<T>, PeerError> {
+    let payload = vec![Bytes::from(payload.to_string())];
+    let response = service
+        .peers
+        .request(member, message, GroupId(0), payload, RESPONSE_TIMEOUT);
+    Ok(serde_json::from_slice(&response.await?).unwrap_or_default())
+}
+
+fn parse<T: DeserializeOwned>(payload: &[u8]) -> Result<T, NotExecuted> {
+    serde_json::from_slice(payload).map_err(|error| NotExecuted(format!("malformed backup request: {error}")))
+}
+
+/// Responds to [`Message::BackupStatus`].
+///
+/// # Errors
+/// If the request is malformed.
+pub fn answer_backup_status(service: &Service, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
+    Ok(vec![
+        serde_json::json!(answer(service, &parse(payload)?)).to_string().into(),
+    ])
+}
+
+/// Responds to [`Message::BackUp`].
+///
+/// # Errors
+/// If the request is malformed.
+pub fn answer_back_up(service: &Service, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
+    let question = Question {
+        entries: parse(payload)?,
+        is_urgent: true,
+        verified_within: None,
+    };
+    let done = answer(service, &question)
+        .into_iter()
+        .filter(|it| it.verdict == Verdict::Done);
+    let groups: Vec<GroupId> = done.map(|it| it.group).collect();
+    Ok(vec![serde_json::json!(groups).to_string().into()])
+}
+
+/// The answers for the groups that this node leads. Starts the work that the question asks for.
+pub(super) fn answer(service: &Service, question: &Question) -> Vec<Answer> {
+    let store = service.cold.as_ref().filter(|_| service.config.cold.has_backup());
+    let asked = service.groups.ids().zip(&question.entries);
+    let led = asked.filter(|(group, _)| service.groups.leading_term(*group).is_some());
+    let answer = |(group, entries): (GroupId, &u64)| Answer {
+        group,
+        position: store.and_then(|store| store.with_backup_state(group, |state| state.position)),
+        verdict: store.map_or(Verdict::Disabled, |store| {
+            verdict(service, store, group, *entries, question)
+        }),
+    };
+    led.map(answer).collect()
+}
+
+fn verdict(service: &Service, store: &Store, group: GroupId, entries: u64, question: &Question) -> Verdict {
+    let is_recent = |at: Instant| question.verified_within.is_some_and(|within| at.elapsed() <= within);
+    let (wait, objects) = store.with_backup_state(group, |state| {
+        let mut wait = (state.position.unwrap_or(0) < entries).then_some("the upload of its log or state");
+        if question.verified_within.is_none() {
+            return (wait, None);
+        }
+        let objects = state.objects_checked.clone().filter(|(at, _)| is_recent(*at));
+        if !matches!(objects, Some((_, ObjectAudit::Complete | ObjectAudit::Missing { .. }))) {
+            state.wants_objects_check = true;
+            wait = wait.or(Some("the listing of its cold data"));
+        }
+        if !state.chain_checked_at.is_some_and(&is_recent) {
+            state.wants_chain_check = true;
+            wait = wait.or(Some("the listing of its backup files"));
+        }
+        (wait, objects.map(|(_, finding)| finding))
+    });
+    if let Some(ObjectAudit::Missing { count, first, defect }) = &objects {
+        return Verdict::Defective(format!("object {first} {defect} ({count} in all)"));
+    }
+    let Some(wait) = wait else { return Verdict::Done };
+    if question.is_urgent {
+        store.request_backup();
+    }
+    let mut duties = service.groups.duties().states(Instant::now()).into_iter();
+    let duty = duties.find(|state| (state.duty, state.group) == (Duty::Backup, Some(group)));
+    Verdict::Waiting(match (duty.and_then(|duty| duty.blocker), objects) {
+        (Some((cause, _)), _) | (None, Some(ObjectAudit::Failed(cause))) => format!("{wait}: {cause}"),
+        _ => wait.to_owned(),
+    })
+}
