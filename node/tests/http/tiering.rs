@@ -182,7 +182,6 @@ fn a_round_waits_a_few_times_per_object_and_not_for_each_stream() {
             let (more, waits) = on_busy_thread(fixture.round().run(&mut Setbacks::default())).await;
             assert!(!more.unwrap());
             assert_eq!(fixture.node.groups().view(GROUP).tier_sizes().hot_streams, 0);
-            println!("{waits} waits");
             assert!(waits <= 24, "{waits} waits for {STREAMS} streams");
         });
     }
