@@ -132,6 +132,7 @@ const CHECKS_MAX: u32 = 20;
 /// # Errors
 /// Those of the disk. Damage isn't an error, but part of the report.
 pub async fn inspect(disk: Arc<dyn Disk>, folder: &str, detail: Detail) -> Result<Report, JournalError> {
+    let disk = super::bad_blocks::BadBlocks::default().masking(disk);
     let names = disk.list(folder).await.context("list", folder)?;
     let ids: BTreeSet<u64> = names.iter().filter_map(|name| format::segment_of(name)).collect();
     let mut identity = None;

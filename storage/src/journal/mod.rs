@@ -20,6 +20,7 @@
 //!
 //! The journal doesn't know what an entry means, which entries are still needed, or what a group is.
 
+mod bad_blocks;
 mod checkpoint;
 mod commit;
 mod corruption;
@@ -55,6 +56,13 @@ use futures_util::future::BoxFuture;
 use lru::LruCache;
 use tokio::sync::{Notify, oneshot};
 
+use self::{
+    bad_blocks::BadBlocks,
+    format::FileName,
+    free_space::FreeSpace,
+    queue::{Callback, JournalState, PreparedRecord, Status, Tail},
+    verify::{OnCorruption, Verifier, records_only},
+};
 pub use self::{
     commit::CommitLoop,
     corruption::{CorruptRecord, Corruption, CorruptionKind, Extent, Scanned},
@@ -66,12 +74,6 @@ pub use self::{
     scrub::Scrubbed,
     skip::{Needed, ReplayPlan},
     sync_stats::{MonotonicClock, SLOW_SYNC, SYNC_BOUNDS_US, SlowSyncs, SyncTimes},
-};
-use self::{
-    format::FileName,
-    free_space::FreeSpace,
-    queue::{Callback, JournalState, PreparedRecord, Status, Tail},
-    verify::{OnCorruption, Verifier, records_only},
 };
 use crate::disk::{Disk, File, Space};
 
@@ -176,6 +178,7 @@ impl Drop for CloseOnDrop {
 /// What the handles and the commit loop share.
 struct Shared {
     disk: Arc<dyn Disk>,
+    bad_blocks: BadBlocks,
     folder: String,
     options: Options,
     state: Mutex<JournalState>,
@@ -274,8 +277,15 @@ impl Journal {
             options.segment_bytes = options.segment_bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX) / 8 * 8;
             let free_space = FreeSpace::new();
             free_space.update(disk.space().await.unwrap_or(None), 0);
-            let recovering = recover::recover(&disk, folder, &options, &free_space, on_corruption, needed, visit);
-            let recovery = recovering.await?;
+            let bad_blocks = BadBlocks::default();
+            let disk = bad_blocks.masking(disk);
+            let verifier = Verifier {
+                disk: &disk,
+                folder,
+                options: &options,
+                on_corruption,
+            };
+            let recovery = recover::recover(&verifier, &bad_blocks, &free_space, needed, visit).await?;
             if let Some(tail) = &recovery.tail {
                 tracing::warn!(
                     segment = tail.from.segment,
@@ -284,7 +294,14 @@ impl Journal {
                     "discarded unacknowledged data at the end of the journal"
                 );
             }
-            let shared = Arc::new(Shared::new(disk, folder, options, recovery.state, free_space));
+            let shared = Arc::new(Shared::new(
+                disk,
+                bad_blocks,
+                folder,
+                options,
+                recovery.state,
+                free_space,
+            ));
             Ok(Opened {
                 journal: Journal(Arc::new(CloseOnDrop(shared.clone()))),
                 commit_loop: CommitLoop::new(shared, recovery.chain),
@@ -305,6 +322,8 @@ impl Journal {
         options: Options,
         visit: &mut (dyn FnMut(Scanned) + Send),
     ) -> Result<Journal, JournalError> {
+        let bad_blocks = BadBlocks::default();
+        let disk = bad_blocks.masking(disk);
         let verifier = Verifier {
             disk: &disk,
             folder,
@@ -312,6 +331,10 @@ impl Journal {
             on_corruption: OnCorruption::Salvage,
         };
         let verified = verifier.verify(visit).await?;
+        if let Some(block) = bad_blocks.may_hide_tail(&verified) {
+            let (extent, kind) = (Extent::new(block, 1), CorruptionKind::Gap);
+            visit(Scanned::Corrupt(Corruption { extent, kind }));
+        }
         let at = verified
             .last
             .map_or(Position::new(0, 0), |last| Position::new(last.id, last.end));
@@ -322,7 +345,7 @@ impl Journal {
         };
         let mut state = JournalState::new(tail, verified.segments, verified.checkpoint);
         state.status = Status::Closed;
-        let shared = Shared::new(disk, folder, options, state, FreeSpace::new());
+        let shared = Shared::new(disk, bad_blocks, folder, options, state, FreeSpace::new());
         Ok(Journal(Arc::new(CloseOnDrop(Arc::new(shared)))))
     }
 
@@ -585,9 +608,17 @@ impl Journal {
 }
 
 impl Shared {
-    fn new(disk: Arc<dyn Disk>, folder: &str, options: Options, state: JournalState, space: FreeSpace) -> Shared {
+    fn new(
+        disk: Arc<dyn Disk>,
+        bad_blocks: BadBlocks,
+        folder: &str,
+        options: Options,
+        state: JournalState,
+        space: FreeSpace,
+    ) -> Shared {
         Shared {
             disk,
+            bad_blocks,
             folder: folder.into(),
             state: Mutex::new(state),
             open_files: Mutex::new(LruCache::new(

@@ -39,6 +39,7 @@ use bytes::Bytes;
 
 use super::{
     Options, UnfinishedTail,
+    bad_blocks::BadBlocks,
     checkpoint::SegmentSet,
     corruption::Scanned,
     error::{JournalError, WithContext, is_full},
@@ -66,24 +67,21 @@ pub(super) struct Recovery {
 
 /// Verifies and repairs the journal in a folder, and passes its records to `visit`.
 pub(super) async fn recover(
-    disk: &Arc<dyn Disk>,
-    folder: &str,
-    options: &Options,
+    verifier: &Verifier<'_>,
+    bad_blocks: &BadBlocks,
     free_space: &FreeSpace,
-    on_corruption: OnCorruption,
     needed: Option<&Needed>,
     visit: &mut (dyn FnMut(Scanned) + Send),
 ) -> Result<Recovery, JournalError> {
-    let verifier = Verifier {
-        disk,
-        folder,
-        options,
-        on_corruption,
-    };
+    let options = verifier.options;
     let verified = verifier.verify_needed(needed, visit).await?;
-    write_corrections(&verifier, &verified.corrections).await?;
+    if let Some(Position { segment, offset }) = bad_blocks.may_hide_tail(&verified) {
+        let what = "a block at the end of the journal is unreadable";
+        return Err(JournalError::damaged(segment, offset, what));
+    }
+    write_corrections(verifier, bad_blocks, &verified.corrections).await?;
     let last = verified.last.as_ref();
-    repair(&verifier, last, &verified.obsolete, free_space).await?;
+    repair(verifier, last, &verified.obsolete, free_space).await?;
     let mut tail = Tail {
         at: Position::new(0, 0),
         capacity: 0,
@@ -129,11 +127,17 @@ pub(super) async fn verify(
 }
 
 /// Rewrites the bytes that were corrected from their checksums.
-async fn write_corrections(verifier: &Verifier<'_>, corrections: &[Correction]) -> Result<(), JournalError> {
+async fn write_corrections(
+    verifier: &Verifier<'_>,
+    bad_blocks: &BadBlocks,
+    corrections: &[Correction],
+) -> Result<(), JournalError> {
     for correction in corrections {
         let name = verifier.name(correction.at.segment);
         let file = verifier.disk.open(&name).await.context("open", &name)?;
-        let written = file.write_at(correction.at.offset, vec![correction.bytes()]).await;
+        let len = file.len().await.context("measure", &name)?;
+        let (offset, bytes) = bad_blocks.widen(correction.at, correction.bytes(), len);
+        let written = file.write_at(offset, vec![bytes]).await;
         written.context("write to", &name)?;
         file.sync().await.context("sync", &name)?;
     }

@@ -101,7 +101,14 @@ impl Shared {
                 Err(JournalError::Freed { .. }) => continue,
                 Err(error) => return Ok(Err(error)),
             };
-            let written = file.write_at(position.offset, vec![bytes]).await;
+            let durable = self.state().durable;
+            let limit = match file.len().await.context("measure", self.segment_name(position.segment)) {
+                Ok(len) if position.segment < durable.segment => len,
+                Ok(_) => durable.offset,
+                Err(error) => return Ok(Err(error)),
+            };
+            let (offset, bytes) = self.bad_blocks.widen(position, bytes, limit);
+            let written = file.write_at(offset, vec![bytes]).await;
             // A copy-on-write file system needs space to overwrite.
             let lacks_space = written.as_ref().is_err_and(is_full);
             let written = written.context("write to", self.segment_name(position.segment));
