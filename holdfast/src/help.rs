@@ -8,8 +8,8 @@ use crate::{Cli, settings::ConfigArgs};
 /// The commands that show all flags of a node.
 const RUN_A_NODE: [&str; 2] = ["serve", "config check"];
 
-/// The commands that write a node's data directory, and show its [`IDENTITY`]. All others show only `--config`.
-const PREPARE_A_NODE: [&str; 2] = ["restore", "recover"];
+/// The commands that work on a node's data directory, and show its [`IDENTITY`]. All others show only `--config`.
+const PREPARE_A_NODE: [&str; 3] = ["restore", "recover", "salvage"];
 const IDENTITY: [&str; 5] = ["data_dir", "node_id", "advertise", "join", "cluster_name"];
 
 /// The commands that send no request, but inherit the flags of a connection.

@@ -28,6 +28,7 @@ mod reload;
 mod resources;
 mod restart;
 mod s3;
+mod salvage;
 mod serve;
 mod settings;
 mod text_file;
@@ -105,6 +106,8 @@ enum Command {
     /// Force a stopped node to form a single-node cluster after a permanent loss of quorum. May lose acknowledged writes: use
     /// --dry-run first.
     Recover(recover::RecoverArgs),
+    /// Save the intact streams of a stopped node with a corrupt index to an archive, and name the others. Changes no file of the node.
+    Salvage(salvage::SalvageArgs),
     /// Update or verify the S3 backup of a cluster, and bring back deleted streams.
     #[command(subcommand)]
     Backup(BackupCommand),
@@ -230,7 +233,12 @@ fn parse() -> Result<Cli, clap::Error> {
 fn run(command: Command) -> ExitCode {
     if matches!(
         command,
-        Command::Serve(_) | Command::Demo(_) | Command::Restore(_) | Command::Recover(_) | Command::Backup(_)
+        Command::Serve(_)
+            | Command::Demo(_)
+            | Command::Restore(_)
+            | Command::Recover(_)
+            | Command::Salvage(_)
+            | Command::Backup(_)
     ) {
         privacy::restrict_new_files();
     }
@@ -259,6 +267,7 @@ fn run(command: Command) -> ExitCode {
         Command::Demo(args) => demo::run(&args),
         Command::DemoNode(args) => demo::exit_with_parent().and_then(|()| serve::serve(args)),
         Command::Restore(args) => backup::restore(args),
+        Command::Salvage(args) => salvage::salvage(args),
         Command::Recover(args) => recover::recover(args),
         Command::Backup(BackupCommand::Verify(args)) => backup::verify(args),
         Command::Backup(BackupCommand::Now(args)) => return run_client(|variables, io| args.run(variables, io)),

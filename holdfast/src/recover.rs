@@ -1,6 +1,7 @@
 //! `holdfast recover`: forced recovery after the permanent loss of a quorum.
 
 use std::{
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -109,18 +110,18 @@ fn open_other(path: &Path) -> Result<Directory, Failure> {
     Ok(Directory {
         name,
         disk: Arc::new(LocalDisk::open(path).map_err(Failure::refused)?),
-        index: read_index(path)?,
+        index: read_index(path).map_err(Failure::refused)?,
     })
 }
 
 /// The index of a data directory, for reading. Without one, the groups whose logs were never purged are still complete.
-fn read_index(directory: &Path) -> Result<Arc<dyn Index>, Failure> {
+fn read_index(directory: &Path) -> io::Result<Arc<dyn Index>> {
     let folder = directory.join("index");
-    if !storage_rocks::has_index(&folder).map_err(Failure::refused)? {
+    if !storage_rocks::has_index(&folder)? {
         return Ok(Arc::new(MemoryIndex::new()));
     }
-    let index = RocksIndex::open_read_only(&folder, &storage_rocks::Options::default());
-    Ok(Arc::new(index.map_err(Failure::refused)?))
+    let index = RocksIndex::open_read_only(&folder, &storage_rocks::Options::default())?;
+    Ok(Arc::new(index))
 }
 
 async fn prepare(config: &Config, request: Request, confirm: ConfirmArgs) -> Result<Report, Failure> {
@@ -139,7 +140,7 @@ async fn prepare(config: &Config, request: Request, confirm: ConfirmArgs) -> Res
     let (own_config, index_folder) = (config.clone(), directory.join("index"));
     let site = Site {
         disk,
-        index: read_index(directory)?,
+        index: read_index(directory).map_err(|error| Failure::refused(RecoveryError::CorruptIndex(error)))?,
         open_index: Box::new(move || Ok(Arc::new(open_rocks(&own_config, &index_folder)?) as Arc<dyn Index>)),
         cold,
         encryption: tls::open(config, &mut Vec::new())?,

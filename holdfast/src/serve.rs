@@ -213,7 +213,7 @@ async fn run(next_start: NextStart) -> Result<Ended, Failure> {
 /// Why a node has not started.
 struct NotStarted {
     failure: Failure,
-    /// Whether its data is damaged.
+    /// Whether its data is damaged, and a quarantine is yet to be requested.
     is_damage: bool,
 }
 
@@ -226,13 +226,14 @@ impl From<Failure> for NotStarted {
 
 impl From<StartError> for NotStarted {
     fn from(error: StartError) -> Self {
-        let is_damage = error.is_damage();
+        // A quarantine has been denied already.
+        let is_damage = error.is_damage() && !matches!(error, StartError::IndexUnusable { .. });
         let failure = Failure::refused(error);
         Self { failure, is_damage }
     }
 }
 
-/// Starts the node. `None`: its data is corrupt, and is quarantined when the binary starts again.
+/// Starts the node. `None`: its data is corrupt, and the repair continues when the binary starts again.
 async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<Node>, Failure> {
     let folder = Path::new(&config.server.data_dir);
     // First of all, for it locks the folder.
@@ -250,7 +251,7 @@ async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<N
         let bucket = bucket.as_ref().map(|bucket| bucket.store.clone());
         let environment = environment(config, disk.clone(), bucket, connections, rng.clone())?;
         match checked.start(environment).await {
-            Err(StartError::Quarantined) => Ok(None),
+            Err(error) if error.restart_reason().is_some() => Ok(None),
             started => started.map(Some).map_err(NotStarted::from),
         }
     };
@@ -280,13 +281,11 @@ fn environment(
     bucket: Option<Arc<dyn ColdStore>>,
     connections: ConnectionRules,
     rng: RngSource,
-) -> Result<Environment, NotStarted> {
+) -> Result<Environment, Failure> {
     let folder = Path::new(&config.server.data_dir);
     let index_folder = folder.join("index");
-    let index = open_rocks(config, &index_folder).map_err(|error| NotStarted {
-        is_damage: error.kind() == io::ErrorKind::InvalidData,
-        failure: index_failure(&index_folder, &error),
-    })?;
+    let index = RocksIndex::open_even_if_corrupt(&index_folder, &index_options(config));
+    let index = index.map_err(|error| index_failure(&index_folder, &error))?;
     let cold = match config.cold.backend {
         // Cold data from an earlier configuration is recalled.
         ColdBackend::None if LocalColdStore::exists(&folder.join(LOCAL_COLD)) => Some(local_cold_store(folder)?),
@@ -317,27 +316,19 @@ pub(crate) fn open_index(config: &Config, folder: &Path) -> Result<RocksIndex, F
 }
 
 pub(crate) fn open_rocks(config: &Config, folder: &Path) -> io::Result<RocksIndex> {
-    let options = storage_rocks::Options {
+    RocksIndex::open_deferred(folder, &index_options(config))
+}
+
+fn index_options(config: &Config) -> storage_rocks::Options {
+    storage_rocks::Options {
         block_cache_bytes: usize::try_from(config.index.block_cache).unwrap_or(usize::MAX),
         write_buffer_bytes: usize::try_from(config.index.write_buffer).unwrap_or(usize::MAX),
         ..storage_rocks::Options::default()
-    };
-    RocksIndex::open_deferred(folder, &options)
+    }
 }
 
 fn index_failure(folder: &Path, error: &io::Error) -> Failure {
-    let advice = match error.kind() {
-        io::ErrorKind::InvalidData => {
-            ". Do not delete the directory `index`: it cannot be rebuilt from the journal. Restore the copy that matches the \
-             journal. If there is none, keep the node stopped and keep its data directory; in a cluster, a running majority of \
-             its peers has every acknowledged write"
-        }
-        _ => "",
-    };
-    Failure::refused(format!(
-        "cannot open the index in {}: {error}{advice}",
-        folder.display()
-    ))
+    Failure::refused(format!("cannot open the index in {}: {error}", folder.display()))
 }
 
 /// Prints the address of the node, and the first commands to try.

@@ -57,7 +57,8 @@ scenarios! {
     "full-disks": "disks fill up during writes, and space is freed again";
     "disk-corruption": "bit rot, misdirected writes, lost disks and IOPS limits; a majority of the disks stays intact";
     "corrupt-records": "different records are corrupted on all nodes, and repaired from the other replicas";
-    "index-corruption": "a row in the index of a running node becomes unreadable, and the node is rebuilt from its peers";
+    "index-corruption": "rows in the indexes of one or two running nodes become unreadable, and the indexes are replaced";
+    "bad-sectors": "a page of a journal cannot be read, and is repaired from other replicas";
     "partial-replay": "nodes restart with a lagging index, and replay only the end of a journal that may have corrupt records";
     "majority-disk-corruption": "a majority of the disks is corrupted: the loss must be reported, and no stream appear truncated";
     "rolling-restart": "nodes are restarted one at a time under load";

@@ -111,9 +111,13 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::ColdFails { .. }
         | Fault::ColdLies { .. } => Scope::ObjectStore,
         Fault::LyingSync(_) | Fault::OlderDisk(_) => Scope::RestOfRun,
-        Fault::RebuildNode(whom) | Fault::CorruptIndex(whom) => Scope::Records(whom),
+        Fault::RebuildNode(whom)
+        | Fault::CorruptIndex(whom)
+        | Fault::UnreadableIndex(whom)
+        | Fault::UnreadableJournal(whom) => Scope::Records(whom),
         Fault::ReplaceDisk(_)
         | Fault::LoseIndex(_)
+        | Fault::CorruptTwoIndexes
         | Fault::LeaveAndRejoin(_)
         | Fault::DrainAndActivate(_)
         | Fault::RestartInTurn

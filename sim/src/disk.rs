@@ -52,6 +52,8 @@ struct State {
     store: Store,
     timing: Timing,
     faults: Faults,
+    /// The pages that cannot be read until they are overwritten, by inode.
+    bad_pages: std::collections::BTreeSet<(u64, u64)>,
     frozen: bool,
     /// Counts restarts of the node: handles of an earlier incarnation fail.
     incarnation: u64,
@@ -87,6 +89,7 @@ impl SimulatedDisk {
             store: Store::default(),
             timing: Timing::default(),
             faults: Faults::default(),
+            bad_pages: std::collections::BTreeSet::new(),
             frozen: false,
             incarnation: 0,
             bytes_read: 0,
@@ -326,6 +329,17 @@ impl SimulatedDisk {
             format_args!("disk corrupts bit {bit} at {offset} of {path}"),
         );
         true
+    }
+
+    /// Makes the page with this byte a bad sector: reads fail, and so do writes of a part of it, until all of it is written.
+    pub fn make_unreadable(&self, path: &str, offset: u64) {
+        let mut state = self.shared.lock();
+        if let Some(inode) = state.store.names.get(path).copied() {
+            state.bad_pages.insert((inode, offset / PAGE));
+            state
+                .events
+                .record(offset, format_args!("disk cannot read {path} at {offset}"));
+        }
     }
 
     /// Flips one stored bit in a random file of a folder (not of its subfolders), where data was written, but not at

@@ -94,6 +94,8 @@ struct State {
     buffered_bytes: usize,
     faults: IndexFaults,
     corruption: Corruption,
+    /// Whether no replacement can be created, until the index is wiped or corrupted again.
+    is_irreplaceable: bool,
     /// Lookups and scans so far, plus the rows that scans have returned.
     reads: u64,
     /// Counts restarts of the node: handles of an earlier incarnation fail.
@@ -105,19 +107,19 @@ struct State {
     reference: Option<reference::Reference>,
 }
 
-/// The key at which reads fail until the index is wiped, as in a block that does not match its checksum.
+/// Makes the error of a read.
+type ReadError = fn() -> io::Error;
+
+/// The key at which reads fail until the index is wiped or replaced, and how.
 #[derive(Clone, Default)]
-struct Corruption(Option<Bytes>);
+struct Corruption(Option<(Bytes, ReadError)>);
 
 impl Corruption {
     fn check(&self, is_read: impl FnOnce(&[u8]) -> bool) -> io::Result<()> {
-        if self.0.as_deref().is_some_and(is_read) {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "a block of the index is corrupt",
-            ));
+        match self.0.as_ref().filter(|(key, _)| is_read(key)) {
+            Some((_, error)) => Err(error()),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     fn scan(&self, rows: &BTreeMap<Bytes, Bytes>, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
@@ -140,6 +142,8 @@ impl View for CopiedView {
 struct Mounted {
     index: SimulatedIndex,
     incarnation: u64,
+    /// The index that this one is to replace.
+    replaces: Option<Box<Mounted>>,
 }
 
 impl SimulatedIndex {
@@ -154,6 +158,7 @@ impl SimulatedIndex {
             buffered_bytes: 0,
             faults: IndexFaults::default(),
             corruption: Corruption::default(),
+            is_irreplaceable: false,
             reads: 0,
             incarnation: 0,
             rng: rng.stream("index"),
@@ -171,6 +176,7 @@ impl SimulatedIndex {
         Arc::new(Mounted {
             index: self.clone(),
             incarnation: self.lock().incarnation,
+            replaces: None,
         })
     }
 
@@ -207,6 +213,7 @@ impl SimulatedIndex {
     pub fn wipe(&self) {
         let mut state = self.lock();
         state.corruption = Corruption::default();
+        state.is_irreplaceable = false;
         state.flushed.clear();
         state.uncompacted.iter_mut().for_each(Vec::clear);
         state.unflushed.clear();
@@ -219,15 +226,28 @@ impl SimulatedIndex {
         state.events.record(0, format_args!("index is lost"));
     }
 
-    /// Makes a random row unreadable until the index is wiped.
+    /// As [`SimulatedIndex::wipe`]. Half of the time no replacement can be created either, so that the node needs a quarantine.
+    pub fn lose(&self) {
+        self.wipe();
+        let mut state = self.lock();
+        state.is_irreplaceable = state.sample(0.5);
+    }
+
+    /// Makes a random row fail its checksum until the index is wiped or replaced.
     pub fn corrupt_row(&self) {
+        self.corrupt_row_with(|| io::Error::new(io::ErrorKind::InvalidData, "a block of the index is corrupt"));
+    }
+
+    /// The same with another error.
+    pub fn corrupt_row_with(&self, error: fn() -> io::Error) {
         let state = &mut *self.lock();
+        state.is_irreplaceable = false;
         let nth = state.rng.random_range(0..state.rows.len().max(1));
         let key = state.rows.keys().nth(nth).cloned().unwrap_or_default();
         state
             .events
             .record(nth as u64, format_args!("index row {key:?} is corrupt"));
-        state.corruption = Corruption(Some(key));
+        state.corruption = Corruption(Some((key, error)));
     }
 
     /// Replaces a row durably, as corrupt memory does before a checksum is computed.
@@ -526,6 +546,35 @@ impl Index for Mounted {
             uncompacted.retain(|(key, _)| !ranges.iter().any(|range| range.contains(key)));
         }
         Ok(true)
+    }
+
+    fn begin_replacement(&self) -> io::Result<Arc<dyn Index>> {
+        let mut state = self.state()?;
+        if state.is_irreplaceable {
+            return Err(io::Error::other("could not create another index"));
+        }
+        if state.faults.is_disk_full {
+            return Err(disk_full("replace"));
+        }
+        let replaced = Self {
+            index: self.index.clone(),
+            incarnation: self.incarnation,
+            replaces: None,
+        };
+        Ok(Arc::new(Self {
+            index: SimulatedIndex::new(&RngSource::from_seed(state.rng.random()), EventSink::none()),
+            incarnation: 0,
+            replaces: Some(Box::new(replaced)),
+        }))
+    }
+
+    fn complete_replacement(&self, _keep_in: &str) -> io::Result<()> {
+        let replaced = self.replaces.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        // The process that began it may have been killed.
+        drop(replaced.state()?);
+        self.flush()?;
+        replaced.index.restore_copy(&self.index.copy());
+        Ok(())
     }
 
     fn approximate_bytes(&self) -> u64 {

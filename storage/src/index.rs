@@ -4,7 +4,7 @@
 //! at least up to the last [`Index::flush`]. Calls are short and synchronous (memory, or a page of the block cache). Only `flush`
 //! waits for the disk, so callers don't use it before an acknowledgement.
 
-use std::{io, ops::Range};
+use std::{io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 
@@ -147,6 +147,25 @@ pub trait Index: Send + Sync + 'static {
     /// Those of the disk.
     fn rewrite_metadata(&self) -> io::Result<bool> {
         Ok(true)
+    }
+
+    /// Creates an empty index beside this one, which must not be written to from now on unless the replacement is given up. Blocks on
+    /// the disk.
+    ///
+    /// # Errors
+    /// Those of the disk; [`io::ErrorKind::Unsupported`] for an index that does not outlive its process.
+    fn begin_replacement(&self) -> io::Result<Arc<dyn Index>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// On the result of [`Index::begin_replacement`]: makes it durable, and the index that the next process opens. A crash leaves the
+    /// whole of one of the two. The former one is kept in `keep_in`, a path in the data directory. Neither may be used afterwards. Blocks
+    /// on the disk.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    fn complete_replacement(&self, _keep_in: &str) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// The approximate size in memory and on disk, in bytes, for metrics.

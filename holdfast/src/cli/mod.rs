@@ -93,7 +93,7 @@ use retention::{RetentionArgs, RetentionChange};
 use source::{Position, WindowArgs};
 pub(crate) use subscription::SubscriptionArgs;
 pub(crate) use token::TokenCommand;
-pub(crate) use transfer::{ExportArgs, ImportArgs};
+pub(crate) use transfer::{ExportArgs, ImportArgs, save_salvaged};
 
 pub(crate) use crate::settings::Variables;
 

@@ -198,10 +198,7 @@ fn an_index_that_was_removed_after_a_purge_is_refused() {
         let second = node(folder.path(), "second", settings);
         refuses(
             second,
-            &[
-                "the index does not belong to this journal",
-                "restore the one that matches the journal",
-            ],
+            &["the index does not belong to this journal", "holdfast salvage"],
         );
     });
 }

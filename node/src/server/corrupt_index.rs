@@ -1,9 +1,10 @@
-//! Rebuild of a node whose index is corrupt. It leaves service only if its peers have a healthy quorum without it:
-//! otherwise its log and its intact rows are still needed.
+//! Repair of a corrupt index. The process that finds it records that and restarts, and the next one builds a new index before its groups
+//! start. If that fails, the whole directory is quarantined, provided that the peers have a healthy quorum without it. Otherwise the node
+//! runs with the index that it has: its log and its intact rows are still needed.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
-use net::rt;
+use net::rt::{self, Instant};
 use storage::disk::Disk;
 
 use super::{
@@ -12,28 +13,50 @@ use super::{
     preflight::Preflight,
 };
 use crate::{
-    cluster::quarantine::{self, QuarantineError},
-    replication,
+    backup::restore::backup_states,
+    cluster::quarantine::{self, Denied, QuarantineError},
+    replication::{self, RebuildError},
     service::Service,
 };
 
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-/// Records corruption of the index, and restarts the node as soon as it can be rebuilt.
+/// The longest pause between two searches for the sources of a rebuild. Each may read the whole index, and list the backup.
+const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// How long a node runs after a failed rebuild before it restarts for another one.
+pub(super) fn pause_after(failure: &RebuildError) -> Duration {
+    match failure {
+        // The running node can tell when that has changed.
+        RebuildError::NoSource { .. } => RETRY_PAUSE,
+        RebuildError::Transfer { .. } => Duration::from_secs(30),
+        RebuildError::Data(_) => SEARCH_PAUSE_MAX,
+    }
+}
+
+/// Records corruption of the index, and restarts the node as soon as it can be repaired.
 pub(super) async fn restart_when_corrupt(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
     let groups = &service.groups;
+    let mut next_search = Instant::now() + lifecycle.rebuild_pause;
     loop {
         groups.wait_for_index_corruption().await;
-        let (mut is_marked, mut is_logged) = (false, false);
+        let (found, mut is_marked, mut is_logged) = (Instant::now(), false, false);
         while groups.integrity().is_index_corrupt {
+            // Without the mark, the next process would start with the same index.
             is_marked = is_marked || groups.mark_index(true).await;
-            match service.membership.check_quarantine(&service.peers).await {
-                Ok(()) if is_marked => return lifecycle.end(RestartReason::Quarantine),
-                Err(QuarantineError::Denied(reason)) if !is_logged => {
-                    is_logged = true;
-                    tracing::error!(event = "repair_delayed", %reason, "the corrupt index cannot be rebuilt now");
+            if is_marked && Instant::now() >= next_search {
+                match groups.check_rebuild(backup_states(service.cold.clone())).await {
+                    Ok(()) => return lifecycle.end(RestartReason::RebuildIndex),
+                    Err(reason) if !is_logged => {
+                        is_logged = true;
+                        tracing::error!(event = "repair_delayed", %reason, "the corrupt index cannot be rebuilt now");
+                    }
+                    Err(_) => {}
                 }
-                _ => {}
+                next_search = Instant::now() + (found.elapsed() / 4).min(SEARCH_PAUSE_MAX);
+            }
+            if is_marked && service.membership.check_quarantine(&service.peers).await.is_ok() {
+                return lifecycle.end(RestartReason::Quarantine);
             }
             rt::sleep(RETRY_PAUSE).await;
         }
@@ -41,19 +64,17 @@ pub(super) async fn restart_when_corrupt(service: Arc<Service>, lifecycle: Arc<L
     }
 }
 
-/// Fails with [`StartError::Quarantined`] if an earlier process has found the index corrupt, and it can be rebuilt.
-pub(super) async fn quarantine_if_marked(checked: &Preflight, disk: Arc<dyn Disk>) -> Result<(), StartError> {
-    if !quarantine::is_index_marked(disk)
-        .await
-        .map_err(replication::StartError::Index)?
-    {
-        return Ok(());
+/// Records whether the index is corrupt, while no groups run.
+pub(super) async fn mark(disk: Arc<dyn Disk>, is_corrupt: bool) -> Result<(), replication::StartError> {
+    let marked = rt::offload(quarantine::mark_index(disk, is_corrupt)).await;
+    Ok(marked.map_err(io::Error::other)??)
+}
+
+/// Fails with [`StartError::Quarantined`] if the peers can rebuild the whole node. Otherwise returns why not.
+pub(super) async fn quarantine_if_confirmed(checked: &Preflight) -> Result<Denied, StartError> {
+    match checked.membership.order_quarantine(&checked.peers).await {
+        Ok(()) => Err(StartError::Quarantined),
+        Err(QuarantineError::Identity(error)) => Err(error.into()),
+        Err(QuarantineError::Denied(denied)) => Ok(denied),
     }
-    let error = match checked.membership.order_quarantine(&checked.peers).await {
-        Ok(()) => StartError::Quarantined,
-        Err(QuarantineError::Identity(error)) => error.into(),
-        Err(QuarantineError::Denied(_)) => return Ok(()),
-    };
-    checked.peers.shutdown();
-    Err(error)
 }

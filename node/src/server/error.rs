@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use crate::{
-    cluster::{BootstrapError, Excluded, IdentityError},
+    cluster::{BootstrapError, Excluded, IdentityError, quarantine::Denied},
     config::ConfigProblem,
     replication,
 };
@@ -32,6 +32,25 @@ pub enum StartError {
     /// The data is marked for quarantine, which the next start carries out.
     #[error("the index is corrupt; restart the node to rebuild it from its peers")]
     Quarantined,
+    /// The index is marked as corrupt, and the next start rebuilds it.
+    #[error("{0}; restart the node to rebuild the index")]
+    IndexCorrupt(replication::StartError),
+    /// The index was replaced, and the next start opens the new one.
+    #[error("the corrupt index was rebuilt; restart the node")]
+    IndexRebuilt,
+    /// The node cannot run with its index, and has failed to rebuild it.
+    #[error(
+        "{cause}; it cannot be rebuilt: {reason}. Nor can the whole node be rebuilt: {denied}. Keep the data directory; \
+         `holdfast salvage` saves its intact streams to an archive"
+    )]
+    IndexUnusable {
+        /// What is wrong with the index.
+        cause: Box<replication::StartError>,
+        /// Why it was not rebuilt.
+        reason: Box<replication::RebuildError>,
+        /// Why the directory was not quarantined.
+        denied: Denied,
+    },
     /// The address is not available.
     #[error("cannot listen on {address}: {error}. Stop the process that uses this address, or change `server.listen`")]
     Listen {
@@ -50,7 +69,17 @@ impl StartError {
     /// Whether the data is damaged, so that only other nodes have all of it. See [`quarantine`](crate::cluster::quarantine).
     #[must_use]
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Data(error) if error.is_damage())
+        matches!(self, Self::IndexUnusable { .. }) || matches!(self, Self::Data(error) if error.is_damage())
+    }
+
+    /// Why the node must be started again, if this start was a step in the repair of its data.
+    #[must_use]
+    pub fn restart_reason(&self) -> Option<RestartReason> {
+        match self {
+            Self::Quarantined => Some(RestartReason::Quarantine),
+            Self::IndexCorrupt(_) | Self::IndexRebuilt => Some(RestartReason::RebuildIndex),
+            _ => None,
+        }
     }
 }
 
@@ -88,9 +117,9 @@ impl Ending {
 
 impl From<StartError> for Ending {
     fn from(error: StartError) -> Self {
-        match error {
-            StartError::Quarantined => RestartReason::Quarantine.into(),
-            error => Self::Failed(FatalError::Start(Arc::new(error))),
+        match error.restart_reason() {
+            Some(reason) => reason.into(),
+            None => Self::Failed(FatalError::Start(Arc::new(error))),
         }
     }
 }
@@ -136,4 +165,7 @@ pub enum RestartReason {
     /// Its data is to be quarantined: see [`request_quarantine`](super::request_quarantine).
     #[error("restarting to quarantine corrupt data")]
     Quarantine,
+    /// Its index is to be rebuilt, or has been.
+    #[error("restarting to replace the corrupt index")]
+    RebuildIndex,
 }

@@ -1,5 +1,7 @@
 //! The state of a node's shutdown, whether it was requested or the node stops by itself.
 
+use std::time::Duration;
+
 use net::{rt::Mutex, serve::Shutdown};
 
 use super::{error::Ending, notices::Notices};
@@ -12,12 +14,21 @@ pub(crate) struct Lifecycle {
     pub(super) begun: Shutdown,
     /// Shutdown is complete.
     pub(super) done: Shutdown,
+    /// How long after its start the node does not restart to rebuild its index, because that has just failed.
+    pub(super) rebuild_pause: Duration,
     /// The node ends by itself, for this reason.
     ends: Shutdown,
     reason: Mutex<Option<Ending>>,
 }
 
 impl Lifecycle {
+    pub(super) fn new(rebuild_pause: Duration) -> Self {
+        Self {
+            rebuild_pause,
+            ..Self::default()
+        }
+    }
+
     /// Ends the node. The first reason counts.
     pub(super) fn end(&self, ending: impl Into<Ending>) {
         self.reason.acquire().get_or_insert(ending.into());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use net::rt::Mutex;
 use tokio::sync::OnceCell;
 
 use super::{lifecycle::Lifecycle, usage_exchange};
@@ -63,22 +64,23 @@ impl PeerRequests {
                 | Message::Refill
                 | Message::SnapshotPiece
                 | Message::SnapshotOffer => service.groups.respond(message, group, payload).await,
-                Message::Repair => unreachable!("`StagedHandler` serves repairs"),
+                Message::Repair | Message::FetchState => unreachable!("`StagedHandler` serves repairs"),
             }
         })
     }
 }
 
 /// Requests of other nodes, by the stage of the start: repairs are served as soon as the journal is open, all others once the groups run.
+#[derive(Default)]
 pub(super) struct StagedHandler {
-    repairs: RepairSource,
+    repairs: Mutex<Option<RepairSource>>,
     started: OnceCell<PeerRequests>,
 }
 
 impl StagedHandler {
-    pub(super) fn new(repairs: RepairSource) -> Self {
-        let started = OnceCell::new();
-        Self { repairs, started }
+    /// Serves repairs from this source from now on.
+    pub(super) fn set_repairs(&self, repairs: Option<RepairSource>) {
+        let _former = std::mem::replace(&mut *self.repairs.acquire(), repairs);
     }
 
     /// Serves all requests from now on.
@@ -92,9 +94,15 @@ impl Handler for StagedHandler {
     fn handle(&self, from: MemberId, kind: u8, group: GroupId, payload: Bytes) -> Reply {
         let rejected = |error| -> Reply { Box::pin(async { Err(error) }) };
         match (Message::try_from(kind), self.started.get()) {
-            (Ok(Message::Repair), _) => {
-                let repairs = self.repairs.clone();
-                Box::pin(async move { repairs.respond(group, payload).await })
+            (Ok(message @ (Message::Repair | Message::FetchState)), _) => {
+                let repairs = self.repairs.acquire().clone();
+                Box::pin(async move {
+                    let repairs = repairs.ok_or_else(|| NotExecuted("this node is starting".into()))?;
+                    match message {
+                        Message::Repair => repairs.respond(group, payload).await,
+                        _ => repairs.send_state(group, payload).await,
+                    }
+                })
             }
             (_, None) => rejected(NotExecuted(
                 "this node is starting and still repairing its journal".into(),

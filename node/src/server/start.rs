@@ -1,11 +1,11 @@
 //! Start of a node: listens, opens its groups, and spawns its background tasks.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 
 use super::{
-    corrupt_index::quarantine_if_marked,
+    corrupt_index,
     environment::Environment,
     error::StartError,
     lifecycle::Lifecycle,
@@ -17,14 +17,18 @@ use super::{
 };
 use crate::{
     admin::{ProcessSource, connections::ConnectionCounts, warnings},
-    cluster::ClusterMembership,
+    backup::restore::backup_states,
+    cluster::{
+        ClusterMembership,
+        quarantine::{self, Denied},
+    },
     config::{ColdBackend, Config},
     http::Http,
     identity::BootstrapRecord,
     listener::Listener,
     objects::{self, Store},
     operations::Operations,
-    replication::{self, Groups, OpenedGroups, WithoutCopy},
+    replication::{self, Groups, OpenedGroups, RebuildError, WithoutCopy},
     service::{Resources, Service, waiters::Waiters},
 };
 
@@ -76,14 +80,21 @@ async fn start_behind(
         // The journal is bound to the identity.
         checked.membership.persist().await?;
     }
-    quarantine_if_marked(&checked, world.disk.clone()).await?;
     let max_waiters = usize::try_from(checked.config.http.max_waiters).unwrap_or(usize::MAX);
     let waiters = Arc::new(Waiters::new(max_waiters));
-    let (opened, cold) = open_groups(&checked, &world, waiters.clone()).await?;
-    let handler = Arc::new(StagedHandler::new(opened.repair_source()));
-    let groups = start_groups(opened, &checked, &listener, handler.clone()).await?;
+    let handler = Arc::new(StagedHandler::default());
+    let (settings, dependencies) = group_setup(&checked, &world, waiters.clone());
+    let cold = dependencies.cold.clone();
+    let starting = GroupStart {
+        checked: &checked,
+        listener: &listener,
+        handler: &handler,
+        settings,
+        dependencies,
+    };
+    let (groups, rebuild_pause) = starting.run().await.inspect_err(|_| checked.peers.shutdown())?;
 
-    let lifecycle = Arc::new(Lifecycle::default());
+    let lifecycle = Arc::new(Lifecycle::new(rebuild_pause));
     let service = Arc::new(Service::new(Resources {
         config: checked.config,
         access: world.access,
@@ -141,12 +152,12 @@ async fn start_behind(
     })
 }
 
-/// Replays the journal. Also returns the object store, if the node tiers data to one.
-async fn open_groups(
+/// The settings and the resources of the groups.
+fn group_setup(
     checked: &Preflight,
     world: &Environment,
     waiters: Arc<Waiters>,
-) -> Result<(OpenedGroups, Option<Arc<Store>>), StartError> {
+) -> (replication::Settings, replication::Dependencies) {
     let (config, membership) = (&checked.config, &checked.membership);
     let settings = replication::Settings {
         member_id: membership.member_id(),
@@ -169,14 +180,14 @@ async fn open_groups(
     let dependencies = replication::Dependencies {
         disk: world.disk.clone(),
         index: world.index.clone(),
-        cold: cold.clone(),
+        cold,
         former_cold,
         clock: world.clock.clone(),
         transport: Arc::new(checked.peers.clone()),
         observer: waiters,
         cluster: Arc::new(membership.clone()),
     };
-    Ok((OpenedGroups::open(settings, dependencies).await?, cold))
+    (settings, dependencies)
 }
 
 /// The client of the object store, if the environment has one.
@@ -200,31 +211,89 @@ fn open_store(config: &Config, membership: &ClusterMembership, world: &Environme
     Some(Arc::new(store))
 }
 
-/// Starts the groups, after repairing the journal from the peers if it is corrupt.
-async fn start_groups(
-    opened: OpenedGroups,
-    checked: &Preflight,
-    listener: &Listener,
-    handler: Arc<StagedHandler>,
-) -> Result<Groups, StartError> {
-    let (membership, peers) = (&checked.membership, &checked.peers);
-    let connect = async {
+/// The start of the groups, and the repairs that precede it.
+struct GroupStart<'a> {
+    checked: &'a Preflight,
+    listener: &'a Listener,
+    handler: &'a Arc<StagedHandler>,
+    settings: replication::Settings,
+    dependencies: replication::Dependencies,
+}
+
+impl GroupStart<'_> {
+    /// Starts the groups, unless the index needs a repair first. Also returns how long no further rebuild is attempted.
+    async fn run(self) -> Result<(Groups, Duration), StartError> {
+        let disk = &self.dependencies.disk;
+        let is_marked = quarantine::is_index_marked(disk.clone()).await;
+        let failure = match is_marked.map_err(replication::StartError::Index)? {
+            true => Some(self.repair_index().await?),
+            false => None,
+        };
+        let pause = failure
+            .as_ref()
+            .map_or(Duration::ZERO, |(reason, _)| corrupt_index::pause_after(reason));
+        match (self.start_groups().await, failure) {
+            (Err(StartError::Data(cause)), None) if cause.is_index_damage() => {
+                tracing::error!(event = "data_damaged", error = %cause, "the index is corrupt; check the disk");
+                corrupt_index::mark(disk.clone(), true).await?;
+                Err(StartError::IndexCorrupt(cause))
+            }
+            (Err(StartError::Data(cause)), Some((reason, denied))) if cause.is_index_damage() => {
+                Err(StartError::IndexUnusable {
+                    cause: Box::new(cause),
+                    reason: Box::new(reason),
+                    denied,
+                })
+            }
+            (started, _) => started.map(|groups| (groups, pause)),
+        }
+    }
+
+    /// Rebuilds the index or orders a quarantine, and fails with the error that restarts the node. If neither is possible, returns why.
+    async fn repair_index(&self) -> Result<(RebuildError, Denied), StartError> {
+        tracing::warn!(event = "index_rebuild_started", "rebuilding the corrupt index");
+        self.connect().await?;
+        let (settings, dependencies) = (self.settings.clone(), self.dependencies.clone());
+        let backup = backup_states(dependencies.cold.clone());
+        let serve = |repairs| self.handler.set_repairs(Some(repairs));
+        // Boxed to keep the future small.
+        let rebuilt = Box::pin(replication::rebuild_index(settings, dependencies, backup, &serve)).await;
+        self.handler.set_repairs(None);
+        let Err(reason) = rebuilt else {
+            corrupt_index::mark(self.dependencies.disk.clone(), false).await?;
+            tracing::warn!(
+                event = "index_rebuilt",
+                kept_in = quarantine::REPLACED_INDEX,
+                "replaced the corrupt index; delete the old one once the cluster is healthy"
+            );
+            return Err(StartError::IndexRebuilt);
+        };
+        tracing::error!(event = "repair_delayed", %reason, "the corrupt index cannot be rebuilt now");
+        Ok((reason, corrupt_index::quarantine_if_confirmed(self.checked).await?))
+    }
+
+    /// Replays the journal, repairs it from the peers if it is corrupt, and starts the groups.
+    async fn start_groups(&self) -> Result<Groups, StartError> {
+        let opened = OpenedGroups::open(self.settings.clone(), self.dependencies.clone()).await?;
+        self.handler.set_repairs(Some(opened.repair_source()));
+        let without_copy = match self.checked.membership.last_restore() {
+            Some(_) => WithoutCopy::Start,
+            None => WithoutCopy::Fail,
+        };
+        opened.start(without_copy, self.connect()).await
+    }
+
+    /// Connects to the other members, and serves their repairs.
+    async fn connect(&self) -> Result<(), StartError> {
+        let (membership, peers) = (&self.checked.membership, &self.checked.peers);
         if membership.status().members.len() > 1 {
             membership.persist().await?;
-            listener.serve_peers(handler);
+            self.listener.serve_peers(self.handler.clone());
             let record = membership.bootstrap_record();
             for (member, address) in record.iter().flat_map(BootstrapRecord::addresses) {
                 peers.set_address(member, &address);
             }
         }
-        Ok::<(), StartError>(())
-    };
-    let without_copy = match membership.last_restore() {
-        Some(_) => WithoutCopy::Start,
-        None => WithoutCopy::Fail,
-    };
-    opened
-        .start(without_copy, connect)
-        .await
-        .inspect_err(|_| peers.shutdown())
+        Ok(())
+    }
 }

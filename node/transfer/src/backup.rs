@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `choice` | which state of which streams comes back |
 //! | `coverage` | bringing the backup up to date, and what it cannot tell |
+//! | `salvage` | the intact streams of a corrupt data directory, in place of a backup |
 //! | `source` | the chosen streams, buckets and positions as a [`Source`](crate::Source) |
 
 mod choice;
 mod coverage;
+mod salvage;
 mod source;
 
 use std::{

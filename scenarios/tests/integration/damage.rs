@@ -465,12 +465,13 @@ async fn scrub(t: &TestCluster, node: usize) -> ScrubReport {
     t.node(node).expect("it runs").groups().scrub().await.unwrap()
 }
 
-/// No node can be rebuilt here, so each keeps serving.
+/// Nothing can rebuild the index of a single node with a purged log, so it keeps serving.
 #[test]
 fn a_wrong_reference_to_the_journal_is_reported_across_restarts_until_it_is_gone() {
-    for (nodes, segments, bytes) in [(1, 1000, 0), (1, 0, 1 << 30), (2, 0, 1)] {
+    for (segments, bytes) in [(1000, 0), (0, 1 << 30), (0, 1)] {
         DirectedTest::seed(0x1dec)
-            .set(|shape| shape.nodes = nodes)
+            .set(|shape| shape.nodes = 1)
+            .set(without_logs)
             .run(move |t| async move {
                 let (log, _) = filled(&t).await;
                 t.pass_ms(SETTLE_MS).await;

@@ -13,6 +13,7 @@ mod elections;
 mod eras;
 mod follow_races;
 mod holds;
+mod index_rebuild;
 mod key_rotation;
 mod members;
 mod rare_rows;

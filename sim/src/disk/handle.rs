@@ -201,6 +201,7 @@ impl File for FileHandle {
             let (write, late_offset, late, failed) = self
                 .mounted
                 .begin(OperationKind::Write(len), |state| {
+                    state.remap(self.inode, &(offset..offset + len as u64))?;
                     let failed = fails(state);
                     let cut = if failed || state.rng.random() {
                         state.rng.random_range(0..=len)

@@ -96,6 +96,23 @@ impl State {
         result
     }
 
+    fn bad_pages_in(&self, inode: u64, range: &Range<u64>) -> impl Iterator<Item = u64> {
+        let pages = (inode, range.start / PAGE)..(inode, range.end.div_ceil(PAGE));
+        self.bad_pages.range(pages).map(|(_, page)| *page)
+    }
+
+    /// Remaps the bad pages that a write covers. Fails if it covers only a part of one, which the kernel would have to read first.
+    pub(super) fn remap(&mut self, inode: u64, range: &Range<u64>) -> io::Result<()> {
+        for page in self.bad_pages_in(inode, range).collect::<Vec<_>>() {
+            let end = self.store.inode(inode)?.cached.len().min((page + 1) * PAGE);
+            if range.start > page * PAGE || range.end < end {
+                return Err(storage::error::media_error("the disk could not read a sector"));
+            }
+            self.bad_pages.remove(&(inode, page));
+        }
+        Ok(())
+    }
+
     pub(super) fn read(&mut self, inode: u64, path: &str, range: Range<u64>) -> io::Result<Bytes> {
         if self.sample(self.faults.fail_read_chance) {
             self.events.record(
@@ -103,6 +120,9 @@ impl State {
                 format_args!("disk read of {path} at {} fails", range.start),
             );
             return Err(io::Error::other("the disk could not read"));
+        }
+        if self.bad_pages_in(inode, &range).next().is_some() {
+            return Err(storage::error::media_error("the disk could not read a sector"));
         }
         self.bytes_read = self.bytes_read.saturating_add(range.end - range.start);
         let file = self.store.inode(inode)?;

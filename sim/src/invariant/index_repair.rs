@@ -1,8 +1,8 @@
-//! A corrupt index is found by a scrub, is reported from then on, and is quarantined after one restart.
+//! A corrupt index is found by a scrub, is reported from then on, and is replaced after one restart, without the log and the vote.
 
 use super::Violation;
 
-/// One start to have the quarantine confirmed, and one to carry it out.
+/// One start may fail before it has recorded the corruption, and the next one replaces the index.
 const STARTS_MAX: u64 = 2;
 
 /// What an operator observes while the index of a node is corrupt.
@@ -30,5 +30,20 @@ pub fn index_repair(node: u32, seen: Observation) -> Result<(), Violation> {
     Violation::of(
         "index-repair",
         format!("the index of n{node} is corrupt, but {because}"),
+    )
+}
+
+/// Checks a node whose index was corrupt while another replica was intact: it must be the same member as `before`, if that is known. Its
+/// votes and its log are then checked like those of any member.
+///
+/// # Errors
+/// If it has discarded its whole directory.
+pub fn index_replacement(node: u32, before: Option<u64>, after: Option<u64>) -> Result<(), Violation> {
+    if before.is_none() || before == after {
+        return Ok(());
+    }
+    Violation::of(
+        "index-repair",
+        format!("n{node} has discarded its log and its votes, although only its index was corrupt"),
     )
 }

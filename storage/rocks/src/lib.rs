@@ -10,7 +10,9 @@
 mod erase;
 mod files;
 mod recent;
+mod replacement;
 mod replay;
+mod salvage;
 mod view;
 
 use std::{
@@ -29,11 +31,14 @@ use rocksdb::{
     WriteOptions, properties,
 };
 use storage::{
-    error::is_disk_full,
+    error::{READ_ATTEMPTS, is_disk_full, is_media_error, media_error},
     index::{Batch, Index, Page, View},
 };
 
-pub use self::files::has_index;
+pub use self::{
+    files::has_index,
+    salvage::{Tables, link_intact_tables},
+};
 use self::{recent::Recent, replay::ReplayBuffer, view::SnapshotView};
 
 /// A file is compacted at once if so many of [`TOMBSTONE_WINDOW`] consecutive entries are tombstones. Otherwise deleted rows would keep
@@ -110,10 +115,14 @@ impl Options {
 pub struct RocksIndex {
     folder: PathBuf,
     options: Options,
-    /// Shared with views. `None`: it could not be reopened.
+    /// Shared with views. `None`: it is closed, or could not be opened.
     db: RwLock<Option<Arc<DB>>>,
+    /// Why it could not be opened, if its files are corrupt.
+    corruption: Option<String>,
     /// Whether `db` is still the read-only instance of [`RocksIndex::open_deferred`].
     is_deferred: AtomicBool,
+    /// Whether `db` is a read-only instance, deferred or not.
+    is_read_only: AtomicBool,
     /// Held while RocksDB is written to or reopened, so that it takes the changes in order. Locked first.
     writer: Mutex<()>,
     /// Not held while RocksDB is written to. Locked before `db`.
@@ -152,7 +161,7 @@ impl RocksIndex {
     /// those of the disk. A damaged index must not be deleted: the journal has the log only since the last purge, and earlier state
     /// is only here.
     pub fn open(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
-        Ok(Self::of(open_db(folder, options)?, folder, options))
+        Ok(Self::of(Some(open_db(folder, options)?), folder, options))
     }
 
     /// Opens the index in a folder without changing any file. Nothing may be written to it, and no process may change it meanwhile.
@@ -160,11 +169,10 @@ impl RocksIndex {
     /// # Errors
     /// [`io::ErrorKind::InvalidData`] if its files are damaged, else those of the disk.
     pub fn open_read_only(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
-        Ok(Self::of(
-            Arc::new(files::open_read_only(folder, options)?),
-            folder,
-            options,
-        ))
+        let db = Arc::new(files::open_read_only(folder, options)?);
+        let index = Self::of(Some(db), folder, options);
+        index.is_read_only.store(true, Ordering::Relaxed);
+        Ok(index)
     }
 
     /// As [`RocksIndex::open`], but an existing index is neither changed nor locked before the first write, view or
@@ -174,6 +182,7 @@ impl RocksIndex {
     /// # Errors
     /// Those of [`RocksIndex::open`].
     pub fn open_deferred(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
+        replacement::resume(folder)?;
         if !has_index(folder)? {
             return Self::open(folder, options);
         }
@@ -182,16 +191,37 @@ impl RocksIndex {
         Ok(index)
     }
 
+    /// As [`RocksIndex::open_deferred`], but also succeeds if the files are corrupt or repeatedly unreadable. All reads then fail with
+    /// [`io::ErrorKind::InvalidData`], and the index can only be [replaced](Index::begin_replacement).
+    ///
+    /// # Errors
+    /// The other errors of [`RocksIndex::open`].
+    pub fn open_even_if_corrupt(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
+        let mut attempts = 1;
+        loop {
+            match Self::open_deferred(folder, options) {
+                Err(error) if is_media_error(&error) && attempts < READ_ATTEMPTS => attempts += 1,
+                Err(error) if is_media_error(&error) || error.kind() == io::ErrorKind::InvalidData => {
+                    let mut index = Self::of(None, folder, options);
+                    index.corruption = Some(error.to_string());
+                    return Ok(index);
+                }
+                opened => return opened,
+            }
+        }
+    }
+
     fn make_writable(&self, _: &Writer<'_>) -> io::Result<()> {
         if self.is_deferred.load(Ordering::Relaxed) {
             let mut db = self.db.write().unwrap_or_else(PoisonError::into_inner);
             *db = Some(open_db(&self.folder, &self.options)?);
             self.is_deferred.store(false, Ordering::Relaxed);
+            self.is_read_only.store(false, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    fn of(db: Arc<DB>, folder: &Path, options: &Options) -> RocksIndex {
+    fn of(db: Option<Arc<DB>>, folder: &Path, options: &Options) -> RocksIndex {
         // Each write buffer may exceed its size by a batch.
         let unflushed_max = options.write_buffer_bytes * (usize::from(options.write_buffers.max(2)) + 1);
         let writes = Writes {
@@ -202,8 +232,10 @@ impl RocksIndex {
         RocksIndex {
             folder: folder.to_owned(),
             options: options.clone(),
-            db: RwLock::new(Some(db)),
+            db: RwLock::new(db),
+            corruption: None,
             is_deferred: AtomicBool::new(false),
+            is_read_only: AtomicBool::new(false),
             writer: Mutex::new(()),
             writes: Mutex::new(writes),
         }
@@ -211,9 +243,10 @@ impl RocksIndex {
 
     fn db(&self) -> io::Result<OpenDb<'_>> {
         let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
-        match *db {
-            Some(_) => Ok(OpenDb(db)),
-            None => Err(io::Error::other("failed to reopen the index; restart the node")),
+        match (db.is_some(), &self.corruption) {
+            (true, _) => Ok(OpenDb(db)),
+            (false, Some(corruption)) => Err(io::Error::new(io::ErrorKind::InvalidData, corruption.clone())),
+            (false, None) => Err(io::Error::other("failed to reopen the index; restart the node")),
         }
     }
 
@@ -427,8 +460,11 @@ impl Index for RocksIndex {
     }
 
     fn verify_files(&self) -> io::Result<()> {
-        self.make_writable(&self.writer())?;
         let db = Arc::clone(&*self.db()?);
+        // A read-only instance deletes no files.
+        if self.is_read_only.load(Ordering::Relaxed) {
+            return files::verify(&self.folder);
+        }
         db.disable_file_deletions().map_err(io_error("verify the index"))?;
         // The first attempt may have read the manifest during a write.
         let verified = files::verify(&self.folder).or_else(|_| files::verify(&self.folder));
@@ -499,6 +535,20 @@ impl Index for RocksIndex {
         erase::remove_old_logs(&self.folder).map(|()| true)
     }
 
+    fn begin_replacement(&self) -> io::Result<Arc<dyn Index>> {
+        let folder = replacement::begin(&self.folder)?;
+        Ok(Arc::new(Self::open(&folder, &self.options)?))
+    }
+
+    fn complete_replacement(&self, keep_in: &str) -> io::Result<()> {
+        self.flush()?;
+        if let Some(db) = self.db.write().unwrap_or_else(PoisonError::into_inner).take() {
+            // A view may keep it open, and a compaction must not change its files while they move.
+            db.cancel_all_background_work(true);
+        }
+        replacement::complete(&self.folder, keep_in)
+    }
+
     fn approximate_bytes(&self) -> u64 {
         let Ok(db) = self.db() else { return 0 };
         let properties = [properties::CUR_SIZE_ALL_MEM_TABLES, properties::LIVE_SST_FILES_SIZE];
@@ -518,9 +568,23 @@ fn owned((key, value): (&[u8], &[u8])) -> (Bytes, Bytes) {
 fn io_error(doing: &str) -> impl Fn(rocksdb::Error) -> io::Error {
     move |error| {
         let text = error.as_ref();
+        if error.kind() == ErrorKind::IOError && is_failed_read(text) {
+            return media_error(format!("cannot {doing}: the disk failed to read it ({text})"));
+        }
         let (kind, why) = classify(&error.kind(), text);
         io::Error::new(kind, format!("cannot {doing}: {why} ({text})"))
     }
+}
+
+/// Whether the text of an I/O error is that of `EIO` or `EBADMSG` in a read, in any C library. A failed write says nothing about the files.
+fn is_failed_read(text: &str) -> bool {
+    let has_any = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
+    has_any(&[
+        "While pread",
+        "While reading",
+        "for random read",
+        "for sequentially read",
+    ]) && has_any(&["Input/output error", "I/O error", "Bad message"])
 }
 
 /// The standard kind of an error of RocksDB, and its cause. RocksDB reports `errno` only as text.

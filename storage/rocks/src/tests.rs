@@ -103,3 +103,44 @@ fn a_scan_writes_only_changes_that_concern_it() {
     let touched = ranges.map(|(from, to)| removed.touches(from.as_bytes(), to.as_bytes()));
     assert_eq!(touched, [false, true, true, true, false]);
 }
+
+#[test]
+fn only_a_failed_read_counts_as_a_media_error() {
+    for cause in ["Input/output error", "I/O error"] {
+        assert!(is_failed_read(&format!(
+            "IO error: While pread offset 0 len 9: 000009.sst: {cause}"
+        )));
+        assert!(!is_failed_read(&format!(
+            "IO error: While appending to file: 000009.sst: {cause}"
+        )));
+    }
+    assert!(!is_failed_read(
+        "IO error: While open a file for random read: 000009.sst: Too many open files"
+    ));
+}
+
+#[test]
+fn an_interrupted_replacement_leaves_one_whole_index() {
+    // The renames that were done, and the row that is read afterwards.
+    let renames = [
+        ("index.new", "index.ready"),
+        ("index", "kept"),
+        ("index.ready", "index"),
+    ];
+    for (done, expected) in [(0, "old"), (1, "old"), (2, "new"), (3, "new")] {
+        let root = tempfile::tempdir().unwrap();
+        let open = || RocksIndex::open_deferred(&root.path().join("index"), &Options::default()).unwrap();
+        let put = |index: &dyn Index, row: &'static str| {
+            let mut batch = Batch::default();
+            batch.put("key", row);
+            index.write(batch).and_then(|()| index.flush()).unwrap();
+        };
+        put(&open(), "old");
+        put(&*open().begin_replacement().unwrap(), "new");
+        for (from, to) in &renames[..done] {
+            storage::local::move_folder(&root.path().join(from), &root.path().join(to)).unwrap();
+        }
+        assert_eq!(open().get(b"key").unwrap().unwrap(), expected, "after {done} renames");
+        assert_eq!(open().begin_replacement().unwrap().get(b"key").unwrap(), None);
+    }
+}

@@ -50,6 +50,17 @@ impl LocalColdStore {
         folder.is_dir()
     }
 
+    /// Opens the store in a folder for reading, if there is one. Changes nothing.
+    pub fn open_existing(root: impl Into<PathBuf>) -> Option<LocalColdStore> {
+        let root = root.into();
+        Self::exists(&root).then(|| LocalColdStore {
+            objects: root.join("objects"),
+            tmp: root.join("tmp"),
+            next_tmp: AtomicU64::new(0),
+            durable: Mutex::default(),
+        })
+    }
+
     /// Opens the store in a folder, which is created if it doesn't exist, and removes incomplete objects.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 mod archive;
 mod copy;
+mod salvage;
 mod target;
 
 use std::{path::Path, sync::Arc};
@@ -14,6 +15,7 @@ use serde_json::json;
 use super::{IoStreams, client::Server, console::StandardError, units};
 pub(crate) use archive::{ExportArgs, ImportArgs};
 pub(super) use copy::CopyArgs;
+pub(crate) use salvage::save_salvaged;
 pub(super) use target::TargetArgs;
 
 const STREAMS_HELP: &str = "A stream name; a prefix that ends in / or *, such as chat/; or '*' for all streams";

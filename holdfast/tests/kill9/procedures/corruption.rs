@@ -1,10 +1,10 @@
-//! Corrupt data: records that are repaired from other replicas, and data directories that are quarantined.
+//! Corrupt data: records that are repaired from other replicas, indexes that are replaced or salvaged, and data directories that are quarantined.
 
 use std::{fs, os::unix::fs::FileExt, path::PathBuf};
 
 use super::{
-    cluster::{Cluster, Node},
-    dataset::{Dataset, content},
+    cluster::{Cluster, Node, groups},
+    dataset::{Dataset, content, write},
     directory, run,
 };
 use crate::process::{ensure, eventually, holdfast};
@@ -87,8 +87,9 @@ fn different_corrupt_records_on_all_three_nodes_are_repaired() {
     });
 }
 
-/// Takes the index away from a stopped node, whose purged log cannot rebuild it. Returns where it is now.
+/// Takes the index away from a stopped node, and puts a file where its replacement would be built. Returns where the index is now.
 fn lose_index(cluster: &Cluster, id: u64) -> PathBuf {
+    fs::write(cluster[id].data_dir().join("index.new"), "").unwrap();
     let kept = cluster.path(format!("index{id}"));
     directory::copy(&cluster[id].data_dir().join("index"), &kept);
     fs::remove_dir_all(cluster[id].data_dir().join("index")).unwrap();
@@ -114,6 +115,7 @@ fn a_node_is_quarantined_only_while_a_healthy_quorum_has_everything() {
         }
 
         directory::copy(&index, &cluster[1].data_dir().join("index"));
+        fs::remove_file(cluster[1].data_dir().join("index.new")).unwrap();
         cluster[1].start_ready();
         cluster[3].start();
         cluster[3].logs("quarantined the corrupt data").await;
@@ -139,21 +141,111 @@ fn index_files(node: &Node, name: &str) -> Vec<PathBuf> {
     named.map(|entry| entry.path()).collect()
 }
 
+fn corrupt_tables(node: &Node) {
+    for table in index_files(node, ".sst") {
+        // A compaction may have deleted it.
+        if let Ok(file) = fs::OpenOptions::new().write(true).open(table) {
+            file.write_all_at(b"corrupt", 10).unwrap();
+        }
+    }
+}
+
 #[test]
-fn a_running_node_with_a_corrupt_index_is_rebuilt() {
+fn the_indexes_of_a_majority_are_replaced() {
     run(async {
         let mut cluster = Cluster::of_three().await;
         let mut dataset = Dataset::aged(&cluster).await;
-        for table in index_files(&cluster[3], ".sst") {
-            // A compaction may have deleted it.
-            if let Ok(file) = fs::OpenOptions::new().write(true).open(table) {
-                file.write_all_at(b"corrupt", 10).unwrap();
-            }
-        }
-        // The node may have found the corruption by itself already.
+        cluster[2].stop();
+        fs::write(cluster[2].data_dir().join("index/CURRENT"), "corrupt").unwrap();
+        corrupt_tables(&cluster[3]);
+        cluster[2].start();
+        // The running node may have found the corruption by itself already.
         cluster[1].admin("scrub").await;
-        cluster[3].logs("quarantined the corrupt data").await;
+        for id in [2, 3] {
+            cluster[id].logs("replaced the corrupt index").await;
+            assert!(!cluster[id].data_dir().join("damaged/identity").exists());
+        }
         cluster.settle(&[1, 2, 3]).await;
         dataset.verify(&cluster).await;
+    });
+}
+
+#[test]
+fn a_single_node_rebuilds_its_index_from_its_log() {
+    run(async {
+        let mut cluster = Cluster::of(&[1]);
+        cluster[1].set("raft.keep_entries", 100_000);
+        cluster.start(&[1]).await;
+        let mut dataset = Dataset::default();
+        dataset.extend(&cluster[1], "logged").await;
+        cluster[1].stop();
+        corrupt_tables(&cluster[1]);
+        cluster[1].offline("recover").await.assert(2, &["index", "corrupt"]);
+        cluster[1].start();
+        cluster[1].admin("scrub").await;
+        cluster[1].logs("replaced the corrupt index").await;
+        cluster.settle(&[1]).await;
+        dataset.verify(&cluster).await;
+    });
+}
+
+#[test]
+fn the_intact_streams_of_a_single_node_are_salvaged() {
+    const STREAMS: u64 = 120;
+    run(async {
+        let mut cluster = Cluster::of(&[1]);
+        // Nearly all rows are in one table.
+        cluster[1].set("server.groups", 1).set("index.flush_interval", "1h");
+        cluster[1]
+            .set("raft.snapshot_entries", STREAMS)
+            .set("raft.keep_entries", 0);
+        cluster.start(&[1]).await;
+        let mut dataset = Dataset::default();
+        write(&cluster[1], "PUT", "", &[], "").await;
+        for stream in 0..STREAMS {
+            let name = format!(
+                "{stream:03}-{}",
+                content(&stream.to_string(), 200).replace(|c: char| !c.is_alphanumeric(), "x")
+            );
+            dataset.add(&cluster[1], &name).await;
+        }
+        eventually("the log is purged", async || {
+            let status = cluster[1].json("/cluster/status").await?;
+            ensure(groups(&status).all(|group| group["purged"].is_object()), &status)
+        })
+        .await;
+        cluster[1].stop();
+        let salvage = async |name: &str| {
+            let before = directory::checksums(&cluster[1].data_dir());
+            let command = format!("salvage {} --json", cluster.path(name).display());
+            let finished = cluster[1].offline(&command).await;
+            assert_eq!(directory::checksums(&cluster[1].data_dir()), before);
+            finished
+        };
+
+        let current = cluster[1].data_dir().join("index/CURRENT");
+        let intact = fs::read(&current).unwrap();
+        fs::write(&current, "corrupt").unwrap();
+        let all = salvage("all.tar").await;
+        assert_eq!(all.assert(0, &[]).json()["copied"], STREAMS);
+        fs::write(&current, intact).unwrap();
+
+        let tables = index_files(&cluster[1], ".sst");
+        let table = tables
+            .iter()
+            .max_by_key(|table| fs::metadata(table).unwrap().len())
+            .unwrap();
+        let file = fs::OpenOptions::new().write(true).open(table).unwrap();
+        file.write_all_at(b"corrupt", file.metadata().unwrap().len() / 5)
+            .unwrap();
+        let some = salvage("some.tar").await;
+        let copied = some.assert(1, &["may be missing"]).json()["copied"].as_u64().unwrap();
+        assert!((STREAMS / 2..STREAMS).contains(&copied), "{some:?}");
+
+        cluster[1].lose_disk();
+        cluster.start(&[1]).await;
+        let (archive, url) = (cluster.path("some.tar"), cluster[1].server.url());
+        let imported = holdfast(&["import", archive.to_str().unwrap(), "--url", &url, "--json"]).await;
+        assert_eq!(imported.assert(0, &[]).json()["copied"], copied);
     });
 }

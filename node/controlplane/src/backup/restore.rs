@@ -20,6 +20,7 @@
 //! | `rehearsal` | tries a restore in a scratch directory, before anything is fenced |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
 //! | `silence` | shows that a cluster no longer runs |
+//! | `states` | supplies the state of a group to a node that rebuilds its index |
 //! | `timeline` | the restorable period, and the entry that corresponds to a time |
 //! | `verify` | checks that a backup is complete and undamaged |
 
@@ -38,6 +39,7 @@ mod registers;
 mod rehearsal;
 mod replay;
 mod silence;
+mod states;
 mod timeline;
 mod verify;
 
@@ -67,6 +69,7 @@ pub use rehearsal::Request;
 pub use replay::RestoringBootstrap;
 pub(crate) use replay::{FilledGroups, add_members, last_object_term, make_ready, replay_as_leader, replay_backup};
 pub(crate) use silence::Silence;
+pub use states::backup_states;
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
 /// How often a backup is rehearsed that changes meanwhile.

@@ -17,6 +17,12 @@ pub enum RecoveryError {
     /// Its journal or index cannot be used.
     #[error(transparent)]
     Data(#[from] StartError),
+    /// Its index is corrupt, so the recovered node could not run.
+    #[error(
+        "the index of this data directory is corrupt: {0}. Start the node, which rebuilds the index if its log, a peer or the \
+         backup suffices. Otherwise recover in the directory of another member, or run `holdfast salvage`"
+    )]
+    CorruptIndex(io::Error),
     /// It holds nothing to recover.
     #[error(
         "this data directory contains no cluster data; set `server.data_dir` to the directory of a surviving member, or use \

@@ -96,6 +96,9 @@ pub async fn prepare(
         return Err(RecoveryError::NoSuchGroup { group, groups });
     }
     let identity = status.data.0.to_be_bytes();
+    verify_index(site.index.clone())
+        .await
+        .map_err(RecoveryError::CorruptIndex)?;
     let mut own = StoppedNode::open(site.disk.clone(), site.index, identity, groups).await?;
     let pending = membership.pending_recovery();
     // An interrupted import has left an arbitrary part of these groups.
@@ -232,6 +235,13 @@ pub async fn prepare(
     }
     membership.finish_import().await.map_err(IdentityError::Io)?;
     Ok(report)
+}
+
+/// Reads all rows. A corrupt one would otherwise stop the node after the members are fenced.
+async fn verify_index(index: Arc<dyn Index>) -> io::Result<()> {
+    // Twice, because the error may be transient.
+    let verifying = rt::blocking(move || index.verify_files().or_else(|_| index.verify_files()));
+    verifying.await.map_err(io::Error::other)?
 }
 
 /// Reads the backups that groups are recovered from. A corrupt one would otherwise fail after the members are fenced.

@@ -26,6 +26,9 @@ const CONFIRM_PAUSE: Duration = Duration::from_millis(250);
 /// The folder that damaged data is moved to.
 pub const FOLDER: &str = "damaged";
 
+/// Where a corrupt index is kept after it was replaced. It does not prevent a quarantine.
+pub const REPLACED_INDEX: &str = "damaged/replaced-index";
+
 /// An empty file that records across restarts that the index is corrupt.
 const INDEX_MARKER: &str = "index.corrupt";
 

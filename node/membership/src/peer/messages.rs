@@ -115,6 +115,8 @@ messages! {
     SnapshotOffer = 0x82, Bulk, "`Offer`" => "`OfferReply`";
     /// Asks for intact copies of corrupt bytes.
     Repair = 0x83, Bulk, "a list of `Item`" => "the length of each copy, and their bytes";
+    /// Asks any replica for the state of its group, to rebuild a corrupt index.
+    FetchState = 0x84, Bulk, "`StateRequest`" => "empty for a probe, or `PieceContent` and its bytes";
     /// Forwards a command to the leader.
     Forward = 0xc0, Bulk, "big-endian `u32` length of the metadata, metadata, body" => "a status byte, and the outcome if there is one";
     /// Reads from a replica, for a node that has none.
@@ -135,7 +137,7 @@ impl Message {
     pub(super) const fn is_transfer(self) -> bool {
         matches!(
             self,
-            Self::AppendEntries | Self::SnapshotPiece | Self::SnapshotOffer | Self::Repair
+            Self::AppendEntries | Self::SnapshotPiece | Self::SnapshotOffer | Self::Repair | Self::FetchState
         )
     }
 }
@@ -157,7 +159,7 @@ mod tests {
              Revocations=51 \
              Reach=47 Health=48 Scrub=49 BackUp=58 BackupStatus=59 \
              ConfirmQuorum=4a Release=4b Refill=4c Capacity=4d Fitness=4f FindMark=50 \
-             Erase=5c SnapshotPiece=81 SnapshotOffer=82 Repair=83 Forward=c0 Query=c1 Wait=c2"
+             Erase=5c SnapshotPiece=81 SnapshotOffer=82 Repair=83 FetchState=84 Forward=c0 Query=c1 Wait=c2"
         );
     }
 

@@ -400,6 +400,14 @@ impl KeyRange {
         Self::of_prefix(Bytes::copy_from_slice(&prefix))
     }
 
+    /// The generation that the key of a row belongs to.
+    #[must_use]
+    pub fn generation_of(key: &[u8]) -> Option<u64> {
+        let mut rest = key.strip_prefix(&[ROWS])?;
+        GroupId::take(&mut rest)?;
+        u64::take(&mut rest)
+    }
+
     /// All producers of a stream.
     #[must_use]
     pub fn producers(group: GroupId, generation: u64, incarnation: u64) -> Self {

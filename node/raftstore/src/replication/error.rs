@@ -121,11 +121,8 @@ pub enum StartError {
     Recall(io::Error),
     /// The index lacks entries that the log no longer has.
     #[error(
-        "the index does not belong to this journal and cannot be rebuilt: it ends before entry {next} of group \
-         {group}, but the journal begins at entry {first}. The directory `index` was emptied or replaced by an \
-         older copy; restore the one that matches the journal. If it is lost, leave the node stopped and keep its \
-         data directory. In a cluster, the other nodes hold every acknowledged record as long as they have a \
-         quorum. Do not start this node empty or from an older copy"
+        "the index does not belong to this journal: it ends before entry {next} of group {group}, but the journal \
+         begins at entry {first}, so the directory `index` was emptied or replaced by an older copy"
     )]
     IndexLost {
         /// The group.
@@ -157,8 +154,13 @@ pub enum StartError {
 impl StartError {
     /// Whether the data is damaged. It is not if it was written by another version, or its disk is not mounted.
     pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Journal(JournalError::Damaged { .. })) || self.is_index_damage()
+    }
+
+    /// Whether the index is damaged.
+    pub fn is_index_damage(&self) -> bool {
         match self {
-            Self::Journal(JournalError::Damaged { .. }) | Self::IndexLost { .. } => true,
+            Self::IndexLost { .. } => true,
             Self::Index(error) => error.kind() == io::ErrorKind::InvalidData,
             _ => false,
         }

@@ -7,6 +7,7 @@
 //! | layer | modules | what they do |
 //! |---|---|---|
 //! | erasure | `erasure/` | removes deleted data from the replicas and the disk |
+//! | rebuild | `rebuild/`, `salvage/` | replaces a corrupt index; reads what is left of one |
 //! | start | `start`, `replay`, `recall`, `survey`, `copies`, `discard` | opens and starts the groups; limits what a start reads; leaves an object store that is no longer configured; reads, repairs from and discards the replicas of stopped nodes |
 //! | all groups | `groups/` | [`Groups`], which the rest of the node calls |
 //! | tasks | `leadership/`, `membership/`, `placement/`, `maintenance/`, `repair/`, `divergence/` | heartbeats and elections; membership changes; arrival and release of replicas; flushes, purges, compaction and expiry; repair of corrupt bytes; detection of diverged replicas |
@@ -54,9 +55,11 @@ mod network;
 mod observer;
 mod placement;
 mod read;
+mod rebuild;
 mod recall;
 mod repair;
 mod replay;
+mod salvage;
 mod settings;
 mod snapshot;
 mod start;
@@ -98,10 +101,12 @@ pub use read::pending::UnconfirmedReference;
 pub use read::subscriptions::SubscriptionView;
 pub use read::tiers::{TierSizes, TieringLimits};
 pub use read::view::{GroupView, RetentionGuard};
+pub use rebuild::{BackupStates, RebuildError, Refill, rebuild_index};
 pub use recall::LOCAL_COLD;
 pub use repair::exchange::RepairSource;
 pub use repair::scrubber::{ScrubError, ScrubReport};
 pub use repair::startup::WithoutCopy;
+pub use salvage::{CorruptDirectory, Salvaged};
 pub use settings::Settings;
 pub use start::{Dependencies, OpenedGroups};
 pub use state_machine::position::applied_index;

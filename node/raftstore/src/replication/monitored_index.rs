@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use storage::disk::Fut;
+use storage::error::{READ_ATTEMPTS, is_media_error};
 use storage::index::{Batch, Index, Page, View};
 use tokio::sync::Notify;
 
@@ -44,6 +45,20 @@ impl IndexHealth {
         })
     }
 
+    /// Performs a read, and repeats it after a media error. One that persists is corruption.
+    fn read<T>(&self, read: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        let mut attempts = 1;
+        loop {
+            match read() {
+                Err(error) if is_media_error(&error) && attempts < READ_ATTEMPTS => attempts += 1,
+                Err(error) if is_media_error(&error) => {
+                    return self.observe(Err(io::Error::new(io::ErrorKind::InvalidData, error.to_string())));
+                }
+                result => return self.observe(result),
+            }
+        }
+    }
+
     pub(crate) async fn wait_until_corrupt(&self) {
         loop {
             let changed = self.changed.notified();
@@ -63,13 +78,24 @@ pub(crate) struct Monitored<T> {
 
 impl View for Monitored<Box<dyn View>> {
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
-        self.health.observe(self.inner.scan(from, to, limit))
+        self.health.read(|| self.inner.scan(from, to, limit))
+    }
+}
+
+impl Monitored<Arc<dyn Index>> {
+    /// Observes the result of a change. It fails if a compaction could not read a file, and a change cannot be repeated, so the files are
+    /// read instead.
+    fn changed<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        if result.as_ref().is_err_and(is_media_error) {
+            self.verify_files()?;
+        }
+        self.health.observe(result)
     }
 }
 
 impl Index for Monitored<Arc<dyn Index>> {
     fn write(&self, batch: Batch) -> io::Result<()> {
-        self.health.observe(self.inner.write(batch))
+        self.changed(self.inner.write(batch))
     }
 
     fn is_full(&self) -> bool {
@@ -77,19 +103,19 @@ impl Index for Monitored<Arc<dyn Index>> {
     }
 
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        self.health.observe(self.inner.get(key))
+        self.health.read(|| self.inner.get(key))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
-        self.health.observe(self.inner.scan(from, to, limit))
+        self.health.read(|| self.inner.scan(from, to, limit))
     }
 
     fn scan_stored(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
-        self.health.observe(self.inner.scan_stored(from, to, limit))
+        self.health.read(|| self.inner.scan_stored(from, to, limit))
     }
 
     fn verify_files(&self) -> io::Result<()> {
-        self.health.observe(self.inner.verify_files())
+        self.health.read(|| self.inner.verify_files())
     }
 
     fn view(&self) -> io::Result<Box<dyn View>> {
@@ -98,26 +124,51 @@ impl Index for Monitored<Arc<dyn Index>> {
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
-        self.health.observe(self.inner.last(from, to))
+        self.health.read(|| self.inner.last(from, to))
     }
 
     fn flush(&self) -> io::Result<()> {
-        self.health.observe(self.inner.flush())
+        self.changed(self.inner.flush())
     }
 
     fn flush_async(&self) -> Fut<'_, io::Result<()>> {
-        Box::pin(async { self.health.observe(self.inner.flush_async().await) })
+        Box::pin(async { self.changed(self.inner.flush_async().await) })
     }
 
     fn compact(&self, ranges: &[Range<Bytes>]) -> io::Result<bool> {
-        self.health.observe(self.inner.compact(ranges))
+        self.changed(self.inner.compact(ranges))
     }
 
     fn rewrite_metadata(&self) -> io::Result<bool> {
-        self.health.observe(self.inner.rewrite_metadata())
+        self.changed(self.inner.rewrite_metadata())
     }
 
     fn approximate_bytes(&self) -> u64 {
         self.inner.approximate_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use storage::error::media_error;
+
+    use super::*;
+
+    #[test]
+    fn a_media_error_is_corruption_only_if_it_persists() {
+        for (failures, is_corrupt) in [(1, false), (READ_ATTEMPTS - 1, false), (READ_ATTEMPTS, true)] {
+            let (health, reads) = (IndexHealth::default(), Cell::new(0));
+            let read = health.read(|| match reads.replace(reads.get() + 1) < failures {
+                true => Err(media_error("bad sector")),
+                false => Ok(()),
+            });
+            assert_eq!(
+                (read.is_err(), health.is_corrupt()),
+                (is_corrupt, is_corrupt),
+                "{failures}"
+            );
+        }
     }
 }

@@ -35,7 +35,7 @@ use crate::replication::{
     observer::Observer,
     placement::{self, announcements},
     recall::{ObjectReferences, leave_cold_store},
-    repair::{Repairer, exchange::RepairSource, scrubber, startup::WithoutCopy, worker::Worker},
+    repair::{Repairer, donor::Donations, exchange::RepairSource, scrubber, startup::WithoutCopy, worker::Worker},
     replay::{self, Progress},
     settings::Settings,
     state_machine::{Limits, StateMachine, position::AppliedPosition},
@@ -128,6 +128,7 @@ impl OpenedGroups {
             suspects,
             scrubbing: tokio::sync::Mutex::default(),
             duties: Duties::default(),
+            donations: Donations::default(),
         };
         Ok(Self {
             settings,
@@ -407,13 +408,7 @@ async fn open_machines(
         ..
     } = dependencies;
     let RecoveredLogs { logs, references, .. } = recovered;
-    let limits = Limits {
-        flush_entries: settings.raft.snapshot_entries,
-        hold_bytes: settings.raft.hold_bytes,
-        rows: (bytes(settings.cache.streams) / logs.len()).max(16),
-        log_format: settings.raft.log_format_max(),
-        hot_max: settings.hot_max,
-    };
+    let limits = limits(settings);
     let open = |log: &GroupLog, cold: &Option<Arc<Store>>| {
         StateMachine::open(
             log.clone(),
@@ -440,6 +435,17 @@ async fn open_machines(
     Ok(machines)
 }
 
+/// The limits of each group.
+pub(super) fn limits(settings: &Settings) -> Limits {
+    Limits {
+        flush_entries: settings.raft.snapshot_entries,
+        hold_bytes: settings.raft.hold_bytes,
+        rows: (bytes(settings.cache.streams) / settings.groups.max(1) as usize).max(16),
+        log_format: settings.raft.log_format_max(),
+        hot_max: settings.hot_max,
+    }
+}
+
 /// Reports the corruption that recovery has found.
 fn report_corruptions(recovery: &Recovery, suspects: &Suspects) -> Result<(), JournalError> {
     if let Some(corruption) = recovery.corruptions().get(SUSPECTS_MAX) {
@@ -457,7 +463,7 @@ fn report_corruptions(recovery: &Recovery, suspects: &Suspects) -> Result<(), Jo
 
 /// Opens the journal, and reads the logs of all groups from it. Finding their references to objects decodes every command. Also returns
 /// the skipped segments.
-async fn open_journal(
+pub(super) async fn open_journal(
     disk: Arc<dyn Disk>,
     settings: &Settings,
     needed: Needed,
@@ -505,7 +511,7 @@ async fn open_journal(
 }
 
 /// Returns the changes that bring the index to the current layout.
-fn check_layout(index: &dyn Index) -> Result<Batch, StartError> {
+pub(super) fn check_layout(index: &dyn Index) -> Result<Batch, StartError> {
     let key = Key::Version.encode();
     match index.get(&key)?.as_deref() {
         Some([LAYOUT_VERSION]) => return Ok(Batch::default()),

@@ -92,11 +92,7 @@ impl StoppedNode {
         identity: [u8; 16],
         groups: u32,
     ) -> Result<Self, StartError> {
-        if let Some(&[found, ..]) = index.get(&Key::Version.encode())?.as_deref()
-            && !(LAYOUT_VERSION_MIN..=LAYOUT_VERSION).contains(&found)
-        {
-            return Err(StartError::Layout { found });
-        }
+        check_readable_layout(&*index)?;
         let (journal, mut recovery, written_ms) = read_journal(disk, identity).await?;
         let mut positions = Vec::new();
         for group in GroupId::all(groups) {
@@ -137,24 +133,35 @@ impl StoppedNode {
     /// # Errors
     /// If the index fails, or the replica has cold data and there is no object store.
     pub fn replica(&self, group: GroupId, cold: Option<Arc<Store>>) -> io::Result<StoppedReplica> {
-        let limits = Limits {
-            flush_entries: u64::MAX,
-            hold_bytes: u64::MAX,
-            rows: 1,
-            log_format: u8::MAX,
-            hot_max: u64::MAX,
-        };
-        let machine = StateMachine::open(
-            self.logs[&group].clone(),
-            self.index.clone(),
-            Arc::new(TailCache::new(0)),
-            Arc::new(IgnoreChanges),
-            Arc::default(),
-            cold,
-            limits,
-        )?;
-        Ok(StoppedReplica(Arc::new(machine)))
+        open_stopped(self.logs[&group].clone(), self.index.clone(), cold).map(StoppedReplica)
     }
+}
+
+/// Fails if the index was written by a version whose rows this one cannot read.
+pub(super) fn check_readable_layout(index: &dyn Index) -> Result<(), StartError> {
+    match index.get(&Key::Version.encode())?.as_deref() {
+        Some(&[found, ..]) if !(LAYOUT_VERSION_MIN..=LAYOUT_VERSION).contains(&found) => {
+            Err(StartError::Layout { found })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Opens the state machine of a replica that no group runs on.
+pub(super) fn open_stopped(
+    log: GroupLog,
+    index: Arc<dyn Index>,
+    cold: Option<Arc<Store>>,
+) -> io::Result<Arc<StateMachine>> {
+    let limits = Limits {
+        flush_entries: u64::MAX,
+        hold_bytes: u64::MAX,
+        rows: 1,
+        log_format: u8::MAX,
+        hot_max: u64::MAX,
+    };
+    let (tail, observer) = (Arc::new(TailCache::new(0)), Arc::new(IgnoreChanges));
+    StateMachine::open(log, index, tail, observer, Arc::default(), cold, limits).map(Arc::new)
 }
 
 /// The last entry of a replica, if its rows and its log together are the whole group up to there. Entry 0 has only the first members.
@@ -165,7 +172,7 @@ fn last_entry(log: &GroupLogState, position: &AppliedPosition) -> Option<EntryId
 }
 
 /// The journal, its logs, and the time of the last command of each group.
-async fn read_journal(
+pub(super) async fn read_journal(
     disk: Arc<dyn Disk>,
     identity: [u8; 16],
 ) -> Result<(Journal, Recovery, BTreeMap<GroupId, u64>), StartError> {

@@ -335,9 +335,9 @@ faults! { |cluster|
         cluster.refill_after(it, || drop(it.disk.rot_somewhere(JOURNAL)));
     });
 
-    /// The machine loses power and its index. If the log was purged, the node is rebuilt from its peers.
+    /// The machine loses power and its index. The node rebuilds the index, or is rebuilt from its peers.
     LoseIndex(target: Target) = "lose-index", healed by DISK, DamagesData, Operation
-        => cluster.each(target, |it| cluster.refill_after(it, || it.index.wipe()));
+        => cluster.each(target, |it| cluster.refill_after(it, || it.index.lose()));
 
     /// An operator removes the node, which then rejoins with an empty disk.
     LeaveAndRejoin(target: Target) = "leave-and-rejoin", healed by NOTHING, Operation
@@ -410,9 +410,21 @@ faults! { |cluster|
     RebuildNode(target: Target) = "rebuild-node", healed by NOTHING, Procedure
         => cluster.queue("rebuild a node", cluster.clone().rebuild_node(target.clone()));
 
-    /// A row in the index of a running node becomes unreadable. The node is rebuilt from its peers.
+    /// A row in the index of a running node fails its checksum. The node replaces the index.
     CorruptIndex(target: Target) = "corrupt-index", healed by NOTHING, Procedure
         => cluster.queue("corrupt an index", cluster.clone().corrupt_index(target.clone()));
+
+    /// The same on two nodes at once.
+    CorruptTwoIndexes = "corrupt-two-indexes", healed by NOTHING, Procedure
+        => cluster.queue("corrupt two indexes", cluster.clone().corrupt_two_indexes());
+
+    /// Every read of a row in the index of a running node fails, as on a bad sector. The node replaces the index.
+    UnreadableIndex(target: Target) = "unreadable-index", healed by NOTHING, Procedure
+        => cluster.queue("make an index unreadable", cluster.clone().make_index_unreadable(target.clone()));
+
+    /// A machine loses power, and every read of a page of its journal fails. It is repaired, or rebuilt from its peers.
+    UnreadableJournal(target: Target) = "unreadable-journal", healed by NOTHING, Procedure
+        => cluster.queue("make a journal unreadable", cluster.clone().make_journal_unreadable(target.clone()));
 
     /// All nodes restart with different settings, some at a new address.
     Reconfigure = "reconfigure", healed by NOTHING, Procedure

@@ -130,6 +130,21 @@ impl Cluster {
             self.scrub().await;
             self.corrupt_journal(id);
         }
+        self.await_rebuild(id).await
+    }
+
+    /// The same with a page of the journal that the disk cannot read until all of it is written.
+    pub(crate) async fn make_journal_unreadable(self, target: Target) -> Outcome {
+        self.require_redundancy()?;
+        let id = self.member_for(&target);
+        self.scrub().await;
+        if let Some((path, offset)) = self.corrupt_journal(id) {
+            self.machine(id).disk.make_unreadable(&path, offset);
+        }
+        self.await_rebuild(id).await
+    }
+
+    async fn await_rebuild(&self, id: u32) -> Outcome {
         self.release(id);
         self.settle().await;
         self.scrub().await;
@@ -146,15 +161,16 @@ impl Cluster {
 
     pub(super) fn lose_index(&self, id: u32) {
         self.kill(id, Down::PowerLoss);
-        self.machine(id).index.wipe();
+        self.machine(id).index.lose();
         self.expect_corrupt_data(id);
     }
 
-    fn corrupt_journal(&self, id: u32) {
+    /// Returns the file and the offset of the flipped bit.
+    fn corrupt_journal(&self, id: u32) -> Option<(String, u64)> {
         self.kill(id, Down::PowerLoss);
-        self.machine(id).disk.rot_somewhere("journal");
         self.state().corruption.machines.insert(id);
         self.expect_corrupt_data(id);
+        self.machine(id).disk.rot_somewhere("journal")
     }
 
     pub(super) fn expect_corrupt_data(&self, id: u32) {

@@ -113,6 +113,20 @@ impl History {
         }
     }
 
+    /// A history that ends with these replicas, by group, and has no deletions.
+    #[must_use]
+    pub fn of_views(views: Vec<GroupView>) -> Self {
+        let part = |(group, view)| Part {
+            generation: 0,
+            group: GroupId(group),
+            view,
+        };
+        Self {
+            parts: (0..).zip(views).map(part).collect(),
+            ..Self::default()
+        }
+    }
+
     /// Takes over the shutdown of these groups.
     pub(super) fn adopt(&mut self, groups: &Groups) {
         self.running.push(groups.clone());

@@ -16,7 +16,7 @@ use crate::replication::{
     adapter::types::{LogId, Vote},
     applier::GroupSnapshot,
     error::{GroupError, ReceiveError},
-    log::{codec::damaged, resumable},
+    log::resumable,
     snapshot::{
         admission::{DiskSpace, TransferSize, admits},
         incoming::IncomingSnapshot,
@@ -90,27 +90,15 @@ impl Group {
         incoming.size.received += len;
         incoming.next += 1;
         incoming.last_received = rt::Instant::now();
-        let added = match piece.content {
-            PieceContent::Begin(_) => Err(damaged("snapshot", "duplicate first piece").into()),
-            PieceContent::Rows => incoming.add_rows(&tail),
-            PieceContent::Bytes { runs } | PieceContent::TimedBytes { runs } => {
+        match piece.content {
+            PieceContent::End => return self.install_snapshot(piece.vote, incoming).await,
+            PieceContent::Bytes { .. } | PieceContent::TimedBytes { .. } => {
                 incoming.size.missing = incoming.size.missing.saturating_sub(len);
                 self.snapshots.bytes.fetch_add(len, atomic::Ordering::Relaxed);
-                incoming.add_bytes(&runs, tail).await
             }
-            PieceContent::Cold { runs } | PieceContent::TimedCold { runs } | PieceContent::FramedCold { runs } => {
-                incoming.add_cold(runs)
-            }
-            PieceContent::PackedCold { runs } => match runs.unpack() {
-                Ok(runs) => incoming.add_cold(runs),
-                Err(error) => Err(error.into()),
-            },
-            PieceContent::Objects { lens } => {
-                incoming.add_objects(&lens);
-                Ok(())
-            }
-            PieceContent::End => return self.install_snapshot(piece.vote, incoming).await,
-        };
+            _ => {}
+        }
+        let added = incoming.add(piece.content, tail).await;
         match added {
             Ok(()) => {
                 self.snapshots.keep(incoming);

@@ -5,6 +5,7 @@
 //! | `state` | where the entries are, and the newest ones in memory |
 //! | `reader`, `writer` | what openraft calls to read entries, and to append, truncate and purge them |
 //! | `recovery` | finds the logs in the journal after a restart |
+//! | `rebuild` | makes a log fit a state that was fetched for a new index |
 //! | `codec` | the format of entries and votes |
 //! | `news` | what followers must be told at once |
 //! | `resumable` | bytes of unfinished Raft snapshots in the journal, which are not sent again |
@@ -14,6 +15,7 @@
 pub(super) mod codec;
 pub(super) mod news;
 pub(super) mod reader;
+mod rebuild;
 pub(super) mod recovery;
 pub(super) mod resumable;
 pub(super) mod state;

@@ -334,6 +334,7 @@ mod tests {
                 suspects: Arc::default(),
                 scrubbing: tokio::sync::Mutex::default(),
                 duties: crate::replication::Duties::default(),
+                donations: crate::replication::repair::donor::Donations::default(),
             };
             let nowhere = RecordLocation::NOWHERE;
             let cause = JournalError::Nowhere {

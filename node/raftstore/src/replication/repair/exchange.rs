@@ -374,6 +374,7 @@ mod tests {
                         suspects: Arc::default(),
                         scrubbing: tokio::sync::Mutex::default(),
                         duties: crate::replication::Duties::default(),
+                        donations: crate::replication::repair::donor::Donations::default(),
                     };
                     assert_eq!(
                         repairer.fetch(GroupId(0), &[wanted]).await,

@@ -150,7 +150,7 @@ async fn scan(index: Arc<dyn Index>, journal: Journal, from: Bytes, bytes_max: u
 }
 
 /// What the journal has where a chunk refers to.
-enum Target {
+pub(super) enum Target {
     Intact,
     /// The scrub of the journal repairs it.
     InCorruptSegment,
@@ -158,7 +158,7 @@ enum Target {
     Missing,
 }
 
-async fn examine(journal: Journal, position: Position, chunk: ChunkRef) -> Result<Target, JournalError> {
+pub(super) async fn examine(journal: Journal, position: Position, chunk: ChunkRef) -> Result<Target, JournalError> {
     let scrubbed = journal.scrub(Position { offset: 0, ..position }, u64::MAX).await?;
     if !scrubbed.corruptions.is_empty() {
         return Ok(Target::InCorruptSegment);

@@ -6,13 +6,16 @@
 //! | `exchange` | the request to other replicas, and its response |
 //! | `worker` | makes the attempts of a running node; purges unreadable entries; transfers leadership |
 //! | `startup` | makes those until the groups have started, and decides whether they can |
+//! | `donor`, `intact` | for the rebuild of an index: sends the state of a group; finds out which groups are affected |
 //! | `scrubber`, `index_scrub`, `pace` | verify the journal and the index, in the background and on demand |
 //!
 //! Readers and the scrubber only report [suspects](super::suspects). One task repairs them, so that each is fetched once.
 
 mod attempt;
+pub(super) mod donor;
 pub(super) mod exchange;
 mod index_scrub;
+pub(super) mod intact;
 mod pace;
 pub(super) mod scrubber;
 pub(super) mod startup;
@@ -43,6 +46,7 @@ pub(super) struct Repairer {
     /// Held during a scrub on demand.
     pub(super) scrubbing: tokio::sync::Mutex<()>,
     pub(super) duties: Duties,
+    pub(super) donations: donor::Donations,
 }
 
 impl Repairer {

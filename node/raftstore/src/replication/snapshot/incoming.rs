@@ -24,7 +24,10 @@ use crate::replication::{
         position::{AppliedPosition, RaftSnapshotMeta},
         sources,
     },
-    transport::runs::{ColdRun, Run},
+    transport::{
+        runs::{ColdRun, Run},
+        wire::PieceContent,
+    },
 };
 use crate::stream::{
     BadFormat, ImageRow, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE, ObjectId,
@@ -141,6 +144,26 @@ impl IncomingSnapshot {
             .rows_of(self.generation)
             .chunk_key(run.incarnation, Offset(run.end));
         batch.put(key, run.chunk(position).encode());
+    }
+
+    /// Adds a piece between the first and the last.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::InvalidData`] if it is damaged. Those of the journal and the index.
+    pub(crate) async fn add(&mut self, content: PieceContent, tail: Bytes) -> io::Result<()> {
+        match content {
+            PieceContent::Begin(_) | PieceContent::End => Err(damaged("snapshot", "duplicate first piece").into()),
+            PieceContent::Rows => self.add_rows(&tail),
+            PieceContent::Bytes { runs } | PieceContent::TimedBytes { runs } => self.add_bytes(&runs, tail).await,
+            PieceContent::Cold { runs } | PieceContent::TimedCold { runs } | PieceContent::FramedCold { runs } => {
+                self.add_cold(runs)
+            }
+            PieceContent::PackedCold { runs } => self.add_cold(runs.unpack()?),
+            PieceContent::Objects { lens } => {
+                self.add_objects(&lens);
+                Ok(())
+            }
+        }
     }
 
     /// Adds a block of rows.

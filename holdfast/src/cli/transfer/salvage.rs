@@ -1,0 +1,37 @@
+//! The archive of `holdfast salvage`.
+
+use std::{path::Path, sync::Arc};
+
+use net::clock::SystemClock;
+use node::replication::Salvaged;
+use node_transfer::{Failure, Selection, Transfer, backup::Undo};
+
+use super::{archive, summarize};
+use crate::cli::{IoStreams, console::StandardError};
+
+/// Writes the intact streams to an archive, and then names what it lacks.
+///
+/// # Errors
+/// If it lacks anything, or cannot be written.
+pub(crate) async fn save_salvaged(
+    salvaged: Salvaged,
+    file: &Path,
+    json: bool,
+    io: &mut IoStreams,
+) -> Result<(), Failure> {
+    let transfer = Transfer::new(Selection::All, Arc::new(SystemClock), StandardError::share(json, io));
+    let (undo, losses) = Undo::salvage(salvaged).await?;
+    archive::write(file, None, undo.source(&transfer)?, &transfer, io).await?;
+    for loss in &losses {
+        transfer.report.fail(loss);
+    }
+    summarize(&transfer, json, io)?;
+    if losses.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "{} has the intact streams, but lacks what is listed above",
+        file.display()
+    );
+    Err(Failure::refused("data_corrupt", message))
+}

@@ -1,0 +1,199 @@
+//! Salvage: the groups of a stopped node whose index is corrupt, as far as they can be read. No file is changed.
+//!
+//! The log after the stored rows is applied in memory. A command that meets an unreadable row is skipped, and so are the later ones for
+//! its stream, which is then reported instead of being returned in an outdated state.
+
+mod readable;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use openraft::entry::RaftEntry;
+use storage::disk::Disk;
+use storage::index::{Batch, Index};
+
+use crate::ids::GroupId;
+use crate::keys::{Key, KeyRange, number};
+use crate::objects::Store;
+use crate::replication::{
+    adapter::types::Entry,
+    error::StartError,
+    log::{
+        GroupLog,
+        codec::{decode_command, decode_entry, next_index},
+    },
+    read::view::GroupView,
+    repair::{exchange::read_entry, intact::clear_group},
+    state_machine::{StateMachine, position::AppliedPosition},
+    survey::{check_readable_layout, open_stopped, read_journal},
+};
+use crate::stream::{Op, StreamName};
+use readable::ReadableRows;
+
+/// The data of a stopped node.
+pub struct CorruptDirectory {
+    /// Its files, which are only read.
+    pub disk: Arc<dyn Disk>,
+    /// Its index, which is only read.
+    pub index: Arc<dyn Index>,
+    /// An index of those files of `index` that are intact.
+    pub intact_files: Arc<dyn Index>,
+    /// Its object store, which is only read.
+    pub cold: Option<Arc<Store>>,
+    /// Its data id.
+    pub identity: [u8; 16],
+    /// How many groups the cluster has.
+    pub groups: u32,
+}
+
+/// What is left of the groups. Reads of single streams may still fail.
+#[derive(Default)]
+pub struct Salvaged {
+    /// By group.
+    pub views: Vec<GroupView>,
+    /// The streams to which some command of the log could not be applied.
+    pub outdated: BTreeSet<StreamName>,
+    /// What may be missing besides, in words: the names of those streams are not known.
+    pub losses: Vec<String>,
+}
+
+impl Salvaged {
+    /// Reads a directory. Blocks on the index.
+    ///
+    /// # Errors
+    /// If the journal cannot be read.
+    pub async fn open(directory: CorruptDirectory) -> Result<Self, StartError> {
+        let rows = Arc::new(ReadableRows::new(directory.index, directory.intact_files));
+        check_readable_layout(&*rows)?;
+        let (journal, mut recovery, _) = read_journal(directory.disk, directory.identity).await?;
+        let mut salvaged = Self::default();
+        let mut positions = Vec::new();
+        for group in GroupId::all(directory.groups) {
+            let position = AppliedPosition::load(&*rows, group).ok();
+            let applied = position.as_ref().and_then(|position| position.applied);
+            positions.push((position, recovery.purge_uncertain(group, applied).is_ok()));
+        }
+        let corrupt: Vec<_> = recovery.corruptions().iter().map(|found| found.extent).collect();
+        let logs = recovery.finish().ok();
+        let has_logs = logs.is_some();
+        let mut logs = logs.unwrap_or_default();
+        for (group, (position, is_certain)) in GroupId::all(directory.groups).zip(positions) {
+            let log = GroupLog::new(group, journal.clone(), 0, logs.remove(&group).unwrap_or_default());
+            let (first, is_certain) = (log.state().first, is_certain && has_logs);
+            let next = match position {
+                _ if is_certain && log.first_replayable(&corrupt) == 0 => {
+                    clear_group(&*rows, group).map(|()| Some(0))?
+                }
+                Some(position) => Some(next_index(position.applied)).filter(|next| *next >= first && is_certain),
+                None => forget_position(&rows, group).map(|()| None)?,
+            };
+            let open = || open_stopped(log.clone(), rows.clone(), directory.cold.clone());
+            let machine = match next {
+                Some(next) => salvaged.replay(open, next).await?,
+                None => {
+                    salvaged.lose(
+                        group,
+                        "the log does not continue the index, so any stream may lack its latest writes",
+                    );
+                    open()?
+                }
+            };
+            if next != Some(0) {
+                salvaged.describe_holes(&rows, &machine);
+            }
+            if machine.is_released() {
+                salvaged.lose(group, "this node has no replica of it");
+            }
+            salvaged.views.push(GroupView { machine });
+        }
+        Ok(salvaged)
+    }
+
+    fn lose(&mut self, group: GroupId, what: &str) {
+        self.losses.push(format!("group {group}: {what}"));
+    }
+
+    /// Applies the log from entry `next` on. As in a forced recovery, entries count even if they are not known to be committed.
+    async fn replay(
+        &mut self,
+        open: impl Fn() -> io::Result<Arc<StateMachine>>,
+        next: u64,
+    ) -> io::Result<Arc<StateMachine>> {
+        let mut machine = open()?;
+        let end = machine.log.state().end();
+        for index in next..end {
+            let term = machine.log.state().slot(index).map_or(0, |slot| slot.term);
+            let Some(pieces) = read_entry(&machine, term, index).await else {
+                let what = format!("entry {index} is corrupt, so the last {} writes are lost", end - index);
+                self.lose(machine.group, &what);
+                break;
+            };
+            let encoded = pieces.concat().into();
+            let entry = decode_entry(&encoded)?;
+            let is_for_group =
+                |op: &Op| matches!(op, Op::Bucket(_) | Op::Tiered(_) | Op::Clip(_) | Op::Subscription(_));
+            let command = decode_command(&encoded).filter(|command| !is_for_group(&command.op));
+            let stream = command.map(|command| command.stream);
+            if stream.as_ref().is_none_or(|stream| !self.outdated.contains(stream)) {
+                if machine.apply(std::slice::from_ref(&entry)).is_ok() {
+                    continue;
+                }
+                // Its memory may be ahead of its rows.
+                machine = open()?;
+                self.outdated.extend(stream);
+            }
+            machine.apply(&[Entry::new_blank(entry.log_id)])?;
+        }
+        Ok(machine)
+    }
+
+    /// Reports the holes among the streams and producers of a group. A row that was only in a corrupt block leaves no other trace.
+    fn describe_holes(&mut self, rows: &ReadableRows, machine: &StateMachine) {
+        let (group, generation) = (machine.group, machine.state().generation);
+        let within = |range: KeyRange| {
+            let holes = rows.holes.iter();
+            holes.filter(move |hole| hole.start < range.to && range.from < hole.end)
+        };
+        let streams = KeyRange::streams(group, generation);
+        let name = |row: Option<&[u8]>| match Key::decode(row.filter(|key| streams.contains(key))?) {
+            Ok(Key::Stream { bucket, name, .. }) => Some(StreamName::from_parts(bucket, name).path()),
+            _ => None,
+        };
+        for hole in within(streams.clone()) {
+            // A hole begins directly after a key.
+            let after = name(hole.start.strip_suffix(&[0]));
+            let next = rows.original.scan(&hole.end, &streams.to, 1).unwrap_or_default();
+            let before = name(next.first().map(|(key, _)| &key[..]));
+            let range = match (after, before) {
+                (Some(after), Some(before)) => format!(" between {after} and {before}"),
+                (Some(after), None) => format!(" after {after}"),
+                (None, Some(before)) => format!(" before {before}"),
+                (None, None) => String::new(),
+            };
+            self.lose(
+                group,
+                &format!("streams{range} may be missing, because their rows are unreadable"),
+            );
+        }
+        if within(KeyRange::all_producers(group, generation)).next().is_some() {
+            self.lose(
+                group,
+                "some producers may be missing, so their retries may be appended again",
+            );
+        }
+    }
+}
+
+/// Makes a group readable whose applied position is not. The row with its generation is mostly in the same block.
+fn forget_position(rows: &ReadableRows, group: GroupId) -> io::Result<()> {
+    let (mut batch, all) = (Batch::default(), KeyRange::group(group));
+    batch.delete(Key::Applied { group }.encode());
+    // Later generations are incomplete Raft snapshots, and earlier ones are deleted.
+    if let Some((key, _)) = rows.scan(&all.from, &all.to, 1)?.first()
+        && let Some(generation) = KeyRange::generation_of(key)
+    {
+        batch.put(Key::Generation { group }.encode(), number::encode(generation));
+    }
+    rows.write(batch)
+}

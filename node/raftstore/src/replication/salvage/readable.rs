@@ -1,0 +1,214 @@
+//! The rows that can still be read of a corrupt index, with changes that stay in memory.
+//!
+//! A scan fails wherever any file has a corrupt block, although the other files have rows there. Such a range of keys is a *hole*. Its
+//! keys are taken from an index of the intact files, and their values from lookups in the original, whose filters mostly avoid the block.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use net::rt::Mutex;
+use storage::index::{Batch, Change, Index, Page, View};
+
+use crate::keys::Key;
+use crate::replication::state_machine::rows::{PAGE, next_key};
+
+/// Sorts after every key.
+const END: &[u8] = &[0xff];
+
+/// More than the length of any key.
+const KEY_BYTES_MAX: usize = 4096;
+
+/// An index whose scans pass over holes.
+pub(super) struct ReadableRows {
+    pub(super) original: Arc<dyn Index>,
+    /// Its intact files alone. A row there may be outdated.
+    intact: Arc<dyn Index>,
+    /// Ascending.
+    pub(super) holes: Vec<Range<Bytes>>,
+    changes: Mutex<Changes>,
+}
+
+#[derive(Default)]
+struct Changes {
+    /// `None`: deleted.
+    rows: BTreeMap<Bytes, Option<Bytes>>,
+    /// They precede `rows`.
+    deleted: Vec<Range<Bytes>>,
+}
+
+impl Changes {
+    fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        let covers = |range: &Range<Bytes>| range.start[..] <= *key && *key < range.end[..];
+        let row = self.rows.get(key).cloned();
+        row.or_else(|| self.deleted.iter().any(covers).then_some(None))
+    }
+}
+
+impl ReadableRows {
+    /// Reads all rows once, to find the holes.
+    pub(super) fn new(original: Arc<dyn Index>, intact: Arc<dyn Index>) -> Self {
+        let (mut holes, mut from) = (Vec::new(), Bytes::new());
+        loop {
+            match longest_page(&*original, &from, END, PAGE.get()) {
+                Ok(page) => match page.last() {
+                    Some((last, _)) => from = next_key(last),
+                    None => break,
+                },
+                Err(_) => {
+                    let end = end_of_hole(&from, |key| original.scan(key, END, 1).is_ok());
+                    holes.push(from..end.clone());
+                    from = end;
+                }
+            }
+        }
+        Self {
+            original,
+            intact,
+            holes,
+            changes: Mutex::default(),
+        }
+    }
+
+    /// Some of the first stored rows of a range, and the key before which these are all.
+    fn stored(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<(Page, Bytes)> {
+        let hole = self.holes.iter().find(|hole| *from < hole.end[..]);
+        let is_in_hole = hole.is_some_and(|hole| hole.start[..] <= *from);
+        let to = hole.map_or(to, |hole| {
+            to.min(if is_in_hole { &hole.end[..] } else { &hole.start[..] })
+        });
+        let index = if is_in_hole { &self.intact } else { &self.original };
+        let mut page = longest_page(&**index, from, to, limit)?;
+        let next = page.last().map(|(last, _)| next_key(last));
+        if is_in_hole {
+            // If the lookup fails too, the row stays: a stream is then named, and fails when its row is looked up.
+            let current =
+                |(key, row): (Bytes, Bytes)| Some((key.clone(), self.original.get(&key).unwrap_or(Some(row))?));
+            page = page.into_iter().filter_map(current).collect();
+        }
+        Ok((page, next.unwrap_or_else(|| Bytes::copy_from_slice(to))))
+    }
+}
+
+/// A page that ends before the next corrupt block. It may be short although more rows follow.
+fn longest_page(index: &dyn Index, from: &[u8], to: &[u8], mut limit: usize) -> io::Result<Page> {
+    loop {
+        match index.scan(from, to, limit) {
+            Err(_) if limit > 1 => limit /= 2,
+            page => return page,
+        }
+    }
+}
+
+/// The first key after `from` at which a scan succeeds again. It is found byte by byte, with a binary search for each.
+fn end_of_hole(from: &[u8], is_readable: impl Fn(&[u8]) -> bool) -> Bytes {
+    let ends_within = |prefix: &[u8]| is_readable(&[prefix, &[0xff; 16]].concat());
+    // The longest prefix, so that no intact rows between two holes are skipped.
+    let shared = (0..=from.len()).rfind(|len| ends_within(&from[..*len])).unwrap_or(0);
+    let mut key = from[..shared].to_vec();
+    let mut low = from.get(shared).map_or(0, |byte| byte.saturating_add(1));
+    while key.len() < KEY_BYTES_MAX {
+        let mut high = u8::MAX;
+        while low < high {
+            let middle = low.midpoint(high);
+            if ends_within(&[&key[..], &[middle]].concat()) {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        key.push(high);
+        if key[..] > *from && is_readable(&key) {
+            return key.into();
+        }
+        low = 0;
+    }
+    Bytes::from_static(END)
+}
+
+impl Index for ReadableRows {
+    fn write(&self, batch: Batch) -> io::Result<()> {
+        let mut changes = self.changes.acquire();
+        for change in batch.changes {
+            match change {
+                Change::Put(key, value) => drop(changes.rows.insert(key, Some(value))),
+                Change::Delete(key) => drop(changes.rows.insert(key, None)),
+                Change::DeleteRange(from, to) if from < to => {
+                    let keys = changes.rows.range(from.clone()..to.clone());
+                    let keys: Vec<Bytes> = keys.map(|(key, _)| key.clone()).collect();
+                    for key in keys {
+                        changes.rows.remove(&key);
+                    }
+                    changes.deleted.push(from..to);
+                }
+                Change::DeleteRange(..) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        if let Some(row) = self.changes.acquire().get(key) {
+            return Ok(row);
+        }
+        self.original.get(key).or_else(|error| match Key::decode(key) {
+            // These decide what a stream contains, so an outdated one would be a silent loss.
+            Ok(Key::Stream { .. } | Key::Producer { .. } | Key::Applied { .. }) => Err(error),
+            _ => self.intact.get(key),
+        })
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        let (mut found, mut from) = (Page::new(), Bytes::copy_from_slice(from));
+        while found.len() < limit && from[..] < *to {
+            let (page, next) = self.stored(&from, to, (limit - found.len()).min(PAGE.get()))?;
+            let changes = self.changes.acquire();
+            let unchanged = page.into_iter().filter(|(key, _)| changes.get(key).is_none());
+            let mut rows: BTreeMap<Bytes, Bytes> = unchanged.collect();
+            let changed = changes.rows.range(from..next.clone());
+            let changed = changed.filter_map(|(key, row)| Some((key.clone(), row.clone()?)));
+            rows.extend(changed.take(limit));
+            found.extend(rows);
+            from = next;
+        }
+        found.truncate(limit);
+        Ok(found)
+    }
+
+    fn view(&self) -> io::Result<Box<dyn View>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
+        let (mut last, mut from) = (None, Bytes::copy_from_slice(from));
+        while let Some(row) = self.scan(&from, to, PAGE.get())?.pop() {
+            from = next_key(&row.0);
+            last = Some(row);
+        }
+        Ok(last)
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn approximate_bytes(&self) -> u64 {
+        self.original.approximate_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hole_ends_directly_after_its_last_key_even_if_another_follows() {
+        let table: [(&[u8], &[u8]); 4] = [(b"", b"abc"), (b"abc\0", b"abd7"), (b"abc", b"abc"), (b"a\xff", b"b")];
+        for (first, last) in table {
+            let is_readable = |key: &[u8]| (key < first || key > last) && !key.starts_with(b"x");
+            assert_eq!(end_of_hole(first, is_readable), next_key(last));
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The intact streams of a corrupt data directory as the source of a transfer: `holdfast salvage`.
+
+use std::collections::BTreeMap;
+
+use node::backup::restore::{History, PastStream, RestoreError};
+use node::replication::Salvaged;
+use node::stream::{Offset, StreamName};
+
+use super::{Chosen, Moment, Undo};
+use crate::{Failure, text::printable};
+
+impl Undo {
+    /// Chooses the streams that can be read completely, and returns a failure for everything else. They are read once here, because an
+    /// archive cannot drop a stream that it has begun.
+    ///
+    /// # Errors
+    /// If the streams cannot be listed.
+    pub async fn salvage(salvaged: Salvaged) -> Result<(Self, Vec<Failure>), Failure> {
+        let history = History::of_views(salvaged.views);
+        let outdated = salvaged.outdated.into_iter().filter(|name| !name.is_reserved());
+        let mut lost: BTreeMap<StreamName, String> = outdated
+            .map(|name| (name, "its latest writes cannot be applied".to_owned()))
+            .collect();
+        let mut streams = Vec::new();
+        for stream in history.streams(&|name| !lost.contains_key(name)).map_err(corrupt)? {
+            match read_whole(&history, &stream).await {
+                Ok(()) => streams.push(Chosen::new(stream)),
+                Err(error) => drop(lost.insert(stream.name, error.to_string())),
+            }
+        }
+        let named = lost.iter().map(|(name, reason)| format!("{}: {reason}", name.path()));
+        let mut losses: Vec<String> = named.chain(salvaged.losses).collect();
+        let buckets = history.buckets().unwrap_or_else(|error| {
+            losses.push(format!("the settings of buckets: {error}"));
+            BTreeMap::new()
+        });
+        let undo = Self {
+            history,
+            moment: Moment::Latest,
+            streams,
+            buckets,
+        };
+        Ok((undo, losses.iter().map(|loss| corrupt(printable(loss))).collect()))
+    }
+}
+
+fn corrupt(message: impl ToString) -> Failure {
+    Failure::refused("data_corrupt", message.to_string())
+}
+
+async fn read_whole(history: &History, stream: &PastStream) -> Result<(), RestoreError> {
+    // A listing may have an outdated row of a stream whose current one is unreadable.
+    history.survivor(stream).map_err(RestoreError::Index)?;
+    let mut offset = stream.row.earliest;
+    while offset < stream.row.tail {
+        history.appends(stream, offset)?;
+        offset = Offset(offset.0 + history.read(stream, offset).await?.len() as u64);
+    }
+    stream.snapshot().await.map(drop)
+}
