@@ -79,8 +79,8 @@ impl Execution {
         cluster.delete_index(with_data[rng.random_range(0..with_data.len())]);
         cluster.sleep(LOOK).await;
         cluster.inject(Fault::Restart(Target::Everyone));
-        // A starting node first waits for its peers to repair its log.
-        cluster.sleep(CONVERGES_WITHIN * 2).await;
+        // A starting node first waits for its peers to repair its log, or to replace its index and then to confirm a quarantine.
+        cluster.sleep(CONVERGES_WITHIN * 2 + Duration::from_secs(30)).await;
         self.reconnect();
         self.final_reads(manager).await;
         let mut down = cluster.down();

@@ -123,6 +123,8 @@ pub struct RocksIndex {
     is_deferred: AtomicBool,
     /// Whether `db` is a read-only instance, deferred or not.
     is_read_only: AtomicBool,
+    /// Whether it was begun as a replacement. Its folder is deleted with it, unless that has been moved into place.
+    is_replacement: bool,
     /// Held while RocksDB is written to or reopened, so that it takes the changes in order. Locked first.
     writer: Mutex<()>,
     /// Not held while RocksDB is written to. Locked before `db`.
@@ -236,6 +238,7 @@ impl RocksIndex {
             corruption: None,
             is_deferred: AtomicBool::new(false),
             is_read_only: AtomicBool::new(false),
+            is_replacement: false,
             writer: Mutex::new(()),
             writes: Mutex::new(writes),
         }
@@ -352,7 +355,12 @@ fn write_without_log(db: &DB, batch: WriteBatch) -> io::Result<()> {
 /// RocksDB flushes its memtables when it is closed.
 impl Drop for RocksIndex {
     fn drop(&mut self) {
-        if let Err(error) = self.write_recent(&self.writer()) {
+        if self.is_replacement {
+            *self.db.get_mut().unwrap_or_else(PoisonError::into_inner) = None;
+            if let Err(error) = replacement::remove(&self.folder) {
+                tracing::warn!(%error, "failed to delete an incomplete index");
+            }
+        } else if let Err(error) = self.write_recent(&self.writer()) {
             tracing::warn!(%error, "failed to flush the index at shutdown; the next start replays the missing rows from the journal");
         }
     }
@@ -537,7 +545,9 @@ impl Index for RocksIndex {
 
     fn begin_replacement(&self) -> io::Result<Arc<dyn Index>> {
         let folder = replacement::begin(&self.folder)?;
-        Ok(Arc::new(Self::open(&folder, &self.options)?))
+        let mut index = Self::open(&folder, &self.options)?;
+        index.is_replacement = true;
+        Ok(Arc::new(index))
     }
 
     fn complete_replacement(&self, keep_in: &str) -> io::Result<()> {

@@ -2,7 +2,7 @@
 //!
 //! | directory | holds |
 //! |---|---|
-//! | `index.new` | a replacement that is being built; deleted by the next attempt |
+//! | `index.new` | a replacement that is being built; deleted if that fails, or after a crash by the next attempt |
 //! | `index.ready` | a complete one, between the renames that put it in place |
 //!
 //! The former index is in place until the complete one has its name, so a crash leaves one of them.
@@ -39,7 +39,7 @@ pub(crate) fn resume(folder: &Path) -> io::Result<()> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "RocksDB uses the files of this machine")]
-fn remove(folder: &Path) -> io::Result<()> {
+pub(crate) fn remove(folder: &Path) -> io::Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,

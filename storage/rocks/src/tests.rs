@@ -136,11 +136,15 @@ fn an_interrupted_replacement_leaves_one_whole_index() {
             index.write(batch).and_then(|()| index.flush()).unwrap();
         };
         put(&open(), "old");
-        put(&*open().begin_replacement().unwrap(), "new");
+        put(
+            &RocksIndex::open(&root.path().join("index.new"), &Options::default()).unwrap(),
+            "new",
+        );
         for (from, to) in &renames[..done] {
             storage::local::move_folder(&root.path().join(from), &root.path().join(to)).unwrap();
         }
         assert_eq!(open().get(b"key").unwrap().unwrap(), expected, "after {done} renames");
         assert_eq!(open().begin_replacement().unwrap().get(b"key").unwrap(), None);
+        assert!(!root.path().join("index.new").try_exists().unwrap());
     }
 }

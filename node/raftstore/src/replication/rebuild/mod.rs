@@ -178,7 +178,7 @@ impl Rebuild {
         for (log, applied) in self.logs.iter().zip(applied) {
             let (group, first) = (log.shared.group, log.state().first);
             // An index that was emptied or rolled back is readable, but ends before the log begins.
-            if next_index(*applied) < first || !self.copy(group).await? {
+            if next_index(*applied) < first || !self.copy(log).await? {
                 clear_group(&*self.new, group)?;
                 match log.first_replayable(&self.corrupt) {
                     0 => tracing::info!(group = group.0, "the group is rebuilt from its log"),
@@ -210,16 +210,18 @@ impl Rebuild {
     }
 
     /// Copies the rows of a group. `false`: some are corrupt.
-    async fn copy(&self, group: GroupId) -> io::Result<bool> {
+    async fn copy(&self, log: &GroupLog) -> io::Result<bool> {
         let new = self.new.clone();
-        read_group(self.old.clone(), self.journal.clone(), group, move |page| {
+        let copying = read_group(self.old.clone(), self.journal.clone(), log.shared.group, move |page| {
             let mut batch = Batch::default();
             for (key, value) in page {
                 batch.put(key, value);
             }
             new.write(batch)
-        })
-        .await
+        });
+        // A row may have been corrupted before its checksum was computed.
+        let is_invalid = |error: io::Error| error.kind() == io::ErrorKind::InvalidData;
+        Ok(copying.await? && !self.open(log.clone()).is_err_and(is_invalid))
     }
 
     fn open(&self, log: GroupLog) -> io::Result<Arc<StateMachine>> {
