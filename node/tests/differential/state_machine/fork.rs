@@ -2,8 +2,9 @@
 
 use node::ids::GroupId;
 use node::stream::{
-    AddReference, CommitFork, Condition, ForkBase, ForkOp, ForkOutcome, ForkRefusal, ForkRequest, Offset, Op, Outcome,
-    PendingRelease, PrepareFork, ReadPosition, Refusal, Retention, StreamName, Token, is_json, same_content_type,
+    AddReference, CommitFork, Condition, ForkBase, ForkOp, ForkOutcome, ForkRefusal, ForkRequest, Narrow, Offset, Op,
+    Outcome, PendingRelease, PrepareFork, ReadPosition, Refusal, Retention, StreamName, Token, is_json,
+    same_content_type,
 };
 
 use super::{StateMachine, closed, lifetime, messages, name};
@@ -150,11 +151,12 @@ impl StateMachine {
         };
         self.inherit(step.stream, from, offset);
         let created = self.apply(step.stream, Op::Fork(ForkOp::Commit(Box::new(commit))), body);
-        let confirm = ForkOp::Confirm {
+        let confirm = ForkOp::Narrow(Box::new(Narrow {
             token,
             incarnation: source.incarnation,
             reference_index,
-        };
+            needed: (earliest..offset).into(),
+        }));
         self.step(from, confirm);
         Some(Ok(created))
     }

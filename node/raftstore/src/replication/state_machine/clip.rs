@@ -10,10 +10,14 @@ use crate::keys::{Chunk, Location};
 use crate::stream::{Carve, Clip, KeptPiece};
 
 impl GroupState {
-    /// Whether the dead bytes of an incarnation stay in its chunks, because a replay holds it as it was before.
-    pub(super) fn is_spared(&self, incarnation: u64) -> bool {
+    /// Whether the dead bytes of an incarnation stay in its chunks, because a replay holds it as it was before. That
+    /// outlasts the hold: later edits assume the boundaries that the skipped one would have made.
+    pub(super) fn spares(&mut self, incarnation: u64) -> bool {
         let from_ms = self.spares_retained_from_ms;
-        from_ms.is_some_and(|ms| ms <= self.position.last_now_ms) && self.retained.contains_key(&incarnation)
+        if from_ms.is_some_and(|ms| ms <= self.position.last_now_ms) && self.retained.contains_key(&incarnation) {
+            self.spared.insert(incarnation);
+        }
+        self.spared.contains(&incarnation)
     }
 }
 
@@ -22,7 +26,7 @@ impl GroupState {
 /// # Errors
 /// If the index fails.
 pub(super) fn apply_clip(state: &mut GroupState, changes: &mut Changes<'_>, clip: &Clip) -> io::Result<()> {
-    if state.is_spared(clip.incarnation) {
+    if state.spares(clip.incarnation) {
         return Ok(());
     }
     let rows = changes.rows;
@@ -65,7 +69,7 @@ pub(super) fn apply_clip(state: &mut GroupState, changes: &mut Changes<'_>, clip
 /// If the index fails.
 pub(super) fn apply_carve(state: &mut GroupState, changes: &mut Changes<'_>, carve: &Carve) -> io::Result<()> {
     let (rows, incarnation, end) = (changes.rows, carve.incarnation, carve.chunk.end);
-    if state.is_spared(incarnation) {
+    if state.spares(incarnation) {
         return Ok(());
     }
     rows.split_joined(state, incarnation, carve.chunk.start)?;

@@ -181,6 +181,8 @@ pub(crate) struct GroupState {
     pub(crate) source_passes: BTreeMap<u64, sources::SourcePass>,
     /// In the replay of a backup: the time from which erasures leave the chunks of retained incarnations whole.
     pub(crate) spares_retained_from_ms: Option<u64>,
+    /// The incarnations for which one has done so.
+    spared: BTreeSet<u64>,
     /// Incarnations whose bytes are kept for readers, and for how many.
     pub(crate) retained: BTreeMap<u64, usize>,
     pub(crate) backlog: Backlog,
@@ -250,6 +252,7 @@ impl StateMachine {
             swept: BTreeMap::new(),
             source_passes: BTreeMap::new(),
             spares_retained_from_ms: None,
+            spared: BTreeSet::new(),
             retained: BTreeMap::new(),
             backlog: Backlog::load(rows)?,
             rewrites: Rewrites::default(),

@@ -136,7 +136,7 @@ fn replaced_chunks(state: &mut GroupState, rows: Rows<'_>, run: &TieredRun) -> i
         rows.split_joined(state, run.incarnation, run.end())?;
         chunks = scan()?;
     }
-    if state.is_spared(run.incarnation) && chunks.iter().any(is_divided) {
+    if chunks.iter().any(is_divided) && state.spares(run.incarnation) {
         return Ok(Vec::new());
     }
     if chunks
