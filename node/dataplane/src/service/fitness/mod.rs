@@ -123,7 +123,9 @@ impl FitnessMonitor {
     fn own(&self) -> Fitness {
         let sync = self.leaders.groups.journal().median_sync(SYNC_WINDOW);
         let mut duties = self.leaders.groups.duties().states(Instant::now());
-        duties.retain(|state| TRANSFERABLE.contains(&state.duty));
+        // An audit does not succeed while it finds damage, and would find the same on any node.
+        let is_shared = |state: &DutyState| state.duty == Duty::Audit && !state.defects.is_empty();
+        duties.retain(|state| TRANSFERABLE.contains(&state.duty) && !is_shared(state));
         let is_suspended = self.state.acquire().is_suspended;
         Fitness {
             is_late: is_suspended || duties.iter().any(DutyState::is_late),
