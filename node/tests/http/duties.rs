@@ -65,13 +65,12 @@ fn every_duty_of_an_idle_node_stays_on_time() {
 }
 
 #[test]
-fn a_backup_whose_uploads_do_not_return_is_overdue_until_it_resumes() {
+fn a_backup_whose_uploads_fail_is_overdue_until_it_resumes() {
     within(async {
         let (mut config, store) = (single_node(), Arc::<FaultyStore>::default());
         with_short_rounds(&mut config);
         let period = Duty::Backup.period(&config);
         let server = start(config, &store).await;
-        // An upload is retried for longer than the period, so the worker sees no error.
         store.unreachable.set("/record/", 0);
         write(&server).await;
         rt::sleep(period + Duration::from_secs(3)).await;

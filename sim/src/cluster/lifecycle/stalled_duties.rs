@@ -54,6 +54,6 @@ impl Cluster {
 
     async fn overdue_duty(&self) -> Option<String> {
         let mut problems = self.status().await?.problems.into_iter();
-        problems.find(|problem| problem.contains(" is overdue"))
+        problems.find(|problem| problem.contains(" is overdue") || problem.starts_with("the collection"))
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::survey::{Survey, groups_where};
+use crate::admin_api::{Duty, DutyReport};
 use crate::objects::{Audit, ObjectAudit};
 use crate::timestamp;
 
@@ -10,11 +11,17 @@ fn audit_of(survey: &Survey, group: usize) -> Option<&Audit> {
     survey.replica(survey.groups[group].leader?, group)?.audit.as_ref()
 }
 
-/// What a restore would lack.
-pub(super) fn problems(survey: &Survey) -> Vec<String> {
+/// What a restore would lack, unless one of the `duties` is overdue for it. That leaves the findings of earlier versions, and
+/// failures within the period.
+pub(super) fn problems(survey: &Survey, duties: &[DutyReport]) -> Vec<String> {
+    let overdue = |duty: Duty, group: usize| {
+        let of_group = |it: &&DutyReport| it.group.is_some_and(|of| of.index() == group);
+        duties.iter().filter(of_group).find(|it| it.overdue && it.duty == duty)
+    };
     let groups = 0..survey.groups.len();
     let objects = groups
         .clone()
+        .filter(|group| overdue(Duty::Audit, *group).is_none())
         .filter_map(|group| match &audit_of(survey, group)?.objects {
             ObjectAudit::Pending | ObjectAudit::Complete => None,
             ObjectAudit::Missing { count, first, defect } => Some(format!(
@@ -23,7 +30,14 @@ pub(super) fn problems(survey: &Survey) -> Vec<String> {
             )),
             ObjectAudit::Failed(error) => Some(format!("the objects of group {group} cannot be audited: {error}")),
         });
-    let backup_of = |group| audit_of(survey, group)?.backup.as_ref();
+    let backup_of = |group| {
+        let finding = audit_of(survey, group)?.backup.as_ref()?;
+        let is_reported = overdue(Duty::Backup, group).is_some_and(|duty| {
+            let is_defect = duty.defects.iter().any(|defect| defect.ends_with(finding));
+            is_defect || duty.blocker.as_ref().is_some_and(|blocker| finding.ends_with(blocker))
+        });
+        (!is_reported).then_some(finding)
+    };
     let findings: BTreeSet<&String> = groups.filter_map(backup_of).collect();
     let backups = findings.into_iter().filter_map(|finding| {
         let groups = groups_where(survey, |group| backup_of(group) == Some(finding))?;

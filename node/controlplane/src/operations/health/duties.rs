@@ -69,7 +69,8 @@ pub(super) fn problems<'a>(duties: &[DutyReport], store_error: impl Fn(&DutyRepo
         let stall = duty.blocker.as_deref().or_else(|| duty.group.and(store_error(duty)));
         let cause = match &duty.defects[..] {
             [] => stall.unwrap_or("its worker has reported no error").to_owned(),
-            defects => defects.join("; "),
+            defects if duty.blocker.as_ref().is_none_or(|it| defects.contains(it)) => defects.join("; "),
+            defects => format!("{}; {}", defects.join("; "), stall.unwrap_or_default()),
         };
         let key = (duty.defects.is_empty(), duty.duty.to_string(), duty.node, cause);
         let (groups, stalled_ms) = by_cause.entry(key).or_default();

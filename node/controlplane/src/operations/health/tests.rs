@@ -464,3 +464,31 @@ fn a_move_reports_the_bytes_that_its_target_lacks() {
         assert_eq!(report.moves[0].bytes_remaining, remaining, "row {row}");
     }
 }
+
+#[test]
+fn a_finding_of_the_audit_is_reported_once() {
+    use super::duties::DutiesReport;
+    use crate::admin_api::{Duty, DutyReport, Extensible};
+
+    let mut cluster = Cluster::new(3, 3);
+    cluster.report(1).replicas[0].audit = Some(crate::objects::Audit {
+        backup: Some("is failing: denied".into()),
+        ..Default::default()
+    });
+    assert_eq!(cluster.health().problems, ["the backup of group 0 is failing: denied"]);
+    let backup = DutyReport {
+        duty: Extensible::Known(Duty::Backup),
+        node: NodeId(1),
+        group: Some(crate::ids::GroupId(0)),
+        overdue: true,
+        blocker: Some("denied".into()),
+        stalled_ms: 200_000,
+        ..DutyReport::default()
+    };
+    cluster.report(1).duties = Some(DutiesReport {
+        confirmed: vec![backup],
+        ..DutiesReport::default()
+    });
+    let expected = "the backup of group 0 on node 1 is overdue, without progress for 200s: denied";
+    assert_eq!(cluster.health().problems, [expected]);
+}

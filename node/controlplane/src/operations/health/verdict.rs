@@ -54,8 +54,9 @@ pub(super) fn verdict(survey: &Survey, roster: &Roster, as_wanted: &[bool]) -> C
         .map(|(member, it)| (member.node(), &it.configuration));
     let disagreements = disagreements(&configurations.collect());
     problems.extend(disagreements.problems);
-    problems.extend(audit::problems(survey));
-    problems.extend(duties::problems(&survey.duties(), |duty| {
+    let duties = survey.duties();
+    problems.extend(audit::problems(survey, &duties));
+    problems.extend(duties::problems(&duties, |duty| {
         let member = roster.nodes.get(&duty.node)?.member;
         survey.reports.get(&member)?.store_error.as_deref()
     }));
