@@ -112,7 +112,7 @@ fn an_erasure_leaves_only_what_forks_inherit_and_names_them() {
     for layout in [Layout::OneAppend, Layout::Joined, Layout::Tiered] {
         let storage = environment();
         let change = |config: &mut Config| {
-            (config.raft.groups, config.journal.segment) = (Some(2), 256 << 10);
+            config.journal.segment = 256 << 10;
             config.http.max_body = 64 << 10;
             config.journal.join_after = Duration::from_secs(1);
             if layout == Layout::Tiered {
