@@ -32,6 +32,10 @@ const METRICS: &[Metric<Vec<DutyReport>>] = metric_table! {
     Gauge "holdfast_duty_backlog" "Work that is due, in the unit of the duty." |duties| each(duties, |duty| Some(duty.backlog));
     Gauge "holdfast_duty_blocked" "1 if the last attempt of the duty made no progress."
         |duties| each(duties, |duty| Some(u8::from(duty.blocker.is_some())));
+    Gauge "holdfast_erasure_overdue" "1 if an erasure makes no progress; only on the node that coordinates erasures." |duties| {
+        let erasure = duties.iter().find(|duty| duty.duty == Duty::Erasure);
+        Samples::optional(erasure.map(|duty| u8::from(duty.overdue)))
+    };
 };
 
 /// The duties that this node is responsible for.
