@@ -30,6 +30,7 @@ pub(crate) fn complete(new: &Path, keep_in: &str) -> io::Result<()> {
 }
 
 /// Completes a replacement that was interrupted after the former index had been moved.
+#[expect(clippy::disallowed_methods, reason = "RocksDB uses the files of this machine")]
 pub(crate) fn resume(folder: &Path) -> io::Result<()> {
     let ready = folder.with_extension("ready");
     if ready.try_exists()? && !folder.try_exists()? {

@@ -120,6 +120,7 @@ fn only_a_failed_read_counts_as_a_media_error() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "a test with real files")]
 fn an_interrupted_replacement_leaves_one_whole_index() {
     // The renames that were done, and the row that is read afterwards.
     let renames = [
