@@ -13,6 +13,7 @@
 //! | `health/` | the state of all nodes and groups, and the verdict on it |
 //! | `erasure/` | removal of deleted data from all disks and objects |
 //! | `restarts` | nodes that restart one after the other |
+//! | `unreachable` | why a member does not respond |
 //!
 //! Every node runs [`Operations::run`]. It follows the roster, and gives the groups that it leads the members that the roster names.
 //! The node that leads the roster's group also runs the planner, and notes when an operation has completed. So an operation goes on
@@ -29,6 +30,7 @@ mod planner;
 mod planning;
 mod restarts;
 mod store;
+mod unreachable;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};

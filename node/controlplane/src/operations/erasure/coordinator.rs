@@ -13,7 +13,7 @@ use super::steps::{Confirmation, Step, is_per_group, next_phase};
 use super::worker::{StepState, Worker};
 use crate::admin_api::{Erasure, ErasurePhase};
 use crate::ids::{GroupId, MemberId};
-use crate::operations::{health::unreachable_reason, store::RosterStore};
+use crate::operations::{store::RosterStore, unreachable::unreachable_reason};
 use crate::peer::{Message, NotExecuted};
 use crate::replication::{Duty, DutyRecorder, ErasureWait, Leader};
 use crate::service::{Service, log_format};

@@ -29,7 +29,6 @@ mod tests;
 mod verdict;
 
 pub use survey::answer_health;
-pub(super) use survey::unreachable_reason;
 pub use verdict::ClusterHealth;
 
 use super::{Operations, error::QuorumError};

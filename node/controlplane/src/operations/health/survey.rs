@@ -16,11 +16,12 @@ use super::agreement::Configuration;
 use super::duties::{self, DutiesReport};
 use super::routes::Routes;
 use crate::ids::{GroupId, MemberId};
+use crate::operations::unreachable::unreachable_reason;
 use crate::{
     admin_api::{DiskCondition, DutyReport},
     objects::{Audit, ObjectAudit},
     operations::Operations,
-    peer::{Message, NotExecuted, PeerError, PeerErrorKind},
+    peer::{Message, NotExecuted},
     replication::Leader,
     service::Service,
 };
@@ -268,19 +269,6 @@ async fn fetch_report(service: &Service, member: MemberId, request: &Request) ->
         Ok(report) => serde_json::from_slice(&report).map_err(|error| format!("malformed report: {error}")),
         Err(error) if error.is_unknown_kind() => Ok(report_of_earlier_version(service, member, request).await),
         Err(error) => Err(unreachable_reason(service, member, error)),
-    }
-}
-
-/// Why a request to a member has failed.
-pub(in crate::operations) fn unreachable_reason(service: &Service, member: MemberId, error: PeerError) -> String {
-    match error.kind {
-        PeerErrorKind::NotConnected(reason) => reason,
-        // The request may have waited for a new attempt to connect. The last one tells more than a timeout.
-        PeerErrorKind::Deadline => {
-            let peer = service.peers.status().into_iter().find(|peer| peer.member_id == member);
-            peer.and_then(|peer| peer.reason).unwrap_or_else(|| error.to_string())
-        }
-        _ => error.to_string(),
     }
 }
 

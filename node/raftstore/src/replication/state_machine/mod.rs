@@ -9,9 +9,10 @@
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
+//! | `sources`, `source_pass` | the same for streams with forks; finding those chunks |
 //! | `short_appends`, `rewrites` | the candidates for joining; conflicts between writers of chunk rows |
 //! | `imports` | the chunks of a body with many appends |
-//! | `clip` | removing the trimmed beginning of a chunk |
+//! | `clip` | removing the dead bytes of a chunk |
 //! | `release_mark` | whether the replica was released |
 //! | `digests` | recent digests of the state, to compare replicas |
 //! | `retention`, `keep_log` | what keeps log entries from being purged |
@@ -39,6 +40,7 @@ pub(super) mod retention;
 pub(super) mod rewrites;
 pub(super) mod rows;
 pub(super) mod short_appends;
+pub(super) mod source_pass;
 pub(super) mod sources;
 pub(super) mod subscriptions;
 pub(super) mod tier_accounting;
@@ -178,7 +180,7 @@ pub(crate) struct GroupState {
     /// For incarnations with garbage, where known: the offset up to which their chunks are deleted already.
     pub(crate) swept: BTreeMap<u64, Offset>,
     /// The sources whose garbage is being collected.
-    pub(crate) source_passes: BTreeMap<u64, sources::SourcePass>,
+    pub(crate) source_passes: BTreeMap<u64, source_pass::SourcePass>,
     /// In the replay of a backup: the time from which erasures leave the chunks of retained incarnations whole.
     pub(crate) spares_retained_from_ms: Option<u64>,
     /// The incarnations for which one has done so.

@@ -4,89 +4,17 @@
 //! command only marks the source, with the garbage row [`MARK`], and each replica finds the ranges in the background.
 //! Only a narrowed reference leaves a range after live bytes, so earlier log formats never see such a gap.
 
-use std::collections::VecDeque;
 use std::io;
-use std::ops::Range;
 
 use bytes::Bytes;
 use storage::index::Batch;
 
-use super::rows::Rows;
+use super::source_pass::{Deletions, SourcePass};
 use super::{GroupState, StateMachine};
-use crate::keys::Chunk;
 use crate::lock_labels;
-use crate::stream::{Offset, Reference, StreamRow};
 
 /// The garbage row of a source. Earlier versions read it as a trim at offset 0, which deletes nothing.
 pub(crate) const MARK: Bytes = Bytes::from_static(&[0; 8]);
-
-/// The progress of one pass over the dead ranges of a source. After a restart, the pass begins again.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct SourcePass {
-    /// Empty until they are found.
-    dead: VecDeque<Range<Offset>>,
-    /// The end of the last chunk that it has deleted.
-    swept: Offset,
-    /// Whether the source was marked again. The pass still continues, or one with frequent trims would never end.
-    is_outdated: bool,
-}
-
-/// The changes of one step.
-#[derive(Default)]
-struct Deletions {
-    chunks: Vec<(Offset, Chunk)>,
-    /// What remains of the joined ones among them.
-    remainders: Vec<(Offset, Chunk)>,
-}
-
-impl SourcePass {
-    /// Finds the dead ranges. There are none if the last reference is released, which replaces the garbage row.
-    fn begin(rows: Rows<'_>, incarnation: u64) -> io::Result<Self> {
-        let mut source = None;
-        for range in rows.references_to(incarnation) {
-            if let Some((_, reference)) = rows.index.scan(&range.from, &range.to, 1)?.first() {
-                let key = rows.stream_key(&Reference::decode(reference)?.source);
-                source = rows.get(&key, StreamRow::decode)?;
-            }
-        }
-        let mut pass = Self::default();
-        if let Some(row) = source.filter(|row| row.incarnation == incarnation) {
-            pass.dead.extend(rows.kept(&row)?.complement().ranges().iter().cloned());
-        }
-        Ok(pass)
-    }
-
-    /// Advances over up to `limit` chunks of the next dead range. A step takes only one range, because a joined chunk
-    /// may reach into the next.
-    fn step(&mut self, rows: Rows<'_>, incarnation: u64, limit: usize) -> io::Result<Deletions> {
-        let mut found = Deletions::default();
-        let Some(dead) = self.dead.front().cloned() else {
-            return Ok(found);
-        };
-        let mut chunks = rows.chunks(rows.chunks_from(incarnation, dead.start.max(self.swept)), limit);
-        while found.chunks.len() < limit {
-            let next = chunks.next().transpose()?;
-            let Some((end, chunk)) = next.filter(|(end, chunk)| chunk.range(*end).start < dead.end) else {
-                self.dead.pop_front();
-                break;
-            };
-            // A chunk that is not joined remains whole, as long as one of its bytes is live.
-            let sides = [chunk.range(end).start..dead.start, dead.end..end];
-            let sides = sides.into_iter().filter(|side| !side.is_empty());
-            let live: Vec<_> = sides.filter_map(|side| chunk.clone().narrowed(end, side)).collect();
-            if live.iter().map(|(_, side)| side.len).sum::<u32>() < chunk.len {
-                found.chunks.push((end, chunk));
-                found.remainders.extend(live);
-            }
-            if end >= dead.end {
-                self.dead.pop_front();
-                break;
-            }
-            self.swept = end;
-        }
-        Ok(found)
-    }
-}
 
 impl GroupState {
     /// Records that the garbage row of an incarnation is written.
