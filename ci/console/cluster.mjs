@@ -16,6 +16,9 @@ export async function lostNodes(lane) {
   await restricted.route("**/cluster/permissions", (route) => route.fulfill({ json: { access_control: true, permissions: ["read"] } }));
   await restricted.reload();
   await shows(page, ".verdict", /^Healthy[^]*4 of 4 groups writable\s+3 of 3 nodes reachable\s+Tolerated failures\s+1 node/);
+  await page.getByText("Background duties").first().click();
+  await shows(page, "details[open] table", /Scrub\s+node 1\s+on time/);
+  await page.getByText("Background duties").first().click();
 
   await nodes[2].server.kill();
   await shows(page, ".verdict", /^Degraded[^]*Node 3 is unreachable[^]*4 of 4 groups writable\s+2 of 3 nodes reachable/);
