@@ -152,7 +152,7 @@ enum BackupCommand {
     /// Restore the backup into a temporary directory, and read all stream data. Does not write to the S3 bucket, and is safe while
     /// the cluster is running.
     Verify(backup::VerifyArgs),
-    /// Back up all earlier writes, and wait until that is done.
+    /// Back up all earlier writes, and wait until they can be restored.
     Now(cli::BackupNowArgs),
     /// List the streams that were deleted, expired or trimmed in the restorable period.
     Deletions {

@@ -38,7 +38,11 @@ pub(crate) fn publish_object_audit(service: &Service, store: &Store, group: Grou
             record_part(service, store, group, |state| state.has_audited_objects = true);
         }
         ObjectAudit::Missing { count, first, defect } => {
-            duty.set_defect("objects", Some(format!("object {first} {defect}")));
+            let text = format!(
+                "object {first} {defect} ({count} in all), so reads fail and the backup is incomplete; see \
+                 docs/object-store.md#errors"
+            );
+            duty.set_defect("objects", Some(text));
             duty.pending(*count);
             // The audit is not stalled, and another leader would find the same.
             record_part(service, store, group, |state| state.has_audited_objects = true);
