@@ -149,7 +149,7 @@ fn verdict(service: &Service, store: &Store, group: GroupId, entries: u64, quest
     let mut duties = service.groups.duties().states(Instant::now()).into_iter();
     let duty = duties.find(|state| (state.duty, state.group) == (Duty::Backup, Some(group)));
     Verdict::Waiting(match (duty.and_then(|duty| duty.blocker), objects) {
-        (Some((cause, _)), _) | (None, Some(ObjectAudit::Failed(cause))) => format!("{wait}: {cause}"),
+        (Some((cause, _)), _) | (None, Some(ObjectAudit::Failed(cause))) => format!("a retry after an error: {cause}"),
         _ => wait.to_owned(),
     })
 }

@@ -109,7 +109,7 @@ fn a_backup_on_request_says_what_it_waits_for() {
         let (status, body) = request_backup(&server, &[("prefer", "respond-async, wait=1")]).await;
         assert_eq!(status, 503);
         assert!(
-            body.contains("waits for the upload") && body.contains("injected fault"),
+            body.contains("node 1 waits for a retry") && body.contains("injected fault"),
             "{body}"
         );
         store.unreachable.clear();
