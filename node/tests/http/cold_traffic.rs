@@ -194,6 +194,9 @@ fn a_large_stream_is_prefetched_in_few_requests_and_only_for_a_sequential_reader
                 (1 << 20, 1 << 20, 2),
             ] {
                 fixture.restart(|_| {}).await;
+                // The first audit reads the directories of the objects.
+                rt::sleep(Duration::from_millis(500)).await;
+                let before = traffic(fixture).gets;
                 for from in (0..end).step_by(page) {
                     let response = fixture
                         .get(&stream, &format!("offset={from:020}&max_bytes={page}"))
@@ -201,7 +204,7 @@ fn a_large_stream_is_prefetched_in_few_requests_and_only_for_a_sequential_reader
                     assert!(response.body() == &stream.body(from, end.min(from + page as u64)));
                 }
                 rt::sleep(Duration::from_millis(100)).await;
-                assert_eq!(traffic(fixture).gets, requests, "pages of {page} up to {end}");
+                assert_eq!(traffic(fixture).gets - before, requests, "pages of {page} up to {end}");
             }
         },
     );
