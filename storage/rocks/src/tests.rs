@@ -149,3 +149,30 @@ fn an_interrupted_replacement_leaves_one_whole_index() {
         assert!(!root.path().join("index.new").try_exists().unwrap());
     }
 }
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a test with real files")]
+fn the_intact_tables_are_readable_without_the_manifest() {
+    let root = tempfile::tempdir().unwrap();
+    let (folder, scratch) = (root.path().join("index"), root.path().join("scratch"));
+    let index = RocksIndex::open(&folder, &Options::default()).unwrap();
+    for key in ["first", "second"] {
+        let mut batch = Batch::default();
+        batch.put(key, "row");
+        index.write(batch).and_then(|()| index.flush()).unwrap();
+    }
+    drop(index);
+    std::fs::remove_file(folder.join("CURRENT")).unwrap();
+    let files = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
+    let tables = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
+    let oldest = tables.min().unwrap();
+    let mut content = std::fs::read(&oldest).unwrap();
+    content[3] ^= 1;
+    std::fs::write(&oldest, &content).unwrap();
+
+    let tables = link_intact_tables(&folder, &scratch).unwrap();
+    assert_eq!(tables, Tables { intact: 1, corrupt: 1 });
+    let intact = RocksIndex::open_read_only(&scratch, &Options::default()).unwrap();
+    assert_eq!(intact.scan(b"a", b"z", 9).unwrap(), [("second".into(), "row".into())]);
+    assert_eq!(std::fs::read(&oldest).unwrap(), content);
+}
