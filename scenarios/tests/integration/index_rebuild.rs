@@ -64,7 +64,7 @@ fn a_single_node_rebuilds_its_index_from_the_backup_and_the_rest_of_its_log() {
 #[test]
 fn a_majority_rebuilds_its_indexes_from_a_follower_that_lacks_the_last_writes() {
     let keeps_some =
-        |shape: &mut Shape| (shape.config.raft.snapshot_entries, shape.config.raft.keep_entries) = (10, 20);
+        |shape: &mut Shape| (shape.config.raft.snapshot_entries, shape.config.raft.keep_entries) = (20, 20);
     DirectedTest::seed(0x2bad).set(keeps_some).run(|t| async move {
         let log = t.create("log").await;
         let mut acked = append(&t, 0, &log, 40).await;

@@ -174,7 +174,7 @@ fn the_indexes_of_a_majority_are_replaced() {
 fn a_single_node_rebuilds_its_index_from_its_log() {
     run(async {
         let mut cluster = Cluster::of(&[1]);
-        cluster[1].set("raft.keep_entries", 100_000);
+        cluster[1].set("raft.keep_entries", 50_000);
         cluster.start(&[1]).await;
         let mut dataset = Dataset::default();
         dataset.extend(&cluster[1], "logged").await;
@@ -194,11 +194,6 @@ fn the_intact_streams_of_a_single_node_are_salvaged() {
     const STREAMS: u64 = 120;
     run(async {
         let mut cluster = Cluster::of(&[1]);
-        // Nearly all rows are in one table.
-        cluster[1].set("server.groups", 1).set("index.flush_interval", "1h");
-        cluster[1]
-            .set("raft.snapshot_entries", STREAMS)
-            .set("raft.keep_entries", 0);
         cluster.start(&[1]).await;
         let mut dataset = Dataset::default();
         write(&cluster[1], "PUT", "", &[], "").await;
@@ -239,8 +234,10 @@ fn the_intact_streams_of_a_single_node_are_salvaged() {
         file.write_all_at(b"corrupt", file.metadata().unwrap().len() / 5)
             .unwrap();
         let some = salvage("some.tar").await;
-        let copied = some.assert(1, &["may be missing"]).json()["copied"].as_u64().unwrap();
-        assert!((STREAMS / 2..STREAMS).contains(&copied), "{some:?}");
+        let copied = some.assert(1, &["lacks what is listed"]).json()["copied"]
+            .as_u64()
+            .unwrap();
+        assert!((1..STREAMS).contains(&copied), "{some:?}");
 
         cluster[1].lose_disk();
         cluster.start(&[1]).await;

@@ -235,7 +235,9 @@ impl History {
     }
 
     fn group_count(&self) -> u32 {
-        self.running.first().map_or(1, Groups::count)
+        // Without running groups, each has one part.
+        let parts = self.parts.len().max(1) as u32;
+        self.running.first().map_or(parts, Groups::count)
     }
 
     pub(super) fn group_of(&self, name: &StreamName) -> GroupId {
