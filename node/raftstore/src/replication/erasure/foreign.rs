@@ -10,7 +10,7 @@ use crate::objects::DISK_CACHE_FOLDER;
 use crate::replication::groups::Groups;
 use crate::replication::recall::{LOCAL_COLD, retired_directories};
 
-/// The entries of the data directory. Each may have a successor with the suffix `.new`. `lost+found` belongs to the file
+/// The entries of the data directory. A file may have a successor with the suffix `.new`. `lost+found` belongs to the file
 /// system, if the directory is a mount point.
 const TOP_LEVEL: &[&str] = &[
     "access.required",
@@ -32,9 +32,15 @@ const TOP_LEVEL: &[&str] = &[
 /// Whether a name in a folder belongs to the node.
 type IsKnown = fn(&str) -> bool;
 
-const FOLDERS: [(&str, IsKnown); 5] = [
+const FOLDERS: [(&str, IsKnown); 6] = [
     ("", |name| {
-        TOP_LEVEL.contains(&name.strip_suffix(".new").unwrap_or(name)) || retired_directories().any(|old| old == name)
+        // What an interrupted rebuild has left of a new index is never rewritten.
+        let own = name.strip_suffix(".new").filter(|own| *own != "index");
+        TOP_LEVEL.contains(&own.unwrap_or(name)) || retired_directories().any(|old| old == name)
+    }),
+    // Its other entries belong to a quarantine, which is reported as a directory.
+    (quarantine::FOLDER, |name| {
+        !quarantine::REPLACED_INDEX.ends_with(&format!("/{name}"))
     }),
     ("journal", |name| storage::journal::segment_of(name).is_some()),
     ("index", is_of_rocksdb),
@@ -99,5 +105,18 @@ mod tests {
             unknown_files(&disk).await.unwrap()
         });
         assert_eq!(found, [unknown[0], "journal.bak", unknown[1], unknown[2]]);
+    }
+
+    #[test]
+    fn the_other_indexes_of_a_rebuild_are_found() {
+        let indexes = ["index.new", "index.ready", quarantine::REPLACED_INDEX];
+        let found = run(async move {
+            let disk = MemoryDisk::default();
+            for folder in indexes.iter().chain(&["index"]) {
+                disk.create(&format!("{folder}/000012.sst")).await.unwrap();
+            }
+            unknown_files(&disk).await.unwrap()
+        });
+        assert_eq!(found, indexes);
     }
 }
