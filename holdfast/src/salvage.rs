@@ -19,7 +19,7 @@ use node::{
 use storage::{
     cold::ColdStore,
     index::Index,
-    local::{LocalColdStore, LocalDisk},
+    local::{LocalColdStore, LocalDisk, LocalDiskError},
     memory::MemoryIndex,
 };
 use storage_rocks::{RocksIndex, Tables, link_intact_tables};
@@ -50,6 +50,7 @@ pub(crate) struct SalvageArgs {
 pub(crate) fn salvage(args: SalvageArgs) -> Result<(), Failure> {
     let checked = read_quietly(args.settings)?;
     start_log(&checked)?;
+    let _lock = lock(Path::new(&checked.config.server.data_dir))?;
     let scratch = TempDir::with_prefix("holdfast-salvage-")
         .map_err(|error| Failure::refused(format!("{error}; set TMPDIR to a writable directory")))?;
     let saving = async {
@@ -61,14 +62,26 @@ pub(crate) fn salvage(args: SalvageArgs) -> Result<(), Failure> {
     rt::block_on_and_shut_down(saving, CLOSE_TIMEOUT).map_err(no_runtime(Failure::failed))?
 }
 
-async fn open(config: &Config, scratch: &Path) -> Result<Salvaged, Failure> {
-    let directory = Path::new(&config.server.data_dir);
+/// Keeps the node from running, because it would change the files while they are read. `None`: the directory cannot be locked, as on a
+/// read-only mount.
+fn lock(directory: &Path) -> Result<Option<LocalDisk>, Failure> {
     if !exists(&directory.join("journal")) {
         return Err(Failure::refused(format!(
             "{} is not a data directory; set `server.data_dir`",
             directory.display()
         )));
     }
+    match LocalDisk::open(directory) {
+        Err(LocalDiskError::InUse(_)) => Err(Failure::refused(format!(
+            "{} is in use by another process; stop the node first",
+            directory.display()
+        ))),
+        locked => Ok(locked.ok()),
+    }
+}
+
+async fn open(config: &Config, scratch: &Path) -> Result<Salvaged, Failure> {
+    let directory = Path::new(&config.server.data_dir);
     let disk = Arc::new(LocalDisk::open_read_only(directory).map_err(Failure::refused)?);
     let membership = ClusterMembership::open(disk.clone(), MembershipSettings::of(config)).await;
     let membership = membership.map_err(Failure::refused)?;

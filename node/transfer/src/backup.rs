@@ -63,6 +63,8 @@ pub struct Undo {
     moment: Moment,
     streams: Vec<Chosen>,
     buckets: BTreeMap<String, Retention>,
+    /// Whether a stream loses an expiry time that has passed. Otherwise an import skips the stream.
+    revives_expired: bool,
 }
 
 struct Chosen {
@@ -94,6 +96,7 @@ impl Undo {
             moment: request.moment,
             streams: Vec::new(),
             buckets: BTreeMap::new(),
+            revives_expired: true,
         };
         if let Err(failure) = Box::pin(undo.choose(&request, progress)).await {
             undo.shutdown().await;

@@ -33,7 +33,8 @@ pub enum JournalError {
          lost, so the node cannot start. Leave it stopped and keep its data directory; in a cluster, a running \
          quorum of the other nodes has every acknowledged record. Do not start it with an empty directory or an \
          older copy, which would lack its votes and acknowledged writes. Only a copy made after the node last \
-         stopped is safe. Run `holdfast journal inspect` for details"
+         stopped is safe. Run `holdfast journal inspect` for details. On a single node, `holdfast salvage` saves \
+         the intact streams"
     )]
     Damaged {
         /// The segment.

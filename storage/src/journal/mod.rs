@@ -312,10 +312,11 @@ impl Journal {
     }
 
     /// Opens a journal only for reads, and changes nothing. It is closed from the start. `visit` is passed everything that
-    /// [`Journal::open_for_repair`] would find.
+    /// [`Journal::open_for_repair`] would find. Where that would fail because the latest records or votes may be unreadable, the last
+    /// item is a gap.
     ///
     /// # Errors
-    /// Those of [`Journal::open_for_repair`], except for failed writes.
+    /// The others of [`Journal::open_for_repair`], except for failed writes.
     pub async fn open_read_only(
         disk: Arc<dyn Disk>,
         folder: &str,
@@ -328,7 +329,7 @@ impl Journal {
             disk: &disk,
             folder,
             options: &options,
-            on_corruption: OnCorruption::Salvage,
+            on_corruption: OnCorruption::Report,
         };
         let verified = verifier.verify(visit).await?;
         if let Some(block) = bad_blocks.may_hide_tail(&verified) {

@@ -63,6 +63,8 @@ pub(super) enum OnCorruption {
     Fail,
     /// It reports them, and continues.
     Salvage,
+    /// The same, even if no checkpoint follows them. Such bytes are reported once more at the end, as a gap.
+    Report,
 }
 
 pub(super) struct Verifier<'a> {
@@ -220,7 +222,7 @@ impl Verifier<'_> {
             let seed = format::seed(&self.options.identity, id);
             let trailing = scan_trailing(&*file, seed, 0).await;
             let trailing = trailing.context("read", self.name(id))?;
-            if trailing.proof.is_some() && self.on_corruption == OnCorruption::Salvage {
+            if trailing.proof.is_some() && self.on_corruption != OnCorruption::Fail {
                 return Ok(Newest::Last(Box::new(self.scan(id, file).await?)));
             }
             check_unsynced(id, 0, "invalid segment header", &trailing)?;
@@ -322,7 +324,7 @@ impl Verifier<'_> {
     async fn salvage(&self, id: u64, scanner: &mut RecordScanner<'_>) -> Result<Option<Salvaged>, JournalError> {
         match self.on_corruption {
             OnCorruption::Fail => Ok(None),
-            OnCorruption::Salvage => scanner.salvage(id).await.context("read", self.name(id)),
+            OnCorruption::Salvage | OnCorruption::Report => scanner.salvage(id).await.context("read", self.name(id)),
         }
     }
 
@@ -371,10 +373,22 @@ impl Verifier<'_> {
             previous = (!has_gap).then_some((id, scanner.offset, scanner.chain));
             replay.verified.segments.insert(id, Segment::new(scanner.offset));
         }
-        replay.coverage.uncovered.map_or(Ok(()), |at| {
-            let what = "unreadable records may include a vote, and no checkpoint follows them";
-            Err(JournalError::damaged(at.segment, at.offset, what))
-        })
+        match replay.coverage.uncovered {
+            None => {}
+            Some(at) if self.on_corruption == OnCorruption::Report => {
+                replay.corrupt(Corruption::new(
+                    at.segment,
+                    at.offset,
+                    at.offset + 1,
+                    CorruptionKind::Gap,
+                ));
+            }
+            Some(at) => {
+                let what = "unreadable records may include a vote, and no checkpoint follows them";
+                return Err(JournalError::damaged(at.segment, at.offset, what));
+            }
+        }
+        Ok(())
     }
 
     /// The header of a segment whose first batch was synced. `None`: it is corrupt, and the scan continues without it.

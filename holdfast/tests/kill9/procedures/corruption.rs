@@ -1,6 +1,13 @@
 //! Corrupt data: records that are repaired from other replicas, indexes that are replaced or salvaged, and data directories that are quarantined.
 
-use std::{fs, os::unix::fs::FileExt, path::PathBuf};
+use std::{
+    fs,
+    os::unix::fs::FileExt,
+    path::PathBuf,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use net::clock::{Clock, SystemClock};
 
 use super::{
     cluster::{Cluster, Node, groups},
@@ -167,6 +174,11 @@ fn the_indexes_of_a_majority_are_replaced() {
         }
         cluster.settle(&[1, 2, 3]).await;
         dataset.verify(&cluster).await;
+
+        // The archive of one member is not known to be complete.
+        cluster[3].stop();
+        let salvage = format!("salvage {}", cluster.path("member.tar").display());
+        cluster[3].offline(&salvage).await.assert(1, &["other replicas"]);
     });
 }
 
@@ -186,6 +198,10 @@ fn a_single_node_rebuilds_its_index_from_its_log() {
         cluster[1].logs("replaced the corrupt index").await;
         cluster.settle(&[1]).await;
         dataset.verify(&cluster).await;
+
+        // The former index has the names of deleted streams.
+        let erase = "erase --yes --fail-on-remainder";
+        cluster[1].admin(erase).await.assert(1, &["`damaged"]);
     });
 }
 
@@ -209,12 +225,23 @@ fn the_intact_streams_of_a_single_node_are_salvaged() {
             ensure(groups(&status).all(|group| group["purged"].is_object()), &status)
         })
         .await;
+        let early = format!("salvage {}", cluster.path("early.tar").display());
+        cluster[1].offline(&early).await.assert(2, &["stop the node"]);
         cluster[1].stop();
+        let files = || {
+            let mut index = index_files(&cluster[1], "");
+            index.sort();
+            let contents: Vec<u32> = index
+                .iter()
+                .map(|file| crc32c::crc32c(&fs::read(file).unwrap()))
+                .collect();
+            (directory::checksums(&cluster[1].data_dir()), index, contents)
+        };
         let salvage = async |name: &str| {
-            let before = directory::checksums(&cluster[1].data_dir());
+            let before = files();
             let command = format!("salvage {} --json", cluster.path(name).display());
             let finished = cluster[1].offline(&command).await;
-            assert_eq!(directory::checksums(&cluster[1].data_dir()), before);
+            assert_eq!(files(), before);
             finished
         };
 
@@ -244,5 +271,32 @@ fn the_intact_streams_of_a_single_node_are_salvaged() {
         let (archive, url) = (cluster.path("some.tar"), cluster[1].server.url());
         let imported = holdfast(&["import", archive.to_str().unwrap(), "--url", &url, "--json"]).await;
         assert_eq!(imported.assert(0, &[]).json()["copied"], copied);
+    });
+}
+
+#[test]
+fn a_salvage_revives_no_stream_that_has_expired_meanwhile() {
+    run(async {
+        let mut cluster = Cluster::of(&[1]);
+        cluster.start(&[1]).await;
+        write(&cluster[1], "PUT", "", &[], "").await;
+        write(&cluster[1], "PUT", "kept", &[], "data").await;
+        let expiry = SystemClock.now_ms() + 3000;
+        let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(expiry)).to_string();
+        write(&cluster[1], "PUT", "expired", &[("stream-expires-at", &time)], "data").await;
+        cluster[1].kill();
+        let has_expired = async || ensure(SystemClock.now_ms() > expiry, &time);
+        eventually("the stream has expired", has_expired).await;
+
+        let archive = cluster.path("all.tar");
+        let salvage = format!("salvage {}", archive.display());
+        cluster[1].offline(&salvage).await.assert(0, &[]);
+        fs::remove_dir_all(cluster[1].data_dir()).unwrap();
+        cluster.start(&[1]).await;
+        let url = cluster[1].server.url();
+        let imported = holdfast(&["import", archive.to_str().unwrap(), "--url", &url]).await;
+        imported.assert(0, &[]);
+        assert_eq!(cluster[1].get("/shelf/kept").await.unwrap().0, 200);
+        assert_eq!(cluster[1].get("/shelf/expired").await.unwrap().0, 404);
     });
 }

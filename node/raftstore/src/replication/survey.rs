@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use net::rt;
 use storage::disk::Disk;
 use storage::index::{Batch, Index, Page, View};
-use storage::journal::{self, Corruption, CorruptionKind, Journal, RecordKind, Scanned};
+use storage::journal::{self, Corruption, CorruptionKind, Journal, JournalError, Position, RecordKind, Scanned};
 
 use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
@@ -94,6 +94,11 @@ impl StoppedNode {
     ) -> Result<Self, StartError> {
         check_readable_layout(&*index)?;
         let (journal, mut recovery, written_ms) = read_journal(disk, identity).await?;
+        if let Some(Position { segment, offset }) = recovery.final_gap() {
+            // A node would not start with this journal either.
+            let what = "unreadable records may include a vote, and no checkpoint follows them".into();
+            return Err(JournalError::Damaged { segment, offset, what }.into());
+        }
         let mut positions = Vec::new();
         for group in GroupId::all(groups) {
             let position = AppliedPosition::load(&*index, group)?;

@@ -25,6 +25,8 @@ impl Undo {
         for stream in history.streams(&|name| !lost.contains_key(name)).map_err(corrupt)? {
             match read_whole(&history, &stream).await {
                 Ok(()) => streams.push(Chosen::new(stream)),
+                // The text of this variant speaks of a restore.
+                Err(RestoreError::Index(error)) => drop(lost.insert(stream.name, error.to_string())),
                 Err(error) => drop(lost.insert(stream.name, error.to_string())),
             }
         }
@@ -39,6 +41,7 @@ impl Undo {
             moment: Moment::Latest,
             streams,
             buckets,
+            revives_expired: false,
         };
         Ok((undo, losses.iter().map(|loss| corrupt(printable(loss))).collect()))
     }

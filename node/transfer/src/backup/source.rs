@@ -113,7 +113,7 @@ impl SourceStream for BackupStream<'_> {
         let (PastStream { name, row, .. }, Transfer { report, clock, .. }) = (self.stream, self.transfer);
         let snapshot_lost = row.snapshot.is_none() && row.lifecycle.had_snapshot && row.earliest.0 > 0;
         let mut info = StreamInfo::from(&StreamState::of(name, row, self.stream.restores(), snapshot_lost));
-        if matches!(row.lifetime, Lifetime::ExpiresAt { ms } if ms <= clock.now_ms()) {
+        if self.undo.revives_expired && matches!(row.lifetime, Lifetime::ExpiresAt { ms } if ms <= clock.now_ms()) {
             report.warn(&format!("{name} has expired, and is extracted without an expiry time"));
             info.expires_at = None;
         }

@@ -25,6 +25,8 @@ pub(crate) struct Recovery {
     corruptions: Vec<Corruption>,
     /// The latest gap of corrupt headers or skipped segments.
     gap: Option<Position>,
+    /// Whether corrupt headers are the last that was read.
+    ends_with_gap: bool,
     /// By group: the latest gap that it has a later record than, and the index below which its entries are from before that gap.
     uncertain: BTreeMap<GroupId, (Position, u64)>,
 }
@@ -54,7 +56,7 @@ impl Recovery {
                 let log = self.groups.entry(GroupId(record.group)).or_default();
                 log.recover_entry(record.index, slot);
             }
-            CorruptionKind::Gap => self.gap = Some(corruption.extent.from),
+            CorruptionKind::Gap => (self.gap, self.ends_with_gap) = (Some(corruption.extent.from), true),
             CorruptionKind::Payload(_) | CorruptionKind::Corrected | CorruptionKind::SegmentHeader => {}
         }
     }
@@ -62,6 +64,11 @@ impl Recovery {
     /// The corrupt bytes that were found.
     pub(crate) fn corruptions(&self) -> &[Corruption] {
         &self.corruptions
+    }
+
+    /// The latest gap, if no record follows it. It may hide the vote and the last entries of any group.
+    pub(crate) fn final_gap(&self) -> Option<Position> {
+        self.gap.filter(|_| self.ends_with_gap)
     }
 
     /// Notes a record that replaces or removes the entries of a group from this index on. After a gap, the journal's checkpoint has one
@@ -105,6 +112,7 @@ impl Recovery {
 
     /// Takes the next record.
     pub(crate) fn visit(&mut self, record: &RecoveredRecord) {
+        self.ends_with_gap = false;
         if let Err(error) = self.add(record) {
             self.error.get_or_insert(error);
         }
@@ -328,6 +336,20 @@ mod tests {
             let expected = expected.map(|purged| purged.map(|(term, index)| log_id(term, index)));
             assert_eq!(purged, expected, "{after:?}");
             assert!(purged.is_none() || recovery.finish().is_ok(), "{after:?}");
+        }
+    }
+
+    #[test]
+    fn a_gap_is_final_until_a_record_follows() {
+        let mut recovery = Recovery::default();
+        for offset in [64, 4096] {
+            assert_eq!(recovery.final_gap(), None);
+            recovery.visit_scanned(&Scanned::Corrupt(Corruption {
+                extent: storage::journal::Extent::new(Position { segment: 1, offset }, 8),
+                kind: CorruptionKind::Gap,
+            }));
+            assert_eq!(recovery.final_gap(), Some(Position { segment: 1, offset }));
+            recovery.visit(&record(Truncate, 0, 1));
         }
     }
 

@@ -28,7 +28,7 @@ use crate::replication::{
     state_machine::{StateMachine, position::AppliedPosition},
     survey::{check_readable_layout, open_stopped, read_journal},
 };
-use crate::stream::{Op, StreamName};
+use crate::stream::{Op, REGISTRY_GROUP, StreamName};
 use readable::ReadableRows;
 
 /// The data of a stopped node.
@@ -68,8 +68,14 @@ impl Salvaged {
         check_readable_layout(&*rows)?;
         let (journal, mut recovery, _) = read_journal(directory.disk, directory.identity).await?;
         let mut salvaged = Self::default();
+        if recovery.final_gap().is_some() {
+            let loss =
+                "some of the latest records of the journal are unreadable, so any stream may lack its latest writes";
+            salvaged.losses.push(loss.to_owned());
+        }
         let mut positions = Vec::new();
         for group in GroupId::all(directory.groups) {
+            infer_generation(&rows, group)?;
             let position = AppliedPosition::load(&*rows, group).ok();
             let applied = position.as_ref().and_then(|position| position.applied);
             positions.push((position, recovery.purge_uncertain(group, applied).is_ok()));
@@ -81,11 +87,12 @@ impl Salvaged {
         for (group, (position, is_certain)) in GroupId::all(directory.groups).zip(positions) {
             let log = GroupLog::new(group, journal.clone(), 0, logs.remove(&group).unwrap_or_default());
             let (first, is_certain) = (log.state().first, is_certain && has_logs);
+            // The index may have applied entries that are unreadable at the end of the log.
+            let applied = next_index(position.as_ref().and_then(|position| position.applied));
+            let is_whole = log.first_replayable(&corrupt) == 0 && log.state().end() >= applied;
             let next = match position {
-                _ if is_certain && log.first_replayable(&corrupt) == 0 => {
-                    clear_group(&*rows, group).map(|()| Some(0))?
-                }
-                Some(position) => Some(next_index(position.applied)).filter(|next| *next >= first && is_certain),
+                _ if is_certain && is_whole => clear_group(&*rows, group).map(|()| Some(0))?,
+                Some(_) => Some(applied).filter(|next| *next >= first && is_certain),
                 None => forget_position(&rows, group).map(|()| None)?,
             };
             let open = || open_stopped(log.clone(), rows.clone(), directory.cold.clone());
@@ -104,6 +111,8 @@ impl Salvaged {
             }
             if machine.is_released() {
                 salvaged.lose(group, "this node has no replica of it");
+            } else if machine.state().position.membership.membership().voter_ids().count() > 1 {
+                salvaged.lose(group, "it has other replicas, which may have later writes");
             }
             salvaged.views.push(GroupView { machine });
         }
@@ -131,8 +140,12 @@ impl Salvaged {
             };
             let encoded = pieces.concat().into();
             let entry = decode_entry(&encoded)?;
-            let is_for_group =
-                |op: &Op| matches!(op, Op::Bucket(_) | Op::Tiered(_) | Op::Clip(_) | Op::Subscription(_));
+            let is_for_group = |op: &Op| {
+                matches!(
+                    op,
+                    Op::Bucket(_) | Op::Tiered(_) | Op::Clip(_) | Op::Carve(_) | Op::Subscription(_)
+                )
+            };
             let command = decode_command(&encoded).filter(|command| !is_for_group(&command.op));
             let stream = command.map(|command| command.stream);
             if stream.as_ref().is_none_or(|stream| !self.outdated.contains(stream)) {
@@ -148,7 +161,7 @@ impl Salvaged {
         Ok(machine)
     }
 
-    /// Reports the holes among the streams and producers of a group. A row that was only in a corrupt block leaves no other trace.
+    /// Reports the holes among the rows that an archive keeps. A row that was only in a corrupt block leaves no other trace.
     fn describe_holes(&mut self, rows: &ReadableRows, machine: &StateMachine) {
         let (group, generation) = (machine.group, machine.state().generation);
         let within = |range: KeyRange| {
@@ -176,24 +189,39 @@ impl Salvaged {
                 &format!("streams{range} may be missing, because their rows are unreadable"),
             );
         }
-        if within(KeyRange::all_producers(group, generation)).next().is_some() {
+        let has_hole = |range| within(range).next().is_some();
+        if has_hole(KeyRange::all_producers(group, generation)) {
             self.lose(
                 group,
                 "some producers may be missing, so their retries may be appended again",
             );
         }
+        if group == REGISTRY_GROUP && has_hole(KeyRange::buckets(group, generation)) {
+            self.lose(group, "some buckets may be missing, or have an outdated retention");
+        }
+        if has_hole(KeyRange::subscription_rows(group, generation)) {
+            self.lose(group, "some positions of subscriptions may be missing or outdated");
+        }
     }
 }
 
-/// Makes a group readable whose applied position is not. The row with its generation is mostly in the same block.
-fn forget_position(rows: &ReadableRows, group: GroupId) -> io::Result<()> {
-    let (mut batch, all) = (Batch::default(), KeyRange::group(group));
-    batch.delete(Key::Applied { group }.encode());
-    // Later generations are incomplete Raft snapshots, and earlier ones are deleted.
-    if let Some((key, _)) = rows.scan(&all.from, &all.to, 1)?.first()
-        && let Some(generation) = KeyRange::generation_of(key)
-    {
-        batch.put(Key::Generation { group }.encode(), number::encode(generation));
+/// Takes the generation of a group from its rows, if the row that names it is unreadable. With a wrong one, the group would look empty.
+fn infer_generation(rows: &ReadableRows, group: GroupId) -> io::Result<()> {
+    let key = Key::Generation { group }.encode();
+    if rows.get(&key).is_ok() {
+        return Ok(());
     }
+    let (mut batch, all) = (Batch::default(), KeyRange::group(group));
+    // Later generations are incomplete Raft snapshots, and earlier ones are deleted.
+    let first = rows.scan(&all.from, &all.to, 1)?;
+    let generation = first.first().and_then(|(key, _)| KeyRange::generation_of(key));
+    batch.put(key, number::encode(generation.unwrap_or(0)));
+    rows.write(batch)
+}
+
+/// Makes a group readable whose applied position is not.
+fn forget_position(rows: &ReadableRows, group: GroupId) -> io::Result<()> {
+    let mut batch = Batch::default();
+    batch.delete(Key::Applied { group }.encode());
     rows.write(batch)
 }

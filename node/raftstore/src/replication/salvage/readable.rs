@@ -154,8 +154,14 @@ impl Index for ReadableRows {
             return Ok(row);
         }
         self.original.get(key).or_else(|error| match Key::decode(key) {
-            // These decide what a stream contains, so an outdated one would be a silent loss.
-            Ok(Key::Stream { .. } | Key::Producer { .. } | Key::Applied { .. }) => Err(error),
+            // These decide which streams exist and what they contain, so an outdated one would be a silent loss.
+            Ok(
+                Key::Applied { .. }
+                | Key::Generation { .. }
+                | Key::Stream { .. }
+                | Key::Producer { .. }
+                | Key::ForkIntent { .. },
+            ) => Err(error),
             _ => self.intact.get(key),
         })
     }

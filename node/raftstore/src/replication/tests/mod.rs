@@ -15,6 +15,7 @@ mod openraft_suite;
 mod placement;
 mod recall;
 mod restoration;
+mod salvage;
 mod snapshot_resume;
 mod stopped;
 pub(super) mod subscriptions;

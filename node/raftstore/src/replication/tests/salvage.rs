@@ -1,0 +1,133 @@
+//! Salvage of a stopped node: whatever is missing from its result is reported.
+
+use super::one_node::{maintain_until, single_node};
+use super::*;
+use crate::keys::{Key, KeyRange, number};
+
+const GROUP: GroupId = GroupId(0);
+
+/// An index in which every read that meets a range of keys fails.
+struct CorruptRange(MemoryIndex, KeyRange);
+
+impl Index for CorruptRange {
+    fn write(&self, _: Batch) -> io::Result<()> {
+        unreachable!("a salvage changes nothing")
+    }
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        match self.1.contains(key) {
+            true => Err(io::ErrorKind::InvalidData.into()),
+            false => self.0.get(key),
+        }
+    }
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        let page = self.0.scan(from, to, limit)?;
+        let last = page.last().filter(|_| page.len() == limit);
+        let reached = last.map_or(to, |(key, _)| &key[..]);
+        match *from < self.1.to[..] && self.1.from[..] <= *reached {
+            true => Err(io::ErrorKind::InvalidData.into()),
+            false => Ok(page),
+        }
+    }
+    fn view(&self) -> io::Result<Box<dyn View>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    fn last(&self, _: &[u8], _: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    fn flush(&self) -> io::Result<()> {
+        Ok(())
+    }
+    fn approximate_bytes(&self) -> u64 {
+        0
+    }
+}
+
+/// A copy of an index with the rows of [`GROUP`] in generation 1, as after a Raft snapshot or a restore.
+fn in_later_generation(index: &dyn Index) -> MemoryIndex {
+    let (old, new) = (KeyRange::generation(GROUP, 0), KeyRange::generation(GROUP, 1));
+    let (copy, mut batch) = (MemoryIndex::new(), Batch::default());
+    for (key, row) in index.scan(&[], &[0xff], usize::MAX).unwrap() {
+        let moved = key.strip_prefix(&old.from[..]);
+        let moved = moved.map(|rest| Bytes::from([&new.from[..], rest].concat()));
+        batch.put(moved.unwrap_or(key), row);
+    }
+    batch.put(Key::Generation { group: GROUP }.encode(), number::encode(1));
+    copy.write(batch).unwrap();
+    copy
+}
+
+#[test]
+fn corrupt_records_after_the_last_checkpoint_are_reported_and_prevent_a_forced_recovery() {
+    run(async {
+        let (node, groups) = single_node().await;
+        for command in [create("a", b"intact"), create("b", b"lost"), create("c", b"later")] {
+            assert!(is_stored(&groups.propose(GROUP, command, soon()).await));
+        }
+        let index = groups.view(GROUP).row(&name("b")).unwrap().unwrap().incarnation;
+        let slot = groups.group(GROUP).machine.log.state().slot(index).unwrap();
+        let header = slot.location.extent().from;
+        // A copy, because a shutdown would write a checkpoint.
+        let (disk, path) = (MemoryDisk::new(), format!("journal/{:016x}.seg", header.segment));
+        let original = node.disk.open(&path).await.unwrap();
+        let len = original.len().await.unwrap() as usize;
+        let content = original.read_at(0, len).await.unwrap();
+        let copy = disk.create(&path).await.unwrap();
+        copy.write_at(0, vec![content]).await.unwrap();
+        copy.write_at(header.offset, vec!["garbage".into()]).await.unwrap();
+        node.stop(groups, false).await;
+
+        let (identity, groups) = (node.settings.identity, node.settings.groups);
+        let stopped = StoppedNode::open(Arc::new(disk.clone()), node.index.clone(), identity, groups).await;
+        assert_fails(stopped, "no checkpoint follows");
+        let directory = CorruptDirectory {
+            disk: Arc::new(disk),
+            index: node.index.clone(),
+            intact_files: Arc::new(MemoryIndex::new()),
+            cold: None,
+            identity,
+            groups,
+        };
+        let Salvaged { views, losses, .. } = Salvaged::open(directory).await.unwrap();
+        assert!(views[0].row(&name("a")).unwrap().is_some());
+        assert!(losses.iter().any(|loss| loss.contains("journal")), "{losses:?}");
+    });
+}
+
+#[test]
+fn an_unreadable_row_beside_the_streams_is_replaced_or_reported() {
+    run(async {
+        let (node, groups) = single_node().await;
+        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        for _ in 0..40 {
+            assert!(is_stored(&groups.propose(GROUP, append("a", b"x"), soon()).await));
+        }
+        maintain_until(&groups, "the log is purged", || groups.status()[0].purged.is_some()).await;
+        node.stop(groups, false).await;
+
+        let generation = KeyRange {
+            from: Key::Generation { group: GROUP }.encode(),
+            to: Key::Generation { group: GroupId(1) }.encode(),
+        };
+        for (corrupt, expected) in [
+            (generation, None),
+            (KeyRange::buckets(GROUP, 1), Some("buckets")),
+            (KeyRange::subscription_rows(GROUP, 1), Some("subscriptions")),
+        ] {
+            let directory = CorruptDirectory {
+                disk: Arc::new(node.disk.clone()),
+                index: Arc::new(CorruptRange(in_later_generation(&*node.index), corrupt)),
+                intact_files: Arc::new(MemoryIndex::new()),
+                cold: None,
+                identity: node.settings.identity,
+                groups: node.settings.groups,
+            };
+            let Salvaged { views, losses, .. } = Salvaged::open(directory).await.unwrap();
+            let row = views[0].row(&name("a")).unwrap();
+            assert_eq!(row.map(|row| row.tail), Some(Offset(40)), "{losses:?}");
+            match expected {
+                Some(text) => assert!(losses.iter().any(|loss| loss.contains(text)), "{losses:?}"),
+                None => assert!(losses.is_empty(), "{losses:?}"),
+            }
+        }
+    });
+}
