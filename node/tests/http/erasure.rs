@@ -177,6 +177,26 @@ fn forks_from_before_log_format_12_keep_everything_until_the_upgrade() {
     });
 }
 
+/// A node of an earlier version keeps all chunks of a source, so the objects that they refer to must stay.
+#[test]
+fn before_log_format_12_a_source_frees_nothing_and_an_erasure_reports_it() {
+    let held_back = |config: &mut Config| config.raft.log_format = LOG_FORMAT_STORAGE.into();
+    let storage = environment();
+    with_environment(storage.clone(), held_back, async |server| {
+        write_source(server, 2).await;
+        let all = live_bytes(server).0;
+        fork(server, "early", "source", 2).await;
+        trim(server, "source", 5).await;
+        fork(server, "late", "source", 8).await;
+        delete(server, "early").await;
+        rt::sleep(Duration::from_secs(12)).await;
+        assert!(live_bytes(server).0 >= all);
+
+        assert_eq!(erase(server).await.fork_sources.names, ["source"]);
+        assert_eq!(stored_words(&storage).await, Vec::from_iter(0..WORDS));
+    });
+}
+
 #[test]
 fn the_retention_of_a_source_frees_what_no_fork_inherits() {
     with_server(async |server| {

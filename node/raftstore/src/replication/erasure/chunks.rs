@@ -38,7 +38,7 @@ impl MixedChunk {
 #[derive(Debug, Default)]
 pub struct JournalEdits {
     pub clips: Vec<Clip>,
-    /// Only narrowed references lead to these, so the log format permits them.
+    /// Only sources lead to these, and only from log format 12 on.
     pub carves: Vec<Carve>,
 }
 
@@ -76,7 +76,7 @@ impl GroupView {
     pub async fn mixed_chunks(&self) -> io::Result<Vec<MixedChunk>> {
         let of_stream = |view: &Self, _: Key<'_>, value: &[u8]| {
             let (row, mut found) = (StreamRow::decode(value)?, Vec::new());
-            if row.earliest == Offset(0) && !row.is_tombstone {
+            if row.earliest == Offset(0) && !row.is_tombstone || row.refs > 0 && view.keeps_whole_sources() {
                 return Ok(None);
             }
             let rows = view.machine.rows(&view.machine.state());

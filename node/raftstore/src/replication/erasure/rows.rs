@@ -12,7 +12,7 @@ use crate::keys::{Key, KeyRange};
 use crate::replication::read::view::GroupView;
 use crate::replication::state_machine::rows::{PAGE, next_key};
 use crate::stream::subscription::{Delivery, Phase, RegistrationState, SubscriptionId, SubscriptionRow};
-use crate::stream::{Offset, Reference, StreamName};
+use crate::stream::{LOG_FORMAT_ATTEMPTS, Offset, Reference, StreamName, UNBOUNDED};
 
 impl GroupView {
     /// Waits until the streams that are due at `now_ms` have expired, and until other groups have processed the
@@ -70,13 +70,22 @@ impl GroupView {
         }
     }
 
+    /// Whether a stream with forks keeps all its bytes, as it does in the versions before log format 12.
+    pub(super) fn keeps_whole_sources(&self) -> bool {
+        self.machine.cluster.log_format() < LOG_FORMAT_ATTEMPTS
+    }
+
     /// The forks that keep the name or trimmed data of their source, each after its source.
     pub async fn retained_by_forks(&self) -> io::Result<Vec<(StreamName, StreamName)>> {
         let retaining = |view: &Self, _: Key<'_>, value: &[u8]| {
             let reference = Reference::decode(value)?;
+            let kept = match view.keeps_whole_sources() {
+                true => (Offset(0)..UNBOUNDED).into(),
+                false => reference.kept(),
+            };
             let is_retained = view
                 .row(&reference.source)?
-                .is_some_and(|source| source.is_tombstone || reference.kept().overlaps(&(Offset(0)..source.earliest)));
+                .is_some_and(|source| source.is_tombstone || kept.overlaps(&(Offset(0)..source.earliest)));
             Ok(is_retained.then_some((reference.source, reference.fork)))
         };
         self.select(&KeyRange::references, retaining).await

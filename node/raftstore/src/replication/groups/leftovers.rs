@@ -21,6 +21,8 @@ struct Found {
     earliest: BTreeMap<u64, u64>,
     /// What the others or their forks can read, and their chunks.
     sources: BTreeMap<u64, (RangeSet, Vec<Range<Offset>>)>,
+    /// The sources with a narrowed reference. The others may keep everything.
+    narrowed: BTreeSet<u64>,
     /// Those of chunks, producers and positions.
     owned: BTreeMap<u64, &'static str>,
     /// Bytes that chunks refer to, by segment.
@@ -118,9 +120,11 @@ impl Found {
                 generation,
                 ..
             } if generation == current => {
+                let reference = Reference::decode(value)?;
                 if let Some((kept, _)) = self.sources.get_mut(&incarnation) {
-                    *kept = kept.union(&Reference::decode(value)?.kept());
+                    *kept = kept.union(&reference.kept());
                 }
+                self.narrowed.extend(reference.ranges.map(|_| incarnation));
             }
             Key::SegmentLive {
                 segment, generation, ..
@@ -166,7 +170,7 @@ impl Found {
         if let Some(other) = self.other {
             return Some(other);
         }
-        for (source, (kept, chunks)) in &self.sources {
+        for (source, (kept, chunks)) in self.sources.iter().filter(|(source, _)| self.narrowed.contains(source)) {
             if let Some(dead) = chunks.iter().find(|chunk| !kept.overlaps(chunk)) {
                 return Some(format!("data of stream {source} at {dead:?} that no fork inherits"));
             }

@@ -294,7 +294,7 @@ impl StateMachine {
             changes.record_deletion(&command.stream, index)?;
         }
         if let (Some(old), Some(new)) = (old, new.filter(|new| new.is_retained_by_forks())) {
-            changes.free_uninherited(old, new, &transition.forks)?;
+            changes.free_uninherited(&state.backlog, old, new, &transition.forks)?;
         }
         changes.set_forks(transition.forks);
         if let Some(body) = &transition.stored {

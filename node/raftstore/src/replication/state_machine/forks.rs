@@ -2,6 +2,7 @@
 
 use std::io;
 
+use super::backlog::Backlog;
 use super::changes::Changes;
 use super::rows::Rows;
 use super::sources;
@@ -75,20 +76,27 @@ impl Changes<'_> {
     /// command, and `forks` are its other changes.
     pub(super) fn free_uninherited(
         &mut self,
+        backlog: &Backlog,
         old: &StreamRow,
         new: &StreamRow,
         forks: &[ForkChange],
     ) -> io::Result<()> {
-        let shrinks = |change: &ForkChange| match change {
-            ForkChange::Reference(_, _, reference) => reference.as_ref().is_none_or(|row| row.ranges.is_some()),
-            ForkChange::ForkIntent(..) => false,
-        };
+        let is_released = forks.iter().any(|it| matches!(it, ForkChange::Reference(_, _, None)));
+        let is_narrowed = forks
+            .iter()
+            .any(|it| matches!(it, ForkChange::Reference(_, _, Some(row)) if row.ranges.is_some()));
         let is_trimmed = (old.earliest, old.is_tombstone) != (new.earliest, new.is_tombstone);
-        if is_trimmed || forks.iter().any(shrinks) {
-            self.batch.put(self.rows.garbage_key(new.incarnation), sources::MARK);
+        if is_trimmed || is_released || is_narrowed {
+            let key = self.rows.garbage_key(new.incarnation);
+            let is_pending = backlog.garbage.contains(&key) || self.garbage.iter().any(|it| it.0 == new.incarnation);
+            // The row may be that of a trim from before the first fork. Until a reference is narrowed, the mark would
+            // not free those chunks.
+            if is_narrowed || !is_pending {
+                self.batch.put(key, sources::MARK);
+            }
             self.garbage.push((new.incarnation, Offset(0)));
         }
-        if new.is_tombstone && !new.is_tombstone_with_producers() && forks.iter().any(shrinks) {
+        if new.is_tombstone && is_narrowed {
             self.delete_producers(new.incarnation)?;
         }
         Ok(())

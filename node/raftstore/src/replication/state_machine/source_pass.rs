@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use super::rows::Rows;
 use crate::keys::Chunk;
-use crate::stream::{Offset, Reference, StreamRow};
+use crate::stream::{LOG_FORMAT_ATTEMPTS, Offset, Reference, StreamRow};
 
 /// The progress of one pass over the dead ranges of a source. After a restart, the pass begins again.
 #[derive(Debug, Clone, Default)]
@@ -29,7 +29,10 @@ pub(super) struct Deletions {
 
 impl SourcePass {
     /// Finds the dead ranges. There are none if the last reference is released, which replaces the garbage row.
-    pub(super) fn begin(rows: Rows<'_>, incarnation: u64) -> io::Result<Self> {
+    ///
+    /// Nor are there any before log format 12: replicas of earlier versions keep all chunks of a source, and would refer
+    /// to the objects that this one deletes.
+    pub(super) fn begin(rows: Rows<'_>, incarnation: u64, log_format: u8) -> io::Result<Self> {
         let mut source = None;
         for range in rows.references_to(incarnation) {
             if let Some((_, reference)) = rows.index.scan(&range.from, &range.to, 1)?.first() {
@@ -39,7 +42,14 @@ impl SourcePass {
         }
         let mut pass = Self::default();
         if let Some(row) = source.filter(|row| row.incarnation == incarnation) {
-            pass.dead.extend(rows.kept(&row)?.complement().ranges().iter().cloned());
+            let mut may_free = log_format >= LOG_FORMAT_ATTEMPTS;
+            // A narrowed reference proves that format to a node that has not learned it, as in the replay of a backup.
+            if !may_free {
+                rows.each_reference(&row, |_, reference| may_free |= reference.ranges.is_some())?;
+            }
+            if may_free {
+                pass.dead.extend(rows.kept(&row)?.complement().ranges().iter().cloned());
+            }
         }
         Ok(pass)
     }

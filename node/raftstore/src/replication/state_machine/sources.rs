@@ -2,7 +2,7 @@
 //!
 //! Unlike the garbage of a trim, that may be several ranges, and finding them takes a scan of all references. So a
 //! command only marks the source, with the garbage row [`MARK`], and each replica finds the ranges in the background.
-//! Only a narrowed reference leaves a range after live bytes, so earlier log formats never see such a gap.
+//! Before log format 12, the mark frees nothing.
 
 use std::io;
 
@@ -42,7 +42,7 @@ impl StateMachine {
             (rows, pass, state.rewrites.watch())
         };
         if pass.dead.is_empty() {
-            pass = SourcePass::begin(rows, incarnation)?;
+            pass = SourcePass::begin(rows, incarnation, self.cluster.log_format())?;
         }
         let Deletions { chunks, remainders } = pass.step(rows, incarnation, limit)?;
 
