@@ -215,6 +215,23 @@ fn the_retention_of_a_source_frees_what_no_fork_inherits() {
 }
 
 #[test]
+fn a_report_with_long_names_is_shortened_to_what_one_read_returns() {
+    const FORKS: usize = 60;
+    let change = |config: &mut Config| config.http.max_read = 64 << 10;
+    with_environment(environment(), change, async |server| {
+        let source = "s".repeat(1000);
+        server.create(&source).await;
+        for number in 0..FORKS {
+            fork(server, &format!("{number:f>1000}"), &source, 0).await;
+        }
+        delete(server, &source).await;
+        let Remains { forks, .. } = erase(server).await;
+        assert_eq!(forks.count, FORKS);
+        assert!((1..FORKS).contains(&forks.names.len()), "{}", forks.names.len());
+    });
+}
+
+#[test]
 fn an_erasure_reports_names_in_wake_streams_and_unknown_files() {
     let storage = environment();
     with_environment(

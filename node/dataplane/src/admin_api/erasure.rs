@@ -116,6 +116,19 @@ impl Remains {
         self.directories.extend(other.directories);
         self.object_versions |= other.object_versions;
     }
+
+    /// Drops names until the JSON has at most so many bytes. Each list keeps its count and its first name.
+    pub fn shorten(&mut self, bytes_max: u64) {
+        let mut names = NameList::<String>::NAMES_MAX;
+        while names > 1 && serde_json::to_vec(self).is_ok_and(|json| json.len() as u64 > bytes_max) {
+            names /= 2;
+            self.fork_sources.names.truncate(names);
+            self.forks.names.truncate(names);
+            self.subscriptions.names.truncate(names);
+            self.wake_streams.names.truncate(names);
+            self.unknown_files.names.truncate(names);
+        }
+    }
 }
 
 /// A bounded list of names.
@@ -124,7 +137,7 @@ impl Remains {
 pub struct NameList<T = String> {
     /// How many there are. A name beyond the first hundred counts for each group that has found it.
     pub count: usize,
-    /// The first hundred, sorted.
+    /// Up to the first hundred, sorted.
     pub names: Vec<T>,
 }
 

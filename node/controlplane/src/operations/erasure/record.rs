@@ -55,6 +55,8 @@ impl Record {
         loop {
             let mut record = Self::read(service).await?;
             change(&mut record);
+            // One read must reach the newest version, even if a few earlier ones are not trimmed yet.
+            record.erasure.remains.shorten(service.config.http.max_read / 4);
             record.version += 1;
             let line = Bytes::from(serde_json::to_string(&record)? + "\n");
             let outcome = submit(register.append(record.version, line.clone())).await?;
