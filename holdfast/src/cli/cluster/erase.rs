@@ -9,6 +9,7 @@ use node::admin_api::{Erasure, ErasurePhase, NameList, RetainingFork};
 use super::{POLL_INTERVAL, get, parse, print_json, printable, retry, show, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
+/// Returns the report, whose `requested` is the erasure that the caller has asked for.
 pub(super) async fn run(
     server: &Server,
     only_status: bool,
@@ -26,8 +27,9 @@ pub(super) async fn run(
     let response = retry::call(server, request, io).await;
     let mut body = response.map_err(|failure| failure.of_new_route("erasure"))?.into_body();
     let mut erasure: Erasure = parse(&body)?;
-    let (number, mut shown) = (erasure.requested, String::new());
-    // Number 0: none was ever requested.
+    // A periodic erasure begins without a request.
+    let (number, mut shown) = (erasure.requested.max(erasure.number), String::new());
+    // Number 0: there has never been one.
     while wait && number > 0 && !erasure.completes(number) {
         rt::sleep(POLL_INTERVAL).await;
         let line = match get(server, "erasure").await {
@@ -49,6 +51,8 @@ pub(super) async fn run(
     } else {
         report(&erasure).iter().try_for_each(|line| io.print(printable(line)))?;
     }
+    // Another client may have requested the next erasure meanwhile, which is not this caller's concern.
+    erasure.requested = number;
     Ok(erasure)
 }
 

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use futures_util::future::join;
 use node::objects::frame;
 
 use super::cluster::{Cluster, Node};
@@ -73,5 +74,28 @@ fn an_erasure_removes_names_and_bytes_and_reports_what_a_fork_uses() {
         // Every file of an aged directory is known.
         cluster[1].admin("erase --fail-on-remainder").await.assert(0, &[]);
         data.verify(&cluster).await;
+    });
+}
+
+#[test]
+fn a_strict_erasure_succeeds_although_another_one_is_queued() {
+    run(async {
+        let mut cluster = Cluster::of(&[1]);
+        cluster[1].set("cold.grace", "1s").start_ready();
+        let node = &cluster[1];
+        write(node, "PUT", "", &[], "").await;
+        write(node, "PUT", "alice", &[], "private").await;
+        write(node, "DELETE", "alice", &[], "").await;
+        let later = async {
+            eventually("the first erasure has begun", async || {
+                let erasure = node.json("/cluster/erasure").await?;
+                ensure(erasure["number"] == 1, erasure)
+            })
+            .await;
+            node.admin("erase --fail-on-remainder").await
+        };
+        let (first, second) = join(node.admin("erase --fail-on-remainder"), later).await;
+        first.assert(0, &["confirmed by nodes: 1"]);
+        second.assert(0, &["confirmed by nodes: 1"]);
     });
 }
