@@ -62,7 +62,9 @@ struct TestResponse {
 struct Exchanges(Vec<(TestRequest, TestResponse)>);
 
 fn golden() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden")
+    // The value at run time comes first: checkouts may share a target directory, and a new directory belongs in this one.
+    let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    Path::new(&package).join("golden")
 }
 
 fn request(line: &str) -> TestRequest {
@@ -110,7 +112,8 @@ async fn write(client: &Client, server: &Running, line: &str) {
     assert!((200..300).contains(&answer.status), "{line}: {answer:?}");
 }
 
-/// Leaves a joined chunk and a clipped one in the index. This comes first, because the erasure purges the log.
+/// Leaves a joined chunk, a clipped one, a carved one and a narrowed reference in the index. This comes first, because
+/// the erasure purges the log.
 async fn join_and_erase(client: &Client, server: &Running, data: &Path) {
     write(client, server, "PUT /v1/stream/joined content-type:application/json").await;
     let mut joined = String::new();
@@ -143,6 +146,9 @@ async fn join_and_erase(client: &Client, server: &Running, data: &Path) {
         "PUT /attic/clipped content-type:text/plain = erased, kept",
         "PUT /attic/clipped/snapshot/00000000000000000008 content-type:text/plain = state",
         "PUT /attic/clipped/retention/00000000000000000008",
+        "PUT /attic/carved content-type:text/plain = inherited, erased",
+        "PUT /attic/heir stream-forked-from:/attic/carved stream-fork-offset:00000000000000000009",
+        "DELETE /attic/carved",
     ] {
         write(client, server, line).await;
     }
@@ -194,6 +200,10 @@ const WRITES: &[&str] = &[
     "PUT /v1/stream/gone content-type:text/plain = gone",
     "DELETE /v1/stream/gone",
     "PUT /v1/stream/branch content-type:text/plain stream-forked-from:/v1/stream/text = again",
+    "PUT /v1/stream/trunk content-type:text/plain = shared",
+    "PUT /v1/stream/twig stream-forked-from:/v1/stream/trunk",
+    "POST /v1/stream/trunk content-type:text/plain = , private",
+    "DELETE /v1/stream/trunk",
     "PUT /shelf",
     "PUT /shelf/log content-type:text/plain = on a shelf",
     "PUT /v1/stream/again content-type:text/plain = first life",
@@ -347,6 +357,9 @@ const READS: &[&str] = &[
     "GET /v1/stream/joined?envelope=true",
     "GET /v1/stream/joined?tail=3",
     "GET /attic/clipped?offset=00000000000000000008",
+    "GET /attic/carved?offset=-1",
+    "GET /attic/heir?offset=-1",
+    "GET /v1/stream/twig?offset=-1",
     "GET /v1/stream/imported?offset=00000000000000001000",
     "GET /v1/stream/imported?offset=00000000000000000999",
     concat!(
