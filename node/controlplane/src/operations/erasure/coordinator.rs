@@ -30,6 +30,18 @@ const REASONS_MAX: usize = 8;
 /// The pause after an erasure, in which clients read its report.
 const REPORT_LIFETIME_MIN: Duration = Duration::from_secs(2);
 
+/// How long a phase may take however short `erasure.every` is: it waits for a backup and for grace periods.
+const PHASE_SLACK: Duration = Duration::from_secs(15);
+
+/// Names the check [`misses_deadline`] in the record of the duty.
+const DEADLINE_CHECK: &str = "deadline";
+
+/// Whether a phase alone has used up `erasure.every`, and is stalled. That setting is a deadline, and may be much
+/// shorter than the period of the duty.
+fn misses_deadline(every: Duration, lasted: Duration, stalled: Duration) -> bool {
+    !every.is_zero() && lasted > every + PHASE_SLACK && stalled > every
+}
+
 /// Who performs a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Assignee {
@@ -170,7 +182,9 @@ impl Erasures {
         };
         let mut record = Record::update(&self.service, begin_if_due).await?;
         while let Some(phase) = record.erasure.phase {
-            let Some(confirmations) = self.run_phase(&record, phase, term).await? else {
+            let confirmations = self.run_phase(&record, phase, term).await;
+            self.duty.set_defect(DEADLINE_CHECK, None);
+            let Some(confirmations) = confirmations? else {
                 break;
             };
             debug_assert!(
@@ -219,6 +233,7 @@ impl Erasures {
     ) -> Result<Option<Confirmations>, ErasureError> {
         let (mut confirmations, began) = (Confirmations::new(), Instant::now());
         let (mut reported, mut reported_at, mut has_warned) = (record.erasure.waiting.clone(), began, false);
+        let (every, mut progressed_at) = (self.service.config.erasure.every, began);
         // This node may lose and regain the leadership during one poll. Another coordinator may then have left the phase,
         // whose steps the workers would reject indefinitely.
         while self.service.groups.leading_term(self.group()) == Some(term) {
@@ -240,6 +255,7 @@ impl Erasures {
                     .advances((record.erasure.number, phase), assignee, &state)
                 {
                     self.duty.progressed();
+                    progressed_at = Instant::now();
                 }
                 match (state, assignee) {
                     (Ok(confirmation), _) => drop(confirmations.insert(assignee, confirmation)),
@@ -253,7 +269,10 @@ impl Erasures {
             self.duty.pending(waiting.len() as u64);
             waiting.truncate(REASONS_MAX);
             self.duty.blocked(waiting.join("; "));
-            if !has_warned && record.is_older(self.service.groups.wall_clock_ms(), self.service.config.erasure.every) {
+            let is_late = misses_deadline(every, began.elapsed(), progressed_at.elapsed());
+            let defect = is_late.then(|| "it has made no progress for longer than `erasure.every`".to_owned());
+            self.duty.set_defect(DEADLINE_CHECK, defect);
+            if !has_warned && record.is_older(self.service.groups.wall_clock_ms(), every) {
                 has_warned = true;
                 tracing::warn!(
                     event = "erasure_overdue",
@@ -344,6 +363,20 @@ fn complete_phase(record: &mut Record, confirmations: &Confirmations) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_long_and_stalled_phase_of_a_periodic_erasure_misses_the_deadline() {
+        // `erasure.every`, and for how many seconds the phase has lasted and been stalled.
+        for (seconds, expected) in [
+            ([4, 20, 5], true),
+            ([4, 19, 19], false),
+            ([4, 500, 4], false),
+            ([0, 500, 500], false),
+        ] {
+            let [every, lasted, stalled] = seconds.map(Duration::from_secs);
+            assert_eq!(misses_deadline(every, lasted, stalled), expected, "{seconds:?}");
+        }
+    }
 
     #[test]
     fn only_work_that_no_earlier_attempt_has_done_is_progress() {
