@@ -208,6 +208,10 @@ fn an_unreadable_stream_is_named_and_blocks_no_other() {
         let state = fixture.duty(Duty::Tiering);
         assert!(state.is_overdue && state.stalled_for < state.period, "{state:?}");
         assert!(state.defects[0].contains("cannot tier the stream"), "{state:?}");
+        let hot = view.streams_to_tier(u64::MAX, EVERYTHING, 2).unwrap();
+        let names = view.names_of(hot.into_iter().collect()).await.unwrap();
+        let names: Vec<_> = names.values().map(StreamName::path).collect();
+        assert!(names.len() == 1 && names[0].contains("bad"), "{names:?}");
 
         fixture.disk.unreadable.clear();
         until("the duty has recovered", async || {

@@ -3,7 +3,7 @@
 //! Bytes are verified as for any reader before they move, so damage is found before it spreads. On a busy node every wait
 //! ends behind the queued requests, so a round waits a few times per object, and never for a single stream.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::ids::GroupId;
 use crate::objects::{ObjectBuilder, Put, Store, key_of, upload_timeout};
 use crate::replication::{Duty, DutyRecorder, FilledObjects, Leader, ProposeError, TieringLimits};
 use crate::service::{Service, expect_outcome};
-use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, Tiered, TieredRun};
+use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, StreamName, Tiered, TieredRun};
 
 /// Streams that are looked up at once.
 const STREAMS: Quantum = Quantum::new(2..=4096);
@@ -107,7 +107,7 @@ impl GroupRound<'_> {
             if filled.objects.is_empty() && filled.unreadable.is_empty() && !is_retry {
                 return Ok(false);
             }
-            self.set_aside(unreadable, &filled);
+            self.set_aside(unreadable, &filled).await;
             // All uploads run to their end, because the name of an abandoned one would be doubtful.
             let uploads = join_all(filled.objects.into_iter().map(|builder| self.upload(builder))).await;
             if uploads.iter().any(Result::is_ok) {
@@ -122,10 +122,27 @@ impl GroupRound<'_> {
         }
     }
 
-    fn set_aside(&self, unreadable: &mut Setbacks<u64>, filled: &FilledObjects) {
+    async fn set_aside(&self, unreadable: &mut Setbacks<u64>, filled: &FilledObjects) {
         filled.readable.iter().for_each(|stream| unreadable.remove(*stream));
+        let failed = filled.unreadable.iter().map(|(incarnation, _)| *incarnation);
+        let new: BTreeSet<u64> = failed.filter(|stream| !unreadable.contains(*stream)).collect();
+        let view = self.service.groups.view(self.group);
+        let names = match new.is_empty() {
+            true => BTreeMap::new(),
+            false => view.names_of(new.clone()).await.unwrap_or_default(),
+        };
         for (incarnation, error) in &filled.unreadable {
-            tracing::debug!(incarnation, %error, "skipping a stream whose data cannot be read for tiering");
+            // Only the log has the name: the permission to read the status does not include the names of streams.
+            if new.contains(incarnation) {
+                tracing::warn!(
+                    event = "stream_unreadable",
+                    group = self.group.0,
+                    incarnation,
+                    stream = names.get(incarnation).map(StreamName::path),
+                    %error,
+                    "cannot read a stream for tiering; will retry"
+                );
+            }
             let cause = format!("cannot tier the stream with incarnation {incarnation}: {error}");
             unreadable.record(*incarnation, cause);
         }

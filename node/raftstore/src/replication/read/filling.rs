@@ -3,6 +3,7 @@
 //! All streams of a batch are looked up and read in one call on a blocking thread. A task that returns from such a call
 //! queues behind the requests, which takes tens of milliseconds on a busy node: too long to do it for each stream.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
@@ -12,8 +13,9 @@ use net::rt::{self, Quantum};
 use super::chunks::{Division, OnCorruption, read_from_journal};
 use super::error::ReadError;
 use super::view::GroupView;
-use crate::keys::ChunkRef;
+use crate::keys::{ChunkRef, Key, KeyRange};
 use crate::objects::{ObjectBuilder, StreamChunk, next_run};
+use crate::stream::{StreamName, StreamRow};
 
 /// Corrupt runs that are reported for repair at the same time.
 const REPORTS_AT_ONCE: Quantum = Quantum::new(1..=16);
@@ -49,6 +51,32 @@ impl GroupView {
         let reports = stream::iter(failed_runs).for_each_concurrent(REPORTS_AT_ONCE.get(), report);
         reports.await;
         Ok(filled)
+    }
+
+    /// The streams that these incarnations are, or are the snapshots of. Scans all streams of the group.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub async fn names_of(&self, incarnations: BTreeSet<u64>) -> io::Result<BTreeMap<u64, StreamName>> {
+        let machine = self.machine.clone();
+        let scanning = rt::blocking(move || {
+            let (generation, mut names) = (machine.state().generation, BTreeMap::new());
+            let rows = machine.rows_of(generation);
+            rows.each(&KeyRange::streams(machine.group, generation), |key, value| {
+                if let Key::Stream { bucket, name, .. } = key {
+                    let row = StreamRow::decode(value)?;
+                    let blob = row.snapshot.as_ref().map(|snapshot| snapshot.blob);
+                    for owned in blob.into_iter().chain([row.incarnation]) {
+                        if incarnations.contains(&owned) {
+                            names.insert(owned, StreamName::from_parts(bucket, name));
+                        }
+                    }
+                }
+                Ok(())
+            })?;
+            io::Result::Ok(names)
+        });
+        scanning.await.map_err(io::Error::other)?
     }
 
     /// Also returns the runs that could not be read. Blocks.
