@@ -149,8 +149,8 @@ type Key = (Duty, Option<GroupId>);
 #[derive(Clone, Default)]
 pub struct Duties {
     records: Arc<Mutex<BTreeMap<Key, Record>>>,
-    /// The duties that were stalled when this node ceased to be responsible, and when that was.
-    abandoned: Arc<Mutex<Vec<(Instant, DutyState)>>>,
+    /// The duties for which this node has ceased to be responsible, and when that was.
+    former: Arc<Mutex<Vec<(Instant, DutyState)>>>,
 }
 
 impl Duties {
@@ -176,15 +176,15 @@ impl Duties {
     /// Sets the duties that this node is responsible for, each with its period. Not for workers.
     pub fn assign(&self, now: Instant, periods: &BTreeMap<(Duty, Option<GroupId>), Duration>) {
         let key_of = |state: &DutyState| (state.duty, state.group);
-        let mut stalled = self.states(now);
-        stalled.retain(|state| state.is_stalled && !periods.contains_key(&key_of(state)));
-        let mut abandoned = self.abandoned.acquire();
+        let mut ended = self.states(now);
+        // A duty that was neither stalled nor attended to tells nothing about an earlier stall.
+        ended.retain(|state| (state.is_stalled || state.is_confirmed) && !periods.contains_key(&key_of(state)));
+        let mut former = self.former.acquire();
         // After two periods, the clock of the successor has run out too, however long its election took.
-        abandoned.retain(|(at, state)| {
-            now < *at + state.period * 2 && !stalled.iter().any(|it| key_of(it) == key_of(state))
-        });
-        abandoned.extend(stalled.into_iter().map(|state| (now, state)));
-        drop(abandoned);
+        former
+            .retain(|(at, state)| now < *at + state.period * 2 && !ended.iter().any(|it| key_of(it) == key_of(state)));
+        former.extend(ended.into_iter().map(|state| (now, state)));
+        drop(former);
         let mut records = self.records.acquire();
         // What a former leader knew is out of date when it leads again.
         records.retain(|key, _| periods.contains_key(key));
@@ -193,11 +193,13 @@ impl Duties {
         }
     }
 
-    /// The duties that were stalled when this node gave them up recently. A new leader starts a new clock, which would hide the stall.
+    /// The duties that this node has given up recently; overdue if they were stalled then. A new leader starts a new clock, which would
+    /// hide a stall. Those that were on time show that the stall of an earlier leader is over.
     #[must_use]
-    pub fn abandoned(&self, now: Instant) -> Vec<DutyState> {
-        let abandoned = self.abandoned.acquire();
-        let states = abandoned.iter().map(|(at, state)| DutyState {
+    pub fn former(&self, now: Instant) -> Vec<DutyState> {
+        let former = self.former.acquire();
+        let states = former.iter().map(|(at, state)| DutyState {
+            is_overdue: state.is_stalled,
             stalled_for: state.stalled_for + now.saturating_duration_since(*at),
             ..state.clone()
         });
@@ -399,10 +401,19 @@ mod tests {
             rt::sleep(STEP).await;
             assign(&duties, 1);
             assert_eq!(overdue(&duties), [false]);
-            assert!(duties.abandoned(Instant::now())[0].stalled_for >= STEP * 3);
+            let former = duties.former(Instant::now()).remove(0);
+            assert!(former.is_overdue && former.stalled_for >= STEP * 3);
+            for has_resumed in [false, true] {
+                if has_resumed {
+                    duties.of(Duty::Backup, GroupId(0)).idle();
+                }
+                assign(&duties, 0);
+                assert_eq!(duties.former(Instant::now())[0].is_overdue, !has_resumed);
+                assign(&duties, 1);
+            }
             rt::sleep(PERIOD * 2).await;
             assign(&duties, 1);
-            assert!(duties.abandoned(Instant::now()).is_empty());
+            assert!(duties.former(Instant::now()).is_empty());
         });
     }
 }

@@ -17,8 +17,8 @@ pub(super) struct DutiesReport {
     pub(super) confirmed: Vec<DutyReport>,
     /// The others.
     pub(super) unconfirmed: Vec<DutyReport>,
-    /// Those that were stalled when it recently ceased to be responsible.
-    pub(super) abandoned: Vec<DutyReport>,
+    /// Those that it has given up recently, as they were then.
+    pub(super) former: Vec<DutyReport>,
 }
 
 impl DutiesReport {
@@ -32,20 +32,21 @@ impl DutiesReport {
         Self {
             confirmed: reports(confirmed),
             unconfirmed: reports(unconfirmed),
-            abandoned: reports(duties.abandoned(now)),
+            former: reports(duties.former(now)),
         }
     }
 }
 
-/// The duties of all members. One that a former leader left stalled stays overdue until its successor has attended to it.
+/// The duties of all members. One that a former leader left stalled stays overdue until a successor has attended to it.
 pub(super) fn merge(members: &[&DutiesReport]) -> Vec<DutyReport> {
     let mut duties = Vec::new();
     for member in members {
         duties.extend(member.confirmed.iter().cloned());
         duties.extend(member.unconfirmed.iter().map(|duty| {
-            let abandoned = members.iter().flat_map(|member| &member.abandoned);
-            let same = abandoned.filter(|it| it.duty == duty.duty && it.group == duty.group);
-            match same.min_by_key(|it| it.stalled_ms) {
+            let former = members.iter().flat_map(|member| &member.former);
+            let same = former.filter(|it| it.duty == duty.duty && it.group == duty.group);
+            // The latest progress counts: a leader in between may have ended the stall.
+            match same.min_by_key(|it| it.stalled_ms).filter(|it| it.overdue) {
                 Some(earlier) => DutyReport {
                     overdue: true,
                     stalled_ms: earlier.stalled_ms.max(duty.stalled_ms),
@@ -146,7 +147,7 @@ mod tests {
     #[test]
     fn a_change_of_leader_does_not_hide_a_stall() {
         let former = DutiesReport {
-            abandoned: vec![backup(1, 0, 40, Some("denied"))],
+            former: vec![backup(1, 0, 40, Some("denied"))],
             ..DutiesReport::default()
         };
         let mut successor = DutiesReport {
@@ -155,6 +156,11 @@ mod tests {
         };
         let expected = [backup(2, 0, 40, Some("denied")), backup(2, 1, 1, None)];
         assert_eq!(merge(&[&former, &successor]), expected);
+        let in_between = DutiesReport {
+            former: vec![backup(3, 0, 5, None)],
+            ..DutiesReport::default()
+        };
+        assert_eq!(merge(&[&former, &in_between, &successor]), successor.unconfirmed);
         successor.confirmed = std::mem::take(&mut successor.unconfirmed);
         assert_eq!(merge(&[&former, &successor]), successor.confirmed);
     }
