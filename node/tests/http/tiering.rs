@@ -224,6 +224,20 @@ fn an_unreadable_stream_is_named_and_blocks_no_other() {
 }
 
 #[test]
+fn tiering_names_the_error_of_an_upload_that_is_still_being_retried() {
+    let change = |config: &mut Config| config.cold.every = Duration::from_millis(500);
+    with_changed_node(change, async |fixture| {
+        fixture.backend.unreachable.set("/group-", 0);
+        fixture.create("a", 1, OBJECT_BYTES).await;
+        rt::sleep(Duration::from_secs(20)).await;
+        let state = fixture.duty(Duty::Tiering);
+        assert!(state.is_overdue, "{state:?}");
+        assert!(state.blocker.unwrap().0.contains("injected fault"));
+        fixture.backend.unreachable.clear();
+    });
+}
+
+#[test]
 fn objects_that_cannot_be_deleted_are_named_and_block_no_others() {
     let change = |config: &mut Config| config.cold.every = Duration::from_millis(500);
     with_changed_node(change, async |fixture| {

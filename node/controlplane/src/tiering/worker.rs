@@ -15,7 +15,7 @@ use super::error::TieringError;
 use super::local_space::has_space_to_tier;
 use super::setbacks::Setbacks;
 use crate::ids::GroupId;
-use crate::objects::{ObjectBuilder, Put, Store, key_of, upload_timeout};
+use crate::objects::{ObjectBuilder, Put, Store, StoreError, key_of, upload_timeout};
 use crate::replication::{Duty, DutyRecorder, FilledObjects, Leader, ProposeError, TieringLimits};
 use crate::service::{Service, expect_outcome};
 use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, StreamName, Tiered, TieredRun};
@@ -77,6 +77,8 @@ impl GroupRound<'_> {
             max_wait_ms: ms((cold.hot_age / 2).max(cold.every.saturating_mul(ROUNDS_MIN))),
         };
         let duty = self.duty(Duty::Tiering);
+        // An upload is repeated for longer than the period of the duty before it fails.
+        let on_failure = |error: &StoreError| duty.blocked(error);
         let most_objects = ((OBJECTS_BYTES / cold.object) as usize).clamp(1, OBJECTS.get());
         let (mut retries, mut objects) = (unreadable.next_retries(RETRIES.get()), 1);
         loop {
@@ -109,7 +111,8 @@ impl GroupRound<'_> {
             }
             self.set_aside(unreadable, &filled).await;
             // All uploads run to their end, because the name of an abandoned one would be doubtful.
-            let uploads = join_all(filled.objects.into_iter().map(|builder| self.upload(builder))).await;
+            let upload = |builder| self.upload_observed(builder, &on_failure);
+            let uploads = join_all(filled.objects.into_iter().map(upload)).await;
             if uploads.iter().any(Result::is_ok) {
                 duty.progressed();
             }
@@ -162,7 +165,16 @@ impl GroupRound<'_> {
     }
 
     /// Uploads an object, and commits where its runs are.
-    pub async fn upload(&self, mut builder: ObjectBuilder) -> Result<(), TieringError> {
+    pub async fn upload(&self, builder: ObjectBuilder) -> Result<(), TieringError> {
+        self.upload_observed(builder, &|_| {}).await
+    }
+
+    /// The same, and tells why each attempt to upload has failed.
+    async fn upload_observed(
+        &self,
+        mut builder: ObjectBuilder,
+        on_failure: &(dyn Fn(&StoreError) + Sync),
+    ) -> Result<(), TieringError> {
         if builder.is_empty() {
             return Ok(());
         }
@@ -183,7 +195,7 @@ impl GroupRound<'_> {
             let name = name.ok_or(TieringError::LeadershipLost)?;
             let (packed, run_lists) = builder.packed(cluster, self.group, name.object, name.nonce);
             let key = key_of(cluster, self.group, name.object);
-            match self.store.put(&key, &packed, until).await {
+            match self.store.put_observed(&key, &packed, until, on_failure).await {
                 Ok(Put::Stored) => break (name, run_lists),
                 Ok(Put::Taken) => {
                     tracing::warn!(key, "object key already exists; retrying with the next key");
