@@ -447,6 +447,32 @@ fn an_unreachable_object_is_compacted_in_a_later_round() {
 }
 
 #[test]
+fn the_audit_does_not_wait_for_the_end_of_a_long_deletion() {
+    with_node(async |fixture| {
+        let (round, view) = (fixture.round(), fixture.node.groups().view(GROUP));
+        for (stream, objects) in [("live", 1), ("large", 24)] {
+            fixture.create(stream, objects, OBJECT_BYTES).await;
+            while round.run(&mut Setbacks::default()).await.unwrap() {}
+        }
+        fixture.call("DELETE", "large", b"").await;
+        until("one object is referenced", async || view.objects().len() == 1).await;
+        let mut collector = GarbageCollector::default();
+        let mut take_turn = async || {
+            rt::sleep(Duration::from_millis(200)).await;
+            let collecting = collector.collect(round.service, round.store, GROUP, round.term, DELETION / 2);
+            collecting.await.unwrap();
+        };
+        while fixture.stored_objects().await == 25 {
+            take_turn().await;
+        }
+        let (live, _) = view.objects().pop_first().unwrap();
+        round.store.delete(GROUP, live).await.unwrap();
+        take_turn().await;
+        assert!(round.store.audit(GROUP).objects.has_failed());
+    });
+}
+
+#[test]
 fn only_the_leader_of_the_term_finds_garbage() {
     with_node(async |fixture| {
         fixture.create("dead", 1, OBJECT_BYTES).await;

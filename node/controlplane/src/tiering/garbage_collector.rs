@@ -71,6 +71,16 @@ impl GarbageCollector {
             .is_none_or(|listed_at| listed_at.elapsed() >= self.timing(service).sweep_every.min(limit))
     }
 
+    /// Whether a backup on request has found otherwise since the last listing. The status then follows without waiting for the next one.
+    fn is_contradicted(&self, store: &Store, group: GroupId) -> bool {
+        store.with_backup_state(group, |state| match &state.objects_checked {
+            Some((at, _)) if Some(*at) <= self.listed_at => false,
+            Some((_, ObjectAudit::Missing { .. })) => !self.has_missing,
+            Some((_, ObjectAudit::Complete)) => self.has_missing,
+            _ => false,
+        })
+    }
+
     fn timing(&self, service: &Service) -> GarbageTiming {
         GarbageTiming::new(&service.config.cold, self.space(service), self.listing)
     }
@@ -94,7 +104,9 @@ impl GarbageCollector {
         term: u64,
         turn: Duration,
     ) -> Result<(), TieringError> {
-        if self.due.is_empty() && (self.is_due(service) || store.active_purge().is_some()) {
+        // The listing is also the audit, so it does not wait until a long queue of deletions is empty.
+        let is_purging = self.due.is_empty() && store.active_purge().is_some();
+        if self.is_due(service) || is_purging || self.is_contradicted(store, group) {
             self.find(service, store, group, term).await.inspect_err(|because| {
                 let because = because.to_string();
                 tracing::debug!(

@@ -55,6 +55,26 @@ fn unreadable_cold_data_is_named_and_fails_a_backup_on_request_also_after_a_rest
 }
 
 #[test]
+fn the_status_follows_the_findings_of_a_backup_on_request() {
+    within(async {
+        let store = Arc::<FaultyStore>::default();
+        let server = Server::start(unaudited(), on(&store)).await;
+        write(&server).await;
+        until("the data is tiered", async || server.node.groups().has_objects()).await;
+        rt::sleep(Duration::from_secs(1)).await;
+        let (key, _) = objects(&store, "/group-").await.remove(0);
+        for (is_archived, status) in [(true, 409), (false, 200)] {
+            store.set_archived(&key, is_archived);
+            assert_eq!(request_backup(&server, &[]).await.0, status);
+            rt::sleep(Duration::from_secs(1)).await;
+            let problems = server.node.cluster_health().await.problems;
+            assert_eq!(problems.concat().contains(&key), is_archived, "{problems:?}");
+        }
+        end(vec![server]).await;
+    });
+}
+
+#[test]
 fn a_backup_on_request_replaces_a_broken_chain_before_any_audit() {
     within(async {
         for (defect, part) in DEFECTS.into_iter().flat_map(|defect| [(defect, "/s"), (defect, "/l")]) {
