@@ -145,7 +145,7 @@ impl Auditor<'_> {
         // Saves a request per group in a cluster that has no period. Not before deletions: a member may have begun a
         // period that needs these files, and have dropped its setting since.
         let has_none = exchange.shared().stored_retention == Some(Duration::ZERO);
-        if has_none && exchange.retention(service).is_zero() && self.obsolete.keys().is_empty() {
+        if has_none && exchange.retention(service).is_zero() && backup.backup_files.obsolete().next().is_none() {
             return Ok(BTreeMap::new());
         }
         let stored = backup.stored_periods(service.groups.count()).await?;
