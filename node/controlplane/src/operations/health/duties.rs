@@ -68,6 +68,9 @@ pub(super) fn problems<'a>(duties: &[DutyReport], store_error: impl Fn(&DutyRepo
     for duty in duties.iter().filter(|duty| duty.overdue) {
         // A request that hangs, or is still being retried, has not returned its error to the worker.
         let stall = duty.blocker.as_deref().or_else(|| duty.group.and(store_error(duty)));
+        // Groups take turns, so the failing request of one holds up the others.
+        let mut in_turn = duties.iter().filter(|it| it.duty == duty.duty && it.node == duty.node);
+        let stall = stall.or_else(|| in_turn.find_map(|it| it.blocker.as_deref()));
         let cause = match &duty.defects[..] {
             [] => stall.unwrap_or("its worker has reported no error").to_owned(),
             defects if duty.blocker.as_ref().is_none_or(|it| defects.contains(it)) => defects.join("; "),
@@ -142,6 +145,13 @@ mod tests {
             "the scrub on node 2 is overdue, without progress for 400s: its worker has reported no error",
         ];
         assert_eq!(problems(&duties, |_| Some("timed out")), expected);
+    }
+
+    #[test]
+    fn a_group_that_waits_for_its_turn_has_the_cause_of_the_failing_one() {
+        let duties = [backup(1, 0, 40, None), backup(1, 1, 50, Some("denied"))];
+        let expected = "the backup of groups 0, 1 on node 1 is overdue, without progress for 50s: denied";
+        assert_eq!(problems(&duties, |_| None), [expected]);
     }
 
     #[test]
