@@ -86,7 +86,7 @@ pub const STEPS: &[Step] = &[
         .installs(&["ci/typescript/run install"]),
     Step::new("ecosystem", "the official state package, and the requests of Electric Agents and the official proxy", |shell| script(shell, "ci/ecosystem/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .installs(&["ci/ecosystem/run install"]),
-    Step::new("recipes", "the recipes for model SDKs, with the released packages and a mock provider", |shell| script(shell, "ci/recipes/run")).needs(SERVER).after(&["tools", "server-packages"]).in_background()
+    Step::new("recipes", "the recipes for model SDKs and the chat guide, with the released packages and a mock provider", |shell| script(shell, "ci/recipes/run")).needs(SERVER).after(&["tools", "server-packages"]).in_background()
         .installs(&["ci/recipes/run install"]),
     Step::new("stores", "tiering, the audit and a restore on MinIO and SeaweedFS", stores).needs(SERVER).after(&["monitoring"]).in_background()
         .only_in_full(&["ci/s3/stores", "storage/s3/src/"]).installs(&["ci/s3/stores install"]),
