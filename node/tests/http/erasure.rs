@@ -198,6 +198,36 @@ fn before_log_format_12_a_source_frees_nothing_and_an_erasure_reports_it() {
 }
 
 #[test]
+fn a_trim_reaches_the_source_through_a_long_chain_of_deleted_forks() {
+    const DEPTH: usize = 10;
+    let storage = environment();
+    with_environment(
+        storage.clone(),
+        |_| {},
+        async |server| {
+            write_source(server, 1).await;
+            let (all, mut last) = (live_bytes(server).0, "source".to_owned());
+            for depth in 0..DEPTH {
+                let name = format!("fork-{depth}");
+                fork(server, &name, &last, 8).await;
+                delete(server, &std::mem::replace(&mut last, name)).await;
+            }
+            // Periodic passes cover a few generations each.
+            trim(server, &last, 2).await;
+            rt::sleep(Duration::from_secs(35)).await;
+            assert_eq!(live_bytes(server).0, all - (WORDS - 6) as u64 * WORD_BYTES as u64);
+            assert_eq!(server.read(&last).await, words(2..8));
+
+            // An erasure covers all of them at once.
+            trim(server, &last, 5).await;
+            erase(server).await;
+            assert_eq!(stored_words(&storage).await, [5, 6, 7]);
+            assert_eq!(server.read(&last).await, words(5..8));
+        },
+    );
+}
+
+#[test]
 fn the_retention_of_a_source_frees_what_no_fork_inherits() {
     with_server(async |server| {
         let before = live_bytes(server).0;

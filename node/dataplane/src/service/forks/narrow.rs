@@ -4,7 +4,7 @@
 //! before log format 12, requests that crashed, and forks that need less since they were trimmed, or deleted while
 //! they have forks themselves. The leader of the source's group polls for that, so no group has to remember a message.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use crate::service::{
     error::{ReadError, ReadFailure},
     view::Query,
 };
-use crate::stream::{ForkOp, LOG_FORMAT_ATTEMPTS, Narrow, RangeSet, StreamName, Token};
+use crate::stream::{ForkOp, LOG_FORMAT_ATTEMPTS, Narrow, RangeSet, Reference, StreamName, Token};
 
 /// The pauses between two passes over all references, and between two pages of them.
 const EVERY: Duration = Duration::from_secs(10);
@@ -24,6 +24,13 @@ const PAGE_PAUSE: Duration = Duration::from_millis(250);
 
 /// How long one request may take.
 const EFFORT: Duration = Duration::from_secs(5);
+
+/// How many generations of forks a periodic pass follows. Below them it relies on the references as they are, which
+/// their own groups narrow. Otherwise each pass over a chain of deleted forks would cost the square of its length.
+const PERIODIC_DEPTH: u32 = 4;
+
+/// What the forks have answered during one page. The references of a chain all lead to the same descendants.
+type Answers = BTreeMap<Token, Arc<ForkNeeds>>;
 
 /// Narrows the references in the groups that this node leads, until it is dropped.
 pub(crate) async fn narrow_periodically(forks: Arc<Forks>) {
@@ -68,7 +75,8 @@ impl Forks {
         Ok(())
     }
 
-    /// Returns where to continue. Unless `is_current` is set, it may miss the latest trims and deletions of forks.
+    /// Returns where to continue. Unless `is_current` is set, it may miss the latest or most distant trims and
+    /// deletions of forks.
     async fn narrow_page(
         &self,
         group: GroupId,
@@ -87,7 +95,8 @@ impl Forks {
                 leaders.barrier(group, Instant::now() + EFFORT).await?;
             }
         }
-        let mut cleaned = None;
+        let (mut cleaned, mut answers) = (None, Answers::new());
+        let depth_max = if is_current { u32::MAX } else { PERIODIC_DEPTH };
         for RetainingReference {
             token,
             reference,
@@ -95,9 +104,12 @@ impl Forks {
         } in references
         {
             let needed = loop {
-                match self.needed(token, &reference.fork, reference.kept()).await? {
+                match self.needed(token, &reference, depth_max, &mut answers).await? {
                     // Its release is on the way up the chain. An erasure waits for it, to remove the names as well.
-                    None if is_current => rt::sleep(PAGE_PAUSE).await,
+                    None if is_current => {
+                        answers.clear();
+                        rt::sleep(PAGE_PAUSE).await;
+                    }
                     needed => break reference.narrowed(&needed.unwrap_or_default()),
                 }
             };
@@ -113,35 +125,62 @@ impl Forks {
                 }));
                 self.done(&reference.source, narrow, Instant::now() + EFFORT).await?;
             }
+            rt::yield_now().await;
         }
         Ok(next)
     }
 
-    /// Those of the bytes `kept` that a fork or one of its descendants can read; `None` if all of them are deleted. It
-    /// follows the chain, so that the result does not depend on which groups have narrowed their references already.
-    async fn needed(&self, token: Token, fork: &StreamName, kept: RangeSet) -> Result<Option<RangeSet>, CleanupError> {
+    /// Those bytes of a reference that its fork or a descendant can read; `None` if all of them are deleted. It follows
+    /// the chain, so that the result does not depend on which groups have narrowed their references already.
+    async fn needed(
+        &self,
+        token: Token,
+        reference: &Reference,
+        depth_max: u32,
+        answers: &mut Answers,
+    ) -> Result<Option<RangeSet>, CleanupError> {
         let (mut needed, mut has_reader) = (RangeSet::default(), false);
-        let mut pending = vec![(token, fork.clone(), kept)];
-        while let Some((token, fork, ranges)) = pending.pop() {
+        let mut pending = vec![(token, reference.fork.clone(), reference.kept(), 0)];
+        while let Some((token, fork, ranges, depth)) = pending.pop() {
             let undecided = ranges.intersection(&needed.complement());
             if undecided.is_empty() && has_reader {
                 continue;
             }
-            let view = self.reader.views.of(token.group).until(Instant::now() + EFFORT);
-            let token = token.index;
-            let needs = view.query(NeedsOf { token, fork }).await.map_err(ReadError::from)?;
-            // A fork that is being created, or that the replica lacks so far, may need everything.
-            let needs = needs.unwrap_or_else(|| ForkNeeds {
-                own: undecided.clone(),
-                ..ForkNeeds::default()
-            });
+            let needs = match depth < depth_max {
+                true => self.needs_of(token, fork, answers).await?,
+                false => None,
+            };
+            // A fork that is too deep, is being created, or that the replica lacks so far, may need everything.
+            let Some(needs) = needs else {
+                (needed, has_reader) = (needed.union(&undecided), true);
+                continue;
+            };
             has_reader |= !needs.is_deleted;
             needed = needed.union(&undecided.intersection(&needs.own));
-            for (token, fork, ranges) in needs.forks {
-                pending.push((token, fork, undecided.intersection(&ranges)));
+            for (token, fork, ranges) in &needs.forks {
+                pending.push((*token, fork.clone(), undecided.intersection(ranges), depth + 1));
             }
         }
         Ok(has_reader.then_some(needed))
+    }
+
+    async fn needs_of(
+        &self,
+        token: Token,
+        fork: StreamName,
+        answers: &mut Answers,
+    ) -> Result<Option<Arc<ForkNeeds>>, CleanupError> {
+        if let Some(needs) = answers.get(&token) {
+            return Ok(Some(needs.clone()));
+        }
+        let view = self.reader.views.of(token.group).until(Instant::now() + EFFORT);
+        let query = NeedsOf {
+            token: token.index,
+            fork,
+        };
+        let needs = view.query(query).await.map_err(ReadError::from)?.map(Arc::new);
+        answers.extend(needs.clone().map(|needs| (token, needs)));
+        Ok(needs)
     }
 }
 
