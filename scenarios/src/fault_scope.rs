@@ -115,9 +115,9 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::CorruptIndex(whom)
         | Fault::UnreadableIndex(whom)
         | Fault::UnreadableJournal(whom) => Scope::Records(whom),
+        Fault::CorruptTwoIndexes => Scope::Records(&Target::Everyone),
         Fault::ReplaceDisk(_)
         | Fault::LoseIndex(_)
-        | Fault::CorruptTwoIndexes
         | Fault::LeaveAndRejoin(_)
         | Fault::DrainAndActivate(_)
         | Fault::RestartInTurn

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use sim::cluster::{Condition, Exemption, Exit, Health, NodeState, Shape};
-use sim::fault::Fault;
+use sim::fault::{Fault, Target};
 
 use super::timing::{MS, OBSERVATION, Timing};
 use crate::fault_scope::{Kind, Scope, healed_ns, scope};
@@ -140,7 +140,7 @@ impl Impairments {
                 self.clients.extend(target.ids().iter().map(|node| (*node, at_ns..end)));
             }
             Scope::Background => self.slow_indexes.push(period()),
-            Scope::Records(target) if target.ids().is_empty() => {}
+            Scope::Records(Target::Nodes(ids)) if ids.is_empty() => {}
             Scope::Records(_) => self.corrupt_from_ns = self.corrupt_from_ns.or(Some(at_ns)),
             Scope::Clocks => self.clocks.push(period()),
             Scope::ObjectStore => self.object_store.push(period()),
