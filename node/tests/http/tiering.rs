@@ -489,7 +489,15 @@ fn only_the_leader_of_the_term_finds_garbage() {
                 .await
         };
         let dead_objects = || round.store.report(GROUP).map_or(0, |report| report.dead_objects);
-        collect(&mut other, round.term + 1).await.unwrap_err();
+        until("the duties are assigned", async || {
+            let states = fixture.node.groups().duties().states(rt::Instant::now());
+            states
+                .iter()
+                .any(|it| (it.duty, it.group) == (Duty::Audit, Some(GROUP)))
+        })
+        .await;
+        let error = collect(&mut other, round.term + 1).await.unwrap_err();
+        assert_eq!(fixture.duty(Duty::Audit).blocker.unwrap().0, error.to_string());
         assert_eq!(dead_objects(), 0);
         collect(&mut leader, round.term).await.unwrap();
         assert_eq!(dead_objects(), 1);

@@ -158,7 +158,8 @@ impl GarbageCollector {
         let cluster = store.cluster().ok_or(TieringError::NoCluster)?;
         let retention = GroupRetention { store, cluster, group };
         let listed = async {
-            let names = self.list(service, store, cluster, group, term).await?;
+            let names = self.list(service, store, cluster, group, term).await;
+            let names = names.inspect_err(|error| service.groups.duties().of(Duty::Audit, group).blocked(error))?;
             let garbage = self
                 .garbage
                 .iter()
