@@ -184,6 +184,11 @@ impl Store {
             Ok(heartbeat) => heartbeat,
             // The next one has just replaced it.
             Err(ColdReadError::Missing { .. }) => Heartbeat { every_ms: 0, at_ms: 0 },
+            // It must not prevent a restore. A running cluster shows itself by a new name, at the latest after this interval.
+            Err(ColdReadError::Bad { .. }) => Heartbeat {
+                every_ms: HEARTBEAT_EVERY_MAX.as_millis() as u64,
+                at_ms: 0,
+            },
             Err(error) => return Err(error.into()),
         };
         Ok(Some((names, says)))
@@ -356,18 +361,16 @@ mod tests {
     }
 
     #[test]
-    fn a_corrupt_heartbeat_is_not_taken_for_silence() {
+    fn a_corrupt_heartbeat_has_the_longest_interval() {
         net_testkit::run(async {
             let store = store();
             assert!(matches!(store.heartbeats(7).await, Ok(None)));
             let key = format!("{}1", heartbeat_prefix(7));
             let corrupt = vec![Bytes::from("corrupt")];
             store.backend.put_if_absent(&key, corrupt).await.unwrap();
-            let error = store.heartbeats(7).await.err();
-            assert!(
-                matches!(error, Some(StoreError::Read(ColdReadError::Bad { .. }))),
-                "{error:?}"
-            );
+            let (names, heartbeat) = store.heartbeats(7).await.unwrap().expect("it is not taken for silence");
+            assert_eq!(names, [key]);
+            assert_eq!(Duration::from_millis(heartbeat.every_ms), HEARTBEAT_EVERY_MAX);
         });
     }
 
