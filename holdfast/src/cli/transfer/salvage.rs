@@ -20,7 +20,7 @@ pub(crate) async fn save_salvaged(
     io: &mut IoStreams,
 ) -> Result<(), Failure> {
     let transfer = Transfer::new(Selection::All, Arc::new(SystemClock), StandardError::share(json, io));
-    let (undo, losses) = Undo::salvage(salvaged).await?;
+    let (undo, losses) = Undo::salvage(salvaged, &transfer).await?;
     archive::write(file, None, undo.source(&transfer)?, &transfer, io).await?;
     for loss in &losses {
         transfer.report.fail(loss);

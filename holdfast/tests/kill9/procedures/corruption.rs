@@ -216,7 +216,7 @@ fn the_intact_streams_of_a_single_node_are_salvaged() {
         for stream in 0..STREAMS {
             let name = format!(
                 "{stream:03}-{}",
-                content(&stream.to_string(), 200).replace(|c: char| !c.is_alphanumeric(), "x")
+                content(&stream.to_string(), 96).replace(|c: char| !c.is_alphanumeric(), "x")
             );
             dataset.add(&cluster[1], &name).await;
         }
@@ -298,5 +298,24 @@ fn a_salvage_revives_no_stream_that_has_expired_meanwhile() {
         imported.assert(0, &[]);
         assert_eq!(cluster[1].get("/shelf/kept").await.unwrap().0, 200);
         assert_eq!(cluster[1].get("/shelf/expired").await.unwrap().0, 404);
+    });
+}
+
+#[test]
+fn a_salvage_names_the_subscriptions_that_an_import_needs() {
+    run(async {
+        let mut cluster = Cluster::of(&[1]);
+        cluster.start(&[1]).await;
+        let url = cluster[1].server.url();
+        for command in [
+            "stream create wake/mailer -t json",
+            "subscription create mailer --pattern orders/* --wake-stream wake/mailer",
+        ] {
+            let arguments: Vec<&str> = command.split(' ').chain(["--url", &url]).collect();
+            holdfast(&arguments).await.assert(0, &[]);
+        }
+        cluster[1].stop();
+        let salvage = format!("salvage {}", cluster.path("all.tar").display());
+        cluster[1].offline(&salvage).await.assert(0, &["subscription mailer"]);
     });
 }

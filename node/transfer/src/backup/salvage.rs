@@ -1,13 +1,13 @@
 //! The intact streams of a corrupt data directory as the source of a transfer: `holdfast salvage`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use node::backup::restore::{History, PastStream, RestoreError};
 use node::replication::Salvaged;
 use node::stream::{Offset, StreamName};
 
 use super::{Chosen, Moment, Undo};
-use crate::{Failure, text::printable};
+use crate::{Failure, Transfer, text::printable};
 
 impl Undo {
     /// Chooses the streams that can be read completely, and returns a failure for everything else. They are read once here, because an
@@ -15,7 +15,7 @@ impl Undo {
     ///
     /// # Errors
     /// If the streams cannot be listed.
-    pub async fn salvage(salvaged: Salvaged) -> Result<(Self, Vec<Failure>), Failure> {
+    pub async fn salvage(salvaged: Salvaged, transfer: &Transfer) -> Result<(Self, Vec<Failure>), Failure> {
         let history = History::of_views(salvaged.views);
         let outdated = salvaged.outdated.into_iter().filter(|name| !name.is_reserved());
         let mut lost: BTreeMap<StreamName, String> = outdated
@@ -36,6 +36,15 @@ impl Undo {
             losses.push(format!("the settings of buckets: {error}"));
             BTreeMap::new()
         });
+        let subscriptions = history.subscriptions().map_err(corrupt)?;
+        // Every group has a row for each.
+        let ids: BTreeSet<&str> = subscriptions.iter().map(|one| one.id.as_str()).collect();
+        for id in ids {
+            transfer.report.warn(&format!(
+                "the archive has only the positions of subscription {id}: create it before the import, or it skips its \
+                 pending jobs"
+            ));
+        }
         let undo = Self {
             history,
             moment: Moment::Latest,

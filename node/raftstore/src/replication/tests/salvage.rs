@@ -87,7 +87,7 @@ fn corrupt_records_after_the_last_checkpoint_are_reported_and_prevent_a_forced_r
             identity,
             groups,
         };
-        let Salvaged { views, losses, .. } = Salvaged::open(directory).await.unwrap();
+        let Salvaged { views, losses, .. } = Box::pin(Salvaged::open(directory)).await.unwrap();
         assert!(views[0].row(&name("a")).unwrap().is_some());
         assert!(losses.iter().any(|loss| loss.contains("journal")), "{losses:?}");
     });
@@ -121,7 +121,7 @@ fn an_unreadable_row_beside_the_streams_is_replaced_or_reported() {
                 identity: node.settings.identity,
                 groups: node.settings.groups,
             };
-            let Salvaged { views, losses, .. } = Salvaged::open(directory).await.unwrap();
+            let Salvaged { views, losses, .. } = Box::pin(Salvaged::open(directory)).await.unwrap();
             let row = views[0].row(&name("a")).unwrap();
             assert_eq!(row.map(|row| row.tail), Some(Offset(40)), "{losses:?}");
             match expected {
