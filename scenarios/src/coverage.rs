@@ -15,7 +15,7 @@ const PROPERTY: &str = "required-coverage";
 type Requirement = (&'static str, fn(Coverage) -> u64, &'static str);
 
 /// Required of every run.
-const OF_EACH_RUN: [Requirement; 10] = [
+const OF_EACH_RUN: [Requirement; 9] = [
     ("one-to-thirty", |met| met.released, NO_RELEASE),
     ("self-repair", |met| met.released, NO_RELEASE),
     (
@@ -37,11 +37,6 @@ const OF_EACH_RUN: [Requirement; 10] = [
     ("snapshot-catch-up", |met| met.snapshots, NO_SNAPSHOT),
     ("tiering", |met| met.moved, "nothing was uploaded to the object store"),
     (
-        "majority-disk-corruption",
-        |met| met.stayed_down,
-        "every node restarted despite its corrupt disk",
-    ),
-    (
         "rolling-upgrade",
         |met| {
             (met.taken_over + met.upgraded_in_place)
@@ -53,7 +48,7 @@ const OF_EACH_RUN: [Requirement; 10] = [
 ];
 
 /// Required of several runs together.
-const OF_SEVERAL_RUNS: [Requirement; 17] = [
+const OF_SEVERAL_RUNS: [Requirement; 18] = [
     ("replicas-move", |met| met.released, NO_RELEASE),
     ("subscriptions", |met| met.leader_changes, NO_NEW_LEADER),
     ("tailing-across-raft-snapshot", |met| met.snapshots, NO_SNAPSHOT),
@@ -61,6 +56,11 @@ const OF_SEVERAL_RUNS: [Requirement; 17] = [
         "disk-rollback",
         |met| met.stayed_down,
         "no node detected diverged histories",
+    ),
+    (
+        "majority-disk-corruption",
+        |met| met.stayed_down,
+        "every node restarted despite its corrupt disk",
     ),
     ("failing-disk", |met| met.failed_syncs, "no sync failed"),
     ("failing-disk", |met| met.flipped, "no bit flipped on a read"),

@@ -75,8 +75,12 @@ impl Execution {
         let with_data: Vec<u32> = nodes.iter().copied().filter(keeps_disk).collect();
         self.inject(faults);
         cluster.inject(Fault::PowerLoss(Target::Everyone));
-        // Flipped bits alone are mostly repaired.
-        cluster.delete_index(with_data[rng.random_range(0..with_data.len())]);
+        // Flipped bits alone are mostly repaired. One index is rebuilt from the corrupt peers; without any, a purged log has no source.
+        let one = with_data[rng.random_range(0..with_data.len())];
+        let without_index = if rng.random_bool(0.5) { vec![one] } else { with_data };
+        for id in without_index {
+            cluster.delete_index(id);
+        }
         cluster.sleep(LOOK).await;
         cluster.inject(Fault::Restart(Target::Everyone));
         // A starting node first waits for its peers to repair its log, or to replace its index and then to confirm a quarantine.

@@ -89,7 +89,7 @@ impl Cluster {
         self.0.machines[node].index.clone()
     }
 
-    /// Deletes the index of a stopped node. Once its log was purged, the node cannot start, and no peer can repair that in place.
+    /// Deletes the index of a stopped node. Once its log was purged, the node needs a peer or the backup to rebuild it.
     pub fn delete_index(&self, id: u32) {
         if self.may_damage(id) {
             self.machine(id).index.wipe();
