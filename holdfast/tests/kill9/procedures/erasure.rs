@@ -71,8 +71,9 @@ fn an_erasure_removes_names_and_bytes_and_reports_what_a_fork_uses() {
         })
         .await;
         assert_eq!(files_with(&cluster[1], "carol"), [""; 0]);
-        // Every file of an aged directory is known.
-        cluster[1].admin("erase --fail-on-remainder").await.assert(0, &[]);
+        // The dataset has deleted sources of its own, but every file of an aged directory is known.
+        let report = cluster[1].admin("erase --json").await.assert(0, &[]).json();
+        assert_eq!(report["remains"]["unknown_files"]["count"], 0, "{report}");
         data.verify(&cluster).await;
     });
 }
