@@ -449,11 +449,11 @@ fn an_unreachable_object_is_compacted_in_a_later_round() {
 #[test]
 fn the_audit_does_not_wait_for_the_end_of_a_long_deletion() {
     with_node(async |fixture| {
-        let (round, view) = (fixture.round(), fixture.node.groups().view(GROUP));
         for (stream, objects) in [("live", 1), ("large", 24)] {
             fixture.create(stream, objects, OBJECT_BYTES).await;
-            while round.run(&mut Setbacks::default()).await.unwrap() {}
+            while fixture.round().run(&mut Setbacks::default()).await.unwrap() {}
         }
+        let (round, view) = (fixture.round(), fixture.node.groups().view(GROUP));
         fixture.call("DELETE", "large", b"").await;
         until("one object is referenced", async || view.objects().len() == 1).await;
         let mut collector = GarbageCollector::default();
