@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     /// Every fault, and every form of those that have several.
-    const ALL: [&str; 117] = [
+    const ALL: [&str; 125] = [
         "crash leader-of-3",
         "power-loss everyone",
         "stop follower-of-0",
