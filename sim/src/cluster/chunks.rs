@@ -29,6 +29,8 @@ pub(super) struct Corruption {
     chunks: BTreeMap<ChunkId, (u32, Chunk)>,
     /// The machines whose present journal was corrupted.
     pub(super) machines: BTreeSet<u32>,
+    /// How many indexes procedures have deleted.
+    pub(super) deleted_indexes: usize,
     /// Whether the procedure in progress leaves no copies to spare.
     pub(super) is_suspended: bool,
 }
@@ -167,6 +169,12 @@ impl Cluster {
     #[must_use]
     pub fn corrupted_records(&self) -> usize {
         self.state().corruption.chunks.len()
+    }
+
+    /// How many indexes procedures have deleted. A node reports such an index as corrupt.
+    #[must_use]
+    pub fn deleted_indexes(&self) -> usize {
+        self.state().corruption.deleted_indexes
     }
 
     /// A chunk that the simulator has corrupted on this machine, and that is still corrupt and referenced.
