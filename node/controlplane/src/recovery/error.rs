@@ -25,7 +25,7 @@ pub enum RecoveryError {
     CorruptIndex(io::Error),
     /// It holds nothing to recover.
     #[error(
-        "this data directory contains no cluster data; set `server.data_dir` to the directory of a surviving member, or use \
+        "this data directory contains no cluster data, or its index is missing; set `server.data_dir` to the directory of a surviving member, or use \
          `holdfast restore` if there is none"
     )]
     NoData,

@@ -283,6 +283,13 @@ impl Disk for CrashDisk {
         })
     }
 
+    fn entries(&self, folder: &str) -> Fut<'_, io::Result<Vec<String>>> {
+        let folder = folder.to_string();
+        operate(&self.0, move |state| {
+            Ok(storage::disk::entries_among(state.names.keys(), &folder))
+        })
+    }
+
     fn rename(&self, from: &str, to: &str) -> Fut<'_, io::Result<()>> {
         let (from, to) = (from.to_string(), to.to_string());
         operate(&self.0, move |state| {

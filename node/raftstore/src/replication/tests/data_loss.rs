@@ -47,11 +47,7 @@ fn an_index_that_ends_before_the_log_begins_is_refused() {
                 matches!(refused, StartError::IndexLost { group: GroupId(0), next: 0, first } if first == purged.index + 1),
                 "{refused:?}"
             );
-            let message = refused.to_string();
-            assert!(
-                message.contains("restore the one that matches the journal"),
-                "{message}"
-            );
+            assert!(refused.is_index_damage(), "the node must try to rebuild the index");
         }
     });
 }
