@@ -10,11 +10,9 @@ use bytes::Bytes;
 use net::rt::{self, Instant, Mutex};
 use serde::{Deserialize, Serialize};
 
-use super::{exchange::RepairSource, intact::is_intact};
 use crate::ids::{GroupId, MemberId};
 use crate::peer::NotExecuted;
 use crate::replication::{
-    error::RequestError,
     log::reader::BATCH_BYTES,
     snapshot::pieces::Pieces,
     state_machine::StateMachine,
@@ -61,7 +59,7 @@ impl Donations {
         }));
     }
 
-    async fn next_piece(
+    pub(super) async fn next_piece(
         &self,
         machine: &Arc<StateMachine>,
         member: MemberId,
@@ -86,33 +84,6 @@ impl Donations {
     }
 }
 
-impl RepairSource {
-    /// Handles [`Message::FetchState`](crate::peer::Message::FetchState).
-    ///
-    /// # Errors
-    /// If this node cannot send the state.
-    pub async fn send_state(&self, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
-        let repairer = &self.0;
-        let machine = repairer.machines.get(group.index());
-        let machine = machine.ok_or(RequestError::NoSuchGroup(group))?;
-        let (request, _) = wire::decode("request for a state", &payload).map_err(RequestError::from)?;
-        let entries = match request {
-            StateRequest::Probe { entries } => entries,
-            StateRequest::Piece { member, id, number } => {
-                return repairer.donations.next_piece(machine, member, id, number).await;
-            }
-        };
-        if machine.is_released() || machine.applied_lower_bound() < entries {
-            return Err(rejection("its replica is missing or behind"));
-        }
-        // The corruption may be in another group.
-        if repairer.suspects.index.is_corrupt() && !is_intact(machine).await.map_err(rejection)? {
-            return Err(rejection("its replica is corrupt, too"));
-        }
-        Ok(Vec::new())
-    }
-}
-
-fn rejection(reason: impl ToString) -> NotExecuted {
+pub(super) fn rejection(reason: impl ToString) -> NotExecuted {
     NotExecuted(reason.to_string())
 }

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use storage::journal::{JournalError, Position, with_padding};
 
 use super::Repairer;
+use super::donor::{StateRequest, rejection};
+use super::intact::is_intact;
 use crate::ids::{GroupId, MemberId};
 use crate::peer::{Message, NotExecuted, PeerError};
 use crate::replication::{
@@ -194,6 +196,31 @@ impl RepairSource {
         let machine = self.0.machines.get(group.index());
         respond(machine.ok_or(RequestError::NoSuchGroup(group))?, &payload).await
     }
+
+    /// Handles [`Message::FetchState`].
+    ///
+    /// # Errors
+    /// If this node cannot send the state.
+    pub async fn send_state(&self, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
+        let repairer = &self.0;
+        let machine = repairer.machines.get(group.index());
+        let machine = machine.ok_or(RequestError::NoSuchGroup(group))?;
+        let (request, _) = wire::decode("request for a state", &payload).map_err(RequestError::from)?;
+        let entries = match request {
+            StateRequest::Probe { entries } => entries,
+            StateRequest::Piece { member, id, number } => {
+                return repairer.donations.next_piece(machine, member, id, number).await;
+            }
+        };
+        if machine.is_released() || machine.applied_lower_bound() < entries {
+            return Err(rejection("its replica is missing or behind"));
+        }
+        // The corruption may be in another group.
+        if repairer.suspects.index.is_corrupt() && !is_intact(machine).await.map_err(rejection)? {
+            return Err(rejection("its replica is corrupt, too"));
+        }
+        Ok(Vec::new())
+    }
 }
 
 /// As [`RepairSource::respond`], from one replica.
@@ -292,6 +319,11 @@ mod tests {
         let lengths: Lengths = vec![None, Some(4)];
         let response = wire::encode(&lengths, vec![Bytes::from_static(b"body")]);
         assert_eq!(response.concat(), b"\x01\x04\x02\x00\x01\x04body");
+        let probe = wire::encode(&StateRequest::Probe { entries: 300 }, Vec::new());
+        assert_eq!(probe.concat(), [1, 3, 0, 0xac, 2]);
+        let (member, id, number) = (MemberId(2), 7, 5);
+        let piece = wire::encode(&StateRequest::Piece { member, id, number }, Vec::new());
+        assert_eq!(piece.concat(), [1, 4, 1, 2, 7, 5]);
     }
 
     #[test]
