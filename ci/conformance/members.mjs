@@ -120,13 +120,13 @@ await cluster(3, "replace", "2")
 say("a lost disk is replaced")
 
 await end(3, "stop")
-// A flipped bit would be repaired in place. A corrupt index is beyond repair.
+// A flipped bit would be repaired in place. A corrupt index is replaced.
 const index = `${server(3).data}/index`
 for (const name of readdirSync(index).filter((name) => name.startsWith("MANIFEST"))) {
   writeFileSync(`${index}/${name}`, readFileSync(`${index}/${name}`).map((byte, at) => (at === 20 ? byte ^ 4 : byte)))
 }
 await start(3)
-await until("node 3 has not found the damage", async () => existsSync(`${server(3).data}/damaged/identity`))
+await until("node 3 has not replaced its index", async () => existsSync(`${server(3).data}/damaged/replaced-index`))
 await voters([1, 2, 3])
 say("a node with a corrupt index is rebuilt")
 
