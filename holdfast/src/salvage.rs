@@ -62,8 +62,8 @@ pub(crate) fn salvage(args: SalvageArgs) -> Result<(), Failure> {
     rt::block_on_and_shut_down(saving, CLOSE_TIMEOUT).map_err(no_runtime(Failure::failed))?
 }
 
-/// Keeps the node from running, because it would change the files while they are read. `None`: the directory cannot be locked, as on a
-/// read-only mount.
+/// Keeps the node from running, because it would change the files while they are read. `None`: the directory cannot be
+/// locked, as on a read-only mount.
 fn lock(directory: &Path) -> Result<Option<LocalDisk>, Failure> {
     if !exists(&directory.join("journal")) {
         return Err(Failure::refused(format!(

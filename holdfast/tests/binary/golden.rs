@@ -62,7 +62,8 @@ struct TestResponse {
 struct Exchanges(Vec<(TestRequest, TestResponse)>);
 
 fn golden() -> PathBuf {
-    // The value at run time comes first: checkouts may share a target directory, and a new directory belongs in this one.
+    // The value at run time comes first: checkouts may share a target directory, and a new directory belongs in this
+    // one.
     let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     Path::new(&package).join("golden")
 }

@@ -75,7 +75,8 @@ impl Execution {
         let with_data: Vec<u32> = nodes.iter().copied().filter(keeps_disk).collect();
         self.inject(faults);
         cluster.inject(Fault::PowerLoss(Target::Everyone));
-        // Flipped bits alone are mostly repaired. One index is rebuilt from the corrupt peers; without any, a purged log has no source.
+        // Flipped bits alone are mostly repaired. One index is rebuilt from the corrupt peers; without any, a purged
+        // log has no source.
         let one = with_data[rng.random_range(0..with_data.len())];
         let without_index = if rng.random_bool(0.5) { vec![one] } else { with_data };
         for id in without_index {

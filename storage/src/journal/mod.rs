@@ -312,8 +312,8 @@ impl Journal {
     }
 
     /// Opens a journal only for reads, and changes nothing. It is closed from the start. `visit` is passed everything that
-    /// [`Journal::open_for_repair`] would find. Where that would fail because the latest records or votes may be unreadable, the last
-    /// item is a gap.
+    /// [`Journal::open_for_repair`] would find. Where that would fail because the latest records or votes may be
+    /// unreadable, the last item is a gap.
     ///
     /// # Errors
     /// The others of [`Journal::open_for_repair`], except for failed writes.

@@ -71,7 +71,8 @@ impl GarbageCollector {
             .is_none_or(|listed_at| listed_at.elapsed() >= self.timing(service).sweep_every.min(limit))
     }
 
-    /// Whether a backup on request has found otherwise since the last listing. The status then follows without waiting for the next one.
+    /// Whether a backup on request has found otherwise since the last listing. The status then follows without waiting
+    /// for the next one.
     fn is_contradicted(&self, store: &Store, group: GroupId) -> bool {
         store.with_backup_state(group, |state| match &state.objects_checked {
             Some((at, _)) if Some(*at) <= self.listed_at => false,

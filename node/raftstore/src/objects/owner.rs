@@ -184,7 +184,8 @@ impl Store {
             Ok(heartbeat) => heartbeat,
             // The next one has just replaced it.
             Err(ColdReadError::Missing { .. }) => Heartbeat { every_ms: 0, at_ms: 0 },
-            // It must not prevent a restore. A running cluster shows itself by a new name, at the latest after this interval.
+            // It must not prevent a restore. A running cluster shows itself by a new name, at the latest after this
+            // interval.
             Err(ColdReadError::Bad { .. }) => Heartbeat {
                 every_ms: HEARTBEAT_EVERY_MAX.as_millis() as u64,
                 at_ms: 0,

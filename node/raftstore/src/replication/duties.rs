@@ -193,8 +193,8 @@ impl Duties {
         }
     }
 
-    /// The duties that this node has given up recently; overdue if they were stalled then. A new leader starts a new clock, which would
-    /// hide a stall. Those that were on time show that the stall of an earlier leader is over.
+    /// The duties that this node has given up recently; overdue if they were stalled then. A new leader starts a new
+    /// clock, which would hide a stall. Those that were on time show that the stall of an earlier leader is over.
     #[must_use]
     pub fn former(&self, now: Instant) -> Vec<DutyState> {
         let former = self.former.acquire();

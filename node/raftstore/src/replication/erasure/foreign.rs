@@ -10,8 +10,8 @@ use crate::objects::DISK_CACHE_FOLDER;
 use crate::replication::groups::Groups;
 use crate::replication::recall::{LOCAL_COLD, retired_directories};
 
-/// The entries of the data directory. A file may have a successor with the suffix `.new`. `lost+found` belongs to the file
-/// system, if the directory is a mount point.
+/// The entries of the data directory. A file may have a successor with the suffix `.new`. `lost+found` belongs to the
+/// file system, if the directory is a mount point.
 const TOP_LEVEL: &[&str] = &[
     "access.required",
     "carried",

@@ -161,7 +161,8 @@ impl Salvaged {
         Ok(machine)
     }
 
-    /// Reports the holes among the rows that an archive keeps. A row that was only in a corrupt block leaves no other trace.
+    /// Reports the holes among the rows that an archive keeps. A row that was only in a corrupt block leaves no other
+    /// trace.
     fn describe_holes(&mut self, rows: &ReadableRows, machine: &StateMachine) {
         let (group, generation) = (machine.group, machine.state().generation);
         let within = |range: KeyRange| {
@@ -205,7 +206,8 @@ impl Salvaged {
     }
 }
 
-/// Takes the generation of a group from its rows, if the row that names it is unreadable. With a wrong one, the group would look empty.
+/// Takes the generation of a group from its rows, if the row that names it is unreadable. With a wrong one, the group
+/// would look empty.
 fn infer_generation(rows: &ReadableRows, group: GroupId) -> io::Result<()> {
     let key = Key::Generation { group }.encode();
     if rows.get(&key).is_ok() {

@@ -30,8 +30,8 @@ pub(super) struct Deletions {
 impl SourcePass {
     /// Finds the dead ranges. There are none if the last reference is released, which replaces the garbage row.
     ///
-    /// Nor are there any before log format 12: replicas of earlier versions keep all chunks of a source, and would refer
-    /// to the objects that this one deletes.
+    /// Nor are there any before log format 12: replicas of earlier versions keep all chunks of a source, and would
+    /// refer to the objects that this one deletes.
     pub(super) fn begin(rows: Rows<'_>, incarnation: u64, log_format: u8) -> io::Result<Self> {
         let mut source = None;
         for range in rows.references_to(incarnation) {
