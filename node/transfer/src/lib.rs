@@ -10,7 +10,7 @@
 //! | `model`, `pieces`, `turn` | what a source provides; its division into writes; the bound on memory |
 //! | `server_source`, `server_stream`, `foreign` | a server as the source; one of its streams; opaque offsets |
 //! | `server_destination`, `appender` | a server as the destination; verified writes |
-//! | `server_bucket` | the default retention of a bucket, on either side |
+//! | `server_bucket` | the default retention of a bucket, on either side, and the buckets of an import |
 //! | `decision`, `relation` | what happens to an existing stream; how its data compares |
 //! | `subscriptions` | subscriptions and their positions |
 //! | `backup`, `erasure` | a backup as the source; the warning about erased data |

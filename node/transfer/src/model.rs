@@ -20,6 +20,11 @@ pub trait Source {
 
     /// Items that are not selected are skipped by the caller.
     async fn next(&mut self) -> Result<Option<Item<Self::Stream>>, Failure>;
+
+    /// The buckets among the items, if they are known in advance. An import creates them before their streams.
+    fn buckets(&self) -> Result<Vec<BucketInfo>, Failure> {
+        Ok(Vec::new())
+    }
 }
 
 /// One part of a source.

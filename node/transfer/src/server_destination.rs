@@ -1,9 +1,6 @@
 //! A Holdfast cluster as the destination of a transfer.
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -18,7 +15,7 @@ use crate::{
     conflict,
     decision::{Action, Comparison, Extension, Mode},
     lineage,
-    server_bucket::bucket_retention,
+    server_bucket::{ImportedBuckets, bucket_retention},
     server_stream::ServerStream,
     subscriptions::{SubscriptionItem, SubscriptionWriter},
     transfer::CONFLICT,
@@ -41,8 +38,8 @@ pub(crate) struct ServerDestination<'a> {
     subscriptions: SubscriptionWriter<'a>,
     /// The streams that the approved plan of a mirror replaces.
     pub(crate) replaceable: BTreeSet<StreamName>,
-    /// For an import: whether a bucket was absent before the first stream was created in it.
-    new_buckets: RefCell<BTreeMap<String, bool>>,
+    /// Empty, except for an import.
+    pub(crate) buckets: ImportedBuckets,
     turn: Turn,
 }
 
@@ -61,7 +58,7 @@ impl<'a> ServerDestination<'a> {
             mode,
             subscriptions: SubscriptionWriter::new(remote, transfer, mode == Mode::Mirror),
             replaceable: BTreeSet::new(),
-            new_buckets: RefCell::default(),
+            buckets: ImportedBuckets::default(),
             turn: Turn::default(),
         }
     }
@@ -232,9 +229,7 @@ impl<'a> ServerDestination<'a> {
         source: &mut dyn SourceStream,
         info: &StreamInfo,
     ) -> Result<Copied, Failure> {
-        if self.mode == Mode::Import {
-            self.note_bucket(name.bucket()).await?;
-        }
+        self.buckets.before_stream(self.remote, name.bucket()).await?;
         self.subscriptions.before_write(name).await?;
         let put = || info.add_to_put(Request::put(&stream.url)).header("content-length", 0);
         let is_new = match self.remote.call(put).await {
@@ -247,6 +242,7 @@ impl<'a> ServerDestination<'a> {
             }
             response => response?.status() == StatusCode::CREATED,
         };
+        self.buckets.after_stream(self.remote, name.bucket()).await?;
         if stream.open().await?.is_none() {
             return match self.is_expired(name, info, CLOCK_SKEW_MS) {
                 true => Ok(Copied::Expired),
@@ -291,17 +287,6 @@ impl<'a> ServerDestination<'a> {
             }
         }
         result
-    }
-
-    /// Remembers whether a bucket exists, before its first stream creates it.
-    async fn note_bucket(&self, bucket: &str) -> Result<(), Failure> {
-        let is_whole = self.transfer.renamed.contains(&StreamName::of_bucket(bucket));
-        if is_whole && !self.new_buckets.borrow().contains_key(bucket) {
-            let is_new = bucket_retention(self.remote, bucket).await?.is_none();
-            // Of concurrent requests, only the first response certainly precedes every new stream.
-            self.new_buckets.borrow_mut().entry(bucket.to_owned()).or_insert(is_new);
-        }
-        Ok(())
     }
 
     /// Retention by age counts from the commit times, so it may delete the data of a past state as it arrives. Warns of
@@ -468,11 +453,14 @@ impl Destination for ServerDestination<'_> {
             Mode::Mirror => true,
             Mode::Copy => existing.is_none(),
             // Bringing back streams changes nothing else.
-            Mode::Import => self.new_buckets.borrow().get(&name) == Some(&true),
+            Mode::Import => self.buckets.is_new(&name),
         };
         let reason = match bucket_retention(self.remote, &name).await? {
             Some(existing) if existing == retention => return Ok(()),
-            Some(existing) if !may_change(existing) => "keeps its own default retention",
+            Some(existing) if !may_change(existing) => {
+                "keeps its own default retention, which differs from the source's: to change it, use \
+                 `holdfast bucket update`"
+            }
             existing if self.transfer.dry_run => {
                 let verb = if existing.is_some() {
                     "change the default retention of"

@@ -28,6 +28,12 @@ impl Transfer {
 
     /// Adds to `to` what it lacks of a past state: an archive or a backup.
     pub async fn import(&self, source: impl Source, to: &Remote) -> Result<(), Failure> {
-        self.run(source, &ServerDestination::new(to, self, Mode::Import)).await
+        let mut destination = ServerDestination::new(to, self, Mode::Import);
+        for bucket in source.buckets()? {
+            if let Some(name) = self.selection.map_bucket(&bucket.name, &self.renamed) {
+                destination.buckets.insert(name, bucket.retention);
+            }
+        }
+        self.run(source, &destination).await
     }
 }

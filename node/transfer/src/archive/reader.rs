@@ -14,12 +14,13 @@ use super::{
     extent::Extent,
     files,
     index::Index,
+    member::Part,
     stream::ArchivedStream,
     tar_reader,
     verify::Verified,
 };
 use crate::{
-    Failure, Item, Report, Selection, Source,
+    BucketInfo, Failure, Item, Report, Selection, Source,
     text::{counted, printable},
 };
 
@@ -130,5 +131,15 @@ impl Source for Archive {
         };
         self.next += 1;
         self.verified.load(*id).map(Some).map_err(Failure::local)
+    }
+
+    fn buckets(&self) -> Result<Vec<BucketInfo>, Failure> {
+        let mut buckets = Vec::new();
+        for id in self.verified.items.iter().filter(|id| id.part == Part::Bucket) {
+            if let Item::Bucket(bucket) = self.verified.load(*id).map_err(Failure::local)? {
+                buckets.push(bucket);
+            }
+        }
+        Ok(buckets)
     }
 }

@@ -16,7 +16,10 @@ use crate::{
 };
 
 /// The items of an [`Undo`].
-pub struct BackupSource<'a>(Box<dyn Iterator<Item = Item<BackupStream<'a>>> + 'a>);
+pub struct BackupSource<'a> {
+    items: Box<dyn Iterator<Item = Item<BackupStream<'a>>> + 'a>,
+    buckets: Vec<BucketInfo>,
+}
 
 /// One of its streams.
 pub struct BackupStream<'a> {
@@ -39,11 +42,12 @@ impl Undo {
                 age_seconds: retention.age_ms.map(|ms| ms / 1000),
                 bytes: retention.bytes,
             };
-            Item::Bucket(BucketInfo {
+            BucketInfo {
                 name: name.clone(),
                 retention,
-            })
+            }
         });
+        let buckets: Vec<BucketInfo> = buckets.collect();
         let turn = Turn::default();
         let streams = self.streams.iter().map(move |chosen| {
             let (undo, stream, turn) = (self, &chosen.stream, turn.another());
@@ -57,7 +61,13 @@ impl Undo {
                 },
             )
         });
-        Ok(BackupSource(Box::new(positions.chain(buckets).chain(streams))))
+        let items = positions
+            .chain(buckets.clone().into_iter().map(Item::Bucket))
+            .chain(streams);
+        Ok(BackupSource {
+            items: Box::new(items),
+            buckets,
+        })
     }
 
     fn positions(&self, transfer: &Transfer) -> std::io::Result<Vec<SubscriptionItem>> {
@@ -103,7 +113,11 @@ impl<'a> Source for BackupSource<'a> {
     type Stream = BackupStream<'a>;
 
     async fn next(&mut self) -> Result<Option<Item<Self::Stream>>, Failure> {
-        Ok(self.0.next())
+        Ok(self.items.next())
+    }
+
+    fn buckets(&self) -> Result<Vec<BucketInfo>, Failure> {
+        Ok(self.buckets.clone())
     }
 }
 

@@ -1,11 +1,11 @@
-//! Only a mirror deletes data that the source lacks.
+//! Retention in transfers. Only a mirror deletes data that the source lacks.
 
 use std::time::Duration;
 
 use net::rt;
 use node::copy_api::{self, CopySource, Import, Page};
 
-use super::{TestServer, with_server};
+use super::{Delivery, TestServer, run_intercepted, with_server};
 
 impl TestServer {
     async fn page(&self, stream: &str) -> Page {
@@ -131,6 +131,38 @@ fn a_copy_that_has_forks_is_not_replaced() {
         for line in ["copy a b", "copy a b --mirror"] {
             server.expect(line, b"", 1, "while it has forks").await;
             assert_eq!(server.content("b").await, "ab");
+        }
+    });
+}
+
+/// A repeated run leaves an existing bucket unchanged, so it would never add what an interrupted one has omitted.
+#[test]
+fn an_import_gives_a_new_bucket_its_default_retention_before_any_data() {
+    with_server(async |server| {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("all.tar").display().to_string();
+        server.http("PUT chat/unlimited", "ab").await;
+        server.http("PATCH /chat stream-retention-bytes=9", "").await;
+        server.http("PUT chat/limited", "cd").await;
+        server.succeed(&format!("export {file}"), b"").await;
+        // Only a stream can create the second one.
+        for bucket in ["restored", "ai"] {
+            let line = format!("import {file} chat/ --as {bucket}/ --jobs 1");
+            let mut writes = 0;
+            let imported = run_intercepted(server, &line, async |_, head| {
+                if head.starts_with("POST /v1/copy/") {
+                    let (headers, _) = server.http(&format!("GET /{bucket}"), "").await;
+                    assert!(headers.contains("stream-retention-bytes"), "{bucket}: {headers}");
+                    writes += 1;
+                }
+                Delivery::Whole
+            })
+            .await;
+            assert_eq!((imported.code, writes), (0, 2), "{}", imported.err);
+            for (name, bytes) in [("limited", Some(9)), ("unlimited", None)] {
+                let page = server.page(&format!("{bucket}/{name}")).await;
+                assert_eq!(page.stream.retention_bytes, bytes);
+            }
         }
     });
 }
