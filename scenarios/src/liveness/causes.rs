@@ -64,7 +64,7 @@ pub(crate) fn false_corruption_report(cluster: &Cluster, logged: &[LogEvent]) ->
     let at_ns = logged.iter().find(|event| event.name == "data_damaged")?.at_ns;
     let may_corrupt = |fault: &Fault| fault.may_stop_node() || matches!(scope(fault), Scope::Records(_));
     let faults = cluster.injected_faults();
-    let has_cause = cluster.corrupted_records() + cluster.deleted_indexes() > 0
+    let has_cause = cluster.corrupt_since_ns().is_some_and(|ns| ns <= at_ns)
         || faults.iter().any(|(ns, it)| *ns <= at_ns && may_corrupt(it));
     (!has_cause).then(|| {
         format!(

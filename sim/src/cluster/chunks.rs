@@ -29,8 +29,8 @@ pub(super) struct Corruption {
     chunks: BTreeMap<ChunkId, (u32, Chunk)>,
     /// The machines whose present journal was corrupted.
     pub(super) machines: BTreeSet<u32>,
-    /// How many indexes procedures have deleted.
-    pub(super) deleted_indexes: usize,
+    /// When a record was first corrupted, or a procedure first deleted an index.
+    since_ns: Option<u64>,
     /// Whether the procedure in progress leaves no copies to spare.
     pub(super) is_suspended: bool,
 }
@@ -162,6 +162,7 @@ impl Cluster {
         let line = format_args!("n{}: corrupted chunk {id:?}", machine.id);
         self.engine().tell(HostId::WORLD, 0xc022, line);
         self.state().corruption.chunks.insert(id, (machine.id, chunk));
+        self.record_corruption();
         true
     }
 
@@ -171,10 +172,15 @@ impl Cluster {
         self.state().corruption.chunks.len()
     }
 
-    /// How many indexes procedures have deleted. A node reports such an index as corrupt.
+    pub(super) fn record_corruption(&self) {
+        let now_ns = self.engine().now_ns();
+        self.state().corruption.since_ns.get_or_insert(now_ns);
+    }
+
+    /// When a record was first corrupted, or a procedure first deleted an index, which a node also reports as corrupt.
     #[must_use]
-    pub fn deleted_indexes(&self) -> usize {
-        self.state().corruption.deleted_indexes
+    pub fn corrupt_since_ns(&self) -> Option<u64> {
+        self.state().corruption.since_ns
     }
 
     /// A chunk that the simulator has corrupted on this machine, and that is still corrupt and referenced.

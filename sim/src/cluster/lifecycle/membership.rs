@@ -162,7 +162,7 @@ impl Cluster {
     pub(super) fn lose_index(&self, id: u32) {
         self.kill(id, Down::PowerLoss);
         self.machine(id).index.lose();
-        self.state().corruption.deleted_indexes += 1;
+        self.record_corruption();
         self.expect_corrupt_data(id);
     }
 
