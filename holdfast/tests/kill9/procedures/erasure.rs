@@ -4,6 +4,7 @@ use std::fs;
 
 use futures_util::future::join;
 use node::objects::frame;
+use serde_json::Value;
 
 use super::cluster::{Cluster, Node};
 use super::dataset::{Dataset, content, send, write};
@@ -64,6 +65,7 @@ fn an_erasure_removes_names_and_bytes_and_reports_what_a_fork_uses() {
 
         write(&cluster[1], "DELETE", "fork", &[], "").await;
         cluster[1].kill();
+        cluster[1].set("cold.grace", "1s");
         cluster[1].set("erasure.every", "1s").start_ready();
         eventually("a periodic erasure has completed", async || {
             let erasure = cluster[1].json("/cluster/erasure").await?;
@@ -98,5 +100,25 @@ fn a_strict_erasure_succeeds_although_another_one_is_queued() {
         let (first, second) = join(node.admin("erase --fail-on-remainder"), later).await;
         first.assert(0, &["confirmed by nodes: 1"]);
         second.assert(0, &["confirmed by nodes: 1"]);
+    });
+}
+
+#[test]
+fn the_status_waits_for_a_periodic_erasure() {
+    run(async {
+        let mut cluster = Cluster::of(&[1]);
+        cluster[1].set("cold.grace", "1s");
+        cluster[1].set("erasure.every", "1s").start_ready();
+        let node = &cluster[1];
+        let running = eventually("an erasure that nobody has requested is running", async || {
+            let erasure = node.json("/cluster/erasure").await?;
+            ensure(erasure["requested"] == 0 && !erasure["phase"].is_null(), &erasure)?;
+            Ok(erasure["number"].as_u64())
+        })
+        .await;
+        let waited = node.admin("erase --status --wait --json").await;
+        let report: Value = serde_json::from_str(&waited.assert(0, &[]).stdout).unwrap();
+        assert!(report["phase"].is_null(), "{report}");
+        assert!(report["number"].as_u64() >= running, "{report}");
     });
 }
