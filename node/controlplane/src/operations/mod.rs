@@ -167,7 +167,12 @@ impl Operations {
         let step = async |group| {
             let mut wanted = self.wanted(roster, group, &reachable);
             wanted.may_begin &= may_begin;
-            (group, groups.change_members(group, &wanted).await)
+            let voters = groups.voter_sets(group);
+            let status = groups.change_members(group, &wanted).await;
+            if matches!(status, Some(MembersStatus::Changing(_))) {
+                self.back_up_for_new_voters(group, &voters);
+            }
+            (group, status)
         };
         let steps = join_all(groups.ids().map(step)).await.into_iter();
         let waiting = steps.filter_map(|(group, status)| match status {
@@ -175,6 +180,21 @@ impl Operations {
             _ => None,
         });
         *self.waiting.acquire() = waiting.collect();
+    }
+
+    /// Starts a round of the backup if a group has voters that were not among these.
+    ///
+    /// A new voter may lead soon, and lacks the log before its Raft snapshot. Unless that log is backed up by then, the
+    /// restorable period gets a gap.
+    fn back_up_for_new_voters(&self, group: GroupId, before: &[BTreeSet<MemberId>]) {
+        let service = &self.service;
+        let is_new = |voter: &MemberId| !before.iter().any(|set| set.contains(voter));
+        if let Some(store) = &service.cold
+            && service.groups.voter_sets(group).iter().flatten().any(is_new)
+            && !crate::backup::retention_of(service, group).is_zero()
+        {
+            store.request_backup();
+        }
     }
 
     /// Notes that the open operation is done, if this node leads the roster's group, and its groups have the members that are wanted.

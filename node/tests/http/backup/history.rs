@@ -5,8 +5,10 @@ mod effects;
 use net::clock::Clock;
 use net_testkit::TestClock;
 use node::backup::restore::{self, DeletionKind, Deletions, Extraction, Request, RestoreError, Scratch, Target};
+use node::ids::GroupId;
 use node::stream::{StreamName, group_of};
-use serde_json::Value;
+use node_testkit::cluster::{TestCluster, stream_in};
+use serde_json::{Value, json};
 
 use super::*;
 
@@ -199,6 +201,45 @@ fn only_effective_deletions_are_listed_and_gaps_are_reported() {
             "{listed:?}"
         );
         end(vec![server]).await;
+    });
+}
+
+#[test]
+fn a_new_replica_that_leads_before_the_next_round_leaves_no_gap() {
+    within(async {
+        let store = Arc::<FaultyStore>::default();
+        let shared = store.clone();
+        let rare_rounds = |config: &mut Config| {
+            use_bucket(config);
+            config.cold.record_every = Duration::from_secs(60);
+            config.cold.backup_retention = Some(Duration::from_secs(3600));
+            config.raft.keep_entries = 0;
+        };
+        let cluster = TestCluster::start_in(4, move || on(&shared), rare_rounds).await;
+        let group = GroupId(1);
+        let (leader, newcomer) = (cluster.leader(group).await, cluster.outsider(group).await);
+        let (server, stream) = (cluster.node(leader), stream_in(group, "s"));
+        server.create(&stream).await;
+        back_up(server).await;
+        let since_ms = now_ms().await;
+        // The new replica then needs a Raft snapshot, which has the following append.
+        let purged = server.call_at("POST", "/cluster/purge-log", &[], b"").await;
+        assert!(purged.status().is_success());
+        until("the log is purged", async || server.node.groups().log_start(group) > 0).await;
+        server.append(&stream, DATA).await;
+
+        let follower = cluster.voters(group).await.into_iter().find(|node| *node != leader);
+        cluster.move_replica(group, follower.unwrap(), newcomer).await;
+        assert!(cluster.node(newcomer).node.groups().log_start(group) > 0);
+        cluster
+            .run(json!({ "do": "transfer", "group": group, "node": newcomer }))
+            .await;
+        back_up(cluster.node(newcomer)).await;
+        let search = Deletions::open(&config(), store, None, since_ms, now_ms().await)
+            .await
+            .unwrap();
+        assert_eq!(search.gaps.len(), 0);
+        cluster.end().await;
     });
 }
 
