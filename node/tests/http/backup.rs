@@ -18,7 +18,7 @@ use storage::cold::ColdStore;
 
 use crate::{
     doubles::FaultyStore,
-    recovery::{DATA, until_backed_up, use_bucket, write},
+    recovery::{DATA, corrupt_data, until_backed_up, use_bucket, write},
     server::{Server, environment, single_node, within},
     three_nodes::{configs, end, three_in, until_status},
 };
@@ -197,6 +197,24 @@ fn a_backup_that_cannot_be_rewritten_is_reported_and_has_no_age() {
         until_healthy(&server).await;
         store.unreachable.set("/owner/", 0);
         until_problem(&server, "the backup of all groups is failing").await;
+        end(vec![server]).await;
+    });
+}
+
+#[test]
+fn a_corrupt_record_is_named_as_the_cause_of_an_incomplete_backup() {
+    within(async {
+        let (store, mut config) = (Arc::<FaultyStore>::default(), single_node());
+        use_bucket(&mut config);
+        config.cold.sweep_every = Duration::from_millis(300);
+        config.cache.tail = 0;
+        let node = on(&store);
+        let server = Server::start(config, node.clone()).await;
+        write(&server).await;
+        until_backed_up(&server, &store, 0).await;
+        corrupt_data(&*node.disk).await;
+        delete(&store, "/record/").await;
+        until_problem(&server, "has not been rewritten yet: cannot read the state: ").await;
         end(vec![server]).await;
     });
 }

@@ -78,7 +78,7 @@ async fn read(disk: &dyn Disk, path: &str) -> Bytes {
 }
 
 /// Corrupts the first record with [`DATA`] in each segment.
-async fn corrupt_data(disk: &dyn Disk) {
+pub(crate) async fn corrupt_data(disk: &dyn Disk) {
     for segment in disk.list("journal").await.unwrap() {
         let path = format!("journal/{segment}");
         let bytes = read(disk, &path).await;

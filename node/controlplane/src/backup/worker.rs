@@ -15,6 +15,7 @@ mod shutdown;
 mod throttle;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use futures_util::future::join4;
@@ -214,10 +215,13 @@ impl BackupWorker {
         let incomplete = self.groups.get(&group).and_then(|progress| {
             let lacks_state = progress.rest.0 > 0 && self.unwritten(group).is_none();
             let text = "is incomplete, and has not been rewritten yet";
-            match &progress.defect {
-                Some(defect) => Some(format!("{text}: {defect}")),
-                None => (lacks_state || progress.next < progress.next_before_loss).then(|| text.to_owned()),
-            }
+            let is_incomplete = progress.defect.is_some() || lacks_state || progress.next < progress.next_before_loss;
+            let parts = [
+                Some(text),
+                progress.defect.as_deref(),
+                progress.state_failure.as_deref(),
+            ];
+            is_incomplete.then(|| Vec::from_iter(parts.into_iter().flatten()).join(": "))
         });
         let defect = incomplete.as_ref().map(|it| format!("the backup {it}"));
         self.duty(group).set_defect("chain", defect);
@@ -347,7 +351,7 @@ impl BackupWorker {
             Ok(None) => return Ok(()),
             Err(error) => {
                 tracing::warn!(group = group.0, %error, "failed to back up a group; will retry");
-                self.duty(group).blocked(format_args!("cannot read the state: {error}"));
+                self.record_state_failure(group, &error);
                 return Ok(());
             }
         };
@@ -381,7 +385,7 @@ impl BackupWorker {
         if let Err(error) = next {
             // A state without its last part is ignored. It is written again only when it is due.
             tracing::warn!(group = group.0, %error, "failed to back up the state of a group; will retry");
-            self.duty(group).blocked(format_args!("cannot read the state: {error}"));
+            self.record_state_failure(group, &error);
             if let Some(group_progress) = self.groups.get_mut(&group) {
                 group_progress.postpone_state(REST_MAX);
             }
@@ -389,6 +393,15 @@ impl BackupWorker {
         }
         tracing::debug!(group = group.0, index, "backed up the state of a group");
         Ok(())
+    }
+
+    /// Keeps the cause with the group's progress: the upload of the parts that were read clears the duty's blocker.
+    fn record_state_failure(&mut self, group: GroupId, error: &impl Display) {
+        let cause = format!("cannot read the state: {error}");
+        self.duty(group).blocked(&cause);
+        if let Some(progress) = self.groups.get_mut(&group) {
+            progress.state_failure = Some(cause);
+        }
     }
 
     /// Whether a file is full, or has no room for a new section if one begins.

@@ -30,6 +30,8 @@ pub(super) struct GroupProgress {
     pub(super) is_distrusted: bool,
     /// The file that is the reason, and what is wrong with it.
     pub(super) defect: Option<String>,
+    /// Why the last attempt to write a state failed, until one succeeds.
+    pub(super) state_failure: Option<String>,
     /// How often the chain was replaced or shortened in this term.
     revisions: u32,
     state_bytes: u64,
@@ -126,7 +128,7 @@ impl GroupProgress {
                     self.next = self.next.max(Some(state.index + 1));
                     (self.state_bytes, self.log_bytes, self.log_rounds) = (self.partial_state_bytes, 0, 0);
                     (self.inherited_bytes, self.rest, self.renews) = (0, (0, 0), None);
-                    (self.is_distrusted, self.defect) = (false, None);
+                    (self.is_distrusted, self.defect, self.state_failure) = (false, None, None);
                     self.revisions = self.revisions.wrapping_add(1);
                 }
             }

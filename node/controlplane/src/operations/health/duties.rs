@@ -71,9 +71,10 @@ pub(super) fn problems<'a>(duties: &[DutyReport], store_error: impl Fn(&DutyRepo
         // Groups take turns, so the failing request of one holds up the others.
         let mut in_turn = duties.iter().filter(|it| it.duty == duty.duty && it.node == duty.node);
         let stall = stall.or_else(|| in_turn.find_map(|it| it.blocker.as_deref()));
+        let is_named = |blocker: &str| duty.defects.iter().any(|defect| defect.ends_with(blocker));
         let cause = match &duty.defects[..] {
             [] => stall.unwrap_or("its worker has reported no error").to_owned(),
-            defects if duty.blocker.as_ref().is_none_or(|it| defects.contains(it)) => defects.join("; "),
+            defects if duty.blocker.as_deref().is_none_or(is_named) => defects.join("; "),
             defects => format!("{}; {}", defects.join("; "), stall.unwrap_or_default()),
         };
         let key = (duty.defects.is_empty(), duty.duty.to_string(), duty.node, cause);
