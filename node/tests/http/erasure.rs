@@ -285,7 +285,10 @@ fn an_erasure_reports_names_in_wake_streams_and_unknown_files() {
 
             delete(server, "users/ann").await;
             storage.disk.create("journal.copy/1.seg").await.unwrap();
+            storage.disk.create("damaged/replaced-index/1.sst").await.unwrap();
             let remains = erase(server).await;
+            let replaced = (NodeId(1), "damaged/replaced-index".to_owned());
+            assert_eq!(Vec::from_iter(&remains.directories), [&replaced]);
             assert_eq!(remains.wake_streams.names, ["wakes"]);
             assert_eq!(remains.unknown_files.names, [(NodeId(1), "journal.copy".to_owned())]);
             assert!(!remains.is_empty());

@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 
 use crate::admin_api::{ErasurePhase, Remains, RetainingFork};
 use crate::backup::file_prefix;
+use crate::cluster::quarantine::REPLACED_INDEX;
 use crate::config::ColdBackend;
 use crate::ids::GroupId;
 use crate::objects::{Purge, Purged, StoreError};
@@ -286,9 +287,12 @@ impl Steps {
                     .unused_directories(cluster.0, service.config.cold.backend)
                     .await?;
                 let node = service.membership.member_id().node();
-                confirmation.remains.directories = unused.into_iter().map(|name| (node, name)).collect();
-                let unknown = groups.unknown_files().await?.into_iter();
-                confirmation.remains.unknown_files = unknown.map(|path| (node, path)).collect();
+                // The node itself has put the replaced index aside, so the operator need not find out what it is.
+                let files = groups.unknown_files().await?.into_iter();
+                let (replaced, unknown): (Vec<_>, Vec<_>) = files.partition(|path| path == REPLACED_INDEX);
+                let unused = unused.into_iter().chain(replaced);
+                confirmation.remains.directories = unused.map(|name| (node, name)).collect();
+                confirmation.remains.unknown_files = unknown.into_iter().map(|path| (node, path)).collect();
             }
             _ => return Err(StepError::Unsupported),
         }
