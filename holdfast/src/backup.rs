@@ -28,6 +28,9 @@ use crate::{
     units::{counted, past_time_ms},
 };
 
+const INTERRUPTED: &str = "interrupted";
+const RESTORE_INTERRUPTED: &str = "interrupted; repeat the command to complete the restore";
+
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
@@ -110,20 +113,30 @@ impl ReplayArgs {
                 scratch: Box::new(move |number: u64| open_scratch(&config, &scratch.join(number.to_string()))),
                 progress: Box::new(ProgressReport::default()),
             };
-            until_signal(command(replay)).await
+            until_signal(command(replay), INTERRUPTED).await
         };
         rt::block_on_and_shut_down(running, CLOSE_TIMEOUT).map_err(Failure::failed)?
     }
 }
 
 /// Fails after a stop signal, so that the caller can clean up.
-async fn until_signal<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+async fn until_signal<T>(work: impl Future<Output = Result<T, Failure>>, message: &str) -> Result<T, Failure> {
     let mut stop = StopSignals::new().map_err(Failure::refused)?;
     let interrupted = async {
         stop.recv().await;
-        Err(Failure::failed("interrupted"))
+        Err(Failure::failed(message))
     };
     rt::race(Box::pin(work), interrupted).await.into_inner()
+}
+
+/// Ends the process after a stop signal. For the time of a question, which blocks the thread of [`until_signal`].
+#[expect(
+    clippy::disallowed_methods,
+    reason = "nothing can interrupt a read from the terminal"
+)]
+async fn exit_on_signal(mut stop: StopSignals) {
+    stop.recv().await;
+    std::process::exit(1);
 }
 
 /// A directory that is removed when this is dropped: it holds stream data.
@@ -268,7 +281,7 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         let Some(disk) = disk.clone() else {
             let source = s3::open_read_only(&original).await?;
             let planning = Box::pin(restore::dry_run(config, source, request, args.clone, progress));
-            return until_signal(async { planning.await.map_err(Failure::refused) }).await;
+            return planning.await.map_err(Failure::refused);
         };
         let cold = s3::open(&config.s3).await?;
         let prepared = if args.clone {
@@ -279,6 +292,8 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         };
         prepared.map_err(Failure::refused)
     };
+    // A signal must not leave the rehearsal's stream data behind, nor files that only root can read.
+    let running = until_signal(running, if dry_run { INTERRUPTED } else { RESTORE_INTERRUPTED });
     let found = rt::block_on_and_shut_down(running, CLOSE_TIMEOUT).map_err(Failure::failed)??;
     if args.json {
         return print_json(&found);
@@ -398,7 +413,7 @@ impl ProgressReport {
 
 impl Progress for ProgressReport {
     fn confirm(&mut self, plan: &dyn Display) -> bool {
-        // The rehearsal is over, and Ctrl-C at the question or in the wait after it would leave its data behind.
+        // The rehearsal is over, and Ctrl-C at the question would leave its data behind.
         if let Some(scratch) = &self.scratch {
             remove(scratch);
         }
@@ -410,15 +425,15 @@ impl Progress for ProgressReport {
         // Not as steps, of which only the first are shown: the warnings follow a line for each group.
         let _ = writeln!(io.stderr, "{plan}");
         let summary = "replace the cluster by this state; its other data directories can never be started again".into();
-        self.confirm
-            .approve(
-                &Plan {
-                    summary,
-                    steps: Vec::new(),
-                },
-                &mut io,
-            )
-            .is_ok()
+        let steps = Vec::new();
+        // Only a restore has replaced the default handling of signals.
+        let stop = self.scratch.as_ref().and_then(|_| StopSignals::new().ok());
+        let watcher = stop.map(|stop| rt::spawn("exit on signal", exit_on_signal(stop)));
+        let is_approved = self.confirm.approve(&Plan { summary, steps }, &mut io).is_ok();
+        if let Some(watcher) = watcher {
+            watcher.abort();
+        }
+        is_approved
     }
 
     fn step(&mut self, what: &str, done: u64, of: u64) {

@@ -10,6 +10,7 @@ mod demo;
 mod golden;
 mod init;
 mod privacy;
+mod restore;
 mod stderr;
 mod temporary;
 mod traces;
