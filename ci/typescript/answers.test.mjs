@@ -284,6 +284,7 @@ describe("answers", TOGETHER, patient(() => {
       const starts = [{ last: 2 }, { last: 0 }, { since: new Date(Date.now() + 1e9) }, { snapshot: true }];
       assert.deepEqual(await Promise.all(starts.map((start) => read(stream, start))), [[2, 3], [], [], [1, 2, 3]]);
       await holdfast.fork(stream, "helpers/part", { offset: next });
+      await assert.rejects(holdfast.fork(stream, "helpers/whole", next), TypeError);
       await holdfast.fork(stream, "helpers/whole");
       assert.deepEqual([await read("helpers/part"), await read("helpers/whole")], [[1, 2], [1, 2, 3]]);
       await holdfast.snapshot(stream, next, { sum: 3 });

@@ -289,6 +289,15 @@ describe("work", TOGETHER, () => {
     await managed.delete();
   });
 
+  it("rejects a handler that cannot handle a message", async () => {
+    const holdfast = new Holdfast({ urls });
+    for (const invalid of [{}, function* () {}, async function* () {}]) {
+      await assert.rejects(holdfast.work("missing", invalid), /TypeError: handler must/);
+      await assert.rejects(holdfast.work("missing", () => {}, { onClose: invalid }), /TypeError: onClose must/);
+      await assert.rejects(holdfast.handleWebhook({}, invalid), /TypeError: handler must/);
+    }
+  });
+
   it("rejects with the server's error if the subscription is missing or deleted", async (test) => {
     await assert.rejects(pool(test, "missing").done, { name: "HoldfastError", status: 404, code: "SUBSCRIPTION_NOT_FOUND" });
     await subscribe("deleted");

@@ -72,6 +72,14 @@ def test_failures_are_counted_and_park_only_their_stream(client, name):
     pytest.raises(NotFound, client.work, name, handle)
 
 
+def test_generator_is_rejected_as_a_handler(client, name):
+    def generator(*_):
+        yield
+
+    pytest.raises(ValueError, client.work, name, generator).match("handler must")
+    pytest.raises(ValueError, client.work, name, print, on_close=generator).match("on_close must")
+
+
 def test_backlogs_take_turns_and_closes_are_delivered(client, url, name):
     subscription = subscribe(client, name, {"a": range(5), "b": range(5), "c": []}, concurrency=2, wake_on_close=True)
     compact(url, f"{name}/b", 2, [])

@@ -78,8 +78,16 @@ const YIELD_INTERVAL_MS = 20;
 
 export const logError: ErrorListener = (error, stream) => console.error(`${stream ?? "wake"}: ${messageOf(error)}`);
 
-export function validateHandling({ timeoutMs = Infinity, turnMs = Infinity }: HandlingOptions): void {
+export function validateHandling(handler: unknown, { onClose, timeoutMs = Infinity, turnMs = Infinity }: HandlingOptions): void {
   requirePositive({ timeoutMs, turnMs });
+  requireHandler("handler", handler);
+  if (onClose) requireHandler("onClose", onClose);
+}
+
+/** A call of a generator function runs none of its code, so every message would be acknowledged unhandled. */
+function requireHandler(name: string, handler: unknown): void {
+  if (typeof handler === "function" && !Object.prototype.toString.call(handler).includes("Generator")) return;
+  throw new TypeError(`${name} must be a function that does not yield`);
 }
 
 /** Gives each stream of a wake its share of the turn, and at least one message. Rejects only if `onError` throws. */

@@ -66,7 +66,7 @@ export async function verifyWebhook(keys: SigningKeys, { subscription, signature
 
 export async function handleWebhook<T>(transport: Transport, webhook: Webhook, handler: JobHandler<T>, options: WebhookOptions): Promise<WebhookResult> {
   const { signal, onError = logError } = options;
-  validateHandling(options);
+  validateHandling(handler, options);
   const claim = { ...webhook, token: webhook.callback_token };
   const lease = new Lease(transport, subscriptionPath(webhook.subscription_id), "callback", claim);
   const unlink = onAbort(signal, (reason) => lease.abandon(reason));

@@ -21,7 +21,7 @@ export interface WorkOptions extends HandlingOptions {
 export async function work<T>(transport: Transport, subscription: string, handler: JobHandler<T>, options: WorkOptions): Promise<void> {
   const { concurrency = 1, worker = `worker-${Math.random().toString(36).slice(2, 10)}`, onError = logError } = options;
   if (!Number.isInteger(concurrency) || concurrency < 1) throw new RangeError(`concurrency must be a positive integer, not ${concurrency}`);
-  validateHandling(options);
+  validateHandling(handler, options);
   const path = subscriptionPath(subscription);
   const stop = new AbortController();
   const unlink = onAbort(options.signal, (reason) => {

@@ -34,6 +34,11 @@ Handler = Callable[[Message, Job], object]
 CloseHandler = Callable[[str, Job], object]
 
 
+def _is_handler(function: object) -> bool:
+    """A call of a generator function runs none of its code, so every message would be acknowledged unhandled."""
+    return callable(function) and not (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function))
+
+
 @dataclass(frozen=True)
 class Handling:
     handler: Handler
@@ -46,8 +51,8 @@ class Handling:
     """Whether requests save the progress. Otherwise only the response to the webhook does."""
 
     def __post_init__(self) -> None:
-        is_generator = inspect.isgeneratorfunction(self.handler) or inspect.isasyncgenfunction(self.handler)
-        require(callable(self.handler) and not is_generator, "handler must be a function that does not yield")
+        require(_is_handler(self.handler), "handler must be a function that does not yield")
+        require(not self.on_close or _is_handler(self.on_close), "on_close must be a function that does not yield")
         require(self.timeout is None or self.timeout > 0, f"timeout must be positive, not {self.timeout}")
 
 
