@@ -247,6 +247,13 @@ describe("follow", TOGETHER, () => {
     for (const options of [{}, { streams: "a" }]) assert.throws(() => holdfast.follow(options), TypeError);
   });
 
+  it("starts at any offset that the server accepts, and rejects what is not a position", async () => {
+    await create("unqualified/a", [1, 2]);
+    const firstAt = async (next) => values((await first(holdfast.history("unqualified/a", { from: { next } }))).messages);
+    assert.deepEqual(await Promise.all(["-1", "0", "2", "now"].map(firstAt)), [[1, 2], [1, 2], [2], []]);
+    for (const from of ["2", {}]) assert.throws(() => holdfast.history("unqualified/a", { from }), /is not a position/);
+  });
+
   it("continues across expiring tokens, until the user is signed out", async (test) => {
     const rules = fileURLToPath(new URL("access.toml", import.meta.url));
     writeFileSync(rules, '[[jwt.rule]]\nwhen = "authenticated"\non = ["notes/"]\nrights = ["create", "read", "append"]\n');

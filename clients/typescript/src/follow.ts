@@ -103,7 +103,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     this.#hasStarted = from !== undefined;
     const saved = new Map(Object.entries(from ?? {}));
     const names = streams ?? [...saved.keys()].filter((name) => name.startsWith(prefix));
-    for (const name of names) this.#streams.set(name, { position: saved.get(name) });
+    for (const name of names) this.#streams.set(name, { position: requirePosition(saved.get(name)) });
   }
 
   /** A copy of the positions after the last update that was yielded, for `from`. Undefined until the start is known. */
@@ -116,7 +116,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   add(stream: string, from?: Position): void {
     this.#requireList();
     if (this.#streams.has(stream) && !this.#omitted.has(stream)) return;
-    if (!this.#streams.has(stream)) this.#streams.set(stream, { position: from });
+    if (!this.#streams.has(stream)) this.#streams.set(stream, { position: requirePosition(from) });
     this.#omitted.delete(stream);
     this.#connection?.abort();
   }
@@ -344,6 +344,11 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
 
 export function validateStart({ snapshot, last, since }: ReadOptions): void {
   if (snapshot && (last !== undefined || since)) throw new TypeError("snapshot excludes last and since");
+}
+
+function requirePosition(position: Position | undefined): Position | undefined {
+  if (!position || typeof position.next === "string") return position;
+  throw new TypeError(`${JSON.stringify(position)} is not a position; pass a saved one, or { next: offset }`);
 }
 
 function notice(type: Update["type"], stream: string): Update<never> {

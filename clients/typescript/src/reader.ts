@@ -54,7 +54,8 @@ export class Reader {
         event.push(whole);
         continue;
       }
-      const item = this.position && this.position.next !== MISSING.next ? partAfter(whole, this.position.next) : whole;
+      // An offset without an incarnation, such as `now`, does not sort among the others. It is requested as it is.
+      const item = this.position?.next.includes("~") ? partAfter(whole, this.position.next) : whole;
       if (item === "indivisible") return this.end();
       if (!item) continue;
       const { error, data, offset, streamNextOffset: next, streamClosed: closed, upToDate } = item;
