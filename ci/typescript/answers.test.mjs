@@ -1,6 +1,7 @@
 // Every question gets one answer: ownership, stops, attempts, the errors of providers, and the table of values.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { json } from "node:stream/consumers";
 import { describe, it } from "node:test";
 
 import { Holdfast, Park } from "@holdfast/client";
@@ -12,7 +13,7 @@ import {
   collect, create, during, ending, gate, status, subscribe, subscription, toArray, TOGETHER, until, urls, values,
 } from "./cluster.mjs";
 import { patient } from "./patience.mjs";
-import { never, page } from "./servers.mjs";
+import { never, page, serve } from "./servers.mjs";
 
 const holdfast = new Holdfast({ urls });
 const hasText = (stream, text) => until(async () => (await (await fetch(holdfast.url(stream))).text()) === text);
@@ -132,6 +133,22 @@ describe("answers", TOGETHER, patient(() => {
         assert.deepEqual([await ending(answer), endings], [["whole", "complete"], ["complete", "complete"]]);
       });
     }
+
+    it("does not wait for its own wake if a proxy repeats a webhook", async (test) => {
+      const errors = [];
+      const url = await serve(test, async (request, response) => {
+        const webhook = await json(request);
+        const source = () => (errors.length === 0 ? Promise.reject(new Error("429")) : ["whole"]);
+        const handler = (_, job) => holdfast.respond("answers/repeated", source, { job });
+        const deliver = () => holdfast.handleWebhook(webhook, handler, { onError: (error) => errors.push(error) });
+        await deliver();
+        response.end(JSON.stringify(await deliver()));
+      });
+      await holdfast.subscription("repeated").create({ pattern: "repeated/*", webhook: { url } });
+      await create("repeated/1", ["question"]);
+      assert.deepEqual(await ending("answers/repeated"), ["whole", "complete"]);
+      assert.match(errors[1].message, /^stream_exists: .* same wake/);
+    });
 
     it("calls the model although the job has spent its attempts before respond()", async (test) => {
       await subscribe("late");

@@ -75,6 +75,23 @@ def test_earlier_attempt_can_neither_write_nor_close(client, name, has_written, 
     assert state(client, name) == ("answer", "complete")
 
 
+def test_repeated_webhook_does_not_wait_for_its_own_wake(client, name):
+    fail_once(client, name)
+    with pytest.raises(Conflict, match="same wake"):
+        client.respond(name, untouched, job=job(1))
+    client.respond(name, "answer", job=job(2))
+    assert state(client, name) == ("answer", "complete")
+
+
+def test_name_that_a_fork_retains_is_not_mistaken_for_a_takeover(client, name, caplog):
+    client.respond(name, "deleted")
+    client.fork(name, f"{name}/fork")
+    client.stream(name).delete()
+    with pytest.raises(Conflict, match="retained for its forks"):
+        client.respond(name, untouched, job=job(1))
+    assert "taken over" not in caplog.text
+
+
 @pytest.mark.parametrize(
     ("last", "source", "cause"),
     [

@@ -6,7 +6,7 @@ import { hasCode, HoldfastError, requirePositive, unsupported } from "./error.js
 import { isStop, isTimeout } from "./interruption.js";
 import { type HandlerContext, Park, type Scope, scopeOf } from "./job.js";
 import { type Ending, endingOf, Lifecycle } from "./lifecycle.js";
-import { belongsToAttempt, claim } from "./ownership.js";
+import { belongsToAttempt, claim, isOfSameWake } from "./ownership.js";
 import type { Responding } from "./respond.js";
 import { abortable, backoffMs, sleep, throwIfAborted } from "./waiting.js";
 import { Writer } from "./writer.js";
@@ -67,7 +67,12 @@ export class JobResponse {
         const acquired = await this.#claim(rank);
         if (acquired) return acquired;
       } catch (error) {
-        if (hasCode(error, "stream_seq_conflict")) return this.#awaitEnding(error);
+        if (hasCode(error, "stream_seq_conflict")) {
+          // A proxy may repeat a webhook whose receiver has crashed. Waiting renews the lease, so no wake would follow.
+          if (!isOfSameWake(error, rank)) return this.#awaitEnding(error);
+          const message = `${this.#responding.name} has another attempt of the same wake; a proxy may have repeated the webhook`;
+          throw new HoldfastError("stream_exists", message, { status: 409 });
+        }
         if (!hasCode(error, ...REPLACED) || ++races > RACES_MAX) throw error;
         await sleep(backoffMs(0), this.#aborted);
         throwIfAborted(this.#aborted);

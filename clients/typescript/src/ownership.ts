@@ -1,7 +1,7 @@
 // Decides which response owns a stream, before any of them calls its model.
 // A claim is an append of no data with a rank as its `Stream-Seq`. That header must increase, so a stream accepts each
 // rank once, and then rejects the first append and the close of every lower one.
-import { hasCode } from "./error.js";
+import { hasCode, type HoldfastError } from "./error.js";
 import { type CreateOptions, type Ending, endingOf, type Lifecycle } from "./lifecycle.js";
 import { randomId } from "./producer.js";
 import type { Call } from "./transport.js";
@@ -33,8 +33,17 @@ export async function belongsToAttempt(stream: Lifecycle, call: Call): Promise<b
   return stream.request("POST", probe, call).then(() => false, (error: unknown) => {
     const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
     if (!hasCode(cause, "stream_seq_conflict", "precondition_failed")) throw error;
-    return OF_ATTEMPT.test((cause.json as { error: { last?: string } }).error.last ?? "");
+    return OF_ATTEMPT.test(lastSeqOf(cause));
   });
+}
+
+/** Whether the claim of this rank has lost to an attempt with the same fence. */
+export function isOfSameWake(conflict: HoldfastError, rank: string): boolean {
+  return lastSeqOf(conflict).split(".")[0] === rank.split(".")[0];
+}
+
+function lastSeqOf({ json }: HoldfastError): string {
+  return (json as { error: { last?: string } }).error.last ?? "";
 }
 
 /** Creates and claims the stream of a response without attempts. Returns its ending if it was stopped beforehand. */

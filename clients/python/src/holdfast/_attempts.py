@@ -26,8 +26,8 @@ from ._wire import QUALIFIED
 from ._writes import UNSUPPORTED, Ending, ending_of
 
 DEFAULT_MAX_ATTEMPTS = 5
-# The codes with which a write fails once a later attempt has the stream.
-_SUPERSEDED = ("stream_seq_conflict", *DELETED)
+# The codes with which a write fails once a later attempt has the stream. No attempt causes `stream_gone`.
+_SUPERSEDED = ("stream_seq_conflict", "stream_not_found", "incarnation_mismatch")
 _MAX_POLL_INTERVAL = 1
 # The Stream-Seq of an attempt begins with the fence of its wake.
 _OF_ATTEMPT = re.compile(r"f[0-9a-f]{40}\.")
@@ -113,10 +113,18 @@ class JobAttempt:
             except HoldfastError as error:
                 if error.code in UNSUPPORTED:
                     raise _unsupported() from error
+                if error.code == "stream_seq_conflict" and self._is_of_same_wake(error):
+                    # A proxy may repeat a webhook whose receiver has crashed. Waiting would renew the lease, so no
+                    # wake would follow.
+                    problem = f"{self._target.path} has another attempt of the same wake"
+                    raise Conflict("stream_exists", f"{problem}; a proxy may have repeated the webhook") from error
                 # Another attempt has discarded the stream. The errors of a creation, which has no incarnation, last.
                 is_discarded = self._target.incarnation or error.code == "stream_not_found"
                 if rejection_code(error) not in DELETED or not is_discarded:
                     raise
+
+    def _is_of_same_wake(self, conflict: HoldfastError) -> bool:
+        return str(conflict.details.get("last", "")).startswith(f"{self._job.fence}.")
 
     async def _create(self) -> bool:
         """Returns whether the stream has the requested configuration, which a deployment may have changed."""
