@@ -113,8 +113,9 @@ fn a_directory_of_a_newer_version_is_refused() {
     used(folder.path());
     let file = folder.path().join("data/identity");
     let identity = fs::read_to_string(&file).unwrap();
-    assert!(identity.starts_with("holdfast identity 1\n"));
-    fs::write(&file, identity.replacen("identity 1", "identity 2", 1)).unwrap();
+    let (header, rest) = identity.split_once('\n').unwrap();
+    assert!(header.starts_with("holdfast identity "));
+    fs::write(&file, format!("holdfast identity 99\n{rest}")).unwrap();
     refuses(
         node(folder.path(), "second", ""),
         &["written by a newer version of Holdfast"],

@@ -20,6 +20,7 @@ use super::{
 use crate::config::GROUPS_DEFAULT;
 use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestorePlan, RestoredCluster, UniqueId};
 use crate::ids::{GroupId, MemberId, NodeId};
+use crate::stream::{LOG_FORMAT, LOG_FORMAT_ATTEMPTS};
 
 /// The name of the file. Every data directory that was ever used has it.
 pub const NAME: &str = "identity";
@@ -27,7 +28,7 @@ const FILE: TextFile = TextFile {
     name: NAME,
     new_name: "identity.new",
     magic: "holdfast identity ",
-    version: 1,
+    version: file_version(LOG_FORMAT),
 };
 /// The name of the file in a directory that must not be started again. Older programs, which do not know this name,
 /// report it missing.
@@ -36,6 +37,15 @@ const STOPPED: &str = "identity.stopped";
 const STOP_REASON: &str = "stopped";
 /// The folder of the journal. The identity exists before any file in it.
 pub(super) const JOURNAL: &str = "journal";
+
+/// The version of the file rises with the log format, although its fields stay the same. Earlier binaries do not check
+/// the field `log_format`, and would otherwise serve a directory whose rows they cannot read.
+const fn file_version(log_format: u8) -> u32 {
+    match log_format.checked_sub(LOG_FORMAT_ATTEMPTS) {
+        Some(later) => 2 + later as u32,
+        None => 1,
+    }
+}
 
 /// The content of the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -294,12 +304,22 @@ impl Identity {
 
     /// Replaces the file, durably.
     pub(super) async fn write(self, disk: Arc<dyn Disk>) -> io::Result<()> {
-        FILE.write(&*disk, &self).await
+        let file = self.file();
+        file.write(&*disk, &self).await
+    }
+
+    /// The file in the version that its log format requires.
+    fn file(&self) -> TextFile {
+        TextFile {
+            version: self.log_format.map_or(1, file_version),
+            ..FILE
+        }
     }
 
     /// Writes and syncs a copy of the file.
     pub(super) async fn copy_to(&self, disk: &dyn Disk, name: &str) -> io::Result<()> {
-        write_new(disk, name, FILE.render(self)?).await
+        let text = self.file().render(self)?;
+        write_new(disk, name, text).await
     }
 
     /// Checks that the configuration matches.
@@ -436,7 +456,7 @@ crc32c 628e713b
     #[test]
     fn the_golden_file_is_read_and_written() {
         assert_eq!(parse(GOLDEN.as_bytes()).unwrap(), golden());
-        assert_eq!(FILE.render(&golden()).unwrap(), GOLDEN);
+        assert_eq!(golden().file().render(&golden()).unwrap(), GOLDEN);
     }
 
     #[test]
@@ -454,19 +474,30 @@ crc32c 628e713b
 
     #[test]
     fn the_agreed_log_format_is_stored_so_that_programs_that_cannot_read_it_refuse_the_directory() {
-        let log_format = Some(4);
-        let text = FILE.render(&Identity { log_format, ..golden() }).unwrap();
-        assert!(text.contains("\"log_format\": 4"), "{text}");
-        assert_eq!(parse(text.as_bytes()).unwrap().log_format, log_format);
+        // Release 0.4.0 reads only version 1.
+        let earlier = TextFile { version: 1, ..FILE };
+        for (format, is_accepted) in [(4, true), (11, true), (12, false)] {
+            let log_format = Some(format);
+            let identity = Identity { log_format, ..golden() };
+            let text = identity.file().render(&identity).unwrap();
+            assert!(text.contains(&format!("\"log_format\": {format}")), "{text}");
+            assert_eq!(parse(text.as_bytes()).unwrap(), identity);
+            let expected = if is_accepted {
+                Ok(identity)
+            } else {
+                Err(Unreadable::Newer(2))
+            };
+            assert_eq!(earlier.parse::<Identity>(text.as_bytes()), expected);
+        }
     }
 
     #[test]
     fn a_newer_version_is_reported_whatever_follows() {
-        let error = parse(b"holdfast identity 2\n\xff".split_at(20).0).unwrap_err();
+        let error = parse(b"holdfast identity 3\n\xff".split_at(20).0).unwrap_err();
         assert!(
             error
                 .to_string()
-                .contains("identity format 2; this version supports up to 1"),
+                .contains("identity format 3; this version supports up to 2"),
             "{error}"
         );
     }

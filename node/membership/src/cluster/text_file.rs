@@ -79,7 +79,7 @@ impl TextFile {
         let version = first.strip_prefix(self.magic).and_then(|version| version.parse().ok());
         match version {
             None => return Err(damaged("invalid header")),
-            Some(version) if version == self.version => {}
+            Some(version) if (1..=self.version).contains(&version) => {}
             Some(found) if found > self.version => return Err(Unreadable::Newer(found)),
             Some(_) => return Err(damaged("invalid format version")),
         }
