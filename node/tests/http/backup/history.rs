@@ -213,13 +213,16 @@ fn a_new_replica_that_leads_before_the_next_round_leaves_no_gap() {
             use_bucket(config);
             config.cold.record_every = Duration::from_secs(60);
             config.cold.backup_retention = Some(Duration::from_secs(3600));
-            config.raft.keep_entries = 0;
+            config.raft.keep_entries = 20;
         };
         let cluster = TestCluster::start_in(4, move || on(&shared), rare_rounds).await;
         let group = GroupId(1);
         let (leader, newcomer) = (cluster.leader(group).await, cluster.outsider(group).await);
         let (server, stream) = (cluster.node(leader), stream_in(group, "s"));
         server.create(&stream).await;
+        for _ in 0..30 {
+            server.append(&stream, DATA).await;
+        }
         back_up(server).await;
         let since_ms = now_ms().await;
         // The new replica then needs a Raft snapshot, which has the following append.
@@ -238,7 +241,7 @@ fn a_new_replica_that_leads_before_the_next_round_leaves_no_gap() {
         let search = Deletions::open(&config(), store, None, since_ms, now_ms().await)
             .await
             .unwrap();
-        assert_eq!(search.gaps.len(), 0);
+        assert!(search.gaps.is_empty(), "{:?} since {since_ms}", search.gaps);
         cluster.end().await;
     });
 }
