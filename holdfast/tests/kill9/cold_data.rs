@@ -128,6 +128,8 @@ mod in_a_bucket {
             let mut load = Workload::start(&authorities, 4).await;
             load.progress(1500, "three nodes").await;
             let first = servers[0].write_config().unwrap();
+            // A restore verifies the backup before it looks for a running owner.
+            wait_for_backup(&servers).await;
             let other = folder.path().join("beside").display().to_string();
             let beside = holdfast(&["restore", "--config", &first, "--data-dir", &other]).await;
             beside.assert(2, &["is still running"]);
