@@ -12,6 +12,7 @@ use crate::{
         remote::{LINEARIZABLE, found},
         target,
     },
+    server_source::own_permissions,
     transfer::is_general,
 };
 
@@ -25,10 +26,21 @@ pub(super) async fn bucket_retention(remote: &Remote, bucket: &str) -> Result<Op
     Ok(response.map(|response| Limits::of(response.headers())))
 }
 
+/// Whether the access token is known to permit a change of retention in the whole bucket.
+async fn may_change_retention(remote: &Remote, bucket: &str) -> Result<bool, Failure> {
+    let required = ["delete".to_owned(), format!("delete:{bucket}")];
+    match own_permissions(remote).await {
+        Err(failure) if is_general(&failure) => Err(failure),
+        Ok(Some(own)) => Ok(required.iter().any(|permission| own.contains(permission))),
+        _ => Ok(false),
+    }
+}
+
 /// The buckets of an import, by their names at the destination.
 ///
 /// An import gives a default retention only to a bucket that it creates. A repeated run cannot tell which buckets an
-/// interrupted one has created, so each gets its default as early as possible.
+/// interrupted one has created, so each gets its default as early as possible. A new stream inherits each limit that
+/// it lacks, and only the permission `delete` removes one. Without that, the streams come first, so that they arrive.
 #[derive(Default)]
 pub(crate) struct ImportedBuckets(BTreeMap<String, ImportedBucket>);
 
@@ -56,8 +68,12 @@ impl ImportedBuckets {
     pub(crate) async fn before_stream(&self, remote: &Remote, name: &str) -> Result<(), Failure> {
         let Some(bucket) = self.0.get(name) else { return Ok(()) };
         let create = || async {
-            let is_new = bucket_retention(remote, name).await?.is_none();
-            if is_new && !bucket.retention.is_none() {
+            let is_new = match bucket_retention(remote, name).await {
+                // The access token may still cover the stream. The last step of the transfer reports the bucket.
+                Err(failure) if failure.status() == Some(403) => false,
+                existing => existing?.is_none(),
+            };
+            if is_new && !bucket.retention.is_none() && may_change_retention(remote, name).await? {
                 let url = target::existing_bucket(remote.url(), name, BUCKET_QUERY)?;
                 match remote.call(|| bucket.retention.add_to_put(Request::put(&url))).await {
                     Err(failure) if is_general(&failure) => return Err(failure),

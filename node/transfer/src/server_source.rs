@@ -54,17 +54,21 @@ impl<'a> ServerSource<'a> {
     }
 }
 
-/// The list of buckets silently omits those that the access token may not read.
-async fn require_full_access(remote: &Remote) -> Result<(), Failure> {
+/// The permissions of the access token, if the server reports them.
+pub(crate) async fn own_permissions(remote: &Remote) -> Result<Option<Vec<String>>, Failure> {
     let url = target::stream(remote.url(), "/cluster/permissions")?;
     let Some(response) = found(remote.call(|| Request::get(&url)).await)? else {
-        return Ok(());
+        return Ok(None);
     };
     let own: Value = response::parse(response.body())?;
-    if own["permissions"]
-        .as_array()
-        .is_some_and(|permissions| permissions.contains(&"read".into()))
-    {
+    let permissions = own["permissions"].as_array().into_iter().flatten();
+    Ok(Some(permissions.filter_map(Value::as_str).map(str::to_owned).collect()))
+}
+
+/// The list of buckets silently omits those that the access token may not read.
+async fn require_full_access(remote: &Remote) -> Result<(), Failure> {
+    let own = own_permissions(remote).await?;
+    if own.is_none_or(|own| own.iter().any(|permission| permission == "read")) {
         return Ok(());
     }
     let message = "HOLDFAST_TOKEN does not permit reading all streams: use another access token, or select a prefix";

@@ -95,6 +95,41 @@ fn each_command_needs_only_its_own_permission() {
     );
 }
 
+/// A stream that inherits the default of its bucket needs `delete` to remove it.
+#[test]
+fn an_import_restores_the_streams_even_if_it_may_not_set_their_default_retention() {
+    let tokens = [
+        ("source", "chat", "read,create,append,delete"),
+        ("owner", "owner", "read,create,append,delete"),
+        ("writer", "writer", "read,create,append"),
+        ("tenant", "tenant/a", "read,create,append"),
+    ];
+    with_configured_server(
+        access(&tokens, ""),
+        |_| {},
+        async |server| {
+            let directory = tempfile::tempdir().unwrap();
+            let file = directory.path().join("a.tar").display().to_string();
+            for line in [
+                "create chat/a -t text",
+                "append chat/a",
+                "bucket update chat --retention-age 1d",
+                &format!("export {file} chat/"),
+            ] {
+                server.succeed_as("source", line, b"kept").await;
+            }
+            for (name, code) in [("owner", 0), ("writer", 1), ("tenant", 1)] {
+                let line = format!("import {file} chat/ --as {name}/");
+                let imported = server.run_as(name, &line, b"").await;
+                assert_eq!(imported.code, code, "{name}: {}", imported.err);
+                let is_reported = imported.err.contains(&format!("bucket {name}: "));
+                assert_eq!(is_reported, code == 1, "{}", imported.err);
+                assert_eq!(server.succeed_as(name, &format!("read {name}/a"), b"").await, "kept");
+            }
+        },
+    );
+}
+
 #[test]
 fn commands_wait_for_a_rate_limit() {
     let bucket = "[[bucket]]\nname = \"logs\"\nrequests_per_second = 20\n";
