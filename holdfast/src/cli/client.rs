@@ -48,6 +48,9 @@ const RESPONSE_BYTES_MAX: usize = 1 << 30;
 const ERROR_BYTES_MAX: usize = 1 << 16;
 const ERROR_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The code of a failed TLS handshake.
+const NOT_TRUSTED: &str = "not_trusted";
+
 type HttpClient = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// A server and the connections to it.
@@ -199,7 +202,7 @@ impl Server {
         }
         let url = request.uri().clone();
         let mut untried = self.nodes.count();
-        let mut rejection = None;
+        let mut failures = Vec::new();
         loop {
             let node = self.nodes.current();
             let Some(at_node) = (self.nodes.count() > 1).then(|| self.nodes.at(node, &url)).flatten() else {
@@ -217,12 +220,10 @@ impl Server {
             if !had_no_effect {
                 return Err(failure);
             }
-            // The reason that a running node gives says more than a failed connection to another.
-            if failure.status().is_some() {
-                rejection = Some(failure.clone());
-            }
+            failures.push(failure);
             if untried == 0 {
-                return Err(rejection.unwrap_or(failure));
+                let most_relevant = failures.into_iter().max_by_key(relevance);
+                return Err(most_relevant.expect("a node was tried"));
             }
         }
     }
@@ -294,12 +295,23 @@ impl Server {
             Err(failure) if failure.is_unreachable() && !self.was_reached.load(Ordering::Relaxed) => {
                 Err(failure.never_reached())
             }
+            Err(failure) if failure.is_never_reached() => Err(failure),
             result => {
                 self.was_reached.store(true, Ordering::Relaxed);
                 result
             }
         }
     }
+}
+
+/// Orders the failures of several nodes. The reason that a running node gives says most. A node that may return keeps
+/// the command retrying, although the certificate of another is invalid.
+fn relevance(failure: &Failure) -> (bool, bool, bool) {
+    (
+        failure.status().is_some(),
+        failure.is_transient(),
+        failure.code() == NOT_TRUSTED,
+    )
 }
 
 fn failed_exchange(error: &legacy::Error, url: &Uri, is_safe: bool) -> Failure {
@@ -309,7 +321,12 @@ fn failed_exchange(error: &legacy::Error, url: &Uri, is_safe: bool) -> Failure {
     let rejection = tls_error(error).filter(|tls| error.is_connect() || matches!(tls, rustls::Error::AlertReceived(_)));
     if let Some(tls) = rejection {
         let message = format!("TLS handshake with {server} failed: {}", hints::of_tls(tls));
-        Failure::refused("not_trusted", message)
+        let failure = Failure::refused(NOT_TRUSTED, message.clone());
+        // Another node may get the request only if this one cannot have executed it.
+        match error.is_connect() || is_safe {
+            true => failure.never_reached().with_message(message),
+            false => failure,
+        }
     } else if error.is_connect() {
         Failure::no_response(true, format!("cannot connect to {server}: {cause}"))
     } else {

@@ -126,6 +126,26 @@ fn an_untrusted_server_is_refused_at_once() {
 }
 
 #[test]
+fn an_untrusted_node_is_skipped_if_another_is_listed() {
+    with_server(async |server| {
+        let proxy = TlsProxy::start(&server.config.server.listen).await;
+        server.succeed("create log", b"").await;
+        let line = format!("append log --json --ca {}", proxy.ca_file.display());
+        // The certificate lacks this name.
+        let untrusted = format!("https://127.0.0.1:{}", proxy.port);
+        let urls = format!("{untrusted},https://localhost:{}", proxy.port);
+        let appended = run_command(&urls, &line, b"x", Output::default()).await;
+        assert_eq!(appended.code, 0, "{}", appended.err);
+
+        let [stopped] = node_testkit::ports::free_authorities::<1>();
+        let urls = format!("{untrusted},https://{stopped}");
+        let failed = run_command(&urls, &line, b"y", Output::default()).await;
+        assert!(failed.code == 1 && failed.err.contains("not_trusted"), "{}", failed.err);
+        assert!(server.succeed("read log", b"").await == b"x");
+    });
+}
+
+#[test]
 fn a_ca_file_without_certificates_is_wrong_usage() {
     with_server(async |server| {
         let proxy = TlsProxy::start(&server.config.server.listen).await;
