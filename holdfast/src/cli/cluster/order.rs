@@ -114,7 +114,10 @@ pub(super) async fn submit(
 async fn post(server: &Server, path: &str, order: &AdminRequest) -> Result<Response<Bytes>, Failure> {
     let request = Request::post(url(server, path)?).header("content-type", "application/json");
     let body = serde_json::to_string(order).expect("an order has only numbers and strings");
-    server.call(request, body).await
+    match server.call(request, body).await {
+        Err(failure) => Err(repeat::with_open_operation(server, failure).await),
+        accepted => accepted,
+    }
 }
 
 fn confirm(io: &mut IoStreams) -> std::io::Result<bool> {

@@ -37,6 +37,32 @@ pub(super) async fn of_order(server: &Server, order: &AdminRequest) -> Result<Op
     })
 }
 
+/// Adds to the rejection of an order how to continue the open operation, which an interrupted command may have started.
+pub(super) async fn with_open_operation(server: &Server, failure: Failure) -> Failure {
+    if failure.status() != Some(409) {
+        return failure;
+    }
+    let operations = peek::<OperationList>(server, "/cluster/operations").await;
+    let mut operations = operations.ok().flatten().into_iter().flatten();
+    let hint = operations.find_map(|(number, operation)| {
+        let (verb, flag) = if operation.state == OperationState::Running {
+            ("follow", "--wait")
+        } else if operation.state == OperationState::Paused {
+            ("continue", "--resume")
+        } else {
+            return None;
+        };
+        let (action, state) = (operation.action, operation.state);
+        Some(format!(
+            "to {verb} the {state} `{action}`, run `holdfast cluster operations {flag} {number}`"
+        ))
+    });
+    match hint {
+        Some(hint) => failure.with_hint(&hint),
+        None => failure,
+    }
+}
+
 pub(super) async fn has_state(server: &Server, number: u64, state: OperationState) -> Result<bool, Failure> {
     let operations: OperationList = peek(server, "/cluster/operations").await?.unwrap_or_default();
     Ok(operations

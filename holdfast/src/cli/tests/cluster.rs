@@ -174,6 +174,23 @@ fn a_request_for_the_present_state_says_so() {
     });
 }
 
+#[test]
+fn a_rejected_order_names_the_command_that_continues_the_open_operation() {
+    with_cluster(async |nodes| {
+        // It cannot finish, because nothing restarts the nodes of this process.
+        assert_eq!(run(&nodes[0], "restart 3", None).await.code, 0);
+        for line in ["restart 3 --wait", "replace 2"] {
+            let rejected = run(&nodes[0], line, None).await;
+            let hint = "`restart`, run `holdfast cluster operations --";
+            assert!(
+                rejected.code == 1 && rejected.err.contains(hint),
+                "{line}: {}",
+                rejected.err
+            );
+        }
+    });
+}
+
 /// Polls `status` until the cluster is healthy and no replica is due to move.
 async fn until_settled(node: &Node) -> ClusterReport {
     loop {
