@@ -30,6 +30,9 @@ use crate::{
 
 const INTERRUPTED: &str = "interrupted";
 const RESTORE_INTERRUPTED: &str = "interrupted; repeat the command to complete the restore";
+const SHARED_PREFIX: &str = "the clone is written to the S3 bucket and prefix of its source. If the original cluster \
+    uses them too, restoring or verifying its backup will require --cluster, and it will not be restored \
+    automatically; to avoid that, give the clone its own `s3.prefix`";
 
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
@@ -264,6 +267,10 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         (original.bucket, original.prefix) = (Some(bucket), (!prefix.is_empty()).then_some(prefix));
     }
     start_log(&checked)?;
+    // Not an error: the source may be a copy that was made for the clone.
+    if args.clone && (&original.bucket, &original.prefix) == (&config.s3.bucket, &config.s3.prefix) {
+        Notice::new(Level::WARN, "warning", SHARED_PREFIX).print();
+    }
     let (data_dir, dry_run) = (Path::new(&config.server.data_dir), args.confirm.dry_run);
     let _handover = (!dry_run).then(|| crate::ownership::Handover::of(data_dir));
     // Its lock also covers the scratch directory within it.

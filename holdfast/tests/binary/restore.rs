@@ -1,15 +1,14 @@
-//! `holdfast restore`: what an interruption leaves.
+//! `holdfast restore`: its warnings, and what an interruption leaves.
 
-use std::{fs, net::TcpListener, thread, time::Duration};
+use std::{fs, net::TcpListener, path::Path, thread, time::Duration};
 
 use harness::Signal;
 
 use super::Running;
 
-#[test]
-fn an_interrupted_restore_removes_its_rehearsal() {
-    let directory = tempfile::tempdir().unwrap();
-    let (data, config) = (directory.path().join("data"), directory.path().join("node.toml"));
+/// Interrupts a restore at its first request to the object store, and returns its log.
+fn interrupt_restore(directory: &Path, options: &[&str]) -> String {
+    let (data, config) = (directory.join("data"), directory.join("node.toml"));
     fs::create_dir_all(data.join("rehearsal/0")).unwrap();
     let store = TcpListener::bind("127.0.0.1:0").unwrap();
     let settings = format!(
@@ -22,7 +21,7 @@ fn an_interrupted_restore_removes_its_rehearsal() {
     let mut running = Running::new(&data, "warn", &[]);
     let restore = &mut running.server;
     let arguments = ["restore", "--config", config.to_str().unwrap()];
-    restore.arguments = arguments.into_iter().map(Into::into).collect();
+    restore.arguments = arguments.iter().chain(options).copied().map(Into::into).collect();
     restore.start_with(|command| command.env("SECRET", "secret")).unwrap();
 
     // The request gets no response, so the command is still running.
@@ -36,6 +35,21 @@ fn an_interrupted_restore_removes_its_rehearsal() {
     };
     restore.signal(Signal::INT);
     assert_eq!(restore.wait_exit().unwrap().code(), Some(1));
-    assert!(restore.log_since_start().contains("repeat the command"));
-    assert!(!data.join("rehearsal").exists());
+    restore.log_since_start()
+}
+
+#[test]
+fn an_interrupted_restore_removes_its_rehearsal() {
+    let directory = tempfile::tempdir().unwrap();
+    assert!(interrupt_restore(directory.path(), &[]).contains("repeat the command"));
+    assert!(!directory.path().join("data/rehearsal").exists());
+}
+
+#[test]
+fn a_clone_warns_if_it_shares_the_prefix_of_its_source() {
+    for (source, warns) in [("s3://bucket/", true), ("s3://bucket/production", false)] {
+        let directory = tempfile::tempdir().unwrap();
+        let log = interrupt_restore(directory.path(), &["--clone", "--from", source]);
+        assert_eq!(log.contains("its own `s3.prefix`"), warns, "{source}: {log}");
+    }
 }
