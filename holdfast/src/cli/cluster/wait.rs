@@ -11,6 +11,9 @@ use serde_json::Value;
 use super::{POLL_INTERVAL, describe_operation, parse, placement, printable, show, target, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
+/// Follows the node in a problem, and precedes the error of the object store.
+const STORE_PROBLEM: &str = " cannot use the object store";
+
 /// The operations of a [`ClusterReport`] as the server sent them, for `--json`.
 #[derive(Deserialize)]
 struct RawOperations {
@@ -118,8 +121,15 @@ fn with_causes(line: String, report: &ClusterReport) -> String {
     // These restate the operation, or concern background work, for which it does not wait.
     let is_cause = |problem: &String| !problem.starts_with("the ") && !problem.starts_with("operation ");
     let problems = report.explained_problems().into_iter().filter(is_cause);
-    // The lag changes with every poll, and each change would print a line.
-    let problems = problems.map(|problem| problem.split(" (lag ").next().unwrap_or_default().to_owned());
+    // A rolling restart proceeds without the object store. It may be what installs new credentials.
+    let mut operations = report.operations.values();
+    let is_restart = operations.any(|it| it.action == Action::Restart && it.state == OperationState::Running);
+    let problems = problems.filter(|problem| !(is_restart && problem.contains(STORE_PROBLEM)));
+    // The lag and the ids of failed requests change with every poll, and each change would print a line.
+    let problems = problems.map(|problem| match problem.split_once(STORE_PROBLEM) {
+        Some((node, _)) => format!("{node}{STORE_PROBLEM} (see `holdfast cluster status`)"),
+        None => problem.split(" (lag ").next().unwrap_or_default().to_owned(),
+    });
     let causes: Vec<String> = waits.chain(problems).collect();
     match causes.is_empty() {
         true => line,
@@ -184,5 +194,18 @@ mod tests {
              node 3 is unreachable: connection refused"
         );
         assert_eq!(with_causes("0 done".into(), &ClusterReport::default()), "0 done");
+    }
+
+    #[test]
+    fn a_failing_object_store_is_named_briefly_and_not_for_a_restart() {
+        let cause = "0 done; waiting because node 2 cannot use the object store (see `holdfast cluster status`)";
+        for (action, expected) in [("replace", cause), ("restart", "0 done")] {
+            let report = json!({
+                "problems": ["node 2 cannot use the object store: status 403, request 18F7"],
+                "operations": { "4": { "do": action, "state": "running", "began_ms": 0, "changed_ms": 0 } },
+            });
+            let report: ClusterReport = serde_json::from_slice(report.to_string().as_bytes()).unwrap();
+            assert_eq!(with_causes("0 done".into(), &report), expected);
+        }
     }
 }
