@@ -6,7 +6,15 @@ const clients = new Map();
 const running = new Map();
 
 const describe = (error) => ({ code: error.json?.error?.code ?? error.code ?? null, message: String(error) });
-const handle = (holdfast, stream) => holdfast.stream(stream, { warnOnHttp: false });
+
+/** A client keeps its handles, because only the appends of one handle share requests. */
+const handles = new WeakMap();
+function handle(holdfast, stream) {
+  if (!handles.has(holdfast)) handles.set(holdfast, new Map());
+  const own = handles.get(holdfast);
+  if (!own.has(stream)) own.set(stream, holdfast.stream(stream, { warnOnHttp: false }));
+  return own.get(stream);
+}
 
 async function* pull(call, argument) {
   for (let item; (item = await call("next", argument)) !== null; ) yield item;

@@ -54,7 +54,9 @@ export function generate(seed) {
     add("create", { stream, messages: below(6), ...(chance(0.7) && { atMs: 0 }) });
     times(between(1, 2), () => addLoops(stream, true));
     times(below(3), () => add("write", { stream, batches: times(between(1, 4), () => between(1, 4)), interruption: interruption(0.2) }));
-    times(below(2), () => add("append", { stream, interruption: interruption(0.3) }));
+    // Appends of one client that begin together share a request, and must not share an interruption.
+    const burst = { stream, atMs: below(SPAN_MS), client: pick(CLIENTS) };
+    times(pick([0, 1, 4]), () => add("append", { ...burst, interruption: interruption(0.3) }));
     times(below(2), () => add("read", { stream, last: maybe(0.5, 2), interruption: interruption(0.2) }));
     // The rooms use the same keys, which must not affect each other.
     for (const key of ["order-1", "grüße /?%"].filter(() => chance(0.5))) {

@@ -1,6 +1,8 @@
 // The official client's handle of a stream, with failover and idempotent appends.
 import { type AppendOptions, BackoffDefaults, DurableStream, type DurableStreamOptions } from "@durable-streams/client";
 
+import { AppendQueue, type Post } from "./appends.js";
+import type { Data } from "./batch.js";
 import type { Call, Result } from "./transport.js";
 import { abortable } from "./waiting.js";
 import type { Writing } from "./writer.js";
@@ -27,32 +29,37 @@ export function openStream({ transport, producers }: Writing, url: string, optio
     ...options,
     ...overrides,
     url,
+    batching: false,
     fetch: (input, init) => transport.fetch(input, init, send),
     // The official client's own retries would repeat an append whose result is unknown.
     backoffOptions: { ...BackoffDefaults, maxRetries: 0 },
   });
-  const stream: Stream = open((path, call) => producers.sendPlain(path, call));
-  stream.append = async (body, { key, ...others } = {}) => {
-    // The official client would merge an invalid body with concurrent appends, and then fail them too, or store it as text.
+  const sendPlain = (path: string, call: Call) => producers.sendPlain(path, call);
+  const poster = (send: typeof sendPlain): Post => (data, { session, ...fields }) =>
+    open((path, call) => send(path, { ...call, session }), { warnOnHttp: false }).append(data, fields);
+  const stream: Stream = open(sendPlain);
+  const queue = new AppendQueue(poster(sendPlain), options.signal);
+  const defaultType = "contentType" in options ? options.contentType : "application/json";
+  stream.append = async (body, { key, contentType = defaultType ?? stream.contentType, seq, signal } = {}) => {
+    // The user may change while the append waits.
+    const fields = { contentType, seq, signal, session: transport.session };
     const isPromise = typeof (body as Partial<PromiseLike<unknown>> | null)?.then === "function";
-    const data = requireData(isPromise ? await abortable(Promise.resolve(body), others.signal) : body);
-    let handle = stream;
-    if (key !== undefined) {
-      const append = { id: producerIdOf(key), epoch: 0, seq: 0 };
-      // A handle merges concurrent appends into one request, but a key must cover only its own.
-      handle = open((path, call) => producers.sendRequest(path, append, call), { warnOnHttp: false });
-      handle.contentType = stream.contentType;
-    }
-    // The official client ignores the signal of an append that waits for its predecessor.
-    return abortable(DurableStream.prototype.append.call(handle, data, others), others.signal);
+    const data = requireData(isPromise ? await abortable(Promise.resolve(body), signal) : body);
+    if (key === undefined && options.batching !== false) return queue.append(data, fields);
+    // A key must cover only its own append.
+    const append = key === undefined ? undefined : { id: producerIdOf(key), epoch: 0, seq: 0 };
+    const post = poster(append ? (path, call) => producers.sendRequest(path, append, call) : sendPlain);
+    return new AppendQueue(post, options.signal).append(data, fields);
   };
   return stream;
 }
 
-function requireData(body: unknown): Body {
+function requireData(body: unknown): Data {
+  if (typeof body === "string") return body;
+  if (ArrayBuffer.isView(body)) return new Uint8Array(body.buffer, body.byteOffset, body.byteLength);
   // Unlike `instanceof`, the tag also identifies a buffer of another realm, as under Jest.
   const type = Object.prototype.toString.call(body).slice("[object ".length, -1);
-  if (typeof body === "string" || ArrayBuffer.isView(body) || type.endsWith("ArrayBuffer")) return body as Body;
+  if (type.endsWith("ArrayBuffer")) return new Uint8Array(body as ArrayBuffer);
   throw new TypeError(`append() takes a string or a Uint8Array, not ${type}; for a JSON stream, pass JSON.stringify(value)`);
 }
 

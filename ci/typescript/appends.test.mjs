@@ -1,0 +1,90 @@
+// Concurrent calls of `append()` on one handle. The first is in flight while the others wait, so only those can be merged.
+import assert from "node:assert/strict";
+import { describe, it } from "node:test";
+
+import { Holdfast } from "@holdfast/client";
+
+import { create, range, read, TOGETHER, urls } from "./cluster.mjs";
+import { scripted } from "./servers.mjs";
+
+const holdfast = new Holdfast({ urls });
+const outcomes = (promises) => Promise.all(promises.map((each) => each.then(() => "stored", (error) => error.status ?? error.name)));
+
+/** Each kind has the arguments for a number, and the outcome of such an append on its own. */
+const KINDS = {
+  valid: (number) => [[`${number}`], "stored"],
+  bytes: (number) => [[new TextEncoder().encode(`${number}`)], "stored"],
+  newSeq: (number) => [[`${number}`, { seq: `${number}` }], "stored"],
+  oldSeq: (number) => [[`${number}`, { seq: "0" }], 409],
+  opening: () => [["[1"], 400],
+  closing: () => [["2]"], 400],
+  empty: () => [[""], 400],
+  otherType: (number) => [[`${number}`, { contentType: "text/plain" }], 409],
+  aborted: (number) => [[`${number}`, { signal: AbortSignal.abort() }], "AbortError"],
+};
+
+describe("concurrent appends of a handle", TOGETHER, () => {
+  for (const first of ["valid", "newSeq", "opening"]) {
+    it(`have the outcomes that they would have alone: ${first}, and any other`, async () => {
+      const name = `appends/${first}`;
+      await create(name);
+      const stream = holdfast.stream(name);
+      const kinds = ["newSeq", ...Object.keys(KINDS).flatMap((second) => [first, second])];
+      const calls = kinds.map((kind, at) => KINDS[kind](10 + at));
+      assert.deepEqual(await outcomes(calls.map(([call]) => stream.append(...call))), calls.map(([, outcome]) => outcome));
+      assert.deepEqual(await read(name), calls.flatMap(([, outcome], at) => (outcome === "stored" ? [10 + at] : [])));
+    });
+  }
+
+  it("share a request, which is split if it is too large and survives the abort of one", async () => {
+    const [bodies, leaving] = [[], new AbortController()];
+    const fetchLimited = async (url, init) => {
+      const body = await new Response(init.body).text();
+      bodies.push(body);
+      if (body === "[1,2]") leaving.abort();
+      return body.length > 5 ? Response.json({ error: { code: "body_too_large" } }, { status: 413 }) : fetch(url, init);
+    };
+    await create("appends/split");
+    const stream = new Holdfast({ urls, fetch: fetchLimited }).stream("appends/split");
+    const appends = range(0, 5).map((number) => stream.append(`${number}`, { signal: number === 1 ? leaving.signal : undefined }));
+    assert.deepEqual(await outcomes(appends), ["stored", "AbortError", "stored", "stored", "stored"]);
+    assert.deepEqual([...new Set(bodies)], ["[0]", "[1,2,3,4]", "[1,2]", "[3,4]"]);
+    assert.deepEqual(await read("appends/split"), range(0, 5));
+  });
+
+  it("keep their text and bytes in order", async () => {
+    const stream = await holdfast.stream("appends/text", { contentType: "text/plain" }).create();
+    const bytes = new TextEncoder().encode("cde");
+    await Promise.all(["a", "ü", bytes.subarray(1), bytes.buffer].map((data) => stream.append(data)));
+    assert.equal((await holdfast.read("appends/text"))[0].value, "aüdecde");
+  });
+
+  it("are not sent with the access token of the next user", async () => {
+    const sent = [];
+    let user = "ann";
+    const record = async (_, { headers, body }) => {
+      sent.push(`${headers.get("authorization")} ${await new Response(body).text()}`);
+      // The first append succeeds, although the user changes before its response.
+      if (user === "ann") appends.push(switchUser());
+      return new Response(null, { status: 204 });
+    };
+    const client = new Holdfast({ urls, token: () => user, fetch: record });
+    const stream = client.stream("a");
+    const switchUser = () => {
+      user = "bob";
+      client.resetToken();
+      return stream.append("3");
+    };
+    const appends = [stream.append("1"), stream.append("2")];
+    appends[0].catch(() => {});
+    await assert.rejects(appends[1], { code: "user_changed" });
+    await appends[2];
+    assert.deepEqual(sent, ["Bearer ann [1]", "Bearer bob [3]"]);
+  });
+
+  it("fail together after an error that is not caused by one of them", async (test) => {
+    const { url } = await scripted(test, [507, "disk_full"], [200]);
+    const stream = new Holdfast({ urls: url }).stream("a");
+    assert.deepEqual(await outcomes(["1", "2"].map((text) => stream.append(text))), [507, 507]);
+  });
+});
