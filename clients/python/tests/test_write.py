@@ -10,7 +10,8 @@ import pytest
 from holdfast_server import start_server
 from support import until
 
-from holdfast import AsyncHoldfast, Conflict, Holdfast, NotFound, OutcomeUnknown, StreamClosed
+from holdfast import AsyncHoldfast, Conflict, Holdfast, InvalidRequest, NotFound, OutcomeUnknown, StreamClosed
+from holdfast._runtime import io_loop
 
 VALUES = [[1, 2], [], None, "", "a\u2028b\x85\n", {"é": '🙂 "\\'}, 1e300, 2**70]
 
@@ -137,6 +138,24 @@ def test_forked_process_uses_the_client_of_its_parent(stream):
     child.join()
     stream.append("parent")
     assert stream.read() == ["child", "parent"]
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_forked_process_does_not_wait_for_the_writer_of_its_parent(stream):
+    def in_child():
+        for wait in receipt.result, writer.flush, writer.close:
+            pytest.raises(InvalidRequest, wait).match("after a fork")
+        idle.close()
+
+    with stream.writer() as idle, stream.writer() as writer:
+        idle.append(1).result()
+        # The I/O thread cannot acknowledge the value before the fork.
+        io_loop().call_soon_threadsafe((forked := threading.Event()).wait)
+        receipt = writer.append(2)
+        (child := multiprocessing.get_context("fork").Process(target=in_child, daemon=True)).start()
+        forked.set()
+        child.join()
+    assert (child.exitcode, stream.read()) == (0, [1, 2])
 
 
 def test_write_follows_a_redirect_to_the_leader():

@@ -143,8 +143,15 @@ class Pipeline:
     def append_blocking(self, value: object) -> Receipt:
         return self.put_blocking(self._encode(value))
 
+    def _is_inherited(self) -> bool:
+        """A forked process has no thread that runs this writer, so every wait for it would be endless."""
+        return self._loop is not io_loop()
+
+    def _require_own(self) -> None:
+        require(not self._is_inherited(), "a writer cannot be used after a fork")
+
     def _encode(self, value: object) -> bytes:
-        require(self._loop is io_loop(), "a writer cannot be used after a fork")
+        self._require_own()
         data = encode(value, self._is_json)
         require(data, "an append must not be empty")
         return data
@@ -198,6 +205,9 @@ class Pipeline:
 
     def expedite(self, batch: _Batch) -> Promise[None] | None:
         """Sends a batch without waiting for the interval. Returns a future for its outcome, unless that is known."""
+        if batch.outcome is not None:
+            return None
+        self._require_own()
         with self._lock:
             if batch.outcome is not None:
                 return None
@@ -216,6 +226,8 @@ class Pipeline:
             self._is_sealed = True
 
     async def close(self, flush: bool = True) -> None:
+        if self._is_inherited():
+            return await self.flush() if flush else None
         self.seal()
         try:
             if flush:
@@ -229,7 +241,7 @@ class Pipeline:
         """Ends a `with` block. An exception may be the caller's deadline, so it does not wait through an outage."""
         if error is None:
             await self.close()
-        elif isinstance(error, asyncio.CancelledError | KeyboardInterrupt):
+        elif isinstance(error, asyncio.CancelledError | KeyboardInterrupt) or self._is_inherited():
             await self.close(flush=False)
         else:
             try:
