@@ -252,6 +252,10 @@ describe("follow", TOGETHER, () => {
     const firstAt = async (next) => values((await first(holdfast.history("unqualified/a", { from: { next } }))).messages);
     assert.deepEqual(await Promise.all(["-1", "0", "2", "now"].map(firstAt)), [[1, 2], [1, 2], [2], []]);
     for (const from of ["2", {}]) assert.throws(() => holdfast.history("unqualified/a", { from }), /is not a position/);
+    for (const from of ["{}", { next: "2" }, new Map(), Promise.resolve({})]) {
+      assert.throws(() => holdfast.follow({ prefix: "unqualified/", from }), /must be the positions/);
+    }
+    assert.deepEqual(values((await first(holdfast.follow({ prefix: "unqualified/", last: 1, from: null }))).messages), [2]);
   });
 
   it("continues across expiring tokens, until the user is signed out", async (test) => {

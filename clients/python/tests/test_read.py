@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from support import compact, live_readers, take, until
 
-from holdfast import AsyncHoldfast, Holdfast, HoldfastError, NotFound
+from holdfast import AsyncHoldfast, Holdfast, HoldfastError, InvalidRequest, NotFound
 from holdfast._wire import EventParser
 
 
@@ -33,6 +33,8 @@ def test_history_pages_resumes_and_ends(reader, stream):
     for loop in history, reader.history(stream.name, since=first.time + timedelta(days=1)):
         assert [(update.values, update.close_reason) for update in loop] == [([], "complete")]
     assert [update.closed for update in reader.history(stream.name, position=history.position)] == [True]
+    for positions in history.position, "{}":
+        pytest.raises(InvalidRequest, reader.follow, [stream.name], positions=positions)
 
 
 def test_trimmed_data_is_reported_or_replaced_by_the_snapshot(reader, url, stream):

@@ -100,8 +100,9 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     this.#transport = transport;
     this.#feed = feed;
     this.#options = options;
-    this.#hasStarted = from !== undefined;
-    const saved = new Map(Object.entries(from ?? {}));
+    // Storage returns null for positions that were never saved.
+    this.#hasStarted = from !== undefined && from !== null;
+    const saved = new Map(Object.entries(requirePositions(from ?? {})));
     const names = streams ?? [...saved.keys()].filter((name) => name.startsWith(prefix));
     for (const name of names) this.#streams.set(name, { position: requirePosition(saved.get(name)) });
   }
@@ -344,6 +345,13 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
 
 export function validateStart({ snapshot, last, since }: ReadOptions): void {
   if (snapshot && (last !== undefined || since)) throw new TypeError("snapshot excludes last and since");
+}
+
+/** A value of another shape would match no stream, and every message would be delivered again. */
+function requirePositions(from: Positions): Positions {
+  const isRecord = typeof from === "object" && !(Symbol.iterator in from) && !("then" in from && typeof from.then === "function");
+  if (isRecord && typeof from.next !== "string") return from;
+  throw new TypeError("from must be the positions of an earlier follow(): an object with a position for each stream");
 }
 
 function requirePosition(position: Position | undefined): Position | undefined {

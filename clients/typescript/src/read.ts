@@ -43,7 +43,8 @@ async function readIncarnation(transport: Transport, stream: string, options: Re
     const offset = response.headers.get("stream-offset")!;
     const startsLate = !next && last === undefined && !since && !isBeginning(offset);
     if (startsLate && (await causeOfLateStart(transport, stream, offset, call)) !== "retention") {
-      const message = `the beginning of ${stream} is trimmed; pass snapshot, last or since`;
+      const remedy = options.snapshot ? ", and it has no snapshot; publish one, or pass last or since" : "; pass snapshot, last or since";
+      const message = `the beginning of ${stream} is trimmed${remedy}`;
       throw new HoldfastError("offset_trimmed", message, { status: 410 });
     }
     next = response.headers.get("stream-next-offset")!;

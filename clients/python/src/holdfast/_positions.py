@@ -52,6 +52,9 @@ class Positions:
         self._skips_history = bool(start) and start.get("offset") != "snapshot"
         self._up_to_date: dict[str, bool] = {}
         saved = saved or {}
+        # A single position would match no stream, and every message would be delivered again.
+        is_valid = isinstance(saved, Mapping) and not isinstance(saved.get("next"), str)
+        require(is_valid, "positions must be those of an earlier follow(): a dict with a position for each stream")
         for name in streams if prefix is None else [name for name in saved if name.startswith(prefix)]:
             self.add(name, saved.get(name))
 
