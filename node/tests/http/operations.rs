@@ -92,7 +92,7 @@ fn a_change_of_an_internal_stream_that_rejects_it_is_not_reported_as_done() {
 }
 
 #[test]
-fn a_replacement_without_the_settings_or_the_object_store_of_the_cluster_is_rejected() {
+fn a_replacement_without_the_version_the_settings_or_the_object_store_of_the_cluster_is_rejected() {
     within(async {
         let (store, unreachable) = (Arc::new(FaultyStore::default()), Arc::new(FaultyStore::default()));
         unreachable.unreachable.set(MARK_PREFIX, 0);
@@ -119,7 +119,10 @@ fn a_replacement_without_the_settings_or_the_object_store_of_the_cluster_is_reje
 
         let mut without_backups = configs[2].clone();
         without_backups.cold.record_every = Duration::ZERO;
+        let mut outdated = configs[2].clone();
+        outdated.raft.log_format -= 1;
         let table = [
+            (&outdated, &store, "its version or its `raft.log_format` allows"),
             (&without_backups, &store, "its `cold.record_every` is \"0s\""),
             (&configs[2], &unreachable, "cannot verify the object store of node 3"),
         ];

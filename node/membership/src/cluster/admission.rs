@@ -44,7 +44,7 @@ pub(super) struct Admission {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRequest {
     pub joining_node: JoiningNode,
-    /// Why its settings do not fit into this cluster, if so.
+    /// Why its version or its settings do not fit into this cluster, if so.
     pub conflict: Option<String>,
     pub store: DeclaredStore,
     /// The mark of its start, and whether that is in its object store yet. `None`: its version puts none.
@@ -165,15 +165,20 @@ impl ClusterMembership {
             data: hello.data,
             start: start.token,
         });
+        // Such a node could never catch up, so its operation would not end.
+        let (supported, in_use) = (hello.formats.supported, self.log_format());
+        let outdated = (supported < in_use).then(|| {
+            format!("its version or its `raft.log_format` allows log format {supported}, but the cluster uses {in_use}")
+        });
         JoinRequest {
             joining_node: JoiningNode {
                 data: hello.data,
                 address: hello.advertise.clone(),
                 replaces: extension.replaces,
                 profile: extension.profile.clone(),
-                log_format: hello.formats.supported,
+                log_format: supported,
             },
-            conflict: self.shared_settings().conflict(&extension.settings),
+            conflict: outdated.or_else(|| self.shared_settings().conflict(&extension.settings)),
             store: ours.compare(extension.store.as_ref()),
             mark: mark.zip(extension.is_marked),
         }
