@@ -215,6 +215,8 @@ fn a_corrupt_record_is_named_as_the_cause_of_an_incomplete_backup() {
         corrupt_data(&*node.disk).await;
         delete(&store, "/record/").await;
         until_problem(&server, "has not been rewritten yet: cannot read the state: ").await;
+        let (status, body) = request_backup(&server, &[("prefer", "wait=1")]).await;
+        assert!(status == 503 && body.contains("cannot read the state: "), "{body}");
         end(vec![server]).await;
     });
 }

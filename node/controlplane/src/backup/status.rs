@@ -148,8 +148,11 @@ fn verdict(service: &Service, store: &Store, group: GroupId, entries: u64, quest
     }
     let mut duties = service.groups.duties().states(Instant::now()).into_iter();
     let duty = duties.find(|state| (state.duty, state.group) == (Duty::Backup, Some(group)));
-    Verdict::Waiting(match (duty.and_then(|duty| duty.blocker), objects) {
+    let (blocker, defects) = duty.map(|duty| (duty.blocker, duty.defects)).unwrap_or_default();
+    Verdict::Waiting(match (blocker, objects) {
         (Some((cause, _)), _) | (None, Some(ObjectAudit::Failed(cause))) => format!("a retry after an error: {cause}"),
-        _ => wait.to_owned(),
+        _ if defects.is_empty() => wait.to_owned(),
+        // The upload of a state's first parts clears the blocker, although the rest cannot be read.
+        _ => format!("{wait}: {}", defects.join("; ")),
     })
 }
