@@ -65,6 +65,9 @@ pub struct Undo {
     buckets: BTreeMap<String, Retention>,
     /// Whether a stream loses an expiry time that has passed. Otherwise an import skips the stream.
     revives_expired: bool,
+    /// The time at which the backup ends, or 0 if that is unknown. After a leader's clock was ahead, the cluster
+    /// applies retention and expiry by this time, which the local clock has not reached.
+    end_ms: u64,
 }
 
 struct Chosen {
@@ -97,6 +100,7 @@ impl Undo {
             streams: Vec::new(),
             buckets: BTreeMap::new(),
             revives_expired: true,
+            end_ms: 0,
         };
         if let Err(failure) = Box::pin(undo.choose(&request, progress)).await {
             undo.shutdown().await;

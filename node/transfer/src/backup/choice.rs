@@ -6,7 +6,7 @@ use node::backup::restore::{Deletion, DeletionKind, Extraction, History, Keep, P
 use node::stream::{StreamName, copy::CopyStatus};
 use node::timestamp;
 
-use super::coverage::{Coverage, blind_spots, existing, lag, owner, prefix_for, surroundings};
+use super::coverage::{Coverage, blind_spots, end_ms, existing, lag, owner, prefix_for, surroundings};
 use super::{Chosen, Moment, Undo, UndoRequest, some_of, unreadable};
 use crate::{Failure, Selection, Transfer};
 
@@ -72,6 +72,7 @@ impl Undo {
             owner,
             is_current,
         } = Coverage::open(request, since_ms).await?;
+        self.end_ms = end_ms(&search);
         let is_selected = surroundings(selection);
         let replay = search.replay(
             &mut self.history,
@@ -245,6 +246,7 @@ impl Undo {
     ) -> Result<(), Failure> {
         let Transfer { selection, report, .. } = request.transfer;
         let Coverage { search, is_current, .. } = later?;
+        self.end_ms = end_ms(&search);
         if !is_current {
             report.warn(&lag(&search));
         }

@@ -131,14 +131,18 @@ pub fn blind_spots(search: &Deletions, history: &History, since_ms: Option<u64>,
     warnings
 }
 
+/// The latest time of any group in the backup.
+pub(super) fn end_ms(search: &Deletions) -> u64 {
+    search.found.groups.iter().map(|group| group.at_ms).max().unwrap_or(0)
+}
+
 /// Says that a backup lags behind its cluster, and how to complete it where that is safe.
 pub fn lag(search: &Deletions) -> String {
-    let end_ms = search.found.groups.iter().map(|group| group.at_ms).max();
     let remedy = match search.has_period {
         true => "`holdfast backup now` updates it",
         false => "do not run `holdfast backup now`, which can make a deletion final",
     };
-    let end = timestamp::format(end_ms.unwrap_or_default());
+    let end = timestamp::format(end_ms(search));
     format!("the backup ends at {end}, and may lack recent deletions, writes and acknowledgements; {remedy}")
 }
 

@@ -51,6 +51,7 @@ impl Undo {
             streams,
             buckets,
             revives_expired: false,
+            end_ms: 0,
         };
         Ok((undo, losses.iter().map(|loss| corrupt(printable(loss))).collect()))
     }

@@ -127,14 +127,15 @@ impl SourceStream for BackupStream<'_> {
         let (PastStream { name, row, .. }, Transfer { report, clock, .. }) = (self.stream, self.transfer);
         let snapshot_lost = row.snapshot.is_none() && row.lifecycle.had_snapshot && row.earliest.0 > 0;
         let mut info = StreamInfo::from(&StreamState::of(name, row, self.stream.restores(), snapshot_lost));
-        if self.undo.revives_expired && matches!(row.lifetime, Lifetime::ExpiresAt { ms } if ms <= clock.now_ms()) {
+        let now_ms = clock.now_ms().max(self.undo.end_ms);
+        if self.undo.revives_expired && matches!(row.lifetime, Lifetime::ExpiresAt { ms } if ms <= now_ms) {
             report.warn(&format!("{name} has expired, and is extracted without an expiry time"));
             info.expires_at = None;
         }
         // Commit times are kept, so the limit would at once remove the state that the user has asked for.
         if let (Moment::At(_), Some(age_ms)) = (self.undo.moment, row.retention.age_ms)
             && let Some(first) = self.appends(row.earliest.0).await?.first()
-            && first.time_ms.saturating_add(age_ms) <= clock.now_ms()
+            && first.time_ms.saturating_add(age_ms) <= now_ms
         {
             report.warn(&format!(
                 "{name} has data older than its retention, and is extracted without the age limit"

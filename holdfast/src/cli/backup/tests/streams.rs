@@ -1,5 +1,8 @@
 //! Which streams come back, and in which state.
 
+use std::sync::Arc;
+
+use net::clock::Clock;
 use node_testkit::time::until;
 
 use super::*;
@@ -100,6 +103,33 @@ fn data_that_retention_has_removed_comes_back_without_the_age_limit() {
         let at = Moment::At(site.now_ms().await);
         until("the data is trimmed", async || site.read("log").await != json!([1])).await;
         site.extract("log old", at).await.unwrap();
+        site.assert_said("without the age limit");
+        rt::sleep(Duration::from_secs(3)).await;
+        assert_eq!(site.read("old").await, json!([1]));
+    });
+}
+
+#[test]
+fn the_age_limit_is_also_dropped_if_the_cluster_is_ahead_of_the_local_clock() {
+    struct StoppedClock(u64);
+
+    impl Clock for StoppedClock {
+        fn now_ms(&self) -> u64 {
+            self.0
+        }
+    }
+
+    with_site(async |site| {
+        site.script("PUT log stream-retention-age=1 < 1").await;
+        let at_ms = site.now_ms().await;
+        until("the data is trimmed", async || site.read("log").await != json!([1])).await;
+        site.script("PUT other < 2").await;
+        let (mut transfer, remote) = (site.transfer("log old"), site.remote());
+        transfer.clock = Arc::new(StoppedClock(at_ms));
+        let undo = site.open(&transfer, Moment::At(at_ms), Some(&remote)).await.unwrap();
+        let import = transfer.import(undo.source(&transfer).unwrap(), &remote);
+        Box::pin(import).await.unwrap();
+        undo.shutdown().await;
         site.assert_said("without the age limit");
         rt::sleep(Duration::from_secs(3)).await;
         assert_eq!(site.read("old").await, json!([1]));
