@@ -4,7 +4,7 @@ import { describe, it } from "node:test";
 
 import { Holdfast } from "@holdfast/client";
 
-import { create, range, read, TOGETHER, urls } from "./cluster.mjs";
+import { create, gate, range, read, TOGETHER, until, urls } from "./cluster.mjs";
 import { scripted } from "./servers.mjs";
 
 const holdfast = new Holdfast({ urls });
@@ -58,6 +58,56 @@ describe("concurrent appends of a handle", TOGETHER, () => {
     await Promise.all(["a", "ü", bytes.subarray(1), bytes.buffer].map((data) => stream.append(data)));
     assert.equal((await holdfast.read("appends/text"))[0].value, "aüdecde");
   });
+
+  it("store what a reused buffer held at the call", async () => {
+    const stream = await holdfast.stream("appends/reused").create();
+    const buffer = Buffer.alloc(1);
+    await Promise.all([
+      stream.append(buffer.fill("1"), null),
+      stream.append(buffer.fill("2")),
+      stream.append(buffer.fill("3").buffer),
+      stream.close({ body: buffer.fill("4") }),
+      buffer.fill("5"),
+    ]);
+    assert.deepEqual(await read("appends/reused"), [1, 2, 3, 4]);
+  });
+
+  const LAST_WRITES = {
+    close: (stream, options) => stream.close({ body: "9", ...options }),
+    appendStream: (stream, options) => stream.appendStream(new Response("9").body, options),
+  };
+  for (const [method, write] of Object.entries(LAST_WRITES)) {
+    it(`are not overtaken by ${method}(), also if one of them fails`, async () => {
+      const stream = await holdfast.stream(`appends/${method}`).create();
+      const calls = [stream.append("1"), stream.append("{"), stream.append("2"), stream.append("3", { key: "k" }), write(stream)];
+      assert.deepEqual(await outcomes(calls), ["stored", 400, "stored", "stored", "stored"]);
+      const stored = await read(`appends/${method}`);
+      assert.deepEqual([stored.pop(), stored.sort()], [9, [1, 2, 3]]);
+    });
+
+    it(`do not delay the abort of ${method}(), or let it use the access token of the next user`, async () => {
+      const [sent, response, leaving] = [[], gate(), new AbortController()];
+      let user = "ann";
+      const record = async (_, { headers }) => {
+        sent.push(headers.get("authorization"));
+        await response.opened;
+        return new Response(null, { status: 204 });
+      };
+      const client = new Holdfast({ urls, token: () => user, fetch: record });
+      const stream = client.stream("a");
+      const settled = outcomes([stream.append("1")]);
+      const [aborted, waiting] = [write(stream, { signal: leaving.signal }), write(stream)];
+      await until(() => sent.length > 0);
+      leaving.abort();
+      await assert.rejects(aborted, /abort/i);
+      user = "bob";
+      client.resetToken();
+      response.open();
+      await assert.rejects(waiting, { code: "user_changed" });
+      await settled;
+      assert.deepEqual(sent, ["Bearer ann"]);
+    });
+  }
 
   it("are not sent with the access token of the next user", async () => {
     const sent = [];

@@ -7,7 +7,7 @@ import { IdempotentProducer } from "@durable-streams/client";
 import { Holdfast } from "@holdfast/client";
 
 import { Server } from "./client.mjs";
-import { create, read, TOGETHER, until, urls } from "./cluster.mjs";
+import { create, ending, read, TOGETHER, until, urls } from "./cluster.mjs";
 import { proxy, scripted, serve } from "./servers.mjs";
 
 const APPEND = { method: "POST", body: "1" };
@@ -102,6 +102,36 @@ describe("fetch", TOGETHER, () => {
     await producer.close();
     assert.equal(retries[0], "unreachable");
     assert.deepEqual(await read("fetch/producer"), [1]);
+  });
+
+  it("gives writable() the failover and the access token, and reports its failure", async (test) => {
+    await create("fetch/writable");
+    const tokens = new Set();
+    const holdfast = new Holdfast({
+      urls: [(await proxy(test, urls[0], dropFirst())).url, urls[1]],
+      token: "secret",
+      fetch(url, init) {
+        const headers = new Headers(init.headers);
+        tokens.add(headers.get("authorization"));
+        headers.delete("authorization");
+        return fetch(url, { ...init, headers });
+      },
+    });
+    const pipe = (name, text) => new Response(text).body.pipeTo(holdfast.stream(name).writable());
+    await pipe("fetch/writable", "1");
+    assert.deepEqual([await ending("fetch/writable"), [...tokens]], [["[1]", "complete"], ["Bearer secret"]]);
+    await assert.rejects(pipe("fetch/writable", "2"));
+  });
+
+  it("fails writable() after a rejected batch, and leaves the stream open", async () => {
+    await create("fetch/rejected");
+    const stream = new Holdfast({ urls }).stream("fetch/rejected");
+    for (const isClosed of [true, false]) {
+      const writer = stream.writable({ maxBatchBytes: 1 }).getWriter();
+      await Promise.all([writer.write("{"), writer.write("2")]);
+      await assert.rejects(isClosed ? writer.close() : writer.closed, { status: 400 });
+    }
+    assert.deepEqual([await read("fetch/rejected"), (await stream.head()).streamClosed], [[], false]);
   });
 
   it("aborts a request and a backoff, and leaves no listeners", async (test) => {

@@ -53,7 +53,14 @@ const COMMANDS = {
   create: async ({ holdfast, stream }) => void (await handle(holdfast, stream).create()),
   close: async ({ holdfast, stream }) => void (await handle(holdfast, stream).close()),
   cancel: async ({ holdfast, stream, create }) => (await holdfast.cancel(stream, { create })).closeReason,
-  append: ({ holdfast, stream, value, key, signal }) => handle(holdfast, stream).append(JSON.stringify(value), { key, signal }),
+  append({ holdfast, stream, value, key, signal }) {
+    const text = JSON.stringify(value);
+    const bytes = new TextEncoder().encode(text);
+    // Half of the appends come from a buffer, which the application reuses at once.
+    const stored = handle(holdfast, stream).append(text.length % 2 ? text : bytes, { key, signal });
+    bytes.fill(0);
+    return stored;
+  },
   read: async ({ holdfast, stream, last, signal }) => (await holdfast.read(stream, { last, signal })).map(({ value }) => value),
   async write({ holdfast, stream, signal }, call) {
     const writer = holdfast.writer(stream, { signal });

@@ -3,17 +3,26 @@ import { type AppendOptions, BackoffDefaults, DurableStream, type DurableStreamO
 
 import { AppendQueue, type Post } from "./appends.js";
 import type { Data } from "./batch.js";
+import type { Session } from "./token.js";
 import type { Call, Result } from "./transport.js";
 import { abortable } from "./waiting.js";
+import { writableOf } from "./writable.js";
 import type { Writing } from "./writer.js";
 
 export type StreamOptions = Omit<DurableStreamOptions, "url" | "fetch" | "backoffOptions">;
 
 type Body = Parameters<DurableStream["append"]>[0];
+type Send = (path: string, call: Call) => Promise<Result>;
 
 export interface KeyedAppendOptions extends AppendOptions {
   /** The stream stores only the first append with this key, whichever client sends it. */
   key?: string;
+  /** @deprecated Ignored, as by the official client. Use `key`. */
+  producerId?: string;
+  /** @deprecated Ignored, as by the official client. Use `key`. */
+  producerEpoch?: number;
+  /** @deprecated Ignored, as by the official client. Use `key`. */
+  producerSeq?: number;
 }
 
 export interface Stream extends DurableStream {
@@ -24,7 +33,7 @@ const KEY_PREFIX = "key:";
 const PRODUCER_ID_BYTES = 256;
 
 export function openStream({ transport, producers }: Writing, url: string, options: StreamOptions): Stream {
-  const open = (send: (path: string, call: Call) => Promise<Result>, overrides?: StreamOptions) => new DurableStream({
+  const open = (send: Send, overrides?: StreamOptions) => new DurableStream({
     contentType: "application/json",
     ...options,
     ...overrides,
@@ -34,32 +43,59 @@ export function openStream({ transport, producers }: Writing, url: string, optio
     // The official client's own retries would repeat an append whose result is unknown.
     backoffOptions: { ...BackoffDefaults, maxRetries: 0 },
   });
-  const sendPlain = (path: string, call: Call) => producers.sendPlain(path, call);
-  const poster = (send: typeof sendPlain): Post => (data, { session, ...fields }) =>
-    open((path, call) => send(path, { ...call, session }), { warnOnHttp: false }).append(data, fields);
+  const sendPlain: Send = (path, call) => producers.sendPlain(path, call);
+  /** The user may change while a call waits, so each is bound to the session in which it began. */
+  const bound = (send: Send, session: Session): Send => (path, call) => send(path, { ...call, session });
+  const poster = (send: Send): Post => (data, { session, ...fields }) => open(bound(send, session), { warnOnHttp: false }).append(data, fields);
   const stream: Stream = open(sendPlain);
   const queue = new AppendQueue(poster(sendPlain), options.signal);
+  const unsettled = new Set<Promise<void>>();
   const defaultType = "contentType" in options ? options.contentType : "application/json";
-  stream.append = async (body, { key, contentType = defaultType ?? stream.contentType, seq, signal } = {}) => {
-    // The user may change while the append waits.
-    const fields = { contentType, seq, signal, session: transport.session };
-    const isPromise = typeof (body as Partial<PromiseLike<unknown>> | null)?.then === "function";
-    const data = requireData(isPromise ? await abortable(Promise.resolve(body), signal) : body);
-    if (key === undefined && options.batching !== false) return queue.append(data, fields);
+
+  function queueFor(key: string | undefined): AppendQueue {
+    if (key === undefined && options.batching !== false) return queue;
     // A key must cover only its own append.
     const append = key === undefined ? undefined : { id: producerIdOf(key), epoch: 0, seq: 0 };
-    const post = poster(append ? (path, call) => producers.sendRequest(path, append, call) : sendPlain);
-    return new AppendQueue(post, options.signal).append(data, fields);
+    return new AppendQueue(poster(append ? (path, call) => producers.sendRequest(path, append, call) : sendPlain), options.signal);
+  }
+
+  /** Waits for the appends so far, and returns a handle for a write that must not overtake them. */
+  async function afterAppends(signal: AbortSignal | undefined): Promise<DurableStream> {
+    const handle = open(bound(sendPlain, transport.session), { warnOnHttp: false });
+    handle.contentType = stream.contentType;
+    // After an abort, the official client reports it in its own way.
+    await abortable(Promise.allSettled(unsettled), signal).catch(() => {});
+    return handle;
+  }
+
+  stream.append = async (body, given) => {
+    const { key, contentType, seq, signal } = given ?? {};
+    const fields = { contentType: contentType ?? defaultType ?? stream.contentType, seq, signal, session: transport.session };
+    const isPromise = typeof (body as Partial<PromiseLike<unknown>> | null)?.then === "function";
+    const data = requireData(isPromise ? await abortable(Promise.resolve(body), signal) : body);
+    const stored = queueFor(key).append(data, fields);
+    unsettled.add(stored);
+    return stored.finally(() => unsettled.delete(stored));
+  };
+  stream.appendStream = async (source, given) => (await afterAppends(given?.signal)).appendStream(source, given);
+  stream.close = async (given) => {
+    const body = ArrayBuffer.isView(given?.body) ? requireData(given.body) : given?.body;
+    return (await afterAppends(given?.signal)).close({ ...given, body });
+  };
+  stream.writable = (given) => {
+    const send = bound((path, call) => transport.send(path, call), transport.session);
+    return writableOf(stream, (input, init) => transport.fetch(input, init, send), { ...given, signal: given?.signal ?? options.signal });
   };
   return stream;
 }
 
+/** Copies bytes, because the caller may reuse its buffer while the append waits. */
 function requireData(body: unknown): Data {
   if (typeof body === "string") return body;
-  if (ArrayBuffer.isView(body)) return new Uint8Array(body.buffer, body.byteOffset, body.byteLength);
+  if (ArrayBuffer.isView(body)) return new Uint8Array(body.buffer, body.byteOffset, body.byteLength).slice();
   // Unlike `instanceof`, the tag also identifies a buffer of another realm, as under Jest.
   const type = Object.prototype.toString.call(body).slice("[object ".length, -1);
-  if (type.endsWith("ArrayBuffer")) return new Uint8Array(body as ArrayBuffer);
+  if (type.endsWith("ArrayBuffer")) return new Uint8Array(body as ArrayBuffer).slice();
   throw new TypeError(`append() takes a string or a Uint8Array, not ${type}; for a JSON stream, pass JSON.stringify(value)`);
 }
 
