@@ -9,10 +9,9 @@ use tokio::sync::OnceCell;
 use crate::{
     Failure, Limits, Remote,
     client::{
-        remote::{LINEARIZABLE, found},
+        remote::{LINEARIZABLE, found, own_permissions},
         target,
     },
-    server_source::own_permissions,
     transfer::is_general,
 };
 

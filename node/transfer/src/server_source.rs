@@ -1,13 +1,11 @@
 //! A server as the source of a transfer.
 
 use async_trait::async_trait;
-use http::Request;
 use node::stream::StreamName;
-use serde_json::Value;
 
 use crate::{
     Failure, Item, Remote, Selection, Source, Transfer,
-    client::{remote::found, response, target},
+    client::{remote::own_permissions, target},
     server_destination::{HISTORY, SOURCE_LACKS_HISTORY},
     server_stream::ServerStream,
     subscriptions::{Scope, SubscriptionReader},
@@ -52,17 +50,6 @@ impl<'a> ServerSource<'a> {
         };
         Ok(ServerStream::source(self.remote, url, self.turn.another()))
     }
-}
-
-/// The permissions of the access token, if the server reports them.
-pub(crate) async fn own_permissions(remote: &Remote) -> Result<Option<Vec<String>>, Failure> {
-    let url = target::stream(remote.url(), "/cluster/permissions")?;
-    let Some(response) = found(remote.call(|| Request::get(&url)).await)? else {
-        return Ok(None);
-    };
-    let own: Value = response::parse(response.body())?;
-    let permissions = own["permissions"].as_array().into_iter().flatten();
-    Ok(Some(permissions.filter_map(Value::as_str).map(str::to_owned).collect()))
 }
 
 /// The list of buckets silently omits those that the access token may not read.

@@ -10,9 +10,10 @@ use futures_util::{
 };
 use http::{Request, Response, Uri, request::Builder};
 use node::{copy_api::Capabilities, stream::StreamName};
+use serde_json::Value;
 use tokio::sync::OnceCell;
 
-use super::{retry::Attempts, target};
+use super::{response, retry::Attempts, target};
 use crate::{Console, Failure, Notice};
 
 /// The server's default may be `local`, and a stale replica would omit data.
@@ -133,6 +134,17 @@ impl Remote {
     pub fn stream_url(&self, name: &StreamName) -> Result<Uri, Failure> {
         target::named_stream(self.url(), &name.path())
     }
+}
+
+/// The permissions of the access token, if the server reports them.
+pub(crate) async fn own_permissions(remote: &Remote) -> Result<Option<Vec<String>>, Failure> {
+    let url = target::stream(remote.url(), "/cluster/permissions")?;
+    let Some(response) = found(remote.call(|| Request::get(&url)).await)? else {
+        return Ok(None);
+    };
+    let own: Value = response::parse(response.body())?;
+    let permissions = own["permissions"].as_array().into_iter().flatten();
+    Ok(Some(permissions.filter_map(Value::as_str).map(str::to_owned).collect()))
 }
 
 /// Turns the error for something that does not exist into `None`.
