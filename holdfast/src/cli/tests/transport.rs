@@ -79,7 +79,10 @@ fn an_order_goes_to_the_next_node_after_a_503_but_not_after_an_unknown_outcome()
             };
             let command = CommandLine::parse_from(["holdfast", "replace", "1"]).cluster;
             assert_ne!(command.run_with(false, variables, io).await, 0);
-            assert_eq!(second.requests().len(), usize::from(is_repeated), "{head}");
+            // After a conflict the command also asks for the open operation.
+            let requests = second.requests();
+            let orders = requests.iter().filter(|request| request.starts_with("post"));
+            assert_eq!(orders.count(), usize::from(is_repeated), "{head}");
         }
     });
 }
