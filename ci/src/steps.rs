@@ -51,6 +51,8 @@ pub const STEPS: &[Step] = &[
         .only_in_full(&["ci/cross/", "ci/rocksdb", "Cargo.lock"]).installs(&["ci/cross/run install"]),
     Step::new("doc-links", "rustdoc resolves every link in the documentation of the crates", doc_links).after(&["tools", "test", "cross"]).in_background()
         .only_in_full(&[]).installs(&["ci/prepare"]),
+    Step::new("quick-build", "the server of `cargo run` links with its reduced RocksDB", quick_build).after(&["tools", "test", "doc-links"]).in_background()
+        .only_in_full(&["ci/rocksdb", "ci/serve", "storage/rocks/src/", "Cargo.lock"]).installs(&["ci/prepare"]),
     Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"])
         .installs(&["ci/prepare browser"]),
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/first-steps")).needs(SERVER),
@@ -222,6 +224,13 @@ fn doc_links(shell: &Shell) -> Result<()> {
     );
     let command = ["cargo", "doc", "--no-deps", "--document-private-items", "--keep-going"];
     with_rocksdb(&shell)?.run(&[&command[..], &WHOLE].concat())
+}
+
+fn quick_build(shell: &Shell) -> Result<()> {
+    // As a user builds it. With either of the last two variables, the script would skip what is to be checked.
+    let shell = shell.nice(19).without("RUSTC_WORKSPACE_WRAPPER");
+    let shell = shell.without("HOLDFAST").without("ROCKSDB_LIB_DIR");
+    shell.run(&["ci/serve", "--build-only"])
 }
 
 fn reports(shell: &Shell) -> Result<()> {
