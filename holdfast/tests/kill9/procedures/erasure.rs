@@ -110,7 +110,7 @@ fn the_status_waits_for_a_periodic_erasure() {
         cluster[1].set("cold.grace", "1s");
         cluster[1].set("erasure.every", "1s").start_ready();
         let node = &cluster[1];
-        let running = eventually("an erasure that nobody has requested is running", async || {
+        let running = eventually("a periodic erasure is running, without a request", async || {
             let erasure = node.json("/cluster/erasure").await?;
             ensure(erasure["requested"] == 0 && !erasure["phase"].is_null(), &erasure)?;
             Ok(erasure["number"].as_u64())

@@ -165,7 +165,7 @@ impl ClusterMembership {
             data: hello.data,
             start: start.token,
         });
-        // Such a node could never catch up, so its operation would not end.
+        // A node that cannot read the log would never catch up, so its operation would not end.
         let (supported, in_use) = (hello.formats.supported, self.log_format());
         let outdated = (supported < in_use).then(|| {
             format!("its version or its `raft.log_format` allows log format {supported}, but the cluster uses {in_use}")
