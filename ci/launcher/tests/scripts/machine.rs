@@ -7,7 +7,7 @@ use std::{env, fs};
 
 use tempfile::TempDir;
 
-const TOOLS: &str = "awk basename bash cat dirname env getconf grep head mkdir mktemp mv rm sed sh tr xargs";
+const TOOLS: &str = "awk basename bash cat cksum cut dirname env getconf grep head mkdir mktemp mv rm sed sh tr xargs";
 
 pub(crate) const SOURCES: [&str; 4] = ["db/c.cc", "util/crc32c.cc", "env/io_posix.cc", "tools/ldb_cmd.cc"];
 
