@@ -141,7 +141,8 @@ pub(super) fn test_binary(shell: &Shell, kind: &str, name: &str) -> Result<Strin
 
 /// Runs commands that install what later steps need. A download may fail once.
 pub(super) fn install(shell: &Shell, commands: &[&str]) -> Result<()> {
-    let shell = shell.nice(19).with("CARGO_TARGET_DIR", whole_target());
+    // Ahead of the simulations, so that these can run beside the checks that need the tools and mostly wait for servers.
+    let shell = shell.nice(5).with("CARGO_TARGET_DIR", whole_target());
     fs::create_dir_all(target())?;
     let quiet = shell.logging_to(File::create(target().join("tools.log"))?);
     let run_all = |shell: &Shell| {
