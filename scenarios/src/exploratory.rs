@@ -97,6 +97,7 @@ scenarios! {
     "stale-leader-upload": "a leader is suspended during an upload until its successor has uploaded the same data";
     "cluster-restore": "all nodes and disks are lost, and the cluster is restored from the object store";
     "backup-retention": "copies of the backup are restored to random times, while leaders change and machines lose power";
+    "backup-during-moves": "replicas and leaders move, which must leave no gap in the restorable period";
     "point-in-time-restore": "the cluster is stopped, restored to a wrong time, and restored again";
     "transfers": "streams are copied, mirrored, exported, imported and undeleted beside writers and a worker";
     "concurrent-restores": "two operators restore a lost cluster concurrently; one must be rejected";
@@ -122,6 +123,7 @@ scenarios! {
     "one-to-thirty": "a cluster grows from 3 to 30 nodes under load, and shrinks again";
     "forks-under-partitions": "streams and forks are forked while leaders are partitioned and nodes crash";
     "membership-churn": "lost disks are replaced, and nodes leave and rejoin, while leaders change";
+    "truncated-journal": "a journal loses its end; the node must not start with it, and is rebuilt from its peers";
     "admin-operations": "nodes are drained, restarted, moved and replaced, and operations cancelled, while machines fail";
     "admin-guards": "invalid admin requests, paused operations, older copies of data directories, and the removal of a lost node";
     "few-large-entries": "a lost disk is replaced over a slow network while a few log entries hold all data";

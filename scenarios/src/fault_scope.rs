@@ -117,6 +117,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::UnreadableJournal(whom) => Scope::Records(whom),
         Fault::CorruptTwoIndexes => Scope::Records(&Target::Everyone),
         Fault::ReplaceDisk(_)
+        | Fault::TruncateJournal(_)
         | Fault::LoseIndex(_)
         | Fault::LeaveAndRejoin(_)
         | Fault::DrainAndActivate(_)

@@ -331,6 +331,16 @@ impl SimulatedDisk {
         true
     }
 
+    /// Cuts a file short, as an incomplete copy does.
+    pub fn truncate(&self, path: &str, len: u64) {
+        let State { store, events, .. } = &mut *self.shared.lock();
+        if let Some(file) = store.names.get(path).and_then(|inode| store.inodes.get_mut(inode)) {
+            file.cached.set_len(len);
+            file.durable.set_len(len);
+            events.record(len, format_args!("disk loses all of {path} from {len} on"));
+        }
+    }
+
     /// Makes the page with this byte a bad sector: reads fail, and so do writes of a part of it, until all of it is written.
     pub fn make_unreadable(&self, path: &str, offset: u64) {
         let mut state = self.shared.lock();

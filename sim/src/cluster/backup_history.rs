@@ -191,6 +191,17 @@ impl Cluster {
         })
     }
 
+    /// Whether any fault was injected, other than planned moves of replicas and leaders.
+    fn has_had_failures(&self) -> bool {
+        let is_planned = |fault: &Fault| {
+            matches!(
+                fault,
+                Fault::MoveReplica(_) | Fault::AddNode | Fault::SetVoters { .. } | Fault::TransferLeadership(_)
+            ) || fault.is_repair()
+        };
+        self.state().injected_faults.iter().any(|(_, fault)| !is_planned(fault))
+    }
+
     /// Whether the period must have every time since it began, within the retention.
     fn has_full_period(&self) -> bool {
         !self.exempt_if(
@@ -292,9 +303,9 @@ impl Cluster {
         // A random time would rarely fall into a short gap.
         let gaps = self.deletions_in(&store).await?.gaps;
         let has_purged = self.state().backups.has_purged;
-        let may_have_gaps = has_purged && !self.injected_faults().is_empty() || self.has_lost_objects();
+        let may_have_gaps = has_purged && self.has_had_failures() || self.has_lost_objects();
         if !gaps.is_empty() && !self.exempt_if(may_have_gaps, Exemption::ShortenedPeriod) {
-            return Err(format!("the period has gaps, although no log was purged during faults: {gaps:?}").into());
+            return Err(format!("the period has gaps, although no log was purged during failures: {gaps:?}").into());
         }
         let at_ms = match self.draw(0, 5) {
             0 => None,

@@ -85,7 +85,7 @@ fn chunks_in(rows: &BTreeMap<Bytes, Bytes>) -> BTreeMap<ChunkId, Chunk> {
     Contents::of(rows).chunks.into_iter().collect()
 }
 
-fn segment_path(segment: u64) -> String {
+pub(super) fn segment_path(segment: u64) -> String {
     format!("journal/{segment:016x}.seg")
 }
 

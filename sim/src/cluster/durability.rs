@@ -6,7 +6,7 @@ use node::Node;
 use node::ids::MemberId;
 use node::keys::Key;
 use node::replication::{GroupStatus, applied_index};
-use storage::journal::{self, Journal, JournalError, RecordKind, RecoveredRecord};
+use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord};
 
 use super::Cluster;
 use super::exemptions::Exemption;
@@ -132,13 +132,8 @@ impl Cluster {
             return None;
         }
         let mut found = BTreeMap::new();
-        let Some(identity) = machine.state().identity else {
+        let Some(options) = self.journal_options(machine) else {
             return Some(found);
-        };
-        let options = journal::Options {
-            identity,
-            segment_bytes: self.0.shape.config.journal.segment,
-            ..journal::Options::default()
         };
         let disk = machine.disk.durable_snapshot(&self.0.control.rng()).mount();
         let mut visit = |record: RecoveredRecord| collect(&mut found, &record);

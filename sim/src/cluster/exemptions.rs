@@ -129,7 +129,7 @@ exemptions! {
     RetainedGarbage "retained-garbage-with-wrong-clocks"
         "The backup retention of an object begins at a time of its group, which does not go back with its leader's clock.",
     ShortenedPeriod "shortened-restorable-period"
-        "Wrong clocks and lost objects may shorten the restorable period, and a log that is purged during faults may leave a gap in it.",
+        "Wrong clocks and lost objects may shorten the restorable period, and a log that is purged during failures may leave a gap in it.",
     ClocksAfterLoss "clocks-after-loss"
         "If a scenario loses a majority, TTL renewals may be lost with it, so expiry is not checked against the clocks of the nodes.",
     UnauthorizedRequestFailed "unauthorized-request-failed"

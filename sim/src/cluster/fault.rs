@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     /// Every fault, and every form of those that have several.
-    const ALL: [&str; 125] = [
+    const ALL: [&str; 126] = [
         "crash leader-of-3",
         "power-loss everyone",
         "stop follower-of-0",
@@ -154,6 +154,7 @@ mod tests {
         "older-disk n1,n3",
         "replace-disk n1,n3",
         "damage-journal n1,n3",
+        "truncate-journal n1,n3",
         "lose-index n1,n3",
         "leave-and-rejoin n1,n3",
         "drain-and-activate n1,n3",

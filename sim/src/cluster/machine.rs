@@ -265,6 +265,7 @@ impl Cluster {
                             state.member = Some(node.member_id().0);
                             state.node = Some(node.clone());
                         }
+                        cluster.check_not_truncated(id);
                         cluster.note_refill(id, &node);
                         let engine = cluster.engine().clone();
                         let follow = cluster.clone().follow(id, incarnation, node.clone());

@@ -1,5 +1,7 @@
 //! Checks of the members of groups, while machines get new disks and their nodes new ids.
 
+use std::collections::BTreeSet;
+
 use node::Node;
 use node::ids::MemberId;
 use node::replication::GroupStatus;
@@ -22,6 +24,7 @@ impl Cluster {
         self.machine(id).state().member = None;
         self.state().replaced_disks.insert(id, applied);
         self.state().corruption.machines.remove(&id);
+        self.state().truncated.remove(&id);
     }
 
     /// The member whose log is on the disk of this machine, if there is one.
@@ -117,14 +120,14 @@ impl Cluster {
 
     /// The last entry that was seen applied while a node was no member of a group, unless this leader has yet to apply it.
     fn last_absence(&self, leader: &Node, seen: &GroupStatus, member: MemberId) -> Option<u64> {
-        let applied = seen.applied.filter(|_| self.is_spread())?.index;
+        let applied = seen.applied.filter(|_| self.is_spread())?;
         let (_, members) = leader.groups().applied_members(seen.group);
         let mut state = self.state();
         let last = state.absences.entry((seen.group.0, member.0)).or_default();
-        if !members.contains(&member) {
-            *last = applied.max(*last);
+        if is_absent(&members, member, applied.term, seen.term) {
+            *last = applied.index.max(*last);
         }
-        Some(*last).filter(|last| *last <= applied)
+        Some(*last).filter(|last| *last <= applied.index)
     }
 
     fn check_member_of(&self, leader: &Node, seen: &GroupStatus, id: u32, other: &Node) -> Result<(), Violation> {
@@ -153,5 +156,25 @@ impl Cluster {
             }
             _ => Ok(()),
         }
+    }
+}
+
+/// Whether the applied members of a leader show that a node is no member. Until the leader has applied an entry of its
+/// own term, they may be those of a backup that it has restored.
+fn is_absent(members: &BTreeSet<MemberId>, member: MemberId, applied_term: u64, leader_term: u64) -> bool {
+    applied_term == leader_term && !members.contains(&member)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Seed 5160 of `swarm` failed because of that.
+    #[test]
+    fn the_members_of_a_restored_backup_show_no_absence() {
+        let members = BTreeSet::from([MemberId(1)]);
+        assert!(!is_absent(&members, MemberId(2), 3, 4));
+        assert!(is_absent(&members, MemberId(2), 4, 4));
+        assert!(!is_absent(&members, MemberId(1), 4, 4));
     }
 }

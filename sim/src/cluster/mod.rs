@@ -18,7 +18,7 @@
 //! | `watch.rs`, `durability.rs`, `leases.rs` | invariants and convergence; what is on the disks; what voters have promised |
 //! | `rare.rs`, `exemptions.rs` | counters of rare events, and of skipped checks |
 //! | `operator.rs`, `members.rs` | changes of the cluster's members, and checks of them |
-//! | `damage.rs`, `restore.rs` | damaged disks; restore from backup |
+//! | `damage.rs`, `truncation.rs`, `restore.rs` | damaged disks; journals that lost their end; restore from backup |
 //! | `backup_history.rs` | restores to earlier times; backups on request and before a stop |
 
 pub mod access;
@@ -55,6 +55,7 @@ mod restore;
 mod spans;
 mod store_access;
 mod subscriptions;
+mod truncation;
 mod upgrade;
 mod watch;
 mod webhooks;
@@ -273,6 +274,8 @@ struct State {
     restarts: u32,
     /// Nodes with a damaged journal that are to be rebuilt from their peers.
     rebuilding: BTreeSet<u32>,
+    /// Nodes whose present journal was cut short.
+    truncated: BTreeSet<u32>,
     /// Machines with a new, empty disk, and what was applied of each group when they got it.
     replaced_disks: BTreeMap<u32, BTreeMap<u32, u64>>,
     /// The first node that exited although its disk had not failed.

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | erasure | `erasure/` | removes deleted data from the replicas and the disk |
 //! | rebuild | `rebuild/`, `salvage/` | replaces a corrupt index; reads what is left of one |
-//! | start | `start`, `replay`, `recall`, `survey`, `copies`, `discard` | opens and starts the groups; limits what a start reads; leaves an object store that is no longer configured; reads, repairs from and discards the replicas of stopped nodes |
+//! | start | `start`, `replay`, `truncation`, `recall`, `survey`, `copies`, `discard` | opens and starts the groups; limits what a start reads; detects a journal that lost its end; leaves an object store that is no longer configured; reads, repairs from and discards the replicas of stopped nodes |
 //! | all groups | `groups/` | [`Groups`], which the rest of the node calls |
 //! | tasks | `leadership/`, `membership/`, `placement/`, `maintenance/`, `repair/`, `divergence/` | heartbeats and elections; membership changes; arrival and release of replicas; flushes, purges, compaction and expiry; repair of corrupt bytes; detection of diverged replicas |
 //! | one group | `group/` | an openraft instance: proposals, read index, requests of peers |
@@ -70,6 +70,7 @@ mod tail_cache;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod truncation;
 
 pub use cluster_info::{ClusterInfo, NoCluster};
 pub use copies::Copies;

@@ -335,6 +335,10 @@ faults! { |cluster|
         cluster.refill_after(it, || drop(it.disk.rot_somewhere(JOURNAL)));
     });
 
+    /// The machine loses power, and the end of its journal. The node is rebuilt from its peers.
+    TruncateJournal(target: Target) = "truncate-journal", healed by DISK, DamagesData, Operation
+        => cluster.each(target, |it| cluster.refill_after(it, || cluster.truncate_journal(it)));
+
     /// The machine loses power and its index. The node rebuilds the index, or is rebuilt from its peers.
     LoseIndex(target: Target) = "lose-index", healed by DISK, DamagesData, Operation
         => cluster.each(target, |it| cluster.refill_after(it, || it.index.lose()));

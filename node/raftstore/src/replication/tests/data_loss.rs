@@ -73,6 +73,31 @@ fn a_member_does_not_start_without_its_journal() {
     });
 }
 
+#[test]
+fn a_node_does_not_start_with_a_journal_that_lacks_data_of_its_index() {
+    for lost in ["first", "second", "third"] {
+        run(async move {
+            let (node, groups) = single_node().await;
+            for command in [create("a", b"first"), append("a", b"second"), append("a", b"third")] {
+                assert!(is_stored(&groups.propose(GroupId(0), command, soon()).await));
+            }
+            node.stop(groups, false).await;
+
+            let name = node.disk.list("journal").await.unwrap().into_iter().max().unwrap();
+            let file = node.disk.open(&format!("journal/{name}")).await.unwrap();
+            let bytes = file.read_at(0, file.len().await.unwrap() as usize).await.unwrap();
+            let at = bytes.windows(lost.len()).position(|it| it == lost.as_bytes()).unwrap();
+            file.set_len(at as u64 + 2).await.unwrap();
+            // Twice: the first attempt removes the incomplete record.
+            for _ in 0..2 {
+                let refused = node.try_start().await.err().expect("a refusal");
+                assert!(refused.to_string().contains("truncated or missing"), "{refused}");
+                assert!(refused.is_damage() && !refused.is_index_damage(), "{refused:?}");
+            }
+        });
+    }
+}
+
 /// Corruption in the last batch before a power loss looks like a torn write, so the follower discards entries that it has acknowledged.
 #[test]
 fn a_follower_that_lost_its_last_entries_is_sent_them_again() {

@@ -1,0 +1,68 @@
+//! A last segment of the journal that is cut short, as by an incomplete copy. The node must not start with it.
+
+use std::collections::BTreeMap;
+
+use futures_util::FutureExt;
+use node::ids::GroupId;
+use node::keys::Key;
+use node::replication::applied_index;
+use rand::seq::IteratorRandom;
+use storage::journal::{Journal, Position, RecordKind, RecoveredRecord};
+
+use super::Cluster;
+use super::chunks::{Contents, segment_path};
+use super::machine::Machine;
+use crate::invariant::Violation;
+
+impl Cluster {
+    /// Cuts the last segment of a stopped node at a chunk, so that it also loses an applied entry: the documented
+    /// condition for its detection. Does nothing if there is no such chunk.
+    pub(crate) fn truncate_journal(&self, machine: &Machine) {
+        let Some(limit) = self.end_of_applied(machine).filter(|_| !machine.index.is_corrupt()) else {
+            return;
+        };
+        let chunks = Contents::of(&machine.index.rows()).chunks.into_iter();
+        let positions = chunks.filter_map(|(_, chunk)| chunk.location.in_journal());
+        let candidates = positions.filter(|at| at.segment == limit.segment && *at < limit);
+        let chosen = candidates.choose(&mut *self.rng());
+        if let Some(at) = chosen {
+            machine.disk.truncate(&segment_path(at.segment), at.offset);
+            self.state().truncated.insert(machine.id);
+        }
+    }
+
+    /// The end of the last record that a log needs to reach the position of the index, if it is in the last segment.
+    fn end_of_applied(&self, machine: &Machine) -> Option<Position> {
+        let (options, rows) = (self.journal_options(machine)?, machine.index.rows());
+        let applied = |group| {
+            let row = rows.get(&Key::Applied { group }.encode())?;
+            let is_released = rows.contains_key(&Key::Released { group }.encode());
+            applied_index(row).ok().filter(|_| !is_released)
+        };
+        let (mut reached, mut last_segment) = (BTreeMap::new(), 0);
+        let mut visit = |record: RecoveredRecord| {
+            let Position { segment, offset } = record.location.position;
+            last_segment = segment;
+            if matches!(record.kind, RecordKind::Entry | RecordKind::Purge)
+                && applied(GroupId(record.group)).is_some_and(|index| record.index >= index)
+            {
+                let offset = offset + u64::from(record.location.payload_len);
+                reached.entry(record.group).or_insert(Position { segment, offset });
+            }
+        };
+        let disk = machine.disk.durable_snapshot(&self.0.control.rng()).mount();
+        let replayed = Journal::replay(&disk, "journal", &options, &mut visit).now_or_never();
+        // A journal that is corrupt already is left as it is.
+        replayed.expect("the snapshot of a disk has no latency").ok()?;
+        reached.into_values().max().filter(|end| end.segment == last_segment)
+    }
+
+    /// Checks that a node which has started is not one whose journal was cut short.
+    pub(super) fn check_not_truncated(&self, id: u32) {
+        let is_truncated = self.state().truncated.contains(&id);
+        if is_truncated {
+            let because = format!("n{id} has started, although its journal lacks records that its index refers to");
+            self.record_violation(Violation::new("truncation-detection", because));
+        }
+    }
+}
