@@ -24,8 +24,12 @@ pub(super) fn is_replica(service: &Service, group: GroupId) -> bool {
 pub(super) fn retain_unconfirmed(service: &Service, store: &Store, group: GroupId) {
     let position = store.with_backup_state(group, |state| state.position);
     let from = position.unwrap_or(0).max(service.groups.log_start(group));
-    let from = is_replica(service, group).then_some(from);
-    service.groups.retain_log_from(group, from);
+    let from = match is_replica(service, group) {
+        true => from,
+        // It may get a replica before the next poll, and must then keep the entries after its Raft snapshot.
+        false => service.groups.view(group).applied_lower_bound(),
+    };
+    service.groups.retain_log_from(group, Some(from));
 }
 
 struct Follower<'a> {

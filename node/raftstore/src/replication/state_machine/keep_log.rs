@@ -34,7 +34,9 @@ impl StateMachine {
     /// Whether the backup lacks entries below this one, and the log is kept for it.
     pub(crate) fn needs_backup_below(&self, entry: u64) -> bool {
         let from = self.retention.backup_from();
-        from < entry && entry - from <= BACKUP_BACKLOG_MAX && self.log_is_small()
+        let is_short = |first: u64| entry.saturating_sub(first) <= BACKUP_BACKLOG_MAX;
+        // After a Raft snapshot, the log may begin long after `from`.
+        from < entry && (is_short(from) || is_short(self.log.state().first)) && self.log_is_small()
     }
 
     /// Whether the journal, from this log's first segment on, is within the limit. All groups share these segments.
