@@ -15,6 +15,7 @@ use super::{
     object_stores::{DeclaredStore, StoreName},
     rejection::not_admitted,
     roster::{JoiningNode, Roster},
+    shared_settings::SharedSettings,
 };
 use crate::config::NodeRole;
 use crate::identity::{Exclusion, Hello, Mark, UniqueId};
@@ -178,9 +179,19 @@ impl ClusterMembership {
                 profile: extension.profile.clone(),
                 log_format: supported,
             },
-            conflict: outdated.or_else(|| self.shared_settings().conflict(&extension.settings)),
+            conflict: outdated.or_else(|| self.settings_for_admission().conflict(&extension.settings)),
             store: ours.compare(extension.store.as_ref()),
             mark: mark.zip(extension.is_marked),
+        }
+    }
+
+    /// The settings that a new node must fit. An edge node may have no S3 bucket, and then lacks the settings for one.
+    fn settings_for_admission(&self) -> SharedSettings {
+        let (own, record) = (self.shared_settings(), self.bootstrap_record());
+        let observed = self.observed();
+        match record.filter(|_| observed.profile.role == NodeRole::Edge) {
+            Some(record) => own.completed_by(record.members.keys().filter_map(|member| observed.settings.get(member))),
+            None => own,
         }
     }
 

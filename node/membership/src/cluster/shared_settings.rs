@@ -22,6 +22,14 @@ impl SharedSettings {
         both.filter(|(_, ours, theirs)| ours != theirs)
     }
 
+    /// Adds the settings that this node lacks, each from the first of the others that has it.
+    pub(super) fn completed_by<'a>(mut self, others: impl IntoIterator<Item = &'a Self>) -> Self {
+        for (name, value) in others.into_iter().flat_map(|other| &other.0) {
+            self.0.entry(name.clone()).or_insert_with(|| value.clone());
+        }
+        self
+    }
+
     /// A phrase for each setting that both nodes have, with different values.
     pub(super) fn differences(&self, theirs: &Self) -> Vec<String> {
         let phrase = |(name, ours, theirs)| format!("{name} is {ours} here and {theirs} there");
@@ -67,5 +75,17 @@ pub(super) mod tests {
             ["raft.heartbeat is 500ms here and 250ms there"]
         );
         assert_eq!(ours.differences(&ours), [""; 0]);
+    }
+
+    #[test]
+    fn a_node_without_a_setting_finds_conflicts_with_that_of_another_member() {
+        let edge = settings(&[("cluster.groups", "4")]);
+        let storage = settings(&[("cluster.groups", "8"), ("cold.record_every", "\"30s\"")]);
+        let joining = |every| settings(&[("cluster.groups", "4"), ("cold.record_every", every)]);
+        assert_eq!(edge.conflict(&joining("\"0s\"")), None);
+        let completed = edge.completed_by([&storage]);
+        assert_eq!(completed.conflict(&joining("\"1m\"")), None);
+        let conflict = completed.conflict(&joining("\"0s\"")).unwrap();
+        assert!(conflict.contains("cold.record_every"), "{conflict}");
     }
 }
