@@ -155,7 +155,11 @@ impl World {
     /// ones only add futures.
     fn subsumes(&self, other: &Self) -> bool {
         let is_pending = |write: &Arc<Pending>| self.pending.iter().any(|own| Arc::ptr_eq(own, write));
-        other.pending.iter().all(is_pending) && self.streams == other.streams && self.times == other.times
+        let mut streams = self.streams.values().zip(other.streams.values());
+        other.pending.iter().all(is_pending)
+            && self.streams.keys().eq(other.streams.keys())
+            && streams.all(|(own, theirs)| own.subsumes(theirs))
+            && self.times == other.times
     }
 
     /// Whether a pending write can affect the response to a request.

@@ -112,6 +112,32 @@ impl Stream {
         }
     }
 
+    /// Whether it equals the other, except that its writes may have taken effect later. It then permits all that the other does.
+    ///
+    /// An indeterminate write is tried again before each request. Without this, each try would be a state of its own.
+    pub(super) fn subsumes(&self, other: &Self) -> bool {
+        let covers = |(own, theirs): (Span, Span)| own.began_ns == theirs.began_ns && own.ended_ns >= theirs.ended_ns;
+        self.spans().zip(other.spans()).all(covers)
+            && (self == other || !self.spans().eq(other.spans()) && self.without_spans() == other.without_spans())
+    }
+
+    fn spans(&self) -> impl Iterator<Item = Span> {
+        let pieces = self.pieces.iter().map(|piece| piece.at);
+        pieces
+            .chain(self.appends.iter().map(|append| append.at))
+            .chain([self.used])
+    }
+
+    fn without_spans(&self) -> Self {
+        let mut stream = self.clone();
+        let pieces = stream.pieces.iter_mut().map(|piece| &mut Arc::make_mut(piece).at);
+        let appends = stream.appends.iter_mut().map(|append| &mut append.at);
+        for span in pieces.chain(appends).chain([&mut stream.used]) {
+            *span = Span::default();
+        }
+        stream
+    }
+
     /// The options with which it would be found again.
     pub(crate) fn as_created(&self) -> NewStream {
         let own = |value| {

@@ -376,6 +376,33 @@ fn only_indeterminate_writes_that_can_take_effect_crowd_the_model() {
     }
 }
 
+/// Seed 6239 of `swarm` was inconclusive because of that.
+#[test]
+fn repeated_reads_do_not_multiply_the_states_of_indeterminate_writes() {
+    let mut play = Play::new();
+    play.call("own-1-0", create_plain(), status(201, 0)).unwrap();
+    // A read of the source cannot show whether its forks exist.
+    for name in ["own-1-1", "own-1-2", "own-1-3"] {
+        let source = Some(Source {
+            stream: "own-1-0".into(),
+            offset: None,
+            sub: 0,
+        });
+        play.lost(
+            name,
+            create(NewStream {
+                source,
+                ..NewStream::default()
+            }),
+        );
+    }
+    for _ in 0..20 {
+        play.call("own-1-0", read(), shows(0, "")).unwrap();
+        assert_eq!(play.worlds.possible.len(), 8);
+    }
+    play.call("own-1-0", read(), shows(1, "x")).unwrap_err();
+}
+
 #[test]
 fn a_fork_must_have_the_content_type_of_its_source() {
     let mismatch = || refused(409, "content_type_mismatch");
