@@ -22,9 +22,15 @@ impl SharedSettings {
         both.filter(|(_, ours, theirs)| ours != theirs)
     }
 
-    /// Adds the settings that this node lacks, each from the first of the others that has it.
+    /// Adds the settings that this node lacks, each with the value that most of the others have: one may be misconfigured.
     pub(super) fn completed_by<'a>(mut self, others: impl IntoIterator<Item = &'a Self>) -> Self {
-        for (name, value) in others.into_iter().flat_map(|other| &other.0) {
+        let mut counts = BTreeMap::<_, usize>::new();
+        for setting in others.into_iter().flat_map(|other| &other.0) {
+            *counts.entry(setting).or_default() += 1;
+        }
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, count)| *count);
+        for ((name, value), _) in counts.into_iter().rev() {
             self.0.entry(name.clone()).or_insert_with(|| value.clone());
         }
         self
@@ -83,7 +89,7 @@ pub(super) mod tests {
         let storage = settings(&[("cluster.groups", "8"), ("cold.record_every", "\"30s\"")]);
         let joining = |every| settings(&[("cluster.groups", "4"), ("cold.record_every", every)]);
         assert_eq!(edge.conflict(&joining("\"0s\"")), None);
-        let completed = edge.completed_by([&storage]);
+        let completed = edge.completed_by([&joining("\"0s\""), &storage, &storage]);
         assert_eq!(completed.conflict(&joining("\"1m\"")), None);
         let conflict = completed.conflict(&joining("\"0s\"")).unwrap();
         assert!(conflict.contains("cold.record_every"), "{conflict}");
