@@ -54,6 +54,8 @@ exemptions! {
         "While the voters change, an expired promise does not show that the leader lacks a quorum.",
     ReplicaInAnotherTerm "replica-in-another-term"
         "A leader's view of a replica is not compared with its log while their terms differ: another leader may have replaced entries.",
+    MembersOfBackup "members-of-a-restored-backup"
+        "Until a leader of a restored cluster has applied an entry of its own term, its members may be those of the backup.",
     PlacementWithDeadMember "placement-with-dead-member"
         "While a node that no operator replaces is down, replicas may stay on it, and a move to it may not end.",
     RepairWithoutFreeNode "repair-without-free-node"

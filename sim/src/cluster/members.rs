@@ -1,7 +1,5 @@
 //! Checks of the members of groups, while machines get new disks and their nodes new ids.
 
-use std::collections::BTreeSet;
-
 use node::Node;
 use node::ids::MemberId;
 use node::replication::GroupStatus;
@@ -122,9 +120,11 @@ impl Cluster {
     fn last_absence(&self, leader: &Node, seen: &GroupStatus, member: MemberId) -> Option<u64> {
         let applied = seen.applied.filter(|_| self.is_spread())?;
         let (_, members) = leader.groups().applied_members(seen.group);
+        let is_uncertain = may_be_inherited(self.state().is_successor, applied.term, seen.term);
+        let is_absent = !members.contains(&member) && !self.exempt_if(is_uncertain, Exemption::MembersOfBackup);
         let mut state = self.state();
         let last = state.absences.entry((seen.group.0, member.0)).or_default();
-        if is_absent(&members, member, applied.term, seen.term) {
+        if is_absent {
             *last = applied.index.max(*last);
         }
         Some(*last).filter(|last| *last <= applied.index)
@@ -159,10 +159,9 @@ impl Cluster {
     }
 }
 
-/// Whether the applied members of a leader show that a node is no member. Until the leader has applied an entry of its
-/// own term, they may be those of a backup that it has restored.
-fn is_absent(members: &BTreeSet<MemberId>, member: MemberId, applied_term: u64, leader_term: u64) -> bool {
-    applied_term == leader_term && !members.contains(&member)
+/// Whether the applied members of a leader may be those of the cluster that its own has succeeded.
+fn may_be_inherited(is_successor: bool, applied_term: u64, leader_term: u64) -> bool {
+    is_successor && applied_term != leader_term
 }
 
 #[cfg(test)]
@@ -172,9 +171,8 @@ mod tests {
     /// Seed 5160 of `swarm` failed because of that.
     #[test]
     fn the_members_of_a_restored_backup_show_no_absence() {
-        let members = BTreeSet::from([MemberId(1)]);
-        assert!(!is_absent(&members, MemberId(2), 3, 4));
-        assert!(is_absent(&members, MemberId(2), 4, 4));
-        assert!(!is_absent(&members, MemberId(1), 4, 4));
+        assert!(may_be_inherited(true, 3, 4));
+        assert!(!may_be_inherited(true, 4, 4));
+        assert!(!may_be_inherited(false, 3, 4));
     }
 }

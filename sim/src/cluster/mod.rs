@@ -298,6 +298,8 @@ struct State {
     voters: BTreeMap<u32, Vec<u64>>,
     /// By group and member: the last entry that a leader had applied while that was no member.
     absences: BTreeMap<(u32, u64), u64>,
+    /// Whether this cluster has succeeded another, by a restore or a forced recovery.
+    is_successor: bool,
     /// The term of each entry that was seen as the last applied one, by group and index.
     applied_terms: BTreeMap<(u32, u64), u64>,
     /// Whether an erasure was requested, or erasures are periodic.

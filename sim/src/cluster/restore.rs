@@ -124,6 +124,7 @@ impl Cluster {
         state.leases.all_lost();
         state.replaced_disks.clear();
         state.absences.clear();
+        state.is_successor = true;
         state.last_leaders.fill(None);
         state.rebuilding.clear();
         state.applied_terms.clear();
