@@ -36,6 +36,7 @@ type RareEvent = (&'static str, fn(&Evidence<'_>) -> u64);
 const ALL: &[RareEvent] = &[
     ("torn tail cut off a journal", |e| e.logged("journal_tail_cut")),
     ("log entries replaced after a conflict", |e| e.rare.replaced),
+    ("journal truncated behind its index", |e| e.rare.truncated),
     ("journal segment freed", |e| e.rare.freed),
     ("journal segments skipped at startup", |e| e.logged("segments_skipped")),
     ("journal compacted", |e| e.logged("journal_compacted")),

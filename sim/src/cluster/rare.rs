@@ -11,6 +11,8 @@ pub struct Rare {
     pub replaced: u64,
     /// A node freed a segment of its journal.
     pub freed: u64,
+    /// A journal lost records that its index refers to.
+    pub truncated: u64,
 }
 
 /// The last observation.

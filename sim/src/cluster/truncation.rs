@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use futures_util::FutureExt;
+use node::cluster::quarantine::INDEX_MARKER;
 use node::ids::GroupId;
 use node::keys::Key;
 use node::replication::applied_index;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use storage::journal::{Journal, Position, RecordKind, RecoveredRecord};
 
@@ -27,7 +29,13 @@ impl Cluster {
         let chosen = candidates.choose(&mut *self.rng());
         if let Some(at) = chosen {
             machine.disk.truncate(&segment_path(at.segment), at.offset);
-            self.state().truncated.insert(machine.id);
+            // The rebuild of the index must not hide the loss.
+            if self.rng().random_bool(0.5) {
+                machine.disk.touch(INDEX_MARKER);
+            }
+            let mut state = self.state();
+            state.truncated.insert(machine.id);
+            state.seen.rare.truncated += 1;
         }
     }
 

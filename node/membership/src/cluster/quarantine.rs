@@ -30,7 +30,7 @@ pub const FOLDER: &str = "damaged";
 pub const REPLACED_INDEX: &str = "damaged/replaced-index";
 
 /// An empty file that records across restarts that the index is corrupt.
-const INDEX_MARKER: &str = "index.corrupt";
+pub const INDEX_MARKER: &str = "index.corrupt";
 
 /// Why corrupt data stays in place.
 #[derive(Debug, thiserror::Error)]

@@ -13,13 +13,31 @@ use storage::journal::{JournalError, Position};
 
 use crate::decision_row::DecisionRow;
 use crate::ids::GroupId;
-use crate::keys::{Key, KeyRange, number};
+use crate::keys::{Key, KeyRange};
 use crate::replication::{
     adapter::types::LogId,
     error::StartError,
     log::state::GroupLogState,
-    state_machine::rows::{PAGE, Rows},
+    state_machine::rows::{PAGE, Rows, current_generation},
 };
+
+/// What follows from corrupt rows, which may hide the proof.
+#[derive(Clone, Copy)]
+pub(super) enum CorruptRows {
+    /// The check fails with their error.
+    Fail,
+    /// Only the others count.
+    Skip,
+}
+
+impl CorruptRows {
+    fn apply(self, found: io::Result<bool>) -> io::Result<bool> {
+        match (self, found) {
+            (Self::Skip, Err(error)) if error.kind() == io::ErrorKind::InvalidData => Ok(false),
+            (_, found) => found,
+        }
+    }
+}
 
 /// Checks that the journal, which ends at `end`, has the chunks of the index. `applied` is the position of each group.
 ///
@@ -33,6 +51,7 @@ pub(super) async fn check(
     applied: &[Option<LogId>],
     logs: &BTreeMap<GroupId, GroupLogState>,
     end: Position,
+    corrupt_rows: CorruptRows,
 ) -> Result<(), StartError> {
     let groups: Vec<GroupId> = (0..).map(GroupId).take(applied.len()).collect();
     let mut is_ahead = false;
@@ -42,13 +61,17 @@ pub(super) async fn check(
             log.is_some_and(|log| id.index < log.end() && log.conflicting_term(id).is_none())
         };
         // The position of a released replica says nothing about its log.
-        is_ahead |= applied.is_some_and(|id| !has(id)) && index.get(&Key::Released { group }.encode())?.is_none();
+        let is_released = || Ok(index.get(&Key::Released { group }.encode())?.is_some());
+        is_ahead |= applied.is_some_and(|id| !has(id)) && !corrupt_rows.apply(is_released())?;
     }
     if !is_ahead {
         return Ok(());
     }
     let index = index.clone();
-    let searching = rt::blocking(move || refers_beyond(&*index, &groups, end));
+    let searching = rt::blocking(move || {
+        let search = |is_found, group| Ok(is_found || corrupt_rows.apply(refers_beyond(&*index, group, end))?);
+        groups.into_iter().try_fold(false, search).map_err(StartError::Index)
+    });
     if !searching.await.map_err(io::Error::other)?? {
         return Ok(());
     }
@@ -58,23 +81,20 @@ pub(super) async fn check(
     Err(JournalError::Damaged { segment, offset, what }.into())
 }
 
-/// Whether a chunk of these groups ends after a position of the journal.
-fn refers_beyond(index: &dyn Index, groups: &[GroupId], end: Position) -> io::Result<bool> {
-    for &group in groups {
-        // The rows of an incomplete Raft snapshot, in another generation, may precede the sync of their bytes.
-        let generation = index.get(&Key::Generation { group }.encode())?;
-        let generation = generation.map_or(Ok(0), |row| number::decode(&row))?;
-        let rows = Rows {
-            index,
-            group,
-            generation,
-        };
-        for row in rows.chunks(KeyRange::all_chunks(group, generation), PAGE.get()) {
-            let (_, chunk) = row?;
-            let is_beyond = |at: Position| (at.segment, at.offset + u64::from(chunk.len)) > (end.segment, end.offset);
-            if chunk.location.in_journal().is_some_and(is_beyond) {
-                return Ok(true);
-            }
+/// Whether a chunk of a group ends after a position of the journal.
+fn refers_beyond(index: &dyn Index, group: GroupId, end: Position) -> io::Result<bool> {
+    // The rows of an incomplete Raft snapshot, in another generation, may precede the sync of their bytes.
+    let generation = current_generation(index, group)?;
+    let rows = Rows {
+        index,
+        group,
+        generation,
+    };
+    for row in rows.chunks(KeyRange::all_chunks(group, generation), PAGE.get()) {
+        let (_, chunk) = row?;
+        let is_beyond = |at: Position| (at.segment, at.offset + u64::from(chunk.len)) > (end.segment, end.offset);
+        if chunk.location.in_journal().is_some_and(is_beyond) {
+            return Ok(true);
         }
     }
     Ok(false)

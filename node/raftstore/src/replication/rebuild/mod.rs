@@ -42,6 +42,7 @@ use crate::replication::{
     start::{Dependencies, check_layout, limits, open_journal},
     state_machine::{StateMachine, position::AppliedPosition},
     tail_cache::TailCache,
+    truncation::{self, CorruptRows},
 };
 pub use refill::Refill;
 pub use sources::BackupStates;
@@ -123,6 +124,13 @@ pub async fn rebuild_index(
     }
     let corrupt = recovery.corruptions().iter().map(|found| found.extent).collect();
     let mut states = recovery.finish().map_err(StartError::from)?;
+    // The new index would match a truncated journal, so only the old one can reveal it. A node without peers gets no
+    // Raft snapshots, which could explain an index that is ahead of its log, and nothing would return lost entries.
+    let corrupt_rows = match dependencies.transport.peers().is_empty() {
+        true => CorruptRows::Fail,
+        false => CorruptRows::Skip,
+    };
+    truncation::check(&old, &applied, &states, opened.journal.durable(), corrupt_rows).await?;
     let (journal, commit_loop) = (opened.journal, opened.commit_loop);
     // Appends fail with the error of the loop.
     let committing = rt::dedicated("journal", async move { drop(commit_loop.run().await) });

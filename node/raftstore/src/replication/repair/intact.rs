@@ -11,12 +11,12 @@ use storage::journal::Journal;
 
 use super::index_scrub::{Target, examine};
 use crate::ids::GroupId;
-use crate::keys::{ChunkRef, Key, KeyRange, number};
+use crate::keys::{ChunkRef, Key, KeyRange};
 use crate::replication::{
     read::chunks::verify,
     state_machine::{
         StateMachine,
-        rows::{PAGE, next_key},
+        rows::{PAGE, current_generation, next_key},
     },
 };
 
@@ -79,8 +79,7 @@ async fn read_rows(
         header.extend(index.get(&key)?.map(|value| (key, value)));
     }
     visit(header)?;
-    let generation = index.get(&Key::Generation { group }.encode())?;
-    let in_use = KeyRange::all_chunks(group, generation.map_or(Ok(0), |row| number::decode(&row))?);
+    let in_use = KeyRange::all_chunks(group, current_generation(&*index, group)?);
     let KeyRange { mut from, to } = KeyRange::group(group);
     let mut corrupt_segments = BTreeSet::new();
     loop {

@@ -59,7 +59,7 @@ use tokio::sync::Notify;
 
 use crate::eviction::SizedLru;
 use crate::ids::GroupId;
-use crate::keys::{Chunk, Key, KeyRange, Location, SegmentRow, number};
+use crate::keys::{Chunk, Key, KeyRange, Location, SegmentRow};
 use crate::objects::Store;
 use crate::replication::{
     cluster_info::{ClusterInfo, NoCluster},
@@ -211,8 +211,7 @@ impl StateMachine {
         mut limits: Limits,
     ) -> io::Result<Self> {
         let group = log.shared.group;
-        let generation = index.get(&Key::Generation { group }.encode())?;
-        let generation = generation.map_or(Ok(0), |row| number::decode(&row))?;
+        let generation = rows::current_generation(&*index, group)?;
         rows::delete_other_generations(&*index, group, generation)?;
         let rows = Rows {
             index: &*index,
@@ -295,8 +294,7 @@ impl StateMachine {
 
     /// Whether a group has bytes in a cold store.
     pub(crate) fn has_cold_bytes(index: &dyn Index, group: GroupId) -> io::Result<bool> {
-        let generation = index.get(&Key::Generation { group }.encode())?;
-        let generation = generation.map_or(Ok(0), |row| number::decode(&row))?;
+        let generation = rows::current_generation(index, group)?;
         let objects = KeyRange::objects(group, generation);
         Ok(!index.scan(&objects.from, &objects.to, 1)?.is_empty())
     }

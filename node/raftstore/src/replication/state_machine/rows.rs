@@ -26,6 +26,12 @@ pub(crate) struct Rows<'a> {
     pub(crate) generation: u64,
 }
 
+/// The generation of a group's rows that is in use.
+pub(crate) fn current_generation(index: &dyn Index, group: GroupId) -> io::Result<u64> {
+    let row = index.get(&Key::Generation { group }.encode())?;
+    Ok(row.map_or(Ok(0), |row| number::decode(&row))?)
+}
+
 /// A method for each kind of key: its name, the variant of [`Key`], and the fields besides group and generation.
 macro_rules! keys {
     ($($name:ident: $kind:ident($($field:ident: $type:ty),*);)*) => {
