@@ -58,6 +58,19 @@ describe("webhook progress", TOGETHER, () => {
       assert.deepEqual(committed.slice(0, 4), range(0, 4));
     });
   }
+
+  it("omits failed and unfinished messages if the receiver responds with a fixed body", async (test) => {
+    const [holdfast, handled, failing] = [new Holdfast({ urls }), [], new Set([3])];
+    const handler = ({ value }) => (assert(!failing.delete(value)), handled.push(value), sleep(5));
+    const url = await serve(test, async (request, response) => {
+      await holdfast.handleWebhook(JSON.parse(await buffer(request)), handler, { turnMs: 1, onError() {} });
+      response.end('{"done":true}');
+    });
+    await holdfast.subscription("hook-fixed").create({ pattern: "hook-fixed/*", webhook: { url } });
+    await create("hook-fixed/a", range(0, 5));
+    await until(async () => handled.length > 0 && (await status("hook-fixed")).pending_streams === 0);
+    assert.deepEqual(handled, range(0, 5));
+  });
 });
 
 describe("webhooks", { ...TOGETHER, concurrency: false }, () => {

@@ -225,14 +225,37 @@ def test_webhook_receiver_that_builds_its_own_response_loses_nothing(client, nam
     assert committed == set(range(5))
 
 
-def test_webhook_receiver_can_respond_first(client, name):
+@pytest.mark.parametrize("body", [b'{"done":true}', b"ok"])
+def test_webhook_receiver_with_a_fixed_response_handles_each_message_once(client, name, body):
+    handled, failures = [], [RetryLater(0)]
+
+    def handle(message, _):
+        if message.value == 3 and failures:
+            raise failures.pop()
+        handled.append(message.value)
+
+    def receive(request):
+        webhook = client.verify_webhook(name, request.headers["webhook-signature"], request.body)
+        client.handle_webhook(webhook, handle, turn=0)
+        request.reply(200, body)
+
+    with Proxy(None) as receiver:
+        receiver.handle = receive
+        subscription = subscribe(client, name, {"a": range(5)}, webhook=receiver.url)
+        until(lambda: handled and not subscription.status()["pending_streams"])
+    assert handled == list(range(5))
+
+
+@pytest.mark.parametrize("acknowledge", [False, True])
+def test_webhook_receiver_can_respond_first(client, name, acknowledge):
     with Proxy(None) as receiver:
         receiver.handle, seen = lambda request: request.reply(202), []
         subscription = subscribe(client, name, {"a": [1]}, webhook=receiver.url, lease=600)
         [request] = until(lambda: receiver.requests)
         webhook = client.verify_webhook(name, request.headers["webhook-signature"], request.body)
-        client.handle_webhook(webhook, lambda message, _: seen.append(message.value), acknowledge=True)
-    assert (seen, subscription.status()["pending_streams"]) == ([1], 0)
+        client.handle_webhook(webhook, lambda message, _: seen.append(message.value), acknowledge=acknowledge)
+        until(lambda: not subscription.status()["pending_streams"])
+    assert seen == [1]
 
 
 def test_fork_does_not_repeat_jobs(client, name):

@@ -89,6 +89,12 @@ export class Lease {
     this.signal.throwIfAborted();
   }
 
+  /** Reports the result of a webhook, which takes effect if the receiver responds with `done`. */
+  async prepare(failed: Failure[], acks: Ack[]): Promise<void> {
+    // Retries must leave time for the response, which usually has the result too.
+    await this.#acknowledge(acks, { done: true, failed, if_response: "done" }, { signal: this.signal, retryMs: this.#intervalMs });
+  }
+
   async #renew(): Promise<void> {
     const { signal } = this.#renewing;
     const lose = (reason: unknown) => this.abandon(reason);

@@ -27,6 +27,8 @@ export interface Webhook extends Wake {
   lease_ttl_ms?: number;
   /** The response may have `acks`. */
   response_acks?: boolean;
+  /** A callback may have `if_response`. */
+  provisional_results?: boolean;
 }
 
 export interface WebhookOptions extends HandlingOptions {
@@ -92,6 +94,13 @@ export async function handleWebhook<T>(transport: Transport, webhook: Webhook, h
     } else if (unfinished.length > 0) await lease.end(failed, signal).catch(giveUp);
     const partial = new Set(failed.map(({ stream }) => stream));
     const acks = webhook.response_acks ? lease.progress.filter(({ stream }) => partial.has(stream)) : [];
+    // A receiver that responds with a fixed `done` would otherwise acknowledge the unhandled messages.
+    if (webhook.provisional_results && failed.length > 0 && !lease.signal.aborted) {
+      await lease.prepare(failed, acks).catch((error: unknown) => {
+        throwIfAborted(signal);
+        onError(error);
+      });
+    }
     return withinLimit({ done: true, failed, ...(acks.length > 0 && { acks }) });
   } finally {
     unlink();

@@ -151,6 +151,18 @@ impl Subscribers {
             .await
     }
 
+    /// Sends a provisional result. By itself it only extends the lease, and so it is recorded without its acks.
+    pub(super) async fn prepare(&self, id: &str, wake: &Wake, acks: &[Ack], if_response: &str) -> Outcome {
+        let op = Op::Ack {
+            generation: wake.generation,
+            acks: Vec::new(),
+            ends_wake: false,
+        };
+        let fields = json!({ "if_response": if_response, "failed": [{ "interrupted": true, "delay_ms": 0 }] });
+        let (request, body) = report_request(id, wake, Route::Callback, acks, true, fields);
+        self.call(id, op, request, body, accepted).await
+    }
+
     /// Sends an ack, a callback or a release.
     pub(super) async fn report(&self, id: &str, wake: &Wake, route: Route, acks: &[Ack], ends_wake: bool) -> Outcome {
         let op = Op::Ack {
@@ -163,13 +175,13 @@ impl Subscribers {
         } else {
             Value::Null
         };
-        let (request, body) = report_request(id, wake, route, acks, ends_wake, failed);
+        let (request, body) = report_request(id, wake, route, acks, ends_wake, json!({ "failed": failed }));
         self.call(id, op, request, body, accepted).await
     }
 
     /// Sends an ack or a callback that the server must reject.
     pub(super) async fn report_invalid(&self, id: &str, wake: &Wake, route: Route, acks: &[Ack]) {
-        let (request, body) = report_request(id, wake, route, acks, true, Value::Null);
+        let (request, body) = report_request(id, wake, route, acks, true, json!({ "failed": null }));
         self.call(id, Op::InvalidAck, request, body, accepted).await;
     }
 
@@ -289,15 +301,17 @@ fn accepted(response: &Response<Bytes>) -> Option<Outcome> {
     })
 }
 
+/// `body` has the further fields of the request.
 fn report_request(
     id: &str,
     wake: &Wake,
     route: Route,
     acks: &[Ack],
     ends_wake: bool,
-    failed: Value,
+    mut body: Value,
 ) -> (Builder, Bytes) {
-    let mut body = json!({ "wake_id": wake.wake_id, "generation": wake.generation, "failed": failed });
+    body["wake_id"] = wake.wake_id.as_str().into();
+    body["generation"] = wake.generation.into();
     if route != Route::Release {
         let to_json = |ack: &Ack| json!({ "stream": ack.stream, "offset": offset_text(ack.offset) });
         body["acks"] = acks.iter().map(to_json).collect();

@@ -52,6 +52,9 @@ impl Subscribers {
         if self.misbehaves(12) || (is_poisoned && self.one_in(2)) {
             return response(StatusCode::INTERNAL_SERVER_ERROR, r#"{"done":true}"#);
         }
+        if body["provisional_results"] == true && !is_poisoned && self.misbehaves(4) {
+            return self.respond_after_result(id, &wake).await;
+        }
         if self.one_in(3) {
             self.shared().callbacks.push_back((id.to_owned(), wake));
             return response(StatusCode::OK, "{}");
@@ -68,6 +71,24 @@ impl Subscribers {
         self.record(id, Op::DoneResponse { generation, acks }, Outcome::Unknown);
         let failed = if is_poisoned { self.poison_report() } else { Value::Null };
         response(StatusCode::OK, json!({ "done": true, "failed": failed }).to_string())
+    }
+
+    /// Processes half of a wake, and says so only in a provisional result. Then it rolls back, or responds with a fixed body.
+    async fn respond_after_result(&self, id: &str, wake: &Wake) -> Response<Bytes> {
+        let (if_response, body) = if self.one_in(2) {
+            ("done", r#"{"done":true}"#)
+        } else {
+            ("2xx", "ok")
+        };
+        let Some(acks) = self.process(id, wake, Extent::Half).await else {
+            return response(StatusCode::SERVICE_UNAVAILABLE, "{}");
+        };
+        if self.prepare(id, wake, &acks, if_response).await != Outcome::Accepted || self.one_in(3) {
+            return response(StatusCode::INTERNAL_SERVER_ERROR, body);
+        }
+        let generation = wake.generation;
+        self.record(id, Op::DoneResponse { generation, acks }, Outcome::Unknown);
+        response(StatusCode::OK, body)
     }
 
     /// Works on the wakes that the receiver has accepted. It never returns.

@@ -265,7 +265,7 @@ class AsyncHoldfast(Client):
     ) -> dict[str, Any]:
         """Passes the messages of a webhook to `handler`, and returns the JSON body for the response.
 
-        Only that response acknowledges them, unless `acknowledge` is set.
+        Only a successful response acknowledges them, unless `acknowledge` is set.
         """
         handling = Handling(handler, on_close, timeout, turn, acknowledges=acknowledge)
         wake = Wake(self._transport, subscription_path(webhook.subscription), webhook.body, handling)

@@ -231,12 +231,17 @@ class Wake:
         # Only its response acknowledges a webhook, because the receiver may still roll back. The exception is an old
         # server, with which a receiver that has asked for turns would never advance.
         saves_turn = not self._has_response_acks and self._turn != FOREVER and self._unfinished and not self._failures
-        if not self._handling.acknowledges and not saves_turn:
+        if self._handling.acknowledges or saves_turn:
+            interrupted = [name for name in self._unfinished if self._is_upgraded and not self._has_had_its_turn(name)]
+            failed = [self._failure(name) for name in {*self._failures, *interrupted}]
+            # A lease that has expired by the local clock may have been renewed by a request whose response was lost.
+            call = self._acknowledgement({"done": True, "failed": failed}, self._lease)
+        elif self._wake.get("provisional_results"):
+            # For a receiver that responds first, or with another body. Retries must leave time for the response.
+            result = {"acks": [], **self.response(), "if_response": "2xx"}
+            call = self._acknowledgement(result, self._lease / _RENEWALS_PER_LEASE)
+        else:
             return
-        interrupted = [name for name in self._unfinished if self._is_upgraded and not self._has_had_its_turn(name)]
-        failed = [self._failure(name) for name in {*self._failures, *interrupted}]
-        # A lease that has expired by the local clock may have been renewed by a request whose response was lost.
-        call = self._acknowledgement({"done": True, "failed": failed}, self._lease)
         try:
             await self._transport.send(call)
         except HoldfastError as error:

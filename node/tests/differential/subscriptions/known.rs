@@ -84,14 +84,20 @@ pub(super) const KNOWN: &[KnownDifference] = &[
     },
     KnownDifference {
         request: "a wake",
-        ours: "has `attempt` and `fence`, and `lease_ttl_ms` and `response_acks` in a webhook",
+        ours: "has `attempt` and `fence`, and `lease_ttl_ms`, `response_acks` and `provisional_results` in a webhook",
         theirs: "no such fields",
         reason: "handlers bound their work",
         diverges: false,
         explains: |case| {
-            ["/attempt", "/fence", "/response_acks", "/lease_ttl_ms"]
-                .iter()
-                .any(|key| case.key.ends_with(key))
+            [
+                "/attempt",
+                "/fence",
+                "/response_acks",
+                "/provisional_results",
+                "/lease_ttl_ms",
+            ]
+            .iter()
+            .any(|key| case.key.ends_with(key))
                 && case.is_only_ours()
         },
     },

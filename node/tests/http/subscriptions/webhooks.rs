@@ -94,6 +94,102 @@ fn progress_in_a_response_counts_only_if_it_succeeds_and_is_valid() {
     });
 }
 
+/// A provisional result: `chat/a` has failed at this offset.
+fn failed_at(offset: u64, if_response: &str) -> Value {
+    let mut result = done("chat/a", offset);
+    result["failed"] = json!([{ "stream": "chat/a" }]);
+    result["if_response"] = if_response.into();
+    result
+}
+
+#[test]
+fn a_provisional_result_takes_effect_only_with_its_response() {
+    for (if_response, status, response, acked) in [
+        ("done", 200, DONE, 2),
+        ("done", 200, r#"{"done":true,"failed":[],"acks":[]}"#, 2),
+        ("done", 500, DONE, 0),
+        ("done", 200, "ok", 0),
+        ("2xx", 200, "ok", 2),
+        ("2xx", 200, DONE, 2),
+        ("2xx", 500, "", 0),
+        // The response has a result of its own.
+        ("2xx", 200, r#"{"done":true,"failed":[{}]}"#, 0),
+        (
+            "2xx",
+            200,
+            r#"{"done":true,"acks":[{"stream":"chat/a","offset":"1"}]}"#,
+            1,
+        ),
+    ] {
+        with_config(admit_loopback, async |server: &Server| {
+            let receiver = pending(server).await;
+            let wake = receiver.next().await;
+            assert_eq!(wake.body["provisional_results"], true);
+            // The second replaces the first.
+            for offset in [4, 2] {
+                in_wake(server, "s/callback", &wake.body, failed_at(offset, if_response))
+                    .await
+                    .expect(200);
+            }
+            assert_eq!(describe(server, "s").await["streams"][0], link("chat/a", "glob", 0));
+            wake.respond(status, response).await;
+            let _next = receiver.next().await;
+            let found = describe(server, "s").await;
+            assert_eq!(
+                found["streams"][0],
+                link("chat/a", "glob", acked),
+                "{if_response}: {status} {response}"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_provisional_result_may_follow_its_response() {
+    with_config(admit_loopback, async |server: &Server| {
+        let wake = pending(server).await.next().await.respond(202, "").await;
+        net::rt::sleep(Duration::from_secs(1)).await;
+        server.append("chat/a", b"more").await;
+        for (if_response, acked) in [("done", 0), ("2xx", 5)] {
+            let result = json!({ "done": true, "if_response": if_response });
+            in_wake(server, "s/callback", &wake, result).await.expect(200);
+            assert_eq!(describe(server, "s").await["streams"][0], link("chat/a", "glob", acked));
+        }
+    });
+}
+
+#[test]
+fn an_invalid_provisional_result_is_rejected() {
+    with_config(admit_loopback, async |server: &Server| {
+        let wake = pending(server).await.next().await;
+        for result in [
+            failed_at(2, "200"),
+            json!({ "if_response": "done" }),
+            json!({ "if_response": "done", "done": true, "acks": [{ "stream": "chat/a", "offset": "2" }] }),
+        ] {
+            let reply = in_wake(server, "s/callback", &wake.body, result).await;
+            assert_eq!(reply.outcome(), (400, "INVALID_REQUEST"));
+        }
+        let outside = json!({ "if_response": "done", "done": true, "failed": [{ "stream": "chat/b" }] });
+        let reply = in_wake(server, "s/callback", &wake.body, outside).await;
+        assert_eq!(reply.outcome().1, "INVALID_OFFSET");
+    });
+}
+
+#[test]
+fn a_provisional_result_needs_log_format_12() {
+    let configure = |config: &mut Config| {
+        admit_loopback(config);
+        config.raft.log_format = 11;
+    };
+    with_config(configure, async |server: &Server| {
+        let wake = pending(server).await.next().await;
+        assert_eq!(wake.body["provisional_results"], Value::Null);
+        let reply = in_wake(server, "s/callback", &wake.body, failed_at(2, "done")).await;
+        assert_eq!(reply.outcome(), (503, "upgrade_unfinished"));
+    });
+}
+
 #[test]
 fn a_callback_ends_the_wake_once() {
     with_config(admit_loopback, async |server: &Server| {

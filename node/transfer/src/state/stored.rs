@@ -158,7 +158,7 @@ stored! {
         since_ms, mark => derived;
     }
     struct sub::Failures { excused, ambiguous, last_index, last_ending => FailedAttempts; }
-    struct sub::Lease { id, generation, wake, is_exclusive, has_progress, timer_index, streams, first => Wakes; }
+    struct sub::Lease { id, generation, wake, is_exclusive, has_progress, timer_index, streams, first, provisional => Wakes; }
     struct sub::Wake { id, issued_ms, is_delivered, holder, lease_deadline_ms, snapshot_index => Wakes; }
     struct sub::Registration { id, target, version, state => derived; }
     struct sub::Watch {

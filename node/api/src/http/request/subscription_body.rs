@@ -12,8 +12,8 @@ use crate::{
     stream::{
         IncarnationToken, Offset, ReadPosition, StreamName,
         subscription::{
-            BATCH_MAX, BadRequest, Changes, Config, Delivery, LEASE_TTL_MS_DEFAULT, Pattern, PoolLimits, StreamFailure,
-            Triggers, pattern_warning,
+            BATCH_MAX, BadRequest, Changes, Config, Confirmation, Delivery, LEASE_TTL_MS_DEFAULT, Pattern, PoolLimits,
+            StreamFailure, Triggers, pattern_warning,
         },
     },
 };
@@ -166,6 +166,7 @@ pub(in crate::http) struct WakeBody {
     acks: Option<Vec<AckBody>>,
     done: Option<bool>,
     failed: Option<Vec<FailedStream>>,
+    if_response: Option<String>,
     /// Replaces the access token of the claim.
     pub(in crate::http) access_token: Option<String>,
 }
@@ -369,6 +370,17 @@ impl WakeBody {
             _ => Err(invalid(
                 "failed needs \"done\": true; report failures when the wake ends",
             )),
+        }
+    }
+
+    /// If the request is a provisional result: the responses that confirm it.
+    pub(in crate::http) fn confirmation(&self) -> Result<Option<Confirmation>, ApiError> {
+        match self.if_response.as_deref() {
+            None => Ok(None),
+            Some(_) if self.done != Some(true) => Err(invalid("if_response needs \"done\": true")),
+            Some("done") => Ok(Some(Confirmation::Done)),
+            Some("2xx") => Ok(Some(Confirmation::Success)),
+            Some(_) => Err(invalid("if_response must be \"done\" or \"2xx\"")),
         }
     }
 

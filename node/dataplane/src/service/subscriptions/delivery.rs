@@ -11,7 +11,7 @@ use super::{
 use crate::{
     service::quotas::{Admission, NoRoom},
     stream::{
-        Command, Op, Outcome, Refusal, StreamName,
+        Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, Refusal, StreamName,
         subscription::{
             Action, Cause, Delivery, Lease, PoolAction, Subscription, SubscriptionId, WakeClaims, WakeView,
         },
@@ -125,7 +125,11 @@ impl Subscriptions {
         let url = url.parse::<WebhookUrl>().map_err(Undelivered::unsent)?;
         let tokens = self.router.identify(&wake.streams).await;
         let (base_url, attempts) = (self.base_url(row), self.attempt_info(row, wake));
-        let body = payload::webhook(&row.id, &base_url, wake, tokens.clone(), attempts, row.pool.is_some());
+        let capabilities = payload::Capabilities {
+            response_acks: row.pool.is_some(),
+            provisional_results: row.pool.is_some() && self.membership.log_format() >= LOG_FORMAT_ATTEMPTS,
+        };
+        let body = payload::webhook(&row.id, &base_url, wake, tokens.clone(), attempts, capabilities);
         let signature = self.keys.sign(&body, self.step_deadline()).await;
         let signature = signature.map_err(Undelivered::unsent)?;
         match self.sender.post(&url, &signature, body, wake.claims.generation).await {

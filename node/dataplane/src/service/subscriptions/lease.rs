@@ -15,10 +15,11 @@ use super::{
 };
 use crate::expect_outcome;
 use crate::stream::{
-    StreamName,
+    LOG_FORMAT_ATTEMPTS, StreamName,
     subscription::{
-        Ack, Action, BadRequest, Claimant, ControlAction, Operation, PoolAction, StreamFailure, Subscription,
-        SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId, WakeView,
+        Ack, Action, BadRequest, Claimant, Confirmation, ControlAction, Operation, PoolAction, StreamFailure,
+        Subscription, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId,
+        WakeView,
     },
 };
 
@@ -292,6 +293,29 @@ impl Subscriptions {
                 done: failures.is_some(),
             },
         };
+        let acked = self.router.act(&bearer.row.id, action, deadline).await?;
+        Ok(expect_outcome!(acked, SubscriptionOutcome::Acked { next_wake } => next_wake)?)
+    }
+
+    /// Stores the provisional result of a webhook, and extends its lease. Returns whether another wake follows.
+    ///
+    /// # Errors
+    /// See [`SubscriptionError`].
+    pub async fn prepare(
+        &self,
+        bearer: &Bearer,
+        acks: Vec<Ack>,
+        failures: Vec<StreamFailure>,
+        confirmation: Confirmation,
+        deadline: Instant,
+    ) -> Result<bool, SubscriptionError> {
+        self.require("provisional results", LOG_FORMAT_ATTEMPTS).await?;
+        let action = Action::Control(ControlAction::Prepare {
+            claims: bearer.claims,
+            acks,
+            failures,
+            confirmation,
+        });
         let acked = self.router.act(&bearer.row.id, action, deadline).await?;
         Ok(expect_outcome!(acked, SubscriptionOutcome::Acked { next_wake } => next_wake)?)
     }

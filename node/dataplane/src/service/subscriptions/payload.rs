@@ -92,6 +92,17 @@ impl FailedStream {
     }
 }
 
+/// What the receiver of a webhook may send. Earlier versions ignore these fields, and would acknowledge too much.
+#[derive(Serialize)]
+pub(super) struct Capabilities {
+    /// Whether the response may have `acks`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) response_acks: bool,
+    /// Whether a callback may have `if_response`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) provisional_results: bool,
+}
+
 #[derive(Serialize)]
 struct Webhook<'a> {
     subscription_id: &'a str,
@@ -101,9 +112,8 @@ struct Webhook<'a> {
     callback_url: String,
     callback_token: &'a str,
     lease_ttl_ms: u64,
-    /// Whether the response may have `acks`. Earlier versions ignore them, and acknowledge the tails.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    response_acks: bool,
+    #[serde(flatten)]
+    capabilities: Capabilities,
     #[serde(flatten)]
     attempts: AttemptInfo,
 }
@@ -125,7 +135,7 @@ pub(super) fn webhook(
     wake: &WakeView,
     tokens: Vec<Option<IncarnationToken>>,
     attempts: AttemptInfo,
-    response_acks: bool,
+    capabilities: Capabilities,
 ) -> Bytes {
     let segment = utf8_percent_encode(id.as_str(), ESCAPED);
     let body = Webhook {
@@ -136,7 +146,7 @@ pub(super) fn webhook(
         callback_url: format!("{base_url}/v1/stream/__ds/subscriptions/{segment}/callback"),
         callback_token: &wake.token,
         lease_ttl_ms: wake.lease_ttl_ms,
-        response_acks,
+        capabilities,
         attempts,
     };
     to_json(&body).into()
@@ -204,7 +214,10 @@ mod tests {
                 fence: wake().claims.fence(0x2_1234_5678),
                 max_attempts: Some(5),
             },
-            true,
+            Capabilities {
+                response_acks: true,
+                provisional_results: false,
+            },
         ))
         .unwrap();
         let expected = json!({

@@ -60,8 +60,8 @@ impl Subscriptions {
         failures: &[StreamFailure],
         acks: Value,
     ) -> Result<Option<Vec<Ack>>, Undelivered> {
-        // Without a pool, the webhook has not announced `response_acks`.
-        if acks.is_null() || row.pool.is_none() {
+        // Without a pool, the webhook has not announced `response_acks`. An empty list replaces no provisional result.
+        if acks.is_null() || acks.as_array().is_some_and(Vec::is_empty) || row.pool.is_none() {
             return Ok(None);
         }
         let invalid = "`acks` in the response is invalid, or names a stream outside the wake";

@@ -67,9 +67,9 @@ pub use op::{
 pub use outcome::{BadAck, BadRequest, Limit, SubscriptionOutcome, SubscriptionRefusal, WakeView, WatchResult};
 pub use pattern::{BadPattern, Pattern};
 pub use pool::{
-    Backfill, Cause, Changes, Control, ControlAction, CopiedCursor, Disposition, EndReason, Failures, Lease, LinkStep,
-    Operation, Origin, Owner, PARKED, Pool, PoolAction, PoolLimits, Progress, Queue, QueueState, StreamFailure,
-    Transfers,
+    Backfill, Cause, Changes, Confirmation, Control, ControlAction, CopiedCursor, Disposition, EndReason, Failures,
+    Lease, LinkStep, Operation, Origin, Owner, PARKED, Pool, PoolAction, PoolLimits, Progress, Provisional, Queue,
+    QueueState, StreamFailure, Transfers,
 };
 pub use row::{
     Change, Close, Config, Delivery, EntryDetails, Holder, Link, Phase, Registration, RegistrationState, SnapshotEntry,

@@ -141,7 +141,9 @@ impl Action {
             {
                 LOG_FORMAT_ATTEMPTS
             }
-            Self::Control(ControlAction::Transfer { .. } | ControlAction::CreatePaused(..)) => LOG_FORMAT_ATTEMPTS,
+            Self::Control(
+                ControlAction::Transfer { .. } | ControlAction::CreatePaused(..) | ControlAction::Prepare { .. },
+            ) => LOG_FORMAT_ATTEMPTS,
             Self::Control(ControlAction::TimeOut { .. }) => LOG_FORMAT_STORAGE,
             Self::Pool(PoolAction::Rejected {
                 cause: Cause::Gateway | Cause::Cluster,

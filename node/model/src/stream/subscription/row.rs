@@ -119,6 +119,7 @@ impl SubscriptionRow {
             Self::Subscription(row) if row.control.as_ref().is_some_and(|control| control.transfers.is_some()) => {
                 LOG_FORMAT_ATTEMPTS
             }
+            Self::Lease(lease) if lease.provisional.is_some() => LOG_FORMAT_ATTEMPTS,
             Self::Link(link) if link.is_suspended() => LOG_FORMAT_ATTEMPTS,
             Self::Watch(watch) if watch.triggers.is_some() => LOG_FORMAT_ATTEMPTS,
             Self::Subscription(subscription) if subscription.control.is_some() => LOG_FORMAT_ENDINGS,

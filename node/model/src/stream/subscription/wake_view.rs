@@ -229,6 +229,7 @@ impl<S: RowSource> View<'_, S> {
             timer_index: subscription.timer_index,
             streams: entries.len() as u32,
             first: entries.into_iter().next().map(|entry| entry.stream),
+            provisional: None,
         }))
     }
 

@@ -15,7 +15,7 @@ use crate::{
         },
         response::{self, HttpResult},
     },
-    stream::subscription::{BadRequest, SubscriptionId},
+    stream::subscription::{BadRequest, StreamFailure, SubscriptionId},
 };
 
 pub(super) async fn claim(
@@ -65,6 +65,20 @@ pub(super) async fn report(
     let wake = body.wake()?;
     let cursors = if is_release { Vec::new() } else { body.acks()? };
     let streams: Vec<_> = cursors.iter().map(|cursor| &cursor.stream).collect();
+    let confirmation = body.confirmation()?;
+    if confirmation.is_some() {
+        if request != WakeRequest::Callback {
+            return Err(invalid("if_response is only for the callback of a webhook"));
+        }
+        // Such a stream would be acknowledged up to its tail, beyond the given offset.
+        let failures = failures.as_deref().unwrap_or_default();
+        if let Some(stream) = streams.iter().find(|it| StreamFailure::of(failures, it).is_none()) {
+            return Err(invalid(format!(
+                "acks: with if_response, {} must also be in failed",
+                stream.path()
+            )));
+        }
+    }
     let fresh_token = body.access_token.as_deref();
     if fresh_token.is_some() {
         subscriptions
@@ -92,10 +106,16 @@ pub(super) async fn report(
     let found = subscriptions.streams(&streams, cx.deadline()).await.map_err(failed)?;
     let acks = cursors::acks(cx, &worker, cursors, found).await?;
     let recorded = failures.as_ref().map_or(0, Vec::len) * usize::from(worker.takes_failures());
-    let next_wake = subscriptions
-        .ack(&worker, acks, failures, is_release, cx.deadline())
-        .await
-        .map_err(failed)?;
+    let deadline = cx.deadline();
+    let next_wake = match (failures, confirmation) {
+        (Some(failures), Some(confirmation)) => {
+            subscriptions
+                .prepare(&worker, acks, failures, confirmation, deadline)
+                .await
+        }
+        (failures, _) => subscriptions.ack(&worker, acks, failures, is_release, deadline).await,
+    };
+    let next_wake = next_wake.map_err(failed)?;
     if is_release {
         return Ok(response::no_content());
     }

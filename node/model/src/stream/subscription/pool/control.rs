@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::blame::EndReason;
 use super::ending::Ending;
 use super::op::StreamFailure;
+use super::provisional::Confirmation;
 use super::row::{Origin, PoolLimits};
 use super::transfer::{LinkStep, Transfers};
 use crate::stream::name::StreamName;
@@ -14,7 +15,7 @@ use crate::stream::offset::Offset;
 use crate::stream::subscription::extension::End;
 use crate::stream::subscription::transaction::{Attempt, refuse};
 use crate::stream::subscription::{
-    CreateSubscription, Observation, Phase, RowSource, Subscription, SubscriptionOutcome, SubscriptionRefusal,
+    Ack, CreateSubscription, Observation, Phase, RowSource, Subscription, SubscriptionOutcome, SubscriptionRefusal,
     Transaction, Triggers, WakeClaims,
 };
 
@@ -169,6 +170,17 @@ pub enum ControlAction {
     },
     /// Since log format 12: `Create` with its fields, for a subscription that begins paused.
     CreatePaused(CreateSubscription, PoolLimits, Origin, Triggers),
+    /// Since log format 12: `POST …/callback` with a provisional result. Outcome: `Acked`.
+    Prepare {
+        /// The verified claims of the token.
+        claims: WakeClaims,
+        /// The progress in the failed streams.
+        acks: Vec<Ack>,
+        /// The streams that are not finished.
+        failures: Vec<StreamFailure>,
+        /// When the result takes effect.
+        confirmation: Confirmation,
+    },
 }
 
 impl Subscription {
@@ -242,6 +254,12 @@ impl<S: RowSource> Transaction<'_, S> {
                 let lease = self.valid_lease(subscription, claims)?;
                 return self.finish(subscription, &lease, failures);
             }
+            ControlAction::Prepare {
+                claims,
+                acks,
+                failures,
+                confirmation,
+            } => return self.prepare(subscription, claims, acks, failures, *confirmation),
             ControlAction::Deny { claims, is_final } => match self.view().lease_of(subscription, claims)? {
                 Some(lease) if *is_final => self.end_lease(subscription, &lease, Ending::Revoked)?,
                 Some(lease) => subscription

@@ -4,9 +4,13 @@
 //! A claim turns it into a [`Lease`], and the next offer follows while links are ready and the concurrency permits. The wake of a
 //! webhook is a lease from the start.
 
+use std::collections::BTreeMap;
+
 use super::ending::Ending;
 use super::op::{Cause, StreamFailure};
 use super::row::Lease;
+use crate::stream::name::StreamName;
+use crate::stream::offset::Offset;
 use crate::stream::subscription::key::Key;
 use crate::stream::subscription::transaction::{Attempt, refuse};
 use crate::stream::subscription::{
@@ -172,6 +176,7 @@ impl<S: RowSource> Transaction<'_, S> {
             timer_index: self.index,
             streams: links.len() as u32,
             first: links.first().map(|link| link.stream.clone()),
+            provisional: None,
         };
         self.renew(subscription, &mut lease);
         let entries = links.iter().map(|link| subscription.entry(link)).collect();
@@ -237,7 +242,7 @@ impl<S: RowSource> Transaction<'_, S> {
         Ok(())
     }
 
-    fn renew(&self, subscription: &Subscription, lease: &mut Lease) {
+    pub(super) fn renew(&self, subscription: &Subscription, lease: &mut Lease) {
         lease.wake.lease_deadline_ms = Some(self.now_ms.saturating_add(subscription.config.lease_ttl_ms));
         lease.timer_index = self.index;
     }
@@ -283,14 +288,32 @@ impl<S: RowSource> Transaction<'_, S> {
     ) -> Attempt<S> {
         let mut lease = self.valid_lease(subscription, claims)?;
         self.record_answer(subscription, &lease);
+        if let Some(result) = lease.provisional.take_if(|result| result.is_confirmed_by(failures)) {
+            return self.complete(subscription, lease, &result.failures, &result.progress);
+        }
         let Some(failures) = failures else {
             subscription.attempts = 0;
             lease.wake.is_delivered = true;
             self.put(SubscriptionRow::Lease(Box::new(lease)));
             return Ok(SubscriptionOutcome::Acked { next_wake: false });
         };
-        let mut entries = self.view().listing(&lease.id, lease.generation)?;
-        entries.retain(|entry| StreamFailure::of(failures, &entry.stream).is_none());
+        self.complete(subscription, lease, failures, &BTreeMap::new())
+    }
+
+    /// Ends the wake of a webhook. A failed stream is acknowledged up to its `progress`, and any other as listed.
+    pub(super) fn complete(
+        &mut self,
+        subscription: &mut Subscription,
+        mut lease: Lease,
+        failures: &[StreamFailure],
+        progress: &BTreeMap<StreamName, Offset>,
+    ) -> Attempt<S> {
+        let processed = |entry: SnapshotEntry| match StreamFailure::of(failures, &entry.stream) {
+            Some(_) => progress.get(&entry.stream).map(|&tail| SnapshotEntry { tail, ..entry }),
+            None => Some(entry),
+        };
+        let listed = self.view().listing(&lease.id, lease.generation)?;
+        let entries = listed.into_iter().filter_map(processed).collect();
         lease.has_progress |= self.ack_entries(subscription, entries, lease.wake.snapshot_index)?;
         lease.has_progress |= self.ack_closes(subscription, &lease, failures)?;
         self.finish(subscription, &lease, failures)
@@ -322,12 +345,8 @@ impl<S: RowSource> Transaction<'_, S> {
         Ok(has_acked)
     }
 
-    pub(super) fn finish(
-        &mut self,
-        subscription: &mut Subscription,
-        lease: &Lease,
-        failures: &[StreamFailure],
-    ) -> Attempt<S> {
+    /// Rejects failures that exceed a limit, or name a stream outside the wake.
+    pub(super) fn check_failures(&self, lease: &Lease, failures: &[StreamFailure]) -> Attempt<S, ()> {
         if failures.len() > BATCH_MAX {
             return refuse(SubscriptionRefusal::Invalid(BadRequest::TooManyStreams));
         }
@@ -342,6 +361,16 @@ impl<S: RowSource> Transaction<'_, S> {
                 return refuse(SubscriptionRefusal::InvalidOffset { stream, reason });
             }
         }
+        Ok(())
+    }
+
+    pub(super) fn finish(
+        &mut self,
+        subscription: &mut Subscription,
+        lease: &Lease,
+        failures: &[StreamFailure],
+    ) -> Attempt<S> {
+        self.check_failures(lease, failures)?;
         // The webhook has received the wake, although its response may be yet to come.
         if subscription.config.is_webhook() {
             subscription.attempts = 0;

@@ -12,6 +12,7 @@
 //! | `control`, `blame` | since log format 10: its state and commands; which failures count towards parking |
 //! | `operator` | the upgrade of a subscription, and changes by operators |
 //! | `transfer` | since log format 12: the cursors of copied streams |
+//! | `provisional` | since log format 12: the result of a webhook that awaits its response |
 
 mod blame;
 mod control;
@@ -19,6 +20,7 @@ mod ending;
 mod lease;
 mod op;
 mod operator;
+mod provisional;
 mod queue;
 mod row;
 mod transfer;
@@ -26,6 +28,7 @@ mod transfer;
 pub use blame::{EndReason, Failures};
 pub use control::{Backfill, Control, ControlAction};
 pub use op::{Cause, Changes, Disposition, Operation, PoolAction, StreamFailure};
+pub use provisional::{Confirmation, Provisional};
 pub use row::{Lease, Origin, Owner, PARKED, Pool, PoolLimits, Progress, Queue, QueueState};
 pub use transfer::{CopiedCursor, LinkStep, Transfers};
 

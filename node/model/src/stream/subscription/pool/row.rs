@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::blame::Failures;
+use super::provisional::Provisional;
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 use crate::stream::subscription::extension::extended;
@@ -254,6 +255,7 @@ impl Progress {
 
 /// A wake that a worker or a webhook receiver has been given. Its streams are in a row of their own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Lease {
     /// The subscription.
     pub id: SubscriptionId,
@@ -271,8 +273,14 @@ pub struct Lease {
     /// How many streams it lists.
     pub streams: u32,
     /// The first of them.
+    #[serde(skip)]
     pub first: Option<StreamName>,
+    /// The result that awaits the response to its webhook. It needs log format 12.
+    #[serde(skip)]
+    pub provisional: Option<Provisional>,
 }
+
+extended!(Lease, first, provisional);
 
 impl Lease {
     /// The name of its worker; `None` for a webhook.

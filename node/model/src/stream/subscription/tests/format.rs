@@ -390,6 +390,41 @@ fn the_commands_of_restores_and_transfers_keep_their_format() {
     );
 }
 
+/// Golden, as above.
+#[test]
+fn a_provisional_result_keeps_its_format() {
+    let (mut cluster, WakeView { claims, .. }) = busy();
+    let stream = name("e/1");
+    let prepare = Action::Control(ControlAction::Prepare {
+        claims,
+        acks: vec![Ack {
+            stream: stream.clone(),
+            offset: Offset(2),
+            current: cluster.streams.current(&stream),
+        }],
+        failures: vec![StreamFailure {
+            stream: Some(stream),
+            delay_ms: Some(3),
+            error: None,
+            disposition: None,
+        }],
+        confirmation: Confirmation::Done,
+    });
+    let command = SubscriptionOp::act(id(), prepare.clone());
+    let (meta, body) = command.encode();
+    assert_eq!(Command::decode(&meta, body), Ok(command));
+    cluster.act(prepare);
+    let has_result = |bytes: &&Bytes| match SubscriptionRow::decode(bytes) {
+        Ok(SubscriptionRow::Lease(lease)) => lease.provisional.is_some(),
+        _ => false,
+    };
+    let lease = cluster.home.stored.rows.values().find(has_result).expect("a lease");
+    assert_eq!(
+        format!("{}\n{}\n", hex(&meta), hex(lease)),
+        include_str!("golden-provisional.txt")
+    );
+}
+
 #[test]
 fn fences_increase_across_wakes_recreations_and_restores() {
     let fence = |(restores, incarnation, generation)| {
