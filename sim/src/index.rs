@@ -130,6 +130,10 @@ impl Corruption {
     }
 }
 
+fn checksum_error() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "a block of the index is corrupt")
+}
+
 struct CopiedView(BTreeMap<Bytes, Bytes>, Corruption);
 
 impl View for CopiedView {
@@ -235,7 +239,7 @@ impl SimulatedIndex {
 
     /// Makes a random row fail its checksum until the index is wiped or replaced.
     pub fn corrupt_row(&self) {
-        self.corrupt_row_with(|| io::Error::new(io::ErrorKind::InvalidData, "a block of the index is corrupt"));
+        self.corrupt_row_with(checksum_error);
     }
 
     /// The same with another error.
@@ -248,6 +252,14 @@ impl SimulatedIndex {
             .events
             .record(nth as u64, format_args!("index row {key:?} is corrupt"));
         state.corruption = Corruption(Some((key, error)));
+    }
+
+    /// Makes the row with this key unreadable.
+    pub(crate) fn corrupt_key(&self, key: Bytes) {
+        let state = &mut *self.lock();
+        state.is_irreplaceable = false;
+        state.events.record(0, format_args!("index row {key:?} is corrupt"));
+        state.corruption = Corruption(Some((key, checksum_error)));
     }
 
     /// Replaces a row durably, as corrupt memory does before a checksum is computed.

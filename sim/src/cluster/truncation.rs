@@ -29,9 +29,15 @@ impl Cluster {
         let chosen = candidates.choose(&mut *self.rng());
         if let Some(at) = chosen {
             machine.disk.truncate(&segment_path(at.segment), at.offset);
-            // The rebuild of the index must not hide the loss.
-            if self.rng().random_bool(0.5) {
+            // A rebuild of the index must not hide the loss, whichever row is corrupt.
+            let variant = self.rng().random_range(0..4);
+            if variant > 0 {
                 machine.disk.touch(INDEX_MARKER);
+            }
+            match variant {
+                2 => machine.index.corrupt_row(),
+                3 => machine.index.corrupt_key(Key::Applied { group: GroupId(0) }.encode()),
+                _ => {}
             }
             let mut state = self.state();
             state.truncated.insert(machine.id);

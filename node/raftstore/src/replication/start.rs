@@ -42,7 +42,7 @@ use crate::replication::{
     suspects::{Finder, SUSPECTS_MAX, Suspects},
     tail_cache::TailCache,
     transport::Transport,
-    truncation::{self, CorruptRows},
+    truncation,
 };
 use crate::ticks::Ticks;
 
@@ -343,7 +343,7 @@ async fn recover_logs(
     }
     let entries = recovery.entries();
     let mut recovered = recovery.finish()?;
-    truncation::check(index, &applied, &recovered, opened.journal.durable(), CorruptRows::Fail).await?;
+    truncation::check(index, &applied, &recovered, opened.journal.durable()).await?;
     for (group, applied) in GroupId::all(count).zip(applied) {
         let next = next_index(applied);
         let first = next_index(recovered.get(&group).and_then(|log| log.purged));

@@ -21,24 +21,6 @@ use crate::replication::{
     state_machine::rows::{PAGE, Rows, current_generation},
 };
 
-/// What follows from corrupt rows, which may hide the proof.
-#[derive(Clone, Copy)]
-pub(super) enum CorruptRows {
-    /// The check fails with their error.
-    Fail,
-    /// Only the others count.
-    Skip,
-}
-
-impl CorruptRows {
-    fn apply(self, found: io::Result<bool>) -> io::Result<bool> {
-        match (self, found) {
-            (Self::Skip, Err(error)) if error.kind() == io::ErrorKind::InvalidData => Ok(false),
-            (_, found) => found,
-        }
-    }
-}
-
 /// Checks that the journal, which ends at `end`, has the chunks of the index. `applied` is the position of each group.
 ///
 /// It reads the chunks only if the index is ahead of a log, so that a start does not take longer with more data. That
@@ -51,7 +33,6 @@ pub(super) async fn check(
     applied: &[Option<LogId>],
     logs: &BTreeMap<GroupId, GroupLogState>,
     end: Position,
-    corrupt_rows: CorruptRows,
 ) -> Result<(), StartError> {
     let groups: Vec<GroupId> = (0..).map(GroupId).take(applied.len()).collect();
     let mut is_ahead = false;
@@ -61,17 +42,34 @@ pub(super) async fn check(
             log.is_some_and(|log| id.index < log.end() && log.conflicting_term(id).is_none())
         };
         // The position of a released replica says nothing about its log.
-        let is_released = || Ok(index.get(&Key::Released { group }.encode())?.is_some());
-        is_ahead |= applied.is_some_and(|id| !has(id)) && !corrupt_rows.apply(is_released())?;
+        is_ahead |= applied.is_some_and(|id| !has(id)) && index.get(&Key::Released { group }.encode())?.is_none();
     }
     if !is_ahead {
         return Ok(());
     }
+    for group in groups {
+        check_chunks(index, group, end).await?;
+    }
+    Ok(())
+}
+
+/// For a corrupt index whose applied positions are unreadable: checks the chunks that precede its corrupt rows.
+///
+/// # Errors
+/// As for [`check`], except for corruption of the index. Nothing else suggests a truncation then.
+pub(super) async fn check_readable(index: &Arc<dyn Index>, groups: u32, end: Position) -> Result<(), StartError> {
+    for group in GroupId::all(groups) {
+        match check_chunks(index, group, end).await {
+            Err(error) if error.is_index_damage() => {}
+            checked => checked?,
+        }
+    }
+    Ok(())
+}
+
+async fn check_chunks(index: &Arc<dyn Index>, group: GroupId, end: Position) -> Result<(), StartError> {
     let index = index.clone();
-    let searching = rt::blocking(move || {
-        let search = |is_found, group| Ok(is_found || corrupt_rows.apply(refers_beyond(&*index, group, end))?);
-        groups.into_iter().try_fold(false, search).map_err(StartError::Index)
-    });
+    let searching = rt::blocking(move || refers_beyond(&*index, group, end));
     if !searching.await.map_err(io::Error::other)?? {
         return Ok(());
     }

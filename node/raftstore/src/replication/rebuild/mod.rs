@@ -42,7 +42,7 @@ use crate::replication::{
     start::{Dependencies, check_layout, limits, open_journal},
     state_machine::{StateMachine, position::AppliedPosition},
     tail_cache::TailCache,
-    truncation::{self, CorruptRows},
+    truncation,
 };
 pub use refill::Refill;
 pub use sources::BackupStates;
@@ -109,10 +109,13 @@ pub async fn rebuild_index(
     let new = rt::blocking(move || replacing.begin_replacement());
     let new = new.await.map_err(io::Error::other)??;
 
-    let mut applied = Vec::new();
+    let (mut applied, mut lacks_position) = (Vec::new(), false);
     for group in GroupId::all(settings.groups) {
         applied.push(match AppliedPosition::load(&*old, group) {
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                lacks_position = true;
+                None
+            }
             position => position?.applied,
         });
     }
@@ -124,13 +127,12 @@ pub async fn rebuild_index(
     }
     let corrupt = recovery.corruptions().iter().map(|found| found.extent).collect();
     let mut states = recovery.finish().map_err(StartError::from)?;
-    // The new index would match a truncated journal, so only the old one can reveal it. A node without peers gets no
-    // Raft snapshots, which could explain an index that is ahead of its log, and nothing would return lost entries.
-    let corrupt_rows = match dependencies.transport.peers().is_empty() {
-        true => CorruptRows::Fail,
-        false => CorruptRows::Skip,
-    };
-    truncation::check(&old, &applied, &states, opened.journal.durable(), corrupt_rows).await?;
+    // The new index would match a truncated journal, so only the old one can reveal it.
+    let end = opened.journal.durable();
+    truncation::check(&old, &applied, &states, end).await?;
+    if lacks_position {
+        truncation::check_readable(&old, settings.groups, end).await?;
+    }
     let (journal, commit_loop) = (opened.journal, opened.commit_loop);
     // Appends fail with the error of the loop.
     let committing = rt::dedicated("journal", async move { drop(commit_loop.run().await) });
