@@ -8,9 +8,11 @@
 //! | `observer` | replays a log, and stops before each command that may remove something |
 //! | `stream` | reads a stream, also a deleted one |
 //! | `cursors` | how far subscriptions had processed a stream |
+//! | `reports` | what the commands of a wake acknowledge |
 
 mod cursors;
 mod observer;
+mod reports;
 mod stream;
 
 use std::collections::BTreeMap;

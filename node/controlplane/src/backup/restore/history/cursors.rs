@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use super::reports::{ReplayedWake, reporting_wake};
 use super::{History, Part, PastStream};
 use crate::stream::subscription::{
-    Ack, Action, Close, ControlAction, Link, Observation, Operation, Phase, PoolAction, SnapshotEntry, StreamFailure,
+    Action, Close, ControlAction, Link, Observation, Operation, Phase, PoolAction, SnapshotEntry, StreamFailure,
     StreamTail, Subscription, SubscriptionId, SubscriptionOp,
 };
 use crate::stream::{Offset, StreamName};
@@ -28,7 +29,7 @@ pub(super) struct Cursors {
     /// Each with the generation of the cluster, in the order of the replay.
     dropped: BTreeMap<(SubscriptionId, StreamName), Vec<(u64, Link)>>,
     /// The wakes that listed them then, by the subscription's incarnation and generation.
-    in_flight: BTreeMap<(SubscriptionId, u64, u64), Vec<SnapshotEntry>>,
+    in_flight: BTreeMap<(SubscriptionId, u64, u64), (Vec<SnapshotEntry>, ReplayedWake)>,
     /// See [`PastCursor::is_in_doubt`]. With the incarnation of the stream.
     in_doubt: BTreeSet<(SubscriptionId, StreamName, u64)>,
 }
@@ -98,7 +99,8 @@ impl Cursors {
                     let wake = self
                         .in_flight
                         .entry((id.clone(), subscription.incarnation, lease.generation));
-                    wake.or_default().extend(listed.filter(|entry| entry.stream == *stream));
+                    let (entries, _) = wake.or_insert_with(|| (Vec::new(), ReplayedWake::of(lease)));
+                    entries.extend(listed.filter(|entry| entry.stream == *stream));
                 }
             }
             let links = self.dropped.entry((id.clone(), stream.clone())).or_default();
@@ -112,18 +114,13 @@ impl Cursors {
     /// Only an offset shows that: `done` alone is also the response of a worker that has skipped the missing stream.
     pub(super) fn acknowledge(&mut self, op: &SubscriptionOp) {
         let SubscriptionOp::Act(id, action) = op else { return };
-        // Without `acks`, all that is listed is acknowledged. With `failures`, the wake ends.
-        let (claims, acks, failures): (_, Option<&[Ack]>, Option<&[StreamFailure]>) = match &**action {
-            Action::Ack { claims, acks, done } => (claims, Some(&acks[..]), done.then_some(&[][..])),
-            Action::Pool(PoolAction::Finish { claims, acks, failures }) => {
-                (claims, Some(&acks[..]), Some(&failures[..]))
-            }
-            Action::Delivered { claims, done: true } => (claims, None, Some(&[][..])),
-            Action::Pool(PoolAction::Responded { claims, failures }) => (claims, None, Some(&failures[..])),
-            _ => return,
+        let Some(claims) = reporting_wake(action) else { return };
+        let key = (id.clone(), claims.incarnation, claims.generation);
+        let Some((listed, wake)) = self.in_flight.get_mut(&key) else {
+            return;
         };
-        let listed = self.in_flight.get(&(id.clone(), claims.incarnation, claims.generation));
-        for entry in listed.into_iter().flatten() {
+        let Some(report) = wake.apply(action) else { return };
+        for entry in listed.iter() {
             let links = self.dropped.get_mut(&(id.clone(), entry.stream.clone()));
             let Some((_, link)) = links
                 .into_iter()
@@ -132,17 +129,20 @@ impl Cursors {
             else {
                 continue;
             };
-            let is_done = failures.is_some_and(|failures| StreamFailure::of(failures, &entry.stream).is_none());
-            let named = acks.into_iter().flatten().find(|ack| ack.stream == entry.stream);
-            if let Some(ack) = named {
+            let is_done = report
+                .failures
+                .as_ref()
+                .is_some_and(|failures| StreamFailure::of(failures, &entry.stream).is_none());
+            let named = report.offsets.get(&entry.stream).copied();
+            if let Some(offset) = named {
                 // Beyond the listed tail, the worker may have read another incarnation.
-                link.acked = link.acked.max(ack.offset.min(entry.tail));
+                link.acked = link.acked.max(offset.min(entry.tail));
             }
             let ends_close = is_done && entry.is_closed() && link.acked == link.tail;
             // In a wake that also lists data, the offset may stand for that data alone.
             if ends_close && named.is_some() && entry.acked == entry.tail {
                 link.close = Some(Close::Acknowledged);
-            } else if ends_close || (is_done && acks.is_none() && link.acked < entry.tail) {
+            } else if ends_close || (is_done && report.covers_listed && link.acked < entry.tail) {
                 self.in_doubt
                     .insert((id.clone(), entry.stream.clone(), entry.incarnation));
             }

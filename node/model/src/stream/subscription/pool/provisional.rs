@@ -39,7 +39,8 @@ pub struct Provisional {
 impl Provisional {
     /// Whether it takes effect with a 2xx response, which has `done` if it has `failures`. A response that names
     /// failures of its own is the later statement, and replaces it.
-    pub(super) fn is_confirmed_by(&self, failures: Option<&[StreamFailure]>) -> bool {
+    #[must_use]
+    pub fn is_confirmed_by(&self, failures: Option<&[StreamFailure]>) -> bool {
         failures.map_or(self.confirmation == Confirmation::Success, <[_]>::is_empty)
     }
 }
@@ -74,7 +75,7 @@ impl<S: RowSource> Transaction<'_, S> {
             let is_of_entry = |ack: &&Ack| {
                 ack.stream == entry.stream && ack.current.is_some_and(|it| it.incarnation == entry.incarnation)
             };
-            if let Some(ack) = acks.iter().find(is_of_entry) {
+            if let Some(ack) = acks.iter().rfind(is_of_entry) {
                 result.progress.insert(entry.stream, ack.offset.min(entry.tail));
             }
         }
