@@ -59,6 +59,19 @@ describe("webhook progress", TOGETHER, () => {
     });
   }
 
+  it("is that of the last call if the receiver handles a webhook twice", async (test) => {
+    const [holdfast, handled] = [new Holdfast({ urls }), []];
+    const url = await serve(test, async (request, response) => {
+      const webhook = JSON.parse(await buffer(request));
+      await holdfast.handleWebhook(webhook, () => assert.fail("deadlock"), { onError() {} });
+      response.end(JSON.stringify(await holdfast.handleWebhook(webhook, ({ value }) => handled.push(value))));
+    });
+    await holdfast.subscription("hook-twice").create({ pattern: "hook-twice/*", webhook: { url } });
+    await create("hook-twice/a", [1]);
+    await until(async () => handled.length > 0 && (await status("hook-twice")).pending_streams === 0);
+    assert.deepEqual(handled, [1]);
+  });
+
   it("omits failed and unfinished messages if the receiver responds with a fixed body", async (test) => {
     const [holdfast, handled, failing] = [new Holdfast({ urls }), [], new Set([3])];
     const handler = ({ value }) => (assert(!failing.delete(value)), handled.push(value), sleep(5));

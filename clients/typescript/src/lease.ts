@@ -90,9 +90,14 @@ export class Lease {
   }
 
   /** Reports the result of a webhook, which takes effect if the receiver responds with `done`. */
-  async prepare(failed: Failure[], acks: Ack[]): Promise<void> {
-    // Retries must leave time for the response, which usually has the result too.
-    await this.#acknowledge(acks, { done: true, failed, if_response: "done" }, { signal: this.signal, retryMs: this.#intervalMs });
+  async prepare(failed: Failure[], acks: Ack[], signal?: AbortSignal): Promise<void> {
+    // If the result cannot be stored, the lease expires meanwhile, and the response acknowledges nothing.
+    this.#renewing.abort();
+    if (hasCode(this.signal.reason, "FENCED")) return;
+    const fields = { done: true, failed, if_response: "done" };
+    await this.#acknowledge(acks, fields, { signal, retryMs: this.#intervalMs }).catch(() =>
+      // An offset cannot be checked while its stream is unavailable. Without it, messages are only repeated.
+      this.#acknowledge([], fields, { signal, retryMs: this.ttlMs }));
   }
 
   async #renew(): Promise<void> {

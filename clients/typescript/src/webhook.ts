@@ -50,6 +50,8 @@ const SIGNATURE = /^t=(\d+),kid=([^,]+),ed25519=([\w-]{86})$/;
 const TOLERANCE_S = 300;
 /** The server reads 64 KiB of a response. */
 const RESULT_BYTES_MAX = 60_000;
+/** The webhooks that have a provisional result. A receiver may handle one again, and its success must replace that. */
+const prepared = new WeakSet<Webhook>();
 
 export async function verifyWebhook(keys: SigningKeys, { subscription, signature: header, body }: WebhookRequest): Promise<Webhook> {
   const bytes = bytesOf(body);
@@ -95,8 +97,9 @@ export async function handleWebhook<T>(transport: Transport, webhook: Webhook, h
     const partial = new Set(failed.map(({ stream }) => stream));
     const acks = webhook.response_acks ? lease.progress.filter(({ stream }) => partial.has(stream)) : [];
     // A receiver that responds with a fixed `done` would otherwise acknowledge the unhandled messages.
-    if (webhook.provisional_results && failed.length > 0 && !lease.signal.aborted) {
-      await lease.prepare(failed, acks).catch((error: unknown) => {
+    if (webhook.provisional_results && (failed.length > 0 || prepared.has(webhook))) {
+      prepared.add(webhook);
+      await lease.prepare(failed, acks, signal).catch((error: unknown) => {
         throwIfAborted(signal);
         onError(error);
       });

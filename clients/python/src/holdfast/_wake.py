@@ -235,18 +235,25 @@ class Wake:
             interrupted = [name for name in self._unfinished if self._is_upgraded and not self._has_had_its_turn(name)]
             failed = [self._failure(name) for name in {*self._failures, *interrupted}]
             # A lease that has expired by the local clock may have been renewed by a request whose response was lost.
-            call = self._acknowledgement({"done": True, "failed": failed}, self._lease)
+            await self._report({"done": True, "failed": failed}, self._lease)
         elif self._wake.get("provisional_results"):
             # For a receiver that responds first, or with another body. Retries must leave time for the response.
             result = {"acks": [], **self.response(), "if_response": "2xx"}
-            call = self._acknowledgement(result, self._lease / _RENEWALS_PER_LEASE)
-        else:
-            return
+            if not await self._report(result, self._lease / _RENEWALS_PER_LEASE) and self._unfinished:
+                # An offset cannot be checked while its stream is unavailable. Without it, messages are only repeated.
+                # If this fails too, the lease expires meanwhile, and a fixed `done` acknowledges nothing.
+                await self._report({**result, "acks": []}, self._lease)
+
+    async def _report(self, fields: dict[str, Any], retry_time: float) -> bool:
+        """Returns whether the server has the result, or the wake has ended."""
+        call = self._acknowledgement(fields, retry_time)
         try:
             await self._transport.send(call)
         except HoldfastError as error:
             if not self._lost.is_set() and not (error.code == "FENCED" and call.may_be_executed):
                 log.warning("wake %d was not acknowledged: %s", self._wake["generation"], error)
+            return error.code == "FENCED"
+        return True
 
     def _acknowledgement(self, fields: dict[str, Any], retry_time: float) -> Call:
         acks = [{"stream": name, "offset": at} for name, at in self._progress.items() - self._acknowledged.items()]
