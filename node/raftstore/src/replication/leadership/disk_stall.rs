@@ -31,6 +31,9 @@ pub enum DiskState {
 pub struct DiskStallDetector {
     /// Time without a sync beyond which the disk has stalled.
     limit: Duration,
+    /// A disk whose writes all wait for less is only slow. Under load it always has a waiting write, and the other
+    /// nodes may be no faster, so it is compared with theirs instead.
+    wait_min: Duration,
     /// Time without a sync, minus the time with syncs since: a single sync doesn't make a disk healthy.
     without_sync: Duration,
     observed_at: Instant,
@@ -45,6 +48,7 @@ impl DiskStallDetector {
     pub fn new(raft: &config::Raft) -> Self {
         Self {
             limit: raft.election_min + raft.election_max,
+            wait_min: raft.election_min,
             without_sync: Duration::ZERO,
             observed_at: Instant::now(),
             state: DiskState::Healthy,
@@ -69,7 +73,7 @@ impl DiskStallDetector {
                 self.recovers_until = now + self.recovery;
                 DiskState::Recovering
             }
-            before if self.without_sync >= self.limit => {
+            before if self.without_sync >= self.limit && waits_for >= self.wait_min => {
                 self.recovery = match before {
                     DiskState::Recovering => (self.recovery * 2).min(RECOVERY_MAX),
                     _ => RECOVERY_MIN,
@@ -136,6 +140,17 @@ mod tests {
             [Recovering, Healthy, Stalled]
         );
         assert_eq!(detector.recovery, RECOVERY_MIN);
+    }
+
+    /// Seed 7032 of `swarm` failed because of that.
+    #[test]
+    fn a_slow_disk_under_load_is_not_stalled() {
+        let mut detector = detector();
+        for _ in 0..100 {
+            let now = detector.observed_at + INTERVAL;
+            assert_eq!(detector.observe(now, INTERVAL * 3 / 2, INTERVAL), Healthy);
+        }
+        assert_eq!(states(&mut detector, &[(true, 5)]), [Healthy, Stalled]);
     }
 
     #[test]
