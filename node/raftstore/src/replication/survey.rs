@@ -36,6 +36,7 @@ use crate::replication::{
     state_machine::{Limits, StateMachine, position::AppliedPosition, rows::LocatedChunk},
     tail_cache::TailCache,
     transport::wire,
+    truncation,
 };
 
 /// The end of a replica.
@@ -114,6 +115,9 @@ impl StoppedNode {
             index: Arc::new(ReadOnlyIndex(index)),
         };
         let mut logs = recovery.finish()?;
+        // The index of a truncated journal would pass for a complete replica, and displace an intact one.
+        let applied: Vec<_> = positions.iter().map(|(_, position)| position.applied).collect();
+        truncation::check(&node.index, &applied, &logs, journal.durable()).await?;
         for (group, position) in positions {
             let log = logs.remove(&group).unwrap_or_default();
             let committed = next_index(log.committed.max(log.purged).max(position.applied));

@@ -53,7 +53,7 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// For a corrupt index whose applied positions are unreadable: checks the chunks that precede its corrupt rows.
+/// For a corrupt index whose applied positions may be unreadable: checks the chunks that precede its corrupt rows.
 ///
 /// # Errors
 /// As for [`check`], except for corruption of the index. Nothing else suggests a truncation then.

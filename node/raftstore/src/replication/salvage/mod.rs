@@ -27,6 +27,7 @@ use crate::replication::{
     repair::{exchange::read_entry, intact::clear_group},
     state_machine::{StateMachine, position::AppliedPosition},
     survey::{check_readable_layout, open_stopped, read_journal},
+    truncation,
 };
 use crate::stream::{Op, REGISTRY_GROUP, StreamName};
 use readable::ReadableRows;
@@ -79,6 +80,14 @@ impl Salvaged {
             let position = AppliedPosition::load(&*rows, group).ok();
             let applied = position.as_ref().and_then(|position| position.applied);
             positions.push((position, recovery.purge_uncertain(group, applied).is_ok()));
+        }
+        // Before any group is replayed from its log alone, which would look complete.
+        let index: Arc<dyn Index> = rows.clone();
+        if let Err(StartError::Journal(_)) =
+            truncation::check_readable(&index, directory.groups, journal.durable()).await
+        {
+            let loss = "the journal is truncated, so any stream may lack its latest writes";
+            salvaged.losses.push(loss.to_owned());
         }
         let corrupt: Vec<_> = recovery.corruptions().iter().map(|found| found.extent).collect();
         let logs = recovery.finish().ok();

@@ -73,6 +73,15 @@ fn a_member_does_not_start_without_its_journal() {
     });
 }
 
+/// Cuts the last segment of the journal inside this text.
+pub(super) async fn truncate_within(disk: &dyn Disk, text: &str) {
+    let name = disk.list("journal").await.unwrap().into_iter().max().unwrap();
+    let file = disk.open(&format!("journal/{name}")).await.unwrap();
+    let bytes = file.read_at(0, file.len().await.unwrap() as usize).await.unwrap();
+    let at = bytes.windows(text.len()).position(|it| it == text.as_bytes()).unwrap();
+    file.set_len(at as u64 + 2).await.unwrap();
+}
+
 #[test]
 fn a_node_does_not_start_with_a_journal_that_lacks_data_of_its_index() {
     for lost in ["first", "second", "third"] {
@@ -83,11 +92,7 @@ fn a_node_does_not_start_with_a_journal_that_lacks_data_of_its_index() {
             }
             node.stop(groups, false).await;
 
-            let name = node.disk.list("journal").await.unwrap().into_iter().max().unwrap();
-            let file = node.disk.open(&format!("journal/{name}")).await.unwrap();
-            let bytes = file.read_at(0, file.len().await.unwrap() as usize).await.unwrap();
-            let at = bytes.windows(lost.len()).position(|it| it == lost.as_bytes()).unwrap();
-            file.set_len(at as u64 + 2).await.unwrap();
+            truncate_within(&node.disk, lost).await;
             // Twice: the first attempt removes the incomplete record.
             for _ in 0..2 {
                 let refused = node.try_start().await.err().expect("a refusal");

@@ -1,5 +1,6 @@
 //! Salvage of a stopped node: whatever is missing from its result is reported.
 
+use super::data_loss::truncate_within;
 use super::one_node::{maintain_until, single_node};
 use super::*;
 use crate::keys::{Key, KeyRange, number};
@@ -91,6 +92,51 @@ fn corrupt_records_after_the_last_checkpoint_are_reported_and_prevent_a_forced_r
         assert!(views[0].row(&name("a")).unwrap().is_some());
         assert!(losses.iter().any(|loss| loss.contains("journal")), "{losses:?}");
     });
+}
+
+#[test]
+fn a_truncated_journal_is_reported_and_prevents_a_forced_recovery() {
+    for is_truncated in [false, true] {
+        run(async move {
+            let (node, groups) = single_node().await;
+            for command in [create("a", b"first"), append("a", b"second")] {
+                assert!(is_stored(&groups.propose(GROUP, command, soon()).await));
+            }
+            node.stop(groups, false).await;
+            if is_truncated {
+                truncate_within(&node.disk, "second").await;
+            }
+
+            let (disk, identity, groups) = (
+                Arc::new(node.disk.clone()),
+                node.settings.identity,
+                node.settings.groups,
+            );
+            let refusal = StoppedNode::open(disk.clone(), node.index.clone(), identity, groups)
+                .await
+                .err();
+            assert_eq!(
+                refusal.map(|it| it.to_string().contains("truncated")),
+                is_truncated.then_some(true)
+            );
+
+            // Without its position, the group is replayed from its log.
+            let position = KeyRange {
+                from: Key::Applied { group: GROUP }.encode(),
+                to: Key::Applied { group: GroupId(1) }.encode(),
+            };
+            let directory = CorruptDirectory {
+                disk,
+                index: Arc::new(CorruptRange(in_later_generation(&*node.index), position)),
+                intact_files: Arc::new(MemoryIndex::new()),
+                cold: None,
+                identity,
+                groups,
+            };
+            let losses = Box::pin(Salvaged::open(directory)).await.unwrap().losses;
+            assert_eq!(losses.len(), usize::from(is_truncated), "{losses:?}");
+        });
+    }
 }
 
 #[test]
