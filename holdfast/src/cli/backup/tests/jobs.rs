@@ -148,28 +148,45 @@ fn the_jobs_that_a_worker_has_skipped_because_of_the_deletion_run() {
     });
 }
 
+/// Deletes a stream with two jobs during its webhook, responds with this body, and undoes the deletion. Returns the
+/// acknowledged offset at the next webhook.
+async fn undo_after_response(site: &Rc<Site>, body: serde_json::Value) -> serde_json::Value {
+    let receiver = rt::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/hook", receiver.local_addr().unwrap());
+    let settings = json!({ "type": "webhook", "pattern": "orders/*", "webhook": { "url": url } });
+    site.http(&format!("PUT {SUBSCRIPTION}"), &settings.to_string()).await;
+    let since = Moment::DeletedSince(site.now_ms().await);
+    site.script("PUT orders/1 < [1,2]").await;
+    let (mut connection, _) = receiver.accept().await.unwrap();
+    site.script("DELETE orders/1").await;
+    rt::sleep(Duration::from_millis(200)).await;
+    let length = body.to_string().len();
+    let response = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
+    connection.write_all(response.as_bytes()).await.unwrap();
+    connection.read_to_end(&mut Vec::new()).await.unwrap();
+    rt::sleep(Duration::from_millis(200)).await;
+
+    site.extract("orders/", since).await.unwrap();
+    let subscription = site.http(&format!("GET {SUBSCRIPTION}"), "").await;
+    receiver.accept().await.unwrap();
+    subscription["streams"][0]["acked_offset"].clone()
+}
+
 #[test]
 fn the_jobs_that_a_webhook_receiver_may_have_skipped_run_and_are_announced() {
     with_site(async |site| {
-        let receiver = rt::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/hook", receiver.local_addr().unwrap());
-        let settings = json!({ "type": "webhook", "pattern": "orders/*", "webhook": { "url": url } });
-        site.http(&format!("PUT {SUBSCRIPTION}"), &settings.to_string()).await;
-        let since = Moment::DeletedSince(site.now_ms().await);
-        site.script("PUT orders/1 < 1").await;
-        let (mut connection, _) = receiver.accept().await.unwrap();
-        site.script("DELETE orders/1").await;
-        rt::sleep(Duration::from_millis(200)).await;
-        let response = "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 13\r\n\r\n{\"done\":true}";
-        connection.write_all(response.as_bytes()).await.unwrap();
-        connection.read_to_end(&mut Vec::new()).await.unwrap();
-        rt::sleep(Duration::from_millis(200)).await;
-
-        site.extract("orders/", since).await.unwrap();
+        let acked = undo_after_response(site, json!({ "done": true })).await;
+        assert_eq!(acked, "00000000000000000000");
         site.assert_said("subscription billing may repeat jobs of 1 stream (orders/1)");
-        let subscription = site.http(&format!("GET {SUBSCRIPTION}"), "").await;
-        assert_eq!(subscription["streams"][0]["acked_offset"], "00000000000000000000");
-        receiver.accept().await.unwrap();
+    });
+}
+
+#[test]
+fn the_jobs_that_a_response_acknowledges_after_the_deletion_stay_finished() {
+    with_site(async |site| {
+        let acks = json!([{ "stream": "orders/1", "offset": "2" }]);
+        let body = json!({ "done": true, "failed": [{ "stream": "orders/1" }], "acks": acks });
+        assert_eq!(undo_after_response(site, body).await, "00000000000000000002");
     });
 }
 

@@ -76,7 +76,17 @@ impl Subscriptions {
             // A callback may have gone further, or the stream may be unlinked. Either would fail the whole command.
             let link = self.read_home(&row.id, |rows, _| rows.link(&row.id, &entry.stream));
             let link = link.map_err(|error| Undelivered::of_cluster(error, self.has_endings()))?;
-            if link.is_none_or(|link| link.acked >= offset) {
+            // The state machine ignores an offset in a deleted stream, but an undo counts the jobs before it as finished.
+            let is_deleted = match &link {
+                Some(link) => link.is_missing || link.incarnation != entry.incarnation,
+                None => row.config.matches(&entry.stream),
+            };
+            let is_needed = match is_deleted {
+                // The receiver may have skipped a stream that it does not name.
+                true => named.contains_key(&entry.stream),
+                false => link.is_some_and(|link| link.acked < offset),
+            };
+            if !is_needed {
                 continue;
             }
             let is_inside = self.is_inside_message(entry, offset).await;
