@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use node::cluster::quarantine::INDEX_MARKER;
 use node::ids::GroupId;
 use node::keys::Key;
-use node::replication::applied_index;
+use node::replication::{applied_index, copied_end};
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 use storage::journal::{Journal, Position, RecordKind, RecoveredRecord};
@@ -17,16 +17,21 @@ use super::machine::Machine;
 use crate::invariant::Violation;
 
 impl Cluster {
-    /// Cuts the last segment of a stopped node at a chunk, so that it also loses an applied entry: the documented
-    /// condition for its detection. Does nothing if there is no such chunk.
+    /// Cuts the last segment of a stopped node at a chunk, so that it also loses an applied entry or a marked copy: the
+    /// documented condition for its detection. Does nothing if there is no such chunk.
     pub(crate) fn truncate_journal(&self, machine: &Machine) {
-        let Some(limit) = self.end_of_applied(machine).filter(|_| !machine.index.is_corrupt()) else {
+        let Some(limit) = self.end_of_index(machine).filter(|_| !machine.index.is_corrupt()) else {
             return;
         };
         let chunks = Contents::of(&machine.index.rows()).chunks.into_iter();
         let positions = chunks.filter_map(|(_, chunk)| chunk.location.in_journal());
         let candidates = positions.filter(|at| at.segment == limit.segment && *at < limit);
-        let chosen = candidates.choose(&mut *self.rng());
+        // The last chunk is the most likely to be a copy that no applied entry follows.
+        let is_last = self.rng().random_bool(0.5);
+        let chosen = match is_last {
+            true => candidates.max(),
+            false => candidates.choose(&mut *self.rng()),
+        };
         if let Some(at) = chosen {
             machine.disk.truncate(&segment_path(at.segment), at.offset);
             // A rebuild of the index must not hide the loss, whichever row is corrupt.
@@ -45,8 +50,8 @@ impl Cluster {
         }
     }
 
-    /// The end of the last record that a log needs to reach the position of the index, if it is in the last segment.
-    fn end_of_applied(&self, machine: &Machine) -> Option<Position> {
+    /// How far the journal must reach for the applied positions and the marks of copies, if that is in the last segment.
+    fn end_of_index(&self, machine: &Machine) -> Option<Position> {
         let (options, rows) = (self.journal_options(machine)?, machine.index.rows());
         let applied = |group| {
             let row = rows.get(&Key::Applied { group }.encode())?;
@@ -68,7 +73,13 @@ impl Cluster {
         let replayed = Journal::replay(&disk, "journal", &options, &mut visit).now_or_never();
         // A journal that is corrupt already is left as it is.
         replayed.expect("the snapshot of a disk has no latency").ok()?;
-        reached.into_values().max().filter(|end| end.segment == last_segment)
+        let marks = rows
+            .iter()
+            .filter(|(key, _)| matches!(Key::decode(key), Ok(Key::Copied { .. })));
+        let ends = reached
+            .into_values()
+            .chain(marks.filter_map(|(_, row)| copied_end(row).ok()));
+        ends.max().filter(|end| end.segment == last_segment)
     }
 
     /// Checks that a node which has started is not one whose journal was cut short.

@@ -143,6 +143,9 @@ key_layout! {
     /// Present while the replica is released: it has no rows, whatever [`Key::Applied`] says. A [`number`]: the last segment of the journal
     /// when it was released. Absent before log format 8.
     0x04 Released { group: GroupId };
+    /// Two [`number`]s, a segment and an offset: the synced end of the journal when a row was last pointed to a copy
+    /// of its chunk. Absent before log format 12.
+    0x05 Copied { group: GroupId };
 
     rows:
     /// A [`StreamRow`](crate::stream::StreamRow).

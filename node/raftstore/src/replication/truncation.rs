@@ -8,23 +8,28 @@ use std::io;
 use std::sync::Arc;
 
 use net::rt;
-use storage::index::Index;
+use storage::index::{Index, Page};
 use storage::journal::{JournalError, Position};
 
 use crate::decision_row::DecisionRow;
 use crate::ids::GroupId;
-use crate::keys::{Key, KeyRange};
+use crate::keys::{ChunkRef, Key, KeyRange};
 use crate::replication::{
     adapter::types::LogId,
     error::StartError,
+    holes::{first_generation, readable_page},
     log::state::GroupLogState,
-    state_machine::rows::{PAGE, Rows, current_generation},
+    state_machine::{
+        copy_mark,
+        rows::{PAGE, current_generation, next_key},
+    },
 };
 
 /// Checks that the journal, which ends at `end`, has the chunks of the index. `applied` is the position of each group.
 ///
-/// It reads the chunks only if the index is ahead of a log, so that a start does not take longer with more data. That
-/// alone is no loss: it also follows a crash during the installation of a Raft snapshot.
+/// It reads the chunks only if the index is ahead of a log, or its [`copy_mark`] ahead of the journal, so that a start
+/// does not take longer with more data. That alone is no loss: it also follows a crash during the installation of a
+/// Raft snapshot.
 ///
 /// # Errors
 /// [`JournalError::Damaged`] if it lacks one. Those of the index.
@@ -34,66 +39,78 @@ pub(super) async fn check(
     logs: &BTreeMap<GroupId, GroupLogState>,
     end: Position,
 ) -> Result<(), StartError> {
-    let groups: Vec<GroupId> = (0..).map(GroupId).take(applied.len()).collect();
-    let mut is_ahead = false;
-    for (&group, applied) in groups.iter().zip(applied) {
+    let groups = u32::try_from(applied.len()).expect("groups have 32-bit numbers");
+    let (mut is_ahead, mut lacks_mark) = (false, false);
+    for (group, applied) in GroupId::all(groups).zip(applied) {
         let has = |id: LogId| {
             let log = logs.get(&group);
             log.is_some_and(|log| id.index < log.end() && log.conflicting_term(id).is_none())
         };
         // The position of a released replica says nothing about its log.
         is_ahead |= applied.is_some_and(|id| !has(id)) && index.get(&Key::Released { group }.encode())?.is_none();
+        match copy_mark::load(&**index, group) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => lacks_mark = true,
+            mark => is_ahead |= mark?.is_some_and(|mark| mark > end),
+        }
+    }
+    // First, because a truncation explains more than the corrupt row at which the strict scan would end.
+    if is_ahead || lacks_mark {
+        check_readable(index, groups, end).await?;
     }
     if !is_ahead {
         return Ok(());
     }
-    for group in groups {
-        check_chunks(index, group, end).await?;
-    }
-    Ok(())
+    // An unreadable chunk may be the one that the journal lacks.
+    check_chunks(index, groups, end, strict_page).await
 }
 
-/// For a corrupt index whose applied positions may be unreadable: checks the chunks that precede its corrupt rows.
+/// For a corrupt index whose positions may be unreadable: checks the chunks that can be read.
 ///
 /// # Errors
 /// As for [`check`], except for corruption of the index. Nothing else suggests a truncation then.
 pub(super) async fn check_readable(index: &Arc<dyn Index>, groups: u32, end: Position) -> Result<(), StartError> {
+    check_chunks(index, groups, end, readable_page).await
+}
+
+/// Returns the first rows of a range.
+type Scan = fn(&dyn Index, &[u8], &[u8]) -> io::Result<Page>;
+
+fn strict_page(index: &dyn Index, from: &[u8], to: &[u8]) -> io::Result<Page> {
+    index.scan(from, to, PAGE.get())
+}
+
+async fn check_chunks(index: &Arc<dyn Index>, groups: u32, end: Position, scan: Scan) -> Result<(), StartError> {
     for group in GroupId::all(groups) {
-        match check_chunks(index, group, end).await {
-            Err(error) if error.is_index_damage() => {}
-            checked => checked?,
+        let index = index.clone();
+        let searching = rt::blocking(move || refers_beyond(&*index, group, end, scan));
+        if searching.await.map_err(io::Error::other)?? {
+            DecisionRow::RepairFailGap.record();
+            let Position { segment, offset } = end;
+            let what = "the index refers to later records, so the last segment is truncated or missing".into();
+            return Err(JournalError::Damaged { segment, offset, what }.into());
         }
     }
     Ok(())
 }
 
-async fn check_chunks(index: &Arc<dyn Index>, group: GroupId, end: Position) -> Result<(), StartError> {
-    let index = index.clone();
-    let searching = rt::blocking(move || refers_beyond(&*index, group, end));
-    if !searching.await.map_err(io::Error::other)?? {
-        return Ok(());
-    }
-    DecisionRow::RepairFailGap.record();
-    let Position { segment, offset } = end;
-    let what = "the index refers to later records, so the last segment is truncated or missing".into();
-    Err(JournalError::Damaged { segment, offset, what }.into())
-}
-
 /// Whether a chunk of a group ends after a position of the journal.
-fn refers_beyond(index: &dyn Index, group: GroupId, end: Position) -> io::Result<bool> {
-    // The rows of an incomplete Raft snapshot, in another generation, may precede the sync of their bytes.
-    let generation = current_generation(index, group)?;
-    let rows = Rows {
-        index,
-        group,
-        generation,
+fn refers_beyond(index: &dyn Index, group: GroupId, end: Position, scan: Scan) -> io::Result<bool> {
+    // The rows of an incomplete Raft snapshot, in a later generation, may precede the sync of their bytes.
+    let generation = match current_generation(index, group) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => first_generation(index, group)?,
+        generation => generation?,
     };
-    for row in rows.chunks(KeyRange::all_chunks(group, generation), PAGE.get()) {
-        let (_, chunk) = row?;
-        let is_beyond = |at: Position| (at.segment, at.offset + u64::from(chunk.len)) > (end.segment, end.offset);
-        if chunk.location.in_journal().is_some_and(is_beyond) {
+    let KeyRange { mut from, to } = KeyRange::all_chunks(group, generation);
+    let ends_beyond = |chunk: ChunkRef| {
+        let at = chunk.location.in_journal();
+        at.is_some_and(|at| (at.segment, at.offset + u64::from(chunk.len)) > (end.segment, end.offset))
+    };
+    loop {
+        let page = scan(index, &from, &to)?;
+        if page.iter().any(|(_, row)| ChunkRef::decode(row).is_ok_and(ends_beyond)) {
             return Ok(true);
         }
+        let Some((last, _)) = page.last() else { return Ok(false) };
+        from = next_key(last);
     }
-    Ok(false)
 }

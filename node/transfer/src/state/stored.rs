@@ -48,7 +48,8 @@ stored! {
         Stream, Chunk, Bucket, History, Subscription => nested;
         Producer => Producers;
         ForkIntent, Reference => Forks;
-        Version, Applied, Generation, Membership, Released, SegmentLive, Garbage, Deadline, Hot, Object => derived;
+        Version, Applied, Generation, Membership, Released, Copied => derived;
+        SegmentLive, Garbage, Deadline, Hot, Object => derived;
         BucketCount, Buckets => derived;
         Blob, Deleting, Sealed, LastDeletion => request;
     }

@@ -353,6 +353,7 @@ impl StateMachine {
             ..located.chunk
         };
         batch.put(key, relocated.encode());
+        self.mark_copies(&mut batch);
         state.put_live(&mut batch, rows, segments);
         self.index.write(batch)?;
         Ok(len)

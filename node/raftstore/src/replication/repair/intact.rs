@@ -21,12 +21,13 @@ use crate::replication::{
 };
 
 /// The keys of a group that belong to no generation of its rows.
-fn header_keys(group: GroupId) -> [Bytes; 4] {
+fn header_keys(group: GroupId) -> [Bytes; 5] {
     let keys = [
         Key::Applied { group },
         Key::Generation { group },
         Key::Membership { group },
         Key::Released { group },
+        Key::Copied { group },
     ];
     keys.map(|key| key.encode())
 }

@@ -19,6 +19,7 @@ use crate::objects::Store;
 use crate::replication::{
     adapter::types::Entry,
     error::StartError,
+    holes::first_generation,
     log::{
         GroupLog,
         codec::{decode_command, decode_entry, next_index},
@@ -222,11 +223,8 @@ fn infer_generation(rows: &ReadableRows, group: GroupId) -> io::Result<()> {
     if rows.get(&key).is_ok() {
         return Ok(());
     }
-    let (mut batch, all) = (Batch::default(), KeyRange::group(group));
-    // Later generations are incomplete Raft snapshots, and earlier ones are deleted.
-    let first = rows.scan(&all.from, &all.to, 1)?;
-    let generation = first.first().and_then(|(key, _)| KeyRange::generation_of(key));
-    batch.put(key, number::encode(generation.unwrap_or(0)));
+    let mut batch = Batch::default();
+    batch.put(key, number::encode(first_generation(rows, group)?));
     rows.write(batch)
 }
 

@@ -13,13 +13,8 @@ use net::rt::Mutex;
 use storage::index::{Batch, Change, Index, Page, View};
 
 use crate::keys::Key;
+use crate::replication::holes::{END, after_hole, longest_page};
 use crate::replication::state_machine::rows::{PAGE, next_key};
-
-/// Sorts after every key.
-const END: &[u8] = &[0xff];
-
-/// More than the length of any key.
-const KEY_BYTES_MAX: usize = 4096;
 
 /// An index whose scans pass over holes.
 pub(super) struct ReadableRows {
@@ -58,7 +53,7 @@ impl ReadableRows {
                     None => break,
                 },
                 Err(_) => {
-                    let end = end_of_hole(&from, |key| original.scan(key, END, 1).is_ok());
+                    let end = after_hole(&*original, &from);
                     holes.push(from..end.clone());
                     from = end;
                 }
@@ -90,42 +85,6 @@ impl ReadableRows {
         }
         Ok((page, next.unwrap_or_else(|| Bytes::copy_from_slice(to))))
     }
-}
-
-/// A page that ends before the next corrupt block. It may be short although more rows follow.
-fn longest_page(index: &dyn Index, from: &[u8], to: &[u8], mut limit: usize) -> io::Result<Page> {
-    loop {
-        match index.scan(from, to, limit) {
-            Err(_) if limit > 1 => limit /= 2,
-            page => return page,
-        }
-    }
-}
-
-/// The first key after `from` at which a scan succeeds again. It is found byte by byte, with a binary search for each.
-fn end_of_hole(from: &[u8], is_readable: impl Fn(&[u8]) -> bool) -> Bytes {
-    let ends_within = |prefix: &[u8]| is_readable(&[prefix, &[0xff; 16]].concat());
-    // The longest prefix, so that no intact rows between two holes are skipped.
-    let shared = (0..=from.len()).rfind(|len| ends_within(&from[..*len])).unwrap_or(0);
-    let mut key = from[..shared].to_vec();
-    let mut low = from.get(shared).map_or(0, |byte| byte.saturating_add(1));
-    while key.len() < KEY_BYTES_MAX {
-        let mut high = u8::MAX;
-        while low < high {
-            let middle = low.midpoint(high);
-            if ends_within(&[&key[..], &[middle]].concat()) {
-                high = middle;
-            } else {
-                low = middle + 1;
-            }
-        }
-        key.push(high);
-        if key[..] > *from && is_readable(&key) {
-            return key.into();
-        }
-        low = 0;
-    }
-    Bytes::from_static(END)
 }
 
 impl Index for ReadableRows {
@@ -202,19 +161,5 @@ impl Index for ReadableRows {
 
     fn approximate_bytes(&self) -> u64 {
         self.original.approximate_bytes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_hole_ends_directly_after_its_last_key_even_if_another_follows() {
-        let table: [(&[u8], &[u8]); 4] = [(b"", b"abc"), (b"abc\0", b"abd7"), (b"abc", b"abc"), (b"a\xff", b"b")];
-        for (first, last) in table {
-            let is_readable = |key: &[u8]| (key < first || key > last) && !key.starts_with(b"x");
-            assert_eq!(end_of_hole(first, is_readable), next_key(last));
-        }
     }
 }

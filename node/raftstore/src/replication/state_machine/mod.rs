@@ -27,6 +27,7 @@ pub(super) mod backlog;
 pub(super) mod buckets;
 pub(super) mod changes;
 mod clip;
+pub(super) mod copy_mark;
 pub(super) mod digests;
 pub(super) mod forks;
 pub(super) mod garbage;

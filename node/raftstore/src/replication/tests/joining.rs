@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 
+use super::data_loss::truncate_within;
 use super::one_node::{damage, maintain, maintain_until, single_node_with};
 use super::three_nodes::Three;
 use super::tiering::{move_all, store, term};
@@ -10,7 +11,7 @@ use crate::keys::{Chunk, KeyRange};
 use crate::replication::maintenance::joining::Joiner;
 use crate::replication::snapshot::view::SnapshotView;
 use crate::replication::transport::runs::Run;
-use crate::stream::{LOG_FORMAT_STORAGE, ObjectId, PIECE_BYTES};
+use crate::stream::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_STORAGE, ObjectId, PIECE_BYTES};
 
 const GROUP: GroupId = GroupId(0);
 const LEN: usize = 50;
@@ -90,6 +91,29 @@ fn joining_waits_for_its_log_format_and_survives_a_crash_before_and_after_the_fl
             groups.shutdown().await;
         });
     }
+}
+
+#[test]
+fn a_node_does_not_start_with_a_journal_that_is_cut_at_a_joined_chunk() {
+    run(async {
+        let (node, groups) = node_with_tokens(100).await;
+        let log_format = &node.network.world.log_format;
+        log_format.store(LOG_FORMAT_ATTEMPTS, Ordering::Relaxed);
+        let mut joiner = joiner(&groups);
+        for _ in 0..2 {
+            joiner.pass().await.unwrap();
+        }
+        assert_eq!(chunks(&groups).len(), 1);
+        drop(joiner);
+        node.stop(groups, false).await;
+
+        // Only the copy has two tokens in a row, so the log is complete.
+        truncate_within(&node.disk, str::from_utf8(&tokens(0..2).unwrap()).unwrap()).await;
+        for _ in 0..2 {
+            let refused = node.try_start().await.err().expect("a refusal");
+            assert!(refused.to_string().contains("truncated or missing"), "{refused}");
+        }
+    });
 }
 
 #[test]

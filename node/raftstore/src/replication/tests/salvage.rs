@@ -140,6 +140,37 @@ fn a_truncated_journal_is_reported_and_prevents_a_forced_recovery() {
 }
 
 #[test]
+fn a_truncation_is_found_behind_a_hole_in_the_index() {
+    run(async {
+        let (node, groups) = single_node().await;
+        for command in [create("a", b"first"), append("a", b"second")] {
+            assert!(is_stored(&groups.propose(GROUP, command, soon()).await));
+        }
+        node.stop(groups, false).await;
+
+        let rows = in_later_generation(&*node.index);
+        let chunks = KeyRange::all_chunks(GROUP, 1);
+        let (key, row) = rows.scan(&chunks.from, &chunks.to, 2).unwrap().remove(1);
+        let last = crate::keys::Chunk::decode(&row).unwrap().location.in_journal().unwrap();
+        // The positions, the generation and the first chunk are unreadable.
+        let first = rows.scan(&chunks.from, &key, 1).unwrap().remove(0).0;
+        let hole = KeyRange {
+            from: Bytes::new(),
+            to: [&first[..], &[0]].concat().into(),
+        };
+        let index: Arc<dyn Index> = Arc::new(CorruptRange(rows, hole));
+        for (kept, is_intact) in [(5, false), (6, true)] {
+            let end = storage::journal::Position {
+                offset: last.offset + kept,
+                ..last
+            };
+            let checked = crate::replication::truncation::check_readable(&index, 1, end).await;
+            assert_eq!(checked.is_ok(), is_intact, "{checked:?}");
+        }
+    });
+}
+
+#[test]
 fn an_unreadable_row_beside_the_streams_is_replaced_or_reported() {
     run(async {
         let (node, groups) = single_node().await;

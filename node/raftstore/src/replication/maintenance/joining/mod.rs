@@ -288,6 +288,7 @@ impl StateMachine {
             ..run.joined
         };
         rows.replace_chunks(&mut batch, run.incarnation, &ends, &joined);
+        self.mark_copies(&mut batch);
         self.index.write(batch)?;
         Ok(released)
     }
