@@ -182,6 +182,23 @@ fn the_jobs_that_a_webhook_receiver_may_have_skipped_run_and_are_announced() {
 }
 
 #[test]
+fn the_jobs_that_a_worker_finishes_after_their_stream_is_recreated_stay_finished() {
+    with_site(async |site| {
+        site.script("PUT wakes").await;
+        let settings = json!({ "type": "pull-wake", "wake_stream": "wakes", "pattern": "orders/*" });
+        site.http(&format!("PUT {SUBSCRIPTION}"), &settings.to_string()).await;
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("PUT orders/1 < [1,2]").await;
+        let wake = site.claim().await.unwrap();
+        site.script("DELETE orders/1; PUT orders/1").await;
+        site.finish(&wake).await;
+        site.extract("orders/1 orders/old", since).await.unwrap();
+        assert_eq!(site.read("orders/old").await, json!([1, 2]));
+        assert_eq!(site.work().await, [""; 0]);
+    });
+}
+
+#[test]
 fn the_jobs_that_a_response_acknowledges_after_the_deletion_stay_finished() {
     with_site(async |site| {
         let acks = json!([{ "stream": "orders/1", "offset": "2" }]);

@@ -248,7 +248,11 @@ impl Site {
     async fn finish(&self, wake: &Value) -> Vec<String> {
         let streams = wake["streams"].as_array().unwrap().iter();
         let pending = streams.filter(|stream| stream["has_pending"] == true);
-        let ack = |stream: &Value| json!({ "stream": stream["path"], "offset": stream["tail_offset"] });
+        // As the client packages do, the worker qualifies its offsets with the incarnation.
+        let ack = |stream: &Value| {
+            let [offset, token] = ["tail_offset", "incarnation"].map(|key| stream[key].as_str().unwrap());
+            json!({ "stream": stream["path"], "offset": format!("{offset}~{token}") })
+        };
         let acks: Value = pending.clone().map(ack).collect();
         let body = json!({ "wake_id": wake["wake_id"], "generation": wake["generation"], "acks": acks, "done": true });
         let (path, token) = (

@@ -40,7 +40,7 @@ impl Cursor {
     }
 }
 
-/// The acknowledgements of a worker, given their streams. One for another incarnation is dropped, as the state machine would.
+/// The acknowledgements of a worker, given their streams. One for an incarnation outside its wake is dropped.
 pub(super) async fn acks(
     cx: &Context,
     worker: &Bearer,
@@ -58,15 +58,16 @@ pub(super) async fn acks(
 
 async fn ack(cx: &Context, worker: &Bearer, cursor: Cursor, found: Option<Found>) -> Result<Option<Ack>, ApiError> {
     if let Some(found) = &found {
+        let subscriptions = &cx.node.subscriptions;
+        let is_recreated =
+            || subscriptions.lists_other_incarnation(worker, &cursor.stream, found.row.incarnation, cx.deadline());
         if cursor.is_of_other_incarnation(found) {
-            return Ok(None);
-        }
-        if Box::pin(cursor.is_inside_message(cx, found)).await? {
-            let subscriptions = &cx.node.subscriptions;
-            if subscriptions
-                .lists_other_incarnation(worker, &cursor.stream, found.row.incarnation, cx.deadline())
-                .await
-            {
+            // The state machine then ignores the offset, but an undo counts the jobs before it as finished.
+            if !Box::pin(is_recreated()).await {
+                return Ok(None);
+            }
+        } else if Box::pin(cursor.is_inside_message(cx, found)).await? {
+            if Box::pin(is_recreated()).await {
                 return Ok(None);
             }
             let message = format!(

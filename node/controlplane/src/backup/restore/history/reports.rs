@@ -12,7 +12,7 @@ pub(super) struct Report {
     pub(super) offsets: BTreeMap<StreamName, Offset>,
     /// `Some` if the wake ends.
     pub(super) failures: Option<Vec<StreamFailure>>,
-    /// Whether it acknowledges every stream that has not failed, without naming its offset.
+    /// Whether it may stand for every stream that has not failed, without naming its offset.
     pub(super) covers_listed: bool,
 }
 
@@ -32,6 +32,7 @@ pub(super) fn reporting_wake(action: &Action) -> Option<&WakeClaims> {
 pub(super) struct ReplayedWake {
     provisional: Option<Provisional>,
     is_delivered: bool,
+    is_webhook: bool,
 }
 
 impl ReplayedWake {
@@ -39,6 +40,7 @@ impl ReplayedWake {
         Self {
             provisional: lease.provisional.clone(),
             is_delivered: lease.wake.is_delivered,
+            is_webhook: lease.worker().is_none(),
         }
     }
 
@@ -52,7 +54,11 @@ impl ReplayedWake {
         };
         match action {
             Action::Ack { acks, done, .. } => Some(explicit(acks, done.then(Vec::new))),
-            Action::Pool(PoolAction::Finish { acks, failures, .. }) => Some(explicit(acks, Some(failures.clone()))),
+            Action::Pool(PoolAction::Finish { acks, failures, .. }) => Some(Report {
+                // A response with `acks` becomes this command, which omits a deleted stream that it did not name.
+                covers_listed: self.is_webhook,
+                ..explicit(acks, Some(failures.clone()))
+            }),
             Action::Delivered { done, .. } => self.respond(done.then_some(&[])),
             Action::Pool(PoolAction::Responded { failures, .. }) => self.respond(Some(failures)),
             Action::Control(ControlAction::Prepare {
