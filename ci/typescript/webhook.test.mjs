@@ -72,6 +72,22 @@ describe("webhook progress", TOGETHER, () => {
     assert.deepEqual(handled, [1]);
   });
 
+  it("is not advanced by a fixed body if the provisional result is rejected", async (test) => {
+    const [handled, failing] = [new Set(), new Set([1])];
+    const rejects = (request) => String(request?.body).includes("if_response");
+    const busy = () => new Response(null, { status: 429, headers: { "retry-after": "60" } });
+    const holdfast = new Holdfast({ urls, fetch: async (url, request) => (rejects(request) ? busy() : fetch(url, request)) });
+    const handler = ({ value }) => (assert(!failing.delete(value)), handled.add(value));
+    const url = await serve(test, async (request, response) => {
+      await holdfast.handleWebhook(JSON.parse(await buffer(request)), handler, { onError() {} });
+      response.end('{"done":true}');
+    });
+    await holdfast.subscription("hook-busy").create({ pattern: "hook-busy/*", webhook: { url }, lease_ttl_ms: 3000 });
+    await create("hook-busy/a", range(0, 3));
+    await until(async () => handled.size > 0 && (await status("hook-busy")).pending_streams === 0);
+    assert.deepEqual([...handled], range(0, 3));
+  });
+
   it("omits failed and unfinished messages if the receiver responds with a fixed body", async (test) => {
     const [holdfast, handled, failing] = [new Holdfast({ urls }), [], new Set([3])];
     const handler = ({ value }) => (assert(!failing.delete(value)), handled.push(value), sleep(5));

@@ -246,6 +246,27 @@ def test_webhook_receiver_with_a_fixed_response_handles_each_message_once(client
     assert handled == list(range(5))
 
 
+def test_fixed_response_loses_nothing_if_the_provisional_result_is_rejected(client, proxy, proxied, name):
+    handled, failures = set(), [RetryLater(0)]
+
+    def handle(message, _):
+        if message.value == 1 and failures:
+            raise failures.pop()
+        handled.add(message.value)
+
+    def receive(request):
+        webhook = client.verify_webhook(name, request.headers["webhook-signature"], request.body)
+        proxied.handle_webhook(webhook, handle)
+        request.reply(200, b'{"done":true}')
+
+    with Proxy(None) as receiver:
+        proxy.script(*[lambda request: request.reply(403)] * 2, when=lambda request: b"if_response" in request.body)
+        receiver.handle = receive
+        subscription = subscribe(client, name, {"a": range(3)}, webhook=receiver.url, lease=3)
+        until(lambda: handled and not subscription.status()["pending_streams"])
+    assert handled == {0, 1, 2}
+
+
 @pytest.mark.parametrize("acknowledge", [False, True])
 def test_webhook_receiver_can_respond_first(client, name, acknowledge):
     with Proxy(None) as receiver:

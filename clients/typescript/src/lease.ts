@@ -91,13 +91,21 @@ export class Lease {
 
   /** Reports the result of a webhook, which takes effect if the receiver responds with `done`. */
   async prepare(failed: Failure[], acks: Ack[], signal?: AbortSignal): Promise<void> {
-    // If the result cannot be stored, the lease expires meanwhile, and the response acknowledges nothing.
     this.#renewing.abort();
     if (hasCode(this.signal.reason, "FENCED")) return;
     const fields = { done: true, failed, if_response: "done" };
-    await this.#acknowledge(acks, fields, { signal, retryMs: this.#intervalMs }).catch(() =>
-      // An offset cannot be checked while its stream is unavailable. Without it, messages are only repeated.
-      this.#acknowledge([], fields, { signal, retryMs: this.ttlMs }));
+    const expiresAt = performance.now() + this.ttlMs + this.#intervalMs;
+    try {
+      await this.#acknowledge(acks, fields, { signal, retryMs: this.#intervalMs }).catch(() =>
+        // An offset cannot be checked while its stream is unavailable. Without it, messages are only repeated.
+        this.#acknowledge([], fields, { signal, retryMs: this.ttlMs }));
+    } catch (error) {
+      // Retries may end early, as for a long `Retry-After`. Until the lease has expired, a fixed `done` would
+      // acknowledge the unhandled messages.
+      const hasEnded = hasCode(error, "FENCED", "SUBSCRIPTION_NOT_FOUND");
+      if (!hasEnded && failed.length > 0) await sleep(Math.max(0, expiresAt - performance.now()), signal);
+      throw error;
+    }
   }
 
   async #renew(): Promise<void> {

@@ -239,10 +239,15 @@ class Wake:
         elif self._wake.get("provisional_results"):
             # For a receiver that responds first, or with another body. Retries must leave time for the response.
             result = {"acks": [], **self.response(), "if_response": "2xx"}
-            if not await self._report(result, self._lease / _RENEWALS_PER_LEASE) and self._unfinished:
-                # An offset cannot be checked while its stream is unavailable. Without it, messages are only repeated.
-                # If this fails too, the lease expires meanwhile, and a fixed `done` acknowledges nothing.
-                await self._report({**result, "acks": []}, self._lease)
+            interval = self._lease / _RENEWALS_PER_LEASE
+            expires_at = time.monotonic() + self._lease + interval
+            if await self._report(result, interval) or not self._unfinished:
+                return
+            # An offset cannot be checked while its stream is unavailable. Without it, messages are only repeated.
+            if not await self._report({**result, "acks": []}, self._lease):
+                # Retries may end early, as for a long `Retry-After`. Until the lease has expired, a fixed `done` would
+                # acknowledge the unhandled messages.
+                await asyncio.sleep(expires_at - time.monotonic())
 
     async def _report(self, fields: dict[str, Any], retry_time: float) -> bool:
         """Returns whether the server has the result, or the wake has ended."""
@@ -252,7 +257,7 @@ class Wake:
         except HoldfastError as error:
             if not self._lost.is_set() and not (error.code == "FENCED" and call.may_be_executed):
                 log.warning("wake %d was not acknowledged: %s", self._wake["generation"], error)
-            return error.code == "FENCED"
+            return error.code in {"FENCED", "SUBSCRIPTION_NOT_FOUND"}
         return True
 
     def _acknowledgement(self, fields: dict[str, Any], retry_time: float) -> Call:
