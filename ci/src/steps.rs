@@ -17,6 +17,12 @@ pub const QUICK: [&str; 6] = ["format", "tidy", "patches", "unit", "http", "dire
 
 const SERVER: &[&str] = &["build-server"];
 const BOTH_BUILDS: &[&str] = &["build", "build-server"];
+const ENGINE_FILES: &[&str] = &[
+    "ci/madsim/",
+    "ci/src/engines.rs",
+    "sim/src/adapter/",
+    "scenarios/tests/engines.rs",
+];
 /// Browsers and containers would take the time that these give their servers.
 const PROTOCOL_CHECKS: &[&str] = &["tools", "conformance", "openapi", "proxies", "differential"];
 
@@ -37,7 +43,10 @@ pub const STEPS: &[Step] = &[
     Step::new("build-server", "the server and its tests compile without lints", builds::server).in_background()
         .installs(&["ci/prepare clang", "OPT=0 ci/rocksdb"]),
     Step::new("test", "the README's test command, with the slow tests", readme_tests).needs(&["build"]).after(SERVER).in_background(),
-    Step::new("engines-smoke", "a few simulations on turmoil and madsim", builds::engines_smoke).needs(&["build"]).after(SERVER).in_background(),
+    Step::new("engines-smoke", "a few simulations on turmoil and madsim", builds::engines_smoke).needs(&["build"]).after(SERVER).in_background()
+        .only_in_full(ENGINE_FILES),
+    Step::new("second-seeds", "a second seed of every scenario, which gives the same run in two processes", second_seeds).needs(&["build"]).after(&["test"]).in_background()
+        .only_in_full(&["sim/src/", "scenarios/src/", "scenarios/tests/smoke.rs"]),
     Step::new("fresh-seeds", "one seed per scenario, different for each commit", fresh_seeds).needs(&["build"]).after(&["test"]).in_background()
         .only_in_full(&[]),
     Step::new("opinion", "an independent checker agrees on linearizability", opinion).needs(&["build"]),
@@ -107,7 +116,7 @@ pub const STEPS: &[Step] = &[
     Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "chat-recovery", "typescript", "ecosystem", "python", "python-faults", "compatibility"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
-        .only_in_full(&["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),
+        .only_in_full(ENGINE_FILES),
     Step::new("planted", "the simulator finds two seeded bugs, different for each commit", |shell| planted::few(&shell.nice(19))).after(&["build-engines"])
         .only_in_full(&["ci/src/planted.rs", "ci/src/bugs.rs", "ci/src/scratch.rs"]),
 ];
@@ -128,6 +137,10 @@ fn quick_test(shell: &Shell, arguments: &[&str]) -> Result<()> {
 
 fn readme_tests(shell: &Shell) -> Result<()> {
     test(&shell.nice(10), &["--no-fail-fast", "--", "--skip", DETERMINISM])
+}
+
+fn second_seeds(shell: &Shell) -> Result<()> {
+    test(&shell.nice(19), &["--test", "smoke", "--", "--ignored"])
 }
 
 fn determinism(shell: &Shell) -> Result<()> {

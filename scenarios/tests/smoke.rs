@@ -1,5 +1,6 @@
-//! One seed of every scenario, in which every property holds. The feature `slow-tests` adds a second seed, and checks
-//! that the scenario reached what it tests, that another process gives the same run, and that every rare event happens.
+//! One seed of every scenario, in which every property holds. The feature `slow-tests` also checks that the scenario
+//! reached what it tests, and that every rare event happens, with a second seed where the first does not suffice.
+//! `--ignored` runs every second seed, and checks that another process gives the same run.
 //! Each scenario is a test of its name, so that a filter selects it. `cargo sim sweep` runs more seeds.
 
 use std::collections::BTreeMap;
@@ -16,13 +17,13 @@ use scenarios::runner::run;
 
 const SLOW_TESTS: bool = cfg!(feature = "slow-tests");
 
-/// Seeds of each scenario.
-const SEEDS: u64 = if SLOW_TESTS { 2 } else { 1 };
+const FIRST_SEED: u64 = 100;
+const SECOND_SEED: u64 = 101;
 
 /// Seeds to try for a rare event, beginning with one that once showed it: the order of events changes with the code.
 const SEEDS_AFTER: u64 = 40;
 
-/// Rare events that a few seeds of every scenario don't show, and where they were seen: a scenario and a seed.
+/// Rare events that the first seed of every scenario does not show, and where they were seen: a scenario and a seed.
 const SEEN: [(&str, &str, u64); 8] = [
     ("bucket deletion finished by another node", "bucket-deletion-race", 149),
     ("failed fork released its source", "forks-under-partitions", 138),
@@ -51,27 +52,34 @@ fn difference_in_another_process(name: &str, seed: u64, run: &Run) -> Option<Str
     })
 }
 
+fn run_seed(name: &str, seed: u64) -> Run {
+    run(by_name(name, seed).expect("it is in the list"), seed, None)
+}
+
+fn violation(name: &str, seed: u64, run: &Run) -> Option<String> {
+    (!run.passes()).then(|| format!("{name} {seed}:\n{}", page::report(run)))
+}
+
 /// What fails in a scenario. Counts rare events.
 fn failures_of(name: &str, rare: &mut BTreeMap<String, u64>) -> Vec<String> {
     let (mut failures, mut met) = (Vec::new(), Vec::new());
-    let seeds = if name == LONG { 1 } else { SEEDS };
-    for seed in 100..100 + seeds {
-        let run = run(by_name(name, seed).expect("it is in the list"), seed, None);
-        if SLOW_TESTS && seed == 100 && name != LONG {
-            failures.extend(difference_in_another_process(name, seed, &run));
-        }
+    for seed in [FIRST_SEED, SECOND_SEED] {
+        let run = run_seed(name, seed);
         add(rare, &run.rare_events);
         met.push(run.coverage);
-        if !run.passes() {
-            let report = page::report(&run);
-            failures.push(format!("{name} {seed}:\n{report}"));
+        failures.extend(violation(name, seed, &run));
+        if !SLOW_TESTS || coverage::missing(name, &met).is_empty() {
+            return failures;
         }
     }
-    let missed = coverage::missing(name, &met);
-    if SLOW_TESTS && !missed.is_empty() {
-        failures.push(format!("{name}: in none of {SEEDS} seeds: {missed:?}"));
-    }
+    failures.push(format!("{name}: in neither seed: {:?}", coverage::missing(name, &met)));
     failures
+}
+
+fn the_second_seed_holds_in_two_processes(name: &str) -> Result<(), Failed> {
+    let run = run_seed(name, SECOND_SEED);
+    let failure = violation(name, SECOND_SEED, &run).or_else(|| difference_in_another_process(name, SECOND_SEED, &run));
+    failure.map_or(Ok(()), |failure| Err(failure.into()))
 }
 
 fn add(sums: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
@@ -80,16 +88,29 @@ fn add(sums: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
     }
 }
 
-/// Rare events that happened in none of the runs, and neither where they were once seen nor in the seeds after that.
+fn short_scenarios() -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|entry| entry.name).filter(|name| *name != LONG)
+}
+
+/// Rare events that happened in none of the runs, nor from where they were once seen on, nor with a second seed.
 fn missed(mut rare: BTreeMap<String, u64>) -> Vec<String> {
     for (what, name, from) in SEEN {
         for seed in from..from + SEEDS_AFTER {
             if rare[what] > 0 {
                 break;
             }
-            let run = run(by_name(name, seed).expect("it is in the list"), seed, None);
-            add(&mut rare, &run.rare_events);
+            add(&mut rare, &run_seed(name, seed).rare_events);
         }
+    }
+    for name in short_scenarios() {
+        if rare.values().all(|times| *times > 0) {
+            break;
+        }
+        let more = run_seed(name, SECOND_SEED).rare_events;
+        for (what, _) in more.iter().filter(|(what, times)| **times > 0 && rare[*what] == 0) {
+            eprintln!("an entry in `SEEN` would save time: ({what:?}, {name:?}, {SECOND_SEED})");
+        }
+        add(&mut rare, &more);
     }
     let never = rare.into_iter().filter(|(_, times)| *times == 0);
     never.map(|(what, _)| what).collect()
@@ -150,6 +171,10 @@ fn main() -> ExitCode {
         trials.push(Trial::test("every_rare_event_happens", move || {
             every_rare_event_happens(&scenarios)
         }));
+    }
+    for name in short_scenarios() {
+        let test = move || the_second_seed_holds_in_two_processes(name);
+        trials.push(Trial::test(format!("{name}::second_seed"), test).with_ignored_flag(true));
     }
     let mut arguments = Arguments::from_args();
     for filter in arguments.filter.iter_mut().chain(&mut arguments.skip) {

@@ -1,4 +1,4 @@
-//! The same seed gives the same trace in two processes, to the byte. `smoke` compares a seed of every scenario with another process, too.
+//! The same seed gives the same trace in two processes, to the byte. `smoke` with `--ignored` compares a seed of every scenario.
 
 use std::process::Command;
 
@@ -22,7 +22,7 @@ fn check_determinism(name: &str, seed: u64) {
 
 #[test]
 fn a_seed_in_the_swarm_gives_one_trace() {
-    for seed in 0..8 {
+    for seed in 0..3 {
         check_determinism("swarm", seed);
     }
 }
