@@ -60,4 +60,6 @@ exemptions! {
         "A server that retries a producer's append after a failover reports its own first attempt as a duplicate.",
     UnboundedClockError "unbounded-clock-error"
         "Without a bound on the clock error, the latest time of expiry or deletion of a shared stream is not checked.",
+    LateRenewal "late-renewal"
+        "A local read renews the TTL in the background, which is delayed while the group has no leader.",
 }

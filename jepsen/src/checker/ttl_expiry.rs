@@ -26,6 +26,9 @@ const MS: u64 = 1_000_000;
 /// A use of unknown outcome may take effect this much later.
 const UNCERTAIN_NS: u64 = 20_000 * MS;
 
+/// A local read renews the TTL in the background, which may wait this long for a leader.
+const LOCAL_RENEWAL_NS: u64 = 5_000 * MS;
+
 /// A live read renews the TTL at intervals: the last time at most this long before its end, for a TTL of a few seconds.
 const RENEWED_NS: u64 = 1_000 * MS;
 
@@ -64,7 +67,13 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
                 }
                 Some(error_ms) if event.shows_presence() => {
                     let most_ns = (ttl_ms + (ttl_ms / 16).min(60_000) + 2 * error_ms) * MS;
-                    too_late(&events, event, most_ns)
+                    too_late(&events, event, most_ns, 0).and_then(|_| {
+                        let violation = too_late(&events, event, most_ns, LOCAL_RENEWAL_NS);
+                        if violation.is_none() {
+                            context.exempt(Exemption::LateRenewal);
+                        }
+                        violation
+                    })
                 }
                 Some(_) => None,
             };
@@ -119,7 +128,12 @@ fn too_early<'a>(
 }
 
 /// The last possible use before a call that found the stream, if it should have expired by then.
-fn too_late<'a>(events: &[&'a Event], found: &Event, most_ns: u64) -> Option<Violation<'a>> {
+/// A local read counts as a use until `local_ns` after its end.
+fn too_late<'a>(events: &[&'a Event], found: &Event, most_ns: u64, local_ns: u64) -> Option<Violation<'a>> {
+    let end_ns = |event: &Event| match &event.op {
+        Op::Read(read) if read.local => end_ns(event) + local_ns,
+        _ => end_ns(event),
+    };
     let others = events
         .iter()
         .filter(|event| event.id != found.id && may_be_use(event) && event.invoked.order < found.returned_order());
@@ -248,6 +262,17 @@ mod tests {
         finds_one(run.pass(2_300));
         assert!(!broken(&run));
         finds_one(run.pass(200));
+        assert!(broken(&run));
+    }
+
+    /// Seed 8088 of `swarm` failed because of that.
+    #[test]
+    fn a_local_read_may_renew_the_ttl_after_its_response() {
+        let mut run = run();
+        run.pass(1_500).reads_locally(&[]);
+        finds_one(run.pass(2_600));
+        assert!(!broken(&run));
+        finds_one(run.pass(LOCAL_RENEWAL_NS / MS));
         assert!(broken(&run));
     }
 
