@@ -1,4 +1,5 @@
-//! The same seed gives the same trace in two processes, to the byte. `smoke` with `--ignored` compares a seed of every scenario.
+//! The same seed gives the same trace in two processes, to the byte.
+//! `smoke` with `--ignored` compares a seed of every scenario.
 
 use std::process::Command;
 
