@@ -13,7 +13,7 @@ use jepsen::record::{LEN_MIN, Tag};
 use jepsen::transport::Transport;
 use net::rt;
 use node::decision_row::DecisionRow;
-use sim::cluster::{Cluster, Shape, WebhookEndpoint};
+use sim::cluster::{Cluster, Exemption, Shape, WebhookEndpoint};
 use sim::disk::SimulatedDisk;
 use sim::engine::{Control, Engine, Options};
 use sim::fault::{Fault, Target};
@@ -203,6 +203,12 @@ impl TestCluster {
     #[must_use]
     pub fn has_reached(&self, row: DecisionRow) -> bool {
         self.control.notes().iter().any(|(name, _)| *name == row.name())
+    }
+
+    /// Whether a check was skipped for this reason.
+    #[must_use]
+    pub fn was_exempt(&self, exemption: Exemption) -> bool {
+        self.cluster.exemptions().contains_key(&exemption)
     }
 
     /// How many corrupt records were injected.

@@ -8,7 +8,7 @@ use net::rt::TcpStream;
 use node::ids::GroupId;
 use node::stream::StreamName;
 use scenarios::directed::DirectedTest;
-use sim::cluster::Shape;
+use sim::cluster::{Exemption, Shape};
 use sim::fault::{Fault, Target};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -659,5 +659,30 @@ fn is_tiered_within_one_age(configure: fn(&mut Shape)) {
             0
         );
         assert_eq!(t.read(1, &log).await, Ok(acked));
+    });
+}
+
+/// The journal exceeds `cold.hot_group` and shrinks again while the operator waits. Seed 8309 of `swarm` reported that.
+#[test]
+fn a_burst_of_appends_may_cause_young_data_to_be_tiered() {
+    let shape = |shape: &mut Shape| {
+        *shape = Shape::of(3, 1).with_cold();
+        shape.config.cold.hot_age = Duration::from_secs(5);
+        shape.config.cold.hot_group = 512 << 10;
+    };
+    DirectedTest::seed(8309).set(shape).run(|t| async move {
+        let log = t.create("log").await;
+        let burst = async {
+            t.pass_ms(600).await;
+            for _ in 0..20 {
+                let long = Append {
+                    len: 32 << 10,
+                    ..t.record()
+                };
+                assert!(stored(&t.append(t.leader(), &log, &long).await).is_some());
+            }
+        };
+        join(t.carry_out("exceed-tiering-limits"), burst).await;
+        assert!(t.was_exempt(Exemption::TieringOfLargeJournal));
     });
 }

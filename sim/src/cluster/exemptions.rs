@@ -80,6 +80,8 @@ exemptions! {
         "A fault is not injected while a procedure checks the effect of a single failure.",
     ProcedureSkipped "procedure-skipped"
         "A procedure is not carried out if it does not apply to the cluster, or other faults have used up its redundancy.",
+    TieringOfLargeJournal "tiering-of-large-journal"
+        "Data may be tiered before it is old if the writes of clients may have taken a journal beyond `cold.hot_group`.",
     FailureDuringFaults "failure-during-faults"
         "A request without a guarantee has failed. The exemptions that begin with `request-` count all such requests by their cause.",
     RequestToImpairedNode "request-to-impaired-node"

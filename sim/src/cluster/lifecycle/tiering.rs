@@ -1,12 +1,15 @@
 //! When data moves to the object store: the three limits in `docs/cold.md`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use node::Node;
 use node::ids::GroupId;
 use node::stream::Offset;
 
 use super::probe::{Probe, WRITE_TIMEOUT};
-use super::{Cluster, Outcome, POLL, Skipped, require};
+use super::{Cluster, Exemption, Outcome, POLL, Skipped, require};
+use crate::engine::HostId;
 
 /// The property that data is tiered once it exceeds a limit, and not before.
 const TIERING_THRESHOLDS: &str = "tiering-thresholds";
@@ -37,11 +40,11 @@ impl Cluster {
         require(self.has_right_clocks(), "a clock was changed")?;
         self.quiesce().await;
         let group = self.any_group();
-        let was_small = self.has_small_journals();
+        let limits = self.journal_limits();
         let aged = cold.hot_age + (cold.hot_age / 2).max(cold.every * 12) + moves_within;
         let small = self.fill(group, "by-age", 1).await?;
         self.sleep(moves_within).await;
-        if self.is_tiered(small) && was_small && self.has_small_journals() {
+        if self.is_tiered(small) && !self.exempt_if(self.has_reached(&limits), Exemption::TieringOfLargeJournal) {
             self.report(
                 TIERING_THRESHOLDS,
                 format!("a byte was tiered within {moves_within:?}, below every limit"),
@@ -83,11 +86,23 @@ impl Cluster {
         views.any(|view| view.is_cold(incarnation, offset).unwrap_or(false))
     }
 
-    /// Whether every journal is smaller than `cold.hot_group`, so that no group exceeds it.
-    fn has_small_journals(&self) -> bool {
-        self.others(0).iter().all(|(_, node)| {
-            let segments = node.groups().journal().segments();
-            segments.iter().map(|segment| segment.bytes).sum::<u64>() < self.0.shape.config.cold.hot_group
+    /// For each node, the total of written bytes up to which its journal stays smaller than `cold.hot_group`, so that no
+    /// group exceeds that. The size at a later time would not tell: tiering lets the journal shrink again.
+    fn journal_limits(&self) -> BTreeMap<HostId, u64> {
+        let limit = |node: &Node| {
+            let journal = node.groups().journal();
+            let size: u64 = journal.segments().iter().map(|segment| segment.bytes).sum();
+            journal.totals().bytes + self.0.shape.config.cold.hot_group.saturating_sub(size)
+        };
+        self.others(0).iter().map(|(host, node)| (*host, limit(node))).collect()
+    }
+
+    /// Whether a journal may have reached its limit. That of a node which has started since then may have any size.
+    fn has_reached(&self, limits: &BTreeMap<HostId, u64>) -> bool {
+        self.others(0).iter().any(|(host, node)| {
+            let journal = node.groups().journal();
+            let written = journal.totals().bytes + journal.queued_bytes();
+            limits.get(host).is_none_or(|limit| written >= *limit)
         })
     }
 
