@@ -18,6 +18,9 @@ use crate::fault_scope::may_delay_reads;
 /// How many of the streams that it has created exist at a time.
 const ROOMS_MAX: usize = 2;
 
+/// How many it deletes in one turn. A long outage leaves hundreds that may exist, and a client stops only between turns.
+const DELETIONS_MAX: usize = 16;
+
 /// By how much at most the creation precedes or follows the connection, in microseconds.
 const RACE_US: u64 = 8000;
 
@@ -41,7 +44,7 @@ impl Client {
         }
         drop(events);
         let rooms = self.observations().existing(ROOMS);
-        for old in rooms.iter().rev().skip(ROOMS_MAX - 1) {
+        for old in rooms.iter().rev().skip(ROOMS_MAX - 1).take(DELETIONS_MAX) {
             self.delete(old).await?;
         }
         Ok(())
