@@ -43,8 +43,9 @@ pub struct JournalEdits {
 }
 
 impl GroupView {
-    /// Marks all dead chunks as garbage. Some are not marked yet: those of a run that was recalled from an object
-    /// store, those of a source from before an upgrade, and pieces that died while their chunk was carved.
+    /// Marks all dead chunks as garbage. Some are not marked yet: those of a run that an earlier version recalled
+    /// from an object store, those of a source from before an upgrade, and pieces that died while their chunk was
+    /// carved.
     pub(super) async fn mark_trimmed_chunks(&self) -> io::Result<()> {
         let garbage_row = |view: &Self, _: Key<'_>, value: &[u8]| {
             let row = StreamRow::decode(value)?;

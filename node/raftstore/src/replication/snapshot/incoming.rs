@@ -229,6 +229,24 @@ impl IncomingSnapshot {
         self.machine.index.write(batch)
     }
 
+    /// Schedules garbage collection for the trimmed chunks of these streams, unless forks may need them.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub(super) fn mark_trimmed(&mut self, page: &[ImageRow]) -> io::Result<()> {
+        let rows = self.machine.rows_of(self.generation);
+        let mut batch = Batch::default();
+        for row in page {
+            if let ImageRow::Stream { row, .. } = row
+                && row.refs == 0
+                && row.earliest > Offset(0)
+            {
+                batch.put(rows.garbage_key(row.incarnation), number::encode(row.earliest.0));
+            }
+        }
+        self.machine.index.write(batch)
+    }
+
     /// Fails if this node is configured not to read rows of the log format `found`.
     fn require_log_format(&self, found: u8) -> Result<(), BadFormat> {
         let log_format = self.machine.limits.log_format;

@@ -51,6 +51,36 @@ fn cold_data_is_not_recalled_without_disk_space_or_without_its_store() {
 }
 
 #[test]
+fn trimmed_appends_of_a_recalled_chunk_are_collected() {
+    run(async {
+        let store = store();
+        let (_node, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
+        for write in [create("a", b"trimmed"), append("a", b"kept")] {
+            assert!(is_stored(&groups.propose(GROUP, write, soon()).await));
+        }
+        let term = term(&groups);
+        move_all(&groups, &store, ObjectId { term, sequence: 0 }).await;
+        let view = groups.view(GROUP);
+        let incarnation = view.row(&name("a")).unwrap().unwrap().incarnation;
+        let trimmed = groups.propose(GROUP, trim("a", incarnation, Offset(7)), soon()).await;
+        assert!(matches!(trimmed, Ok(Outcome::Trimmed { .. })), "{trimmed:?}");
+        while view.machine.sweep().unwrap() {}
+
+        // Both appends are in one cold chunk, which a trim does not divide.
+        assert_eq!(view.machine.recall(&store, u64::MAX).await.unwrap(), 11);
+        while view.machine.sweep().unwrap() {}
+        let rows = view.machine.rows(&view.machine.state());
+        let chunks = rows.chunks(rows.chunks_from(incarnation, Offset(0)), 10);
+        let chunks: Vec<_> = chunks
+            .map(Result::unwrap)
+            .map(|(end, chunk)| (end, chunk.len))
+            .collect();
+        assert_eq!(chunks, [(Offset(11), 4)]);
+        groups.shutdown().await;
+    });
+}
+
+#[test]
 fn a_member_of_a_cluster_does_not_apply_an_uncommitted_entry_to_leave_its_store() {
     run(async {
         let store = store();
