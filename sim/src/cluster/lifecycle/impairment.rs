@@ -10,8 +10,11 @@ use super::{Cluster, Fault, Outcome, POLL, Skipped, Target, require};
 
 const LEADER_HANDOVER: &str = "leader-handover";
 
-/// How long leadership takes to be balanced.
-const BALANCED_AFTER: Duration = Duration::from_secs(8);
+/// A node that starts, or finds other peers connected, balances no leadership for `raft.election_max` and this long.
+const BALANCE_PAUSE: Duration = Duration::from_secs(2);
+
+/// How long the leaders must stay the same after a handover.
+const STABLE_FOR: Duration = Duration::from_secs(8);
 
 /// How long an impairment lasts, besides the probes of the object store.
 const OBSERVED_FOR: Duration = Duration::from_secs(14);
@@ -26,7 +29,9 @@ impl Cluster {
             self.deployed().into_iter().for_each(|id| self.kill_somehow(id));
             self.quiesce().await;
         }
-        self.sleep(BALANCED_AFTER).await;
+        // After a restart, a node pauses twice, and each pause has a jitter of up to 40 %.
+        let pause = self.0.shape.config.raft.election_max + BALANCE_PAUSE;
+        self.sleep(pause * 3).await;
         let (nodes, before) = (self.deployed(), self.leaders());
         let victim = before.choose(&mut *self.rng()).copied().flatten();
         let victim = victim.ok_or(Skipped("a group has no leader"))?;
@@ -81,7 +86,7 @@ impl Cluster {
         self.keep_writing(&failure).await;
         let (handed_over, expected_unready) = (self.health().terms, Vec::from_iter(lacks_store.then_some(victim)));
         // The groups must not be given back.
-        self.sleep(BALANCED_AFTER).await;
+        self.sleep(STABLE_FOR).await;
         let is_stable = self.health().terms == handed_over;
         if self.leaders().contains(&Some(victim)) || !is_stable || unready() != expected_unready {
             report(&failure);
