@@ -176,16 +176,17 @@ impl Client {
         };
         let response = events.head.about_incarnation("", "");
         let cluster = &self.cluster;
+        let has_slow_reads = || {
+            let faults = cluster.injected_faults();
+            !cluster.is_healed() && faults.iter().any(|(_, fault)| may_delay_reads(fault))
+        };
         let may_lag = || {
             cluster.exempt_if(
                 cluster.shape().is_spread() && !cluster.is_healed(),
                 Exemption::MirrorDelay,
             ) || cluster.exempt_if(
-                !cluster.is_healed()
-                    && cluster
-                        .injected_faults()
-                        .iter()
-                        .any(|(_, fault)| may_delay_reads(fault)),
+                // A node with another object store cannot read tiered data.
+                cluster.has_node_with_other_store() || has_slow_reads(),
                 Exemption::FollowedReadDelay,
             )
         };

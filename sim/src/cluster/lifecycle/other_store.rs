@@ -34,6 +34,14 @@ fn objects_in(store: &SimulatedColdStore) -> BTreeSet<String> {
 }
 
 impl Cluster {
+    /// Whether a node is configured with another store now. Procedures are queued, so that may be long after the fault
+    /// was injected.
+    #[must_use]
+    pub fn has_node_with_other_store(&self) -> bool {
+        let mut machines = self.0.machines.iter();
+        machines.any(|machine| machine.state().other_store.is_some())
+    }
+
     /// A member restarts with another store, and is made the leader of its groups. Then its configuration is corrected.
     pub(crate) async fn restart_with_other_store(self, target: Target) -> Outcome {
         self.prepare_other_store().await?;
