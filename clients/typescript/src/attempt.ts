@@ -1,97 +1,130 @@
 // One HTTP request to one node, with a limit on each wait for it.
-import { abortable, onAbort, throwIfAborted, timer } from "./waiting.js";
+import { Lines } from "./lines.js";
+import { onAbort, startTimer } from "./waiting.js";
 
 function timeoutError(ms: number): Error {
   return Object.assign(new Error(`no response within ${ms} ms`), { name: "TimeoutError" });
 }
 
+/** The part of a stream's reader that an attempt needs. */
+export interface BodyReader {
+  read(): Promise<{ done: false; value: Uint8Array<ArrayBuffer> } | { done: true }>;
+}
+
+type Listener = (reason: unknown) => void;
+
 export class Attempt {
   /** It was aborted, as opposed to having failed or timed out. */
   isInterrupted = false;
-  readonly #controller = new AbortController();
-  readonly #unlink: () => void;
+  /** Present once it was aborted, or has timed out. It does the work of an `AbortSignal`, which is expensive in Node.js. */
+  #stopped: { reason: unknown } | undefined;
+  readonly #listeners = new Set<Listener>();
+  readonly #onEnd: () => void;
+  readonly #unlink: (() => void) | undefined;
 
   constructor(signal: AbortSignal | null | undefined, onEnd: () => void) {
-    const unlink = onAbort(signal, (reason) => this.abort(reason));
-    this.#unlink = () => {
-      unlink();
-      onEnd();
-    };
-    onAbort(this.signal, this.#unlink);
+    this.#onEnd = onEnd;
+    this.#unlink = onAbort(signal, (reason) => this.abort(reason));
+  }
+
+  get isStopped(): boolean {
+    return this.#stopped !== undefined;
   }
 
   abort(reason: unknown): void {
     this.isInterrupted = true;
-    this.#controller.abort(reason);
+    // React Native aborts without a reason.
+    this.#stop(reason ?? new Error("aborted"));
   }
 
-  get signal(): AbortSignal {
-    return this.#controller.signal;
+  /** Calls `listener` when the attempt is aborted or times out, or at once if it has. */
+  onAbort(listener: Listener): void {
+    if (this.#stopped) listener(this.#stopped.reason);
+    else this.#listeners.add(listener);
   }
 
-  /** Waits for a promise until `signal` aborts. The attempt is over if it fails or makes no progress for this long. */
-  async within<T>(ms: number, promise: Promise<T>, progressedAt = () => -Infinity): Promise<T> {
-    let limit = timer(ms);
-    void limit.promise.then(async () => {
-      for (let restMs; (restMs = progressedAt() + ms - performance.now()) > 0;) await (limit = timer(restMs)).promise;
-      this.#controller.abort(timeoutError(ms));
+  /** A signal for `fetch`. */
+  createSignal(): AbortSignal {
+    const controller = new AbortController();
+    this.onAbort((reason) => controller.abort(reason));
+    return controller.signal;
+  }
+
+  /** Waits for a promise until the attempt is aborted. The attempt is over if it fails or makes no progress for this long. */
+  within<T>(ms: number, promise: Promise<T>, progressedAt = () => -Infinity): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const expire = () => {
+        const restMs = progressedAt() + ms - performance.now();
+        if (restMs > 0) limit = startTimer(expire, restMs);
+        else this.#stop(timeoutError(ms));
+      };
+      let limit = startTimer(expire, ms);
+      const stopWaiting = () => {
+        clearTimeout(limit);
+        this.#listeners.delete(fail);
+      };
+      const fail = (error: unknown) => {
+        stopWaiting();
+        this.#end();
+        reject(error);
+      };
+      // The promise cannot be relied on: in Node.js 20, an abort does not always reject a read of the body, and a
+      // cancelled read looks like the end of the body.
+      this.onAbort(fail);
+      // A caller's `fetch` may return its response without a promise.
+      Promise.resolve(promise).then((result) => {
+        stopWaiting();
+        resolve(result);
+      }, fail);
     });
-    try {
-      // In Node.js 20, an abort does not always reject a read of the body.
-      const result = await abortable(promise, this.signal);
-      // A cancelled read looks like the end of the body.
-      throwIfAborted(this.signal);
-      return result;
-    } catch (error) {
-      this.#unlink();
-      throw error;
-    } finally {
-      limit.cancel();
-    }
   }
 
   /** Receives the whole body, so that a truncated one fails this attempt instead of its caller. */
   async buffer(response: Response, idleMs: number): Promise<Response> {
     if ([204, 304].includes(response.status) || response.headers.get("content-length") === "0") {
-      this.#unlink();
+      this.#end();
       return response;
     }
     if (!response.body?.getReader) return this.#bufferAtOnce(response, idleMs);
     const chunks: BlobPart[] = [];
-    const reader = this.#readerOf(response);
-    for (;;) {
-      const { done, value } = await this.within(idleMs, reader.read());
-      if (done) break;
-      chunks.push(value);
-    }
-    this.#unlink();
+    await this.receive(this.#readerOf(response), idleMs, (chunk) => chunks.push(chunk));
     return new Response(chunks.length > 0 ? new Blob(chunks) : null, response);
   }
 
   /** Passes on each complete line of the body as it arrives. */
   async lines(response: Response, idleMs: number, onLine: (line: string) => void): Promise<void> {
-    let rest = "";
-    const take = (text: string) => {
-      const lines = (rest + text).split("\n");
-      rest = lines.pop()!;
-      for (const line of lines) if (line) onLine(line);
-    };
+    const lines = new Lines(onLine);
+    if (response.body?.getReader) return this.receive(this.#readerOf(response), idleMs, (chunk) => lines.addBytes(chunk));
+    lines.add(await this.within(idleMs, response.text()));
+    this.#end();
+  }
+
+  /** Passes on each chunk of a body as it arrives, and then ends the attempt. */
+  async receive(reader: BodyReader, idleMs: number, onChunk: (chunk: Uint8Array<ArrayBuffer>) => void): Promise<void> {
     // One timer for the whole body, which may arrive in as many chunks as it has lines.
     let receivedAt = performance.now();
-    const receive = async () => {
-      if (!response.body?.getReader) return take(await response.text());
-      const [reader, decoder] = [this.#readerOf(response), new TextDecoder()];
-      for (let chunk; !(chunk = await reader.read()).done; receivedAt = performance.now()) {
-        take(decoder.decode(chunk.value, { stream: true }));
-      }
+    const readAll = async () => {
+      for (let chunk; !(chunk = await reader.read()).done && !this.#stopped; receivedAt = performance.now()) onChunk(chunk.value);
     };
-    await this.within(idleMs, receive(), () => receivedAt);
-    this.#unlink();
+    await this.within(idleMs, readAll(), () => receivedAt);
+    this.#end();
+  }
+
+  #stop(reason: unknown): void {
+    if (this.#stopped) return;
+    this.#stopped = { reason };
+    this.#end();
+    for (const listener of this.#listeners) listener(reason);
+  }
+
+  #end(): void {
+    this.#unlink?.();
+    this.#onEnd();
   }
 
   #readerOf({ body }: Response): ReadableStreamDefaultReader<Uint8Array<ArrayBuffer>> {
     const reader = body!.getReader();
-    onAbort(this.signal, (reason) => void reader.cancel(reason).catch(() => {}));
+    this.onAbort((reason) => void reader.cancel(reason).catch(() => {}));
     return reader;
   }
 
@@ -99,7 +132,7 @@ export class Attempt {
   async #bufferAtOnce(response: Response, ms: number): Promise<Response> {
     const isText = /^text\/|json/.test(response.headers.get("content-type") ?? "");
     const body = await this.within<BodyInit>(ms, isText ? response.text() : response.arrayBuffer());
-    this.#unlink();
+    this.#end();
     return new Response(body, response);
   }
 
@@ -113,11 +146,11 @@ export class Attempt {
           throw error;
         });
         if (!done) return controller.enqueue(value);
-        this.#unlink();
+        this.#end();
         controller.close();
       },
       cancel: (reason) => {
-        this.#unlink();
+        this.#end();
         return reader.cancel(reason);
       },
     };

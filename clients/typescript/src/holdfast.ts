@@ -9,7 +9,7 @@ import { SigningKeys } from "./keys.js";
 import { type Ending, Lifecycle } from "./lifecycle.js";
 import { list, type ListedStream } from "./list.js";
 import type { Message } from "./message.js";
-import { BATCH_INTERVAL_MS, Outbox } from "./outbox.js";
+import { Outbox } from "./outbox.js";
 import { streamPath } from "./paths.js";
 import { Producers } from "./producer.js";
 import { read, type ReadOnceOptions } from "./read.js";
@@ -35,7 +35,7 @@ export class Holdfast {
   readonly #historyFeed: Feed;
 
   constructor(options: HoldfastOptions) {
-    const { live = "auto", batchIntervalMs = BATCH_INTERVAL_MS } = options;
+    const { live = "auto", batchIntervalMs } = options;
     if (live !== "auto" && live !== "poll") throw new TypeError(`live must be "auto" or "poll", not ${live}`);
     const transport = (this.#transport = new Transport(options));
     this.#keys = new SigningKeys(transport);

@@ -1,14 +1,15 @@
 // Sends the writes of all writers of a client in a bounded number of requests. Each attempt queues in one of three lanes:
 //   direct   single requests: for the only active stream, and for writes that cannot be items
-//   shared   `POST /v1/append`, once per interval. The server gives up slow items early, to free the request
+//   shared   `POST /v1/append`, as often as the pacing allows. The server gives up slow items early, to free the request
 //   slow     the same with a long wait, for streams whose group is slow or unavailable, so that they delay no others
 // While that route does not work, the last two lanes send single requests too.
 import { unreachable } from "./diagnosis.js";
 import { type HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
+import { BUSY_INTERVAL_MS, ClockPacing, LoadPacing, type Pacing, type Traffic } from "./pacing.js";
 import { query } from "./paths.js";
 import { outcomeOf } from "./retry.js";
 import { AppendRoute } from "./route.js";
-import { whenConnectionIsFree } from "./runtime.js";
+import { afterThisTurn, whenConnectionIsFree } from "./runtime.js";
 import type { Call, Origin, Result, Transport } from "./transport.js";
 import { onAllAborted } from "./waiting.js";
 import { attemptAlone, canBeItem, errorOfLine, itemOf, type Line, type Reply, type Send, type Target, type Write } from "./write.js";
@@ -22,7 +23,8 @@ interface Entry {
   reject: (reason: unknown) => void;
 }
 
-class Lane {
+class Lane implements Traffic {
+  readonly pacing: Pacing;
   readonly maxRequests: number;
   /** How long the server may work on the items of a request. */
   readonly waitMs: number;
@@ -30,22 +32,36 @@ class Lane {
   requests = 0;
   sentAt = -Infinity;
   sentItems = 0;
+  /** The entries of the last request, while that is in flight. */
+  last: Entry[] | undefined;
   hasFirst = false;
   hasAwaited = false;
   /** The last request was full. */
   hasBacklog = false;
 
-  constructor(maxRequests: number, waitMs = Infinity) {
+  constructor(pacing: Pacing, maxRequests: number, waitMs = Infinity) {
+    this.pacing = pacing;
     this.maxRequests = maxRequests;
     this.waitMs = waitMs;
   }
+
+  get isLastInFlight(): boolean {
+    return this.last !== undefined;
+  }
+
+  get isUrgent(): boolean {
+    return this.hasFirst || this.hasAwaited;
+  }
+
+  get dueAt(): number {
+    if (this.hasBacklog || (this.hasAwaited && this.requests === 0)) return 0;
+    return this.sentAt + this.pacing.intervalMs(this);
+  }
 }
 
-export const BATCH_INTERVAL_MS = 20;
-/** An item costs both sides far more than a token in it. So a request with many items stretches the next interval, up to twofold. */
-const PAUSE_PER_ITEM_MS = 0.25;
-const STRETCH_MAX = 2;
 const CONNECTIONS_MAX = 7;
+/** Single requests can occupy a lane for long, so they must leave a connection for the others. */
+const SINGLES_MAX = 4;
 const ITEMS_MAX = 1024;
 /** A larger append gains nothing from sharing a request. */
 const ITEM_BYTES_MAX = 64 << 10;
@@ -59,12 +75,13 @@ const SERVING_MS = 1000;
 
 export class Outbox {
   readonly #transport: Transport;
-  readonly #intervalMs: number;
+  /** Absent if the application has set an interval. */
+  readonly #load: LoadPacing | undefined;
+  readonly #sharingMs: number;
   readonly #route = new AppendRoute();
-  // The direct and the slow lane together leave a request for the shared one.
-  readonly #direct = new Lane(4);
-  readonly #shared = new Lane(4, 500);
-  readonly #slow = new Lane(2, 5000);
+  readonly #direct: Lane;
+  readonly #shared: Lane;
+  readonly #slow: Lane;
   #requests = 0;
   /** Those of the requests, and those that the runtime cannot reuse yet. */
   #connections = 0;
@@ -76,15 +93,22 @@ export class Outbox {
   #isDispatchQueued = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(transport: Transport, intervalMs: number) {
-    if (!(intervalMs >= 0 && intervalMs <= 1000)) throw new RangeError(`batchIntervalMs must be from 0 to 1000, not ${intervalMs}`);
+  constructor(transport: Transport, intervalMs: number | undefined) {
+    const clock = new ClockPacing(intervalMs === undefined ? BUSY_INTERVAL_MS : intervalMs);
     this.#transport = transport;
-    this.#intervalMs = intervalMs;
+    this.#load = intervalMs === undefined ? new LoadPacing(() => transport.writesWithFetch) : undefined;
+    this.#sharingMs = (intervalMs ?? BUSY_INTERVAL_MS) + SHARING_MS;
+    // The direct and the slow lane together leave a request for the shared one.
+    this.#direct = new Lane(clock, SINGLES_MAX);
+    this.#shared = this.#load ? new Lane(this.#load, 5, 500) : new Lane(clock, 4, 500);
+    this.#slow = new Lane(clock, 2, 5000);
   }
 
-  /** Whether several streams are being written. */
-  get isSharing(): boolean {
-    return performance.now() < this.#sharingUntil;
+  /** Whether a stream should send a batch that is not full, although one that it has sent at this time is unacknowledged. */
+  mayOverlap(sentAt: number): boolean {
+    const now = performance.now();
+    // Beside other streams, overload must give larger items instead of more.
+    return now >= this.#sharingUntil || (this.#load?.mayOverlap(now - sentAt) ?? false);
   }
 
   /** An aborted write is not sent again, but its promise may settle only with its request. */
@@ -97,7 +121,7 @@ export class Outbox {
     const { target, batch } = entry.write;
     const now = performance.now();
     const isBusy = this.#requests + this.#direct.queue.length + this.#shared.queue.length > 0;
-    if (isBusy && target !== this.#lastTarget) this.#sharingUntil = now + this.#intervalMs + SHARING_MS;
+    if (isBusy && target !== this.#lastTarget) this.#sharingUntil = now + this.#sharingMs;
     this.#lastTarget = target;
     // The requests of a full direct lane may be long uploads, or wait for an unavailable group.
     const isAlone = now >= this.#sharingUntil && this.#direct.requests < this.#direct.maxRequests;
@@ -112,10 +136,13 @@ export class Outbox {
     // A lane that was not empty already waits for the timer, or for the end of a request.
     if ((lane.queue.push(entry) > 1 && !urgency) || this.#isDispatchQueued) return;
     this.#isDispatchQueued = true;
-    queueMicrotask(() => {
+    const dispatch = () => {
       this.#isDispatchQueued = false;
       this.#dispatch();
-    });
+    };
+    // Without an interval to gather them, the first write of a turn would leave alone, and the others would wait for it.
+    if (lane.pacing === this.#load) afterThisTurn(dispatch);
+    else queueMicrotask(dispatch);
   }
 
   /** Starts the requests that are due, and sets the timer for the next. */
@@ -125,11 +152,12 @@ export class Outbox {
     for (const lane of [this.#shared, this.#slow, this.#direct]) {
       while (lane.queue.length > 0 && lane.requests < lane.maxRequests && this.#connections < CONNECTIONS_MAX) {
         if (lane.queue[0]!.isSingle || !this.#route.isUsable) {
+          if (lane.requests >= SINGLES_MAX) break;
           const entry = lane.queue.shift()!;
           this.#start(lane, [entry], this.#sendAlone(entry));
           continue;
         }
-        const delayMs = this.#dueAt(lane) - performance.now();
+        const delayMs = lane.dueAt - performance.now();
         // Timers have a resolution of a millisecond.
         if (delayMs >= 1 && !(lane.hasFirst && this.#takeEarly())) {
           nextMs = Math.min(nextMs, delayMs);
@@ -141,15 +169,6 @@ export class Outbox {
     }
     clearTimeout(this.#timer);
     if (nextMs < Infinity) this.#timer = setTimeout(() => this.#dispatch(), nextMs);
-  }
-
-  #dueAt({ requests, sentAt, sentItems, hasFirst, hasAwaited, hasBacklog }: Lane): number {
-    if (hasBacklog || (hasAwaited && requests === 0)) return 0;
-    const isUrgent = hasFirst || hasAwaited;
-    const intervalMs = isUrgent ? Math.min(this.#intervalMs, BATCH_INTERVAL_MS) : this.#intervalMs;
-    const pauseMs = isUrgent ? 0 : Math.min(sentItems * PAUSE_PER_ITEM_MS, intervalMs * STRETCH_MAX);
-    // A server that falls behind gets fewer, larger requests.
-    return sentAt + Math.max(pauseMs, intervalMs * Math.max(1, requests));
   }
 
   #takeEarly(): boolean {
@@ -188,15 +207,18 @@ export class Outbox {
     lane.hasFirst = lane.hasAwaited = false;
     lane.sentAt = performance.now();
     lane.sentItems = items.length;
+    if (lane.pacing === this.#load) this.#load.recordRequest(items.length);
     return { entries, items };
   }
 
   #start(lane: Lane, entries: Entry[], request: Promise<void>): void {
     lane.requests++;
+    lane.last = entries;
     this.#requests++;
     this.#connections++;
     const release = () => {
       lane.requests--;
+      if (lane.last === entries) lane.last = undefined;
       this.#requests--;
       whenConnectionIsFree(() => {
         this.#connections--;
@@ -224,17 +246,23 @@ export class Outbox {
     const timeoutMs = entries.reduce((least, { call }) => Math.min(least, call.timeoutMs ?? least), defaultMs);
     const path = `/v1/append${query({ offsets: "qualified", wait_ms: Math.ceil(Math.min(lane.waitMs, timeoutMs / 2)) })}`;
     const unsettled: (Entry | undefined)[] = [...entries];
+    const startedAt = performance.now();
+    let hasStored = false;
     const onLine = (text: string, origin: Origin) => {
       const line = JSON.parse(text) as Line;
+      // The slow lane would report the length of an outage.
+      if (!hasStored && line.status < 300 && lane === this.#shared) this.#load?.recordRoundTrip(performance.now() - startedAt);
+      hasStored ||= line.status < 300;
       const entry = unsettled[line.index];
       if (entry) this.#settle(lane, entry, line, origin);
       unsettled[line.index] = undefined;
     };
-    const init = { method: "POST", headers: { "content-type": "application/json" }, body: `{"items":[${items}]}` };
+    const request = { method: "POST", headers: { "content-type": "application/json" }, body: `{"items":[${items}]}` };
     const call = { persistent: true, interruptible: true, session: entries[0]!.call.session, timeoutMs, onLine };
     const unwanted = new AbortController();
     const unlink = onAllAborted(entries.map(({ call }) => call.signal), () => unsettled.some(Boolean) && unwanted.abort());
-    const { node, token, error } = await this.#transport.attempt(path, init, { ...call, signal: unwanted.signal }).finally(unlink);
+    const sending = this.#transport.attemptWrite(path, request, { ...call, signal: unwanted.signal });
+    const { node, token, error } = await sending.finally(unlink);
     const rest = unsettled.filter((entry) => entry !== undefined);
     if (rest.length === 0) return this.#route.recordSuccess();
     const failure = error ?? unreachable(urls[node!]!, path, new Error("the response is incomplete"));

@@ -19,6 +19,27 @@ export function onResume(listener: () => void): () => void {
   };
 }
 
+const { setImmediate, process } = globalThis as {
+  setImmediate?: (task: () => void) => void;
+  process?: { versions?: Record<string, string | undefined> };
+};
+
 /** Node.js reuses a connection only one turn of the event loop after its response. An earlier request opens another. */
-export const whenConnectionIsFree: (task: () => void) => void =
-  (globalThis as { setImmediate?: (task: () => void) => void }).setImmediate ?? ((task) => task());
+export const whenConnectionIsFree: (task: () => void) => void = setImmediate ?? ((task) => task());
+
+/** Runs a task after the timers and the input that are ready now, or after the current one if the runtime cannot tell. */
+export const afterThisTurn: (task: () => void) => void = setImmediate ?? ((task) => queueMicrotask(task));
+
+/** Bun and Deno imitate `process`, and parts of what it promises. */
+const nodeVersions = process?.versions?.bun || process?.versions?.deno ? undefined : process?.versions;
+
+/** The major version of the library that implements `fetch` in Node.js. */
+export function undiciVersion(): number | undefined {
+  return nodeVersions?.undici === undefined ? undefined : parseInt(nodeVersions.undici);
+}
+
+/** In Node.js, the milliseconds for which the event loop has not been idle. Elsewhere, zero. */
+export function eventLoopActiveMs(): number {
+  if (!nodeVersions?.undici) return 0;
+  return (performance as { eventLoopUtilization?: () => { active: number } }).eventLoopUtilization?.().active ?? 0;
+}

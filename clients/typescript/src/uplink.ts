@@ -10,11 +10,11 @@ export class Uplink {
   #slowUntil = 0;
 
   /** Waits for the head of a response. A request that cannot be repeated gets the longer time at once. */
-  async wait(
+  async wait<T>(
     attempt: Attempt,
-    head: Promise<Response>,
+    head: Promise<T>,
     { body, timeoutMs, isOnlyAttempt }: { body: unknown; timeoutMs: number; isOnlyAttempt?: boolean },
-  ): Promise<Response> {
+  ): Promise<T> {
     const bytes = typeof body === "string" ? body.length : ((body as ArrayBuffer | undefined)?.byteLength ?? 0);
     // Several uploads share the link, so each may take only a part of the timeout.
     const isLarge = bytes / SLOW_BYTES_PER_MS > timeoutMs / 8;
@@ -27,7 +27,7 @@ export class Uplink {
       this.#bytesInFlight -= bytes;
       const now = performance.now();
       if (isLarge && now - startedAt > timeoutMs / 2) this.#slowUntil = now + SLOW_FOR_MS;
-      else if (isLarge && !attempt.signal.aborted && this.#bytesInFlight === 0) this.#slowUntil = 0;
+      else if (isLarge && !attempt.isStopped && this.#bytesInFlight === 0) this.#slowUntil = 0;
     }
   }
 }

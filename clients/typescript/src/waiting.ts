@@ -77,9 +77,14 @@ export async function withGrace<T>(signal: AbortSignal | undefined, task: (late:
 /** Larger delays overflow in `setTimeout`, which then fires at once. */
 const DELAY_MAX_MS = 2 ** 31 - 1;
 
+/** As `setTimeout`, for a delay of any length. */
+export function startTimer(task: () => void, ms: number): ReturnType<typeof setTimeout> {
+  return setTimeout(task, Math.min(ms, DELAY_MAX_MS));
+}
+
 export function timer(ms: number): { promise: Promise<void>; cancel: () => void } {
   let handle: ReturnType<typeof setTimeout>;
-  const promise = new Promise<void>((resolve) => { handle = setTimeout(resolve, Math.min(ms, DELAY_MAX_MS)); });
+  const promise = new Promise<void>((resolve) => { handle = startTimer(resolve, ms); });
   return { promise, cancel: () => clearTimeout(handle) };
 }
 

@@ -1,17 +1,11 @@
 // A write to a stream, and its two encodings: as a request of its own, and as an item of `POST /v1/append`.
-// It is made of plain objects, because `Headers` and `Response` would cost more than all other work for a token.
 import { toBase64 } from "./base64.js";
 import { type Batch, bytesOf } from "./batch.js";
 import { HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
+import { type Fields, headersOf, type Reply } from "./plain.js";
 import type { Call, Result, Transport } from "./transport.js";
 
-/** Headers, with names in lower case. */
-export type Fields = Record<string, string | undefined>;
-
-export interface Reply {
-  status: number;
-  headers: Fields;
-}
+export { type Fields, headersOf, type Reply };
 
 export interface Target {
   readonly name: string;
@@ -63,17 +57,12 @@ export function errorOfLine({ status, headers, error }: Line, url: string): Hold
   return new HoldfastError(code, message, { status, headers: headersOf(headers ?? {}), json: { error }, url });
 }
 
-export function headersOf(fields: Fields): Headers {
-  return new Headers(Object.entries(fields).filter((entry): entry is [string, string] => entry[1] !== undefined));
-}
-
 /** Makes one attempt in a request of its own. */
 export async function attemptAlone(transport: Transport, write: Write, call: Call): Promise<Result<Reply>> {
   const { target, method, headers, batch } = write;
-  const init = { method, headers: headersOf(headers()), body: batch && bytesOf(batch.seal()) };
-  const result = await transport.attempt(target.path, init, call);
-  if (result.error) return { ...result, response: undefined };
-  return { response: { status: result.response.status, headers: Object.fromEntries(result.response.headers) } };
+  const request = { method, headers: headers(), body: batch && bytesOf(batch.seal()) };
+  // `fetch` has rules for headers such as `Host`, which the application may have set.
+  return canBeItem(write) ? transport.attemptWrite(target.path, request, call) : transport.fetchWrite(target.path, request, call);
 }
 
 /** For calls with a deadline, which must not queue behind writers. */

@@ -39,6 +39,7 @@ export interface Writing {
 
 interface Sent extends Append {
   batch: Batch;
+  queuedAt: number;
   /** Shared by the batches of one producer id. */
   abandon: AbortController;
 }
@@ -203,10 +204,11 @@ export class Writer<T = unknown> {
     // Until the incarnation is known, a second batch could reach a recreated stream.
     const window = this.#stream.incarnation ? this.#limits.maxInFlight : 1;
     while (!this.#isCreating && this.#unsent.length > 0 && this.#inFlight.length < window) {
-      // Beside other streams, only full batches are pipelined, so that overload gives larger items instead of more.
-      if (this.#inFlight.length > 0 && this.#unsent.length === 1 && this.#client.outbox.isSharing) return;
+      const [oldest] = this.#inFlight;
+      // A batch that has a successor is full.
+      if (oldest && this.#unsent.length === 1 && !this.#client.outbox.mayOverlap(oldest.queuedAt)) return;
       const { id, epoch, abandon } = this.#producer;
-      const sent = { id, epoch, seq: this.#producer.seq++, abandon, batch: this.#unsent.shift()! };
+      const sent = { id, epoch, seq: this.#producer.seq++, abandon, batch: this.#unsent.shift()!, queuedAt: performance.now() };
       this.#inFlight.push(sent);
       this.#send(sent).catch((error: unknown) => {
         if (!sent.abandon.signal.aborted) this.#fail(error, unknownOutcome("an append", error));
