@@ -50,6 +50,8 @@ pub(super) struct Events {
     limit: u64,
     /// The rest of the last item of the current event.
     unfinished: Option<(Key, Messages)>,
+    /// The length of the last id.
+    pub(super) id_bytes: usize,
     /// Whether the first event was built.
     pub(super) has_started: bool,
     /// Whether the last event was full.
@@ -97,6 +99,7 @@ impl Events {
             event_bytes: config.cache.read_piece as usize,
             limit: config.http.follow_streams,
             unfinished: None,
+            id_bytes: 0,
             has_started: false,
             has_backlog: false,
             is_over: false,
@@ -341,7 +344,9 @@ impl Events {
     fn end(&mut self, out: &mut Vec<u8>) {
         out.push(b']');
         if self.format.has_ids {
-            end_event(out, self.follower.checkpoint());
+            let id = self.follower.checkpoint();
+            self.id_bytes = id.len();
+            end_event(out, id);
         } else {
             out.extend_from_slice(b"\n\n");
         }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `events` | builds events from the streams that have changed |
 //! | `item` | the JSON of one stream in an event |
+//! | `pacing` | how long a response pauses between events |
 //! | `reads` | keeps slow and failing reads from delaying other streams |
 //!
 //! This file decides when an event or a heartbeat is sent, and when the response ends. The next event is built only when the connection
@@ -11,6 +12,7 @@
 
 mod events;
 mod item;
+mod pacing;
 mod reads;
 
 use std::{
@@ -35,9 +37,7 @@ use super::{
 };
 use crate::{config::Config, service::follow::Follower};
 use events::Events;
-
-/// The least time between two events without a backlog. An id holds the positions in all streams, so changes are batched.
-const EVENT_INTERVAL: Duration = Duration::from_millis(50);
+use pacing::{EventCost, Pacer};
 
 /// The client of a response.
 pub(super) struct Client {
@@ -53,8 +53,9 @@ struct Session {
     events: Events,
     lease: Option<Lease>,
     heartbeats: Heartbeats,
-    /// The earliest time of the next event.
-    not_before: Instant,
+    pacer: Pacer,
+    /// When the last event was built, until it is charged. An event of a backlog is free: a pause would not merge it with another.
+    uncharged: Option<Instant>,
 }
 
 /// What is due.
@@ -71,7 +72,8 @@ pub(super) fn body(follower: Follower, format: Format, client: Client, config: &
         events: Events::new(follower, format, client.mode, client.usage, config),
         lease: client.lease,
         heartbeats: Heartbeats::new(now, client.lifetime, config.http.sse_heartbeat, Some(client.input_end)),
-        not_before: now,
+        pacer: Pacer::default(),
+        uncharged: None,
     };
     let pieces = stream::unfold(Box::new(session), |mut session| async move {
         let piece = session.next().await?;
@@ -89,6 +91,9 @@ impl Session {
         if self.events.is_inside_event() {
             return self.events.continue_event().await;
         }
+        if let Some(built) = self.uncharged.take().filter(|_| !self.events.is_over) {
+            self.charge(built).await;
+        }
         while !self.events.is_over {
             match poll_fn(|cx| self.poll_due(cx)).await {
                 Due::End => break,
@@ -96,7 +101,9 @@ impl Session {
                     self.events.follower.recheck_stale();
                     return Some(heartbeat);
                 }
-                Due::Event if Instant::now() < self.not_before => rt::sleep_until(self.not_before).await,
+                Due::Event if Instant::now() < self.pacer.not_before() => {
+                    rt::sleep_until(self.pacer.not_before()).await;
+                }
                 Due::Event => {
                     // Boxed to keep an idle follower small.
                     let event = Box::pin(self.events.next_event());
@@ -105,7 +112,7 @@ impl Session {
                         None => event.await,
                     };
                     if event.is_some() && !self.events.has_backlog {
-                        self.not_before = Instant::now() + EVENT_INTERVAL;
+                        self.uncharged = Some(Instant::now());
                     } else {
                         rt::yield_now().await;
                     }
@@ -116,6 +123,20 @@ impl Session {
             }
         }
         None
+    }
+
+    /// Charges the event that the connection has just taken.
+    async fn charge(&mut self, built: Instant) {
+        // The connection sends the event during this yield, and all other tasks that are ready get their turn.
+        let yielded = Instant::now();
+        if rt::may_others_run() {
+            rt::yield_now().await;
+        }
+        let cost = EventCost {
+            id_bytes: self.events.id_bytes,
+            queued: yielded.elapsed(),
+        };
+        self.pacer.charge(built, cost);
     }
 
     fn poll_due(&mut self, cx: &mut Context<'_>) -> Poll<Due> {
