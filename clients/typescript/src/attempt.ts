@@ -1,6 +1,6 @@
 // One HTTP request to one node, with a limit on each wait for it.
 import { Lines } from "./lines.js";
-import { onAbort, startTimer } from "./waiting.js";
+import { onAbort, type Signal, startTimer, Trigger } from "./waiting.js";
 
 function timeoutError(ms: number): Error {
   return Object.assign(new Error(`no response within ${ms} ms`), { name: "TimeoutError" });
@@ -11,36 +11,31 @@ export interface BodyReader {
   read(): Promise<{ done: false; value: Uint8Array<ArrayBuffer> } | { done: true }>;
 }
 
-type Listener = (reason: unknown) => void;
-
 export class Attempt {
   /** It was aborted, as opposed to having failed or timed out. */
   isInterrupted = false;
-  /** Present once it was aborted, or has timed out. It does the work of an `AbortSignal`, which is expensive in Node.js. */
-  #stopped: { reason: unknown } | undefined;
-  readonly #listeners = new Set<Listener>();
+  /** Also after a timeout. */
+  readonly #stopped = new Trigger();
   readonly #onEnd: () => void;
   readonly #unlink: (() => void) | undefined;
 
-  constructor(signal: AbortSignal | null | undefined, onEnd: () => void) {
+  constructor(signal: Signal | null | undefined, onEnd: () => void) {
     this.#onEnd = onEnd;
     this.#unlink = onAbort(signal, (reason) => this.abort(reason));
   }
 
   get isStopped(): boolean {
-    return this.#stopped !== undefined;
+    return this.#stopped.aborted;
   }
 
   abort(reason: unknown): void {
     this.isInterrupted = true;
-    // React Native aborts without a reason.
-    this.#stop(reason ?? new Error("aborted"));
+    this.#stop(reason);
   }
 
   /** Calls `listener` when the attempt is aborted or times out, or at once if it has. */
-  onAbort(listener: Listener): void {
-    if (this.#stopped) listener(this.#stopped.reason);
-    else this.#listeners.add(listener);
+  onAbort(listener: (reason: unknown) => void): void {
+    onAbort(this.#stopped, listener);
   }
 
   /** A signal for `fetch`. */
@@ -59,9 +54,10 @@ export class Attempt {
         else this.#stop(timeoutError(ms));
       };
       let limit = startTimer(expire, ms);
+      let unlink = () => {};
       const stopWaiting = () => {
         clearTimeout(limit);
-        this.#listeners.delete(fail);
+        unlink();
       };
       const fail = (error: unknown) => {
         stopWaiting();
@@ -70,7 +66,7 @@ export class Attempt {
       };
       // The promise cannot be relied on: in Node.js 20, an abort does not always reject a read of the body, and a
       // cancelled read looks like the end of the body.
-      this.onAbort(fail);
+      unlink = onAbort(this.#stopped, fail);
       // A caller's `fetch` may return its response without a promise.
       Promise.resolve(promise).then((result) => {
         stopWaiting();
@@ -104,17 +100,15 @@ export class Attempt {
     // One timer for the whole body, which may arrive in as many chunks as it has lines.
     let receivedAt = performance.now();
     const readAll = async () => {
-      for (let chunk; !(chunk = await reader.read()).done && !this.#stopped; receivedAt = performance.now()) onChunk(chunk.value);
+      for (let chunk; !(chunk = await reader.read()).done && !this.isStopped; receivedAt = performance.now()) onChunk(chunk.value);
     };
     await this.within(idleMs, readAll(), () => receivedAt);
     this.#end();
   }
 
   #stop(reason: unknown): void {
-    if (this.#stopped) return;
-    this.#stopped = { reason };
     this.#end();
-    for (const listener of this.#listeners) listener(reason);
+    this.#stopped.abort(reason);
   }
 
   #end(): void {

@@ -47,7 +47,7 @@ const STALL_MS = 2000;
 const PROBE_INTERVAL_MS = 60_000;
 /** Polls end as a streaming response does, after which the caller requests forbidden streams again. */
 const POLLING_LIFETIME_MS = 60_000;
-/** The interval at which the server batches the events of a streaming response. */
+/** A poll is a request with the positions of all streams, so a busy stream must not cause one for each token. */
 const POLL_INTERVAL_MS = 50;
 
 export class HttpFeed implements Feed {

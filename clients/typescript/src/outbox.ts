@@ -6,12 +6,11 @@
 import { unreachable } from "./diagnosis.js";
 import { type HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import { BUSY_INTERVAL_MS, ClockPacing, LoadPacing, type Pacing, type Traffic } from "./pacing.js";
-import { query } from "./paths.js";
 import { outcomeOf } from "./retry.js";
 import { AppendRoute } from "./route.js";
 import { afterThisTurn, whenConnectionIsFree } from "./runtime.js";
 import type { Call, Origin, Result, Transport } from "./transport.js";
-import { onAllAborted } from "./waiting.js";
+import { onAllAborted, Trigger } from "./waiting.js";
 import { attemptAlone, canBeItem, errorOfLine, itemOf, type Line, type Reply, type Send, type Target, type Write } from "./write.js";
 
 interface Entry {
@@ -96,7 +95,7 @@ export class Outbox {
   constructor(transport: Transport, intervalMs: number | undefined) {
     const clock = new ClockPacing(intervalMs === undefined ? BUSY_INTERVAL_MS : intervalMs);
     this.#transport = transport;
-    this.#load = intervalMs === undefined ? new LoadPacing(() => transport.writesWithFetch) : undefined;
+    this.#load = intervalMs === undefined ? new LoadPacing(() => transport.sender.writesWithFetch) : undefined;
     this.#sharingMs = (intervalMs ?? BUSY_INTERVAL_MS) + SHARING_MS;
     // The direct and the slow lane together leave a request for the shared one.
     this.#direct = new Lane(clock, SINGLES_MAX);
@@ -158,8 +157,7 @@ export class Outbox {
           continue;
         }
         const delayMs = lane.dueAt - performance.now();
-        // Timers have a resolution of a millisecond.
-        if (delayMs >= 1 && !(lane.hasFirst && this.#takeEarly())) {
+        if (delayMs >= lane.pacing.toleranceMs && !(lane.hasFirst && this.#takeEarly())) {
           nextMs = Math.min(nextMs, delayMs);
           break;
         }
@@ -168,7 +166,7 @@ export class Outbox {
       }
     }
     clearTimeout(this.#timer);
-    if (nextMs < Infinity) this.#timer = setTimeout(() => this.#dispatch(), nextMs);
+    if (nextMs < Infinity) this.#timer = setTimeout(() => this.#dispatch(), Math.round(nextMs));
   }
 
   #takeEarly(): boolean {
@@ -244,7 +242,7 @@ export class Outbox {
   async #sendTogether(lane: Lane, entries: Entry[], items: string): Promise<void> {
     const { urls, timeoutMs: defaultMs } = this.#transport;
     const timeoutMs = entries.reduce((least, { call }) => Math.min(least, call.timeoutMs ?? least), defaultMs);
-    const path = `/v1/append${query({ offsets: "qualified", wait_ms: Math.ceil(Math.min(lane.waitMs, timeoutMs / 2)) })}`;
+    const path = `/v1/append?offsets=qualified&wait_ms=${Math.ceil(Math.min(lane.waitMs, timeoutMs / 2))}`;
     const unsettled: (Entry | undefined)[] = [...entries];
     const startedAt = performance.now();
     let hasStored = false;
@@ -258,11 +256,10 @@ export class Outbox {
       unsettled[line.index] = undefined;
     };
     const request = { method: "POST", headers: { "content-type": "application/json" }, body: `{"items":[${items}]}` };
-    const call = { persistent: true, interruptible: true, session: entries[0]!.call.session, timeoutMs, onLine };
-    const unwanted = new AbortController();
+    const unwanted = new Trigger();
+    const call = { persistent: true, interruptible: true, session: entries[0]!.call.session, timeoutMs, onLine, signal: unwanted };
     const unlink = onAllAborted(entries.map(({ call }) => call.signal), () => unsettled.some(Boolean) && unwanted.abort());
-    const sending = this.#transport.attemptWrite(path, request, { ...call, signal: unwanted.signal });
-    const { node, token, error } = await sending.finally(unlink);
+    const { node, token, error } = await this.#transport.sender.attemptWrite(path, request, call).finally(unlink);
     const rest = unsettled.filter((entry) => entry !== undefined);
     if (rest.length === 0) return this.#route.recordSuccess();
     const failure = error ?? unreachable(urls[node!]!, path, new Error("the response is incomplete"));

@@ -15,6 +15,8 @@ export interface Traffic {
 }
 
 export interface Pacing {
+  /** A request leaves this much ahead of its time, because timers have a resolution of a millisecond. */
+  readonly toleranceMs: number;
   /** The least time from the start of the last request to that of the next. */
   intervalMs(traffic: Traffic): number;
 }
@@ -31,6 +33,7 @@ function stretched(intervalMs: number, items: number): number {
 
 /** Sends once per interval, whatever the load. */
 export class ClockPacing implements Pacing {
+  readonly toleranceMs = 1;
   readonly #intervalMs: number;
 
   constructor(intervalMs: number) {
@@ -45,14 +48,21 @@ export class ClockPacing implements Pacing {
   }
 }
 
-/** The rate at which the pause is a millisecond. It grows with the square of the rate, so it is negligible well below. */
-const ITEMS_PER_MS = 9;
+/**
+ * The pause for a rate of items: none for 10 responses of 40 tokens per second, 1 ms for 200, 3 ms for 500, and that of a
+ * busy process for 1,000. The linear term keeps the fixed cost of the requests below that of their items. The cubic one
+ * spares a server, whose load the client cannot see: a pause as long as that between tokens merges them into fewer items.
+ */
+function pauseForRate(itemsPerMs: number): number {
+  return Math.max(itemsPerMs / 7, (itemsPerMs / 13.5) ** 3);
+}
+
 /** Between these utilizations of the event loop, the pause grows to that of a busy process. */
 const UTILIZATION = { from: 0.7, to: 0.95 };
 /** The time constant of the averages. */
 const SMOOTHING_MS = 150;
 /** A request through `fetch` takes several times as much CPU time as one through its dispatcher. */
-const FETCH_PAUSE_MS = 3;
+const FETCH_PAUSE_MS = 2;
 /** This many requests are spread over a round trip. */
 const PIPELINE_DEPTH = 3;
 /** A nearby server responds within this time, so a request that waits for the response loses little. */
@@ -62,6 +72,7 @@ const ROUND_TRIP_PERIOD_MS = 5000;
 
 /** Sends at once while there is little to do, and pauses as the rate of items or the load of the process grows. */
 export class LoadPacing implements Pacing {
+  readonly toleranceMs = 0.5;
   readonly #usesFetch: () => boolean;
   #pauseMs = 0;
   /** Sums in which older terms decay exponentially. */
@@ -105,7 +116,7 @@ export class LoadPacing implements Pacing {
     this.#activeMs = activeMs;
     this.#recordedAt = now;
 
-    const forRateMs = (recent.items / SMOOTHING_MS / ITEMS_PER_MS) ** 2;
+    const forRateMs = pauseForRate(recent.items / SMOOTHING_MS);
     const excess = Math.max(0, recent.activeMs / SMOOTHING_MS - UTILIZATION.from) / (UTILIZATION.to - UTILIZATION.from);
     const busyMs = stretched(BUSY_INTERVAL_MS, items);
     const pauseMs = Math.max(forRateMs, excess ** 2 * busyMs, this.#usesFetch() ? FETCH_PAUSE_MS : 0);

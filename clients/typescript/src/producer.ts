@@ -1,9 +1,9 @@
 // Appends with the headers of a short-lived producer, which make a repetition harmless.
 import { hasCode, HoldfastError, unknownOutcome } from "./error.js";
 import { sendClose } from "./lifecycle.js";
+import { type Fields, headersOf, type Reply } from "./plain.js";
 import { isFromCluster, mayHaveExecuted } from "./retry.js";
 import type { Call, Result, Transport } from "./transport.js";
-import { type Fields, headersOf, type Reply } from "./write.js";
 
 const TRANSIENT = "producer-transient";
 const UPGRADE_RETRY_MS = 60_000;

@@ -1,6 +1,6 @@
 // Caches the access token of the current user, and renews it.
 import { fromBase64 } from "./base64.js";
-import { abortable, timer } from "./waiting.js";
+import { abortable, type Signal, timer } from "./waiting.js";
 
 /** An access token, or a function that obtains a new one. The function returns `undefined` if there is none. */
 export type TokenSource = string | (() => string | undefined | Promise<string | undefined>);
@@ -33,7 +33,7 @@ export class Session {
   }
 
   /** Concurrent requests share one call of the source. While it fails, a token is used until it expires. */
-  async token(timeoutMs: number, signal: AbortSignal | null | undefined): Promise<Token> {
+  async token(timeoutMs: number, signal: Signal | null | undefined): Promise<Token> {
     const cached = this.#valid();
     if (cached && Date.now() < cached.renewAt && !cached.isInsufficient) return cached;
     const pending = (this.#pending ??= this.#obtain());

@@ -1,16 +1,14 @@
 // Sends requests to the current node with the current token, and moves to the next node when one fails.
-import { Attempt } from "./attempt.js";
-import { isMisconfiguration, reasonOf, redirectError, unreachable } from "./diagnosis.js";
-import { DirectPath, type Dispatcher, Exchange, needsFetch, plainHeaders } from "./dispatcher.js";
-import { errorOf, HoldfastError, UNEXPECTED_RESPONSE, unknownOutcome } from "./error.js";
-import { Lines } from "./lines.js";
+import type { Call, Result } from "./call.js";
+import { isMisconfiguration } from "./diagnosis.js";
+import { type HoldfastError, unknownOutcome } from "./error.js";
 import { Nodes } from "./nodes.js";
-import { headersOf, type PlainRequest, type Reply } from "./plain.js";
-import { isDenial, isFromCluster, isIdempotent, isProxyPage, isRead, outcomeOf, retryAfterMs } from "./retry.js";
-import { isEventStream } from "./sse.js";
-import { Session, type Token, type TokenSource } from "./token.js";
-import { Uplink } from "./uplink.js";
+import { isDenial, isIdempotent, isProxyPage, isRead, outcomeOf, retryAfterMs } from "./retry.js";
+import { isLongPoll, Sender } from "./sender.js";
+import { Session, type TokenSource } from "./token.js";
 import { backoffMs, sleep, throwIfAborted } from "./waiting.js";
+
+export type { Call, Origin, Result } from "./call.js";
 
 export interface HoldfastOptions {
   /** The URLs of nodes or proxies of one cluster, without `/v1/…`. */
@@ -24,59 +22,12 @@ export interface HoldfastOptions {
   live?: "auto" | "poll";
   /** How long a request is retried after its first failure. Loops and writers have no limit. Default: 30,000. */
   retryMs?: number;
-  /** How long writes to different streams may wait to share a request, up to 1,000; twice as long if there are many. Default: by load. */
+  /** A fixed interval for the requests that writes share, up to 1,000; twice as long if there are many. Default: it follows the load. */
   batchIntervalMs?: number;
   /** Called with each failure that is followed by a retry. Default: long retries go to `console.warn`. */
   onRetry?: (error: HoldfastError) => void;
   /** Replaces the global `fetch`, for example to set `credentials`. */
   fetch?: typeof fetch;
-}
-
-export interface Call extends Pick<HoldfastOptions, "timeoutMs" | "retryMs" | "onRetry"> {
-  init?: RequestInit;
-  /** The body. It makes POST the default method. */
-  json?: object;
-  /** Overrides what the method and the headers imply. */
-  idempotent?: boolean;
-  /** The request needs no access token. */
-  anonymous?: boolean;
-  /** While the token function fails, it is sent with the last access token. */
-  usesLastToken?: boolean;
-  /** It is retried also after a proxy's page, and by default without limit. */
-  persistent?: boolean;
-  /** An attempt ends when another request finds its node unresponsive, or the token is reset. */
-  interruptible?: boolean;
-  /** `upgrade_unfinished` is not retried. */
-  needsUpgrade?: boolean;
-  /** It is sent only for the user of this session. */
-  session?: Session;
-  /** Changes the request before each attempt. */
-  amend?: (request: RequestInit & { headers: Headers }, accessToken: string | undefined) => void;
-  /** Gets the lines of a successful NDJSON response, whose body is then consumed. */
-  onLine?: (line: string, origin: Origin) => void;
-  signal?: AbortSignal | null;
-  /** Ends the retries in place of `signal`, but lets an attempt finish. */
-  retrySignal?: AbortSignal;
-}
-
-/** Where an attempt went, and with which access token. */
-export interface Origin {
-  node?: number;
-  token?: Token;
-  /** The node serves other streams, so its other requests should continue. */
-  isNodeServing?: boolean;
-}
-
-/** The end of an attempt. After an error status, it has both a response and an error. */
-export type Result<R = Response> = Origin & ({ response: R; error?: undefined } | { response?: R; error: HoldfastError });
-
-/** The access token for an attempt. */
-interface Authorization {
-  /** The token must not be sent once this is no longer the current session. */
-  session?: Session;
-  token?: Token;
-  /** With a token, this applies only if the server rejects that. */
-  failure?: Result<never>;
 }
 
 /** An election or a restart of a node is shorter. */
@@ -85,22 +36,16 @@ const WARN_INTERVAL_MS = 30_000;
 /** A long-poll that is denied after this time had been accepted at first. */
 const ACCEPTED_AFTER_MS = 1000;
 
-const isLongPoll = (path: string) => /[?&]live=long-poll(&|$)/.test(path);
-const hasLines = (contentType: string | null | undefined) => contentType?.startsWith("application/x-ndjson");
-
 export class Transport {
   readonly urls: readonly [string, ...string[]];
   readonly timeoutMs: number;
   readonly retryMs: number;
+  readonly sender: Sender;
   readonly #options: HoldfastOptions;
   readonly #nodes: Nodes;
-  readonly #uplink = new Uplink();
-  readonly #direct = new DirectPath();
   readonly #resetListeners = new Set<() => void>();
   #session: Session;
   #warnAt = 0;
-  /** After a 307 or 308, Node.js 20 can send a `Blob` again, but not bytes. Blobs are slower, so it must fail once. */
-  #needsBlobs = false;
 
   constructor(options: HoldfastOptions) {
     this.#nodes = new Nodes(options.urls);
@@ -109,15 +54,11 @@ export class Transport {
     this.#options = options;
     this.retryMs = options.retryMs ?? 30_000;
     this.#session = new Session(options.token);
+    this.sender = new Sender(this, this.#nodes, options);
   }
 
   get session(): Session {
     return this.#session;
-  }
-
-  /** Whether the next write goes through `fetch`. */
-  get writesWithFetch(): boolean {
-    return !this.#dispatcher();
   }
 
   resetToken(): void {
@@ -165,7 +106,7 @@ export class Transport {
     if (json) headers.set("content-type", "application/json");
     const idempotent = call.idempotent ?? isIdempotent(method, headers);
     const isOnlyAttempt = !idempotent || (call.retryMs ?? (call.persistent ? Infinity : this.retryMs)) === 0;
-    const attempt = () => this.attempt(path, { ...init, headers }, { ...call, isOnlyAttempt });
+    const attempt = () => this.sender.attempt(path, { ...init, headers }, { ...call, isOnlyAttempt });
     return this.retry({ method, path, idempotent }, call, attempt);
   }
 
@@ -233,171 +174,4 @@ export class Transport {
     this.#warnAt = performance.now() + WARN_INTERVAL_MS;
     console.warn(`holdfast: still retrying after ${error.message}`);
   }
-
-  /** Sends a request once, to the current node. Rejects only if the call is aborted. */
-  async attempt(path: string, init: RequestInit, call: Call & { isOnlyAttempt?: boolean }): Promise<Result> {
-    const nodes = this.#nodes;
-    const node = nodes.current;
-    const { signal, timeoutMs = this.timeoutMs, isOnlyAttempt, onLine } = call;
-    const { fetch = globalThis.fetch, liveTimeoutMs = 45_000 } = this.#options;
-    const url = this.urls[node] + path;
-    const headers = new Headers(init.headers);
-    throwIfAborted(signal);
-
-    const needsToken = !call.anonymous && !headers.has("authorization");
-    const { session, token, failure }: Authorization = needsToken ? await this.#authorize(url, call) : {};
-    if (needsToken && session !== this.#session) return this.attempt(path, init, call);
-    if (failure && !token) return failure;
-    if (token?.value) headers.set("authorization", `Bearer ${token.value}`);
-    const request = { ...init, headers };
-    call.amend?.(request, token?.value);
-
-    throwIfAborted(signal);
-    const attempt = this.#begin(node, path, call);
-    const startedAt = performance.now();
-    const { body } = request;
-    const hasBytes = body instanceof ArrayBuffer || body instanceof Uint8Array;
-    const isBlob = hasBytes && this.#needsBlobs;
-    if (isBlob) request.body = new Blob([body as BlobPart]);
-    try {
-      const waitMs = isLongPoll(path) ? liveTimeoutMs : timeoutMs;
-      // The duration of a long-poll says nothing about the link.
-      const upload = { body: isLongPoll(path) ? undefined : body, timeoutMs: waitMs, isOnlyAttempt };
-      const head = await this.#uplink.wait(attempt, fetch(url, { ...request, signal: attempt.createSignal() }), upload);
-      if (!isRead(init.method ?? "GET")) this.#direct.recordFetch(node, head);
-      if (onLine && head.ok && hasLines(head.headers.get("content-type"))) {
-        nodes.hasReachedCluster = true;
-        const origin = { node, token };
-        await attempt.lines(head, waitMs, (line) => onLine(line, origin));
-        nodes.recordResponse(node);
-        return { response: head, node };
-      }
-      const onFailure = () => attempt.isInterrupted || nodes.leave(node, attempt.isStopped);
-      const response = isEventStream(head) && head.body?.getReader
-        ? attempt.stream(head, liveTimeoutMs, onFailure)
-        : await attempt.buffer(head, waitMs);
-      nodes.recordResponse(node);
-      const redirected = redirectError(url, request, head);
-      if (redirected) return { error: redirected };
-      return await this.#judge(response, { node, path, method: init.method, call, token, failure }, head.redirected ? head.url : undefined);
-    } catch (cause) {
-      if (signal?.aborted && !isLongPoll(path)) nodes.recordAbort(node, startedAt);
-      throwIfAborted(signal);
-      if (hasBytes && !isBlob && reasonOf(cause).includes("detached ArrayBuffer")) {
-        this.#needsBlobs = true;
-        return this.attempt(path, init, call);
-      }
-      return { node, error: unreachable(this.urls[node]!, path, cause) };
-    }
-  }
-
-  /** As `attempt`, for a write whose headers are all the protocol's. It bypasses `fetch` where the result is the same. */
-  attemptWrite(path: string, request: PlainRequest, call: Call): Promise<Result<Reply>> {
-    const dispatcher = this.#dispatcher();
-    return dispatcher ? this.#dispatchWrite(dispatcher, path, request, call) : this.fetchWrite(path, request, call);
-  }
-
-  /** As `attempt`, for any write. */
-  async fetchWrite(path: string, request: PlainRequest, call: Call): Promise<Result<Reply>> {
-    return replyOf(await this.attempt(path, { ...request, headers: headersOf(request.headers) }, call));
-  }
-
-  #dispatcher(): Dispatcher | undefined {
-    return this.#options.fetch ? undefined : this.#direct.dispatcherFor(this.#nodes.current);
-  }
-
-  async #dispatchWrite(dispatcher: Dispatcher, path: string, request: PlainRequest, call: Call): Promise<Result<Reply>> {
-    const nodes = this.#nodes;
-    const node = nodes.current;
-    const { signal, timeoutMs = this.timeoutMs, onLine } = call;
-    const { method, body } = request;
-    const url = this.urls[node] + path;
-    throwIfAborted(signal);
-    const { session, token, failure } = await this.#authorize(url, call);
-    if (session !== this.#session) return this.attemptWrite(path, request, call);
-    if (failure && !token) return failure;
-    const headers = plainHeaders(request.headers, token?.value);
-    if (!headers) return this.fetchWrite(path, request, call);
-
-    throwIfAborted(signal);
-    const attempt = this.#begin(node, path, call);
-    const startedAt = performance.now();
-    try {
-      const exchange = new Exchange(dispatcher, url, { method, headers, body }, attempt);
-      const reply = await this.#uplink.wait(attempt, exchange.head, { body, timeoutMs });
-      const { status, headers: fields } = reply;
-      if (!needsFetch(reply)) {
-        if ((fields["content-encoding"] ?? "identity") !== "identity") {
-          // The write may have been executed, so only the caller may repeat it.
-          this.#direct.requireFetch(node);
-          throw new Error("the response is compressed, although the request did not accept that");
-        }
-        const origin = { node, token };
-        const lines = onLine && status < 300 && hasLines(fields["content-type"]) && new Lines((line) => onLine(line, origin));
-        const isStored = lines || (!onLine && status < 300 && fields["stream-next-offset"] !== undefined);
-        if (isStored) nodes.hasReachedCluster = true;
-        const chunks: BlobPart[] = [];
-        await attempt.receive(exchange, timeoutMs, (chunk) => (lines ? lines.addBytes(chunk) : chunks.push(chunk)));
-        nodes.recordResponse(node);
-        if (isStored) return { response: reply, node };
-        const response = new Response(chunks.length > 0 ? new Blob(chunks) : null, { status, headers: headersOf(fields) });
-        return replyOf(await this.#judge(response, { node, path, method, call, token, failure }));
-      }
-    } catch (cause) {
-      // This frees the connection if the body is unread.
-      attempt.abort(cause);
-      if (signal?.aborted) nodes.recordAbort(node, startedAt);
-      throwIfAborted(signal);
-      return { node, error: unreachable(this.urls[node]!, path, cause) };
-    }
-    attempt.abort(new Error("the request is repeated with fetch"));
-    this.#direct.requireFetch(node);
-    return this.fetchWrite(path, request, call);
-  }
-
-  async #authorize(url: string, call: Call): Promise<Authorization> {
-    const { signal, timeoutMs = this.timeoutMs } = call;
-    const session = this.#session;
-    const authorization: Authorization = { session };
-    try {
-      authorization.token = await session.token(timeoutMs, signal);
-    } catch (cause) {
-      throwIfAborted(signal);
-      const message = `the token function failed: ${reasonOf(cause)}`;
-      authorization.failure = { error: new HoldfastError("token_unavailable", message, { url, cause }) };
-      if (!session.last || !call.usesLastToken) return authorization;
-      authorization.token = session.last;
-    }
-    if (call.session && !session.hasUserOf(call.session)) {
-      return { session, failure: { error: new HoldfastError("user_changed", "the user who began this write has signed out", { url }) } };
-    }
-    return authorization;
-  }
-
-  #begin(node: number, path: string, { signal, interruptible }: Call): Attempt {
-    const attempts = this.#nodes.interruptible;
-    const attempt: Attempt = new Attempt(signal, () => attempts.delete(attempt));
-    if (interruptible || isLongPoll(path)) attempts.set(attempt, node);
-    return attempt;
-  }
-
-  /** Tells a success from an error, and from a response that is not the cluster's. */
-  async #judge(
-    response: Response,
-    { node, path, method, call, token, failure }: Authorization & { node: number; path: string; method?: string; call: Call },
-    redirect?: string,
-  ): Promise<Result> {
-    const isGenuine = response.ok && !call.onLine && isFromCluster(method, path, response);
-    const isSuccess = call.persistent ? isGenuine : response.ok;
-    const error = isSuccess ? undefined : await errorOf(response.clone(), this.urls[node] + path, redirect);
-    this.#nodes.hasReachedCluster ||= error ? error.code !== UNEXPECTED_RESPONSE : isGenuine;
-    if (failure && error?.status === 401) return failure;
-    return error ? { response, node, token, error } : { response };
-  }
-}
-
-function replyOf(result: Result): Result<Reply> {
-  if (result.error) return { ...result, response: undefined };
-  const { status, headers } = result.response;
-  return { node: result.node, response: { status, headers: Object.fromEntries(headers) } };
 }

@@ -1,20 +1,44 @@
 // Timers and abort signals. `AbortSignal.any` is avoided: in Node.js 20, a long-lived signal retains an entry for each use of it.
 
+/**
+ * An `AbortController` and its signal in one, for the paths that every token takes. In Node.js, it takes microseconds to
+ * create a real one or to listen to it. Only the functions of this file accept it, so it must not reach an application.
+ */
+export class Trigger {
+  aborted = false;
+  reason: unknown;
+  readonly listeners = new Set<() => void>();
+
+  abort(reason: unknown = new Error("aborted")): void {
+    if (this.aborted) return;
+    this.aborted = true;
+    this.reason = reason;
+    for (const listener of this.listeners) listener();
+    this.listeners.clear();
+  }
+}
+
+export type Signal = AbortSignal | Trigger;
+
 /** Node.js warns of a leak if a signal has more than ten listeners, so the calls that share a signal share one. */
 const LISTENERS = new WeakMap<AbortSignal, { all: Set<() => void>; notifyAll: () => void }>();
 
 /** Calls `listener` when the signal aborts, or at once if it has. Returns a function that removes the listener. */
-export function onAbort(signal: AbortSignal | null | undefined, listener: (reason: unknown) => void): () => void {
+export function onAbort(signal: Signal | null | undefined, listener: (reason: unknown) => void): () => void {
   if (!signal || signal.aborted) {
     if (signal) listener(signal.reason);
     return () => {};
+  }
+  const notify = () => listener(signal.reason);
+  if (signal instanceof Trigger) {
+    signal.listeners.add(notify);
+    return () => void signal.listeners.delete(notify);
   }
   const { all = new Set<() => void>(), notifyAll = () => all.forEach((each) => each()) } = LISTENERS.get(signal) ?? {};
   if (all.size === 0) {
     LISTENERS.set(signal, { all, notifyAll });
     signal.addEventListener("abort", notifyAll, { once: true });
   }
-  const notify = () => listener(signal.reason);
   all.add(notify);
   return () => {
     if (all.delete(notify) && all.size === 0) signal.removeEventListener("abort", notifyAll);
@@ -22,7 +46,7 @@ export function onAbort(signal: AbortSignal | null | undefined, listener: (reaso
 }
 
 /** The same for when all signals have aborted. It listens to only one at a time, so many cost no more than one. */
-export function onAllAborted(signals: (AbortSignal | null | undefined)[], listener: () => void): () => void {
+export function onAllAborted(signals: (Signal | null | undefined)[], listener: () => void): () => void {
   let unlink: (() => void) | undefined;
   const check = () => {
     const index = signals.findIndex((signal) => !signal?.aborted);
@@ -34,7 +58,7 @@ export function onAllAborted(signals: (AbortSignal | null | undefined)[], listen
 }
 
 /** Settles as the promise does, or rejects when the signal aborts. */
-export async function abortable<T>(promise: Promise<T>, signal: AbortSignal | null | undefined): Promise<T> {
+export async function abortable<T>(promise: Promise<T>, signal: Signal | null | undefined): Promise<T> {
   let unlink: (() => void) | undefined;
   const aborted = new Promise<never>((_, reject) => { unlink = onAbort(signal, reject); });
   try {
@@ -45,7 +69,7 @@ export async function abortable<T>(promise: Promise<T>, signal: AbortSignal | nu
 }
 
 /** Resolves after this time, or earlier when the signal aborts. */
-export async function sleep(ms: number, signal: AbortSignal | null | undefined): Promise<void> {
+export async function sleep(ms: number, signal: Signal | null | undefined): Promise<void> {
   const { promise, cancel } = timer(ms);
   await abortable(promise, signal).catch(cancel);
 }
@@ -94,7 +118,7 @@ export function backoffMs(failures: number): number {
 }
 
 /** React Native's signals have neither `throwIfAborted` nor `reason`. */
-export function throwIfAborted(signal: AbortSignal | null | undefined): void {
+export function throwIfAborted(signal: Signal | null | undefined): void {
   if (signal?.aborted) throw signal.reason ?? new Error("aborted");
 }
 

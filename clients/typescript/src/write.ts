@@ -5,7 +5,7 @@ import { HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import { type Fields, headersOf, type Reply } from "./plain.js";
 import type { Call, Result, Transport } from "./transport.js";
 
-export { type Fields, headersOf, type Reply };
+export type { Fields, Reply };
 
 export interface Target {
   readonly name: string;
@@ -58,11 +58,11 @@ export function errorOfLine({ status, headers, error }: Line, url: string): Hold
 }
 
 /** Makes one attempt in a request of its own. */
-export async function attemptAlone(transport: Transport, write: Write, call: Call): Promise<Result<Reply>> {
+export async function attemptAlone({ sender }: Transport, write: Write, call: Call): Promise<Result<Reply>> {
   const { target, method, headers, batch } = write;
   const request = { method, headers: headers(), body: batch && bytesOf(batch.seal()) };
   // `fetch` has rules for headers such as `Host`, which the application may have set.
-  return canBeItem(write) ? transport.attemptWrite(target.path, request, call) : transport.fetchWrite(target.path, request, call);
+  return canBeItem(write) ? sender.attemptWrite(target.path, request, call) : sender.fetchWrite(target.path, request, call);
 }
 
 /** For calls with a deadline, which must not queue behind writers. */

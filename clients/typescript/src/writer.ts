@@ -7,7 +7,7 @@ import { type CloseReason, isJson, offsetsBefore } from "./message.js";
 import type { Outbox } from "./outbox.js";
 import { type Append, hasExactOffset, randomId, type Producers } from "./producer.js";
 import type { Call, Transport } from "./transport.js";
-import { Condition, onAbort } from "./waiting.js";
+import { Condition, onAbort, Trigger } from "./waiting.js";
 import type { Fields, Reply, Send, Write } from "./write.js";
 
 export interface WriterOptions {
@@ -41,7 +41,7 @@ interface Sent extends Append {
   batch: Batch;
   queuedAt: number;
   /** Shared by the batches of one producer id. */
-  abandon: AbortController;
+  abandon: Trigger;
 }
 
 /** The server knows the offsets of this many appends of a producer. */
@@ -52,7 +52,7 @@ const ENTRY_BYTES = 16;
 const AWAITED_STREAK = 3;
 const RESOLVED = Promise.resolve();
 
-const newProducer = () => ({ id: randomId(), epoch: 0, seq: 0, abandon: new AbortController() });
+const newProducer = () => ({ id: randomId(), epoch: 0, seq: 0, abandon: new Trigger() });
 
 /** The stored appends are always a prefix of the calls: once an append is rejected, so are all later ones. */
 export class Writer<T = unknown> {
@@ -211,13 +211,13 @@ export class Writer<T = unknown> {
       const sent = { id, epoch, seq: this.#producer.seq++, abandon, batch: this.#unsent.shift()!, queuedAt: performance.now() };
       this.#inFlight.push(sent);
       this.#send(sent).catch((error: unknown) => {
-        if (!sent.abandon.signal.aborted) this.#fail(error, unknownOutcome("an append", error));
+        if (!sent.abandon.aborted) this.#fail(error, unknownOutcome("an append", error));
       });
     }
   }
 
   async #send(sent: Sent): Promise<void> {
-    const { signal } = sent.abandon;
+    const signal = sent.abandon;
     const { transport, producers } = this.#client;
     const target = this.#stream;
     const own = {
