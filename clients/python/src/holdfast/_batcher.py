@@ -1,7 +1,7 @@
 """Sends the writes of all streams over a few connections.
 
-Writes leave in rounds, at most one round per `batch_interval` unless someone waits for them. While the connections
-are busy, writes wait and writers keep their values, so overload makes requests larger instead of more numerous.
+Writes leave in rounds, as `_pacing` decides, or at once if someone waits for them. While the connections are busy,
+writes wait and writers keep their values, so overload makes requests larger instead of more numerous.
 
 The batcher makes one attempt of a write. Retries are the same as for any other request: see `Transport.write`.
 """
@@ -19,17 +19,14 @@ import httpx
 from . import _batch
 from ._call import FOREVER, Call, Reply, may_be_executed
 from ._errors import HoldfastError, Unavailable
+from ._pacing import PIPELINE_DEPTH, ClockPacing, Clocks, LoadPacing, read_clocks
+from ._request import Response
 from ._runtime import io_loop, spawn
 from ._tokens import Token
 from ._wire import JSON, QUALIFIED
 
 if TYPE_CHECKING:
     from ._transport import Transport
-
-# The I/O thread shares the GIL with the application. Rounds are spaced so that it takes about this share of a core,
-_CPU_SHARE = 0.25
-# but by at most this many intervals.
-_MAX_STRETCH = 8
 
 Outcome = Reply | Exception
 
@@ -57,10 +54,11 @@ class Write:
             request.task.cancel()
 
 
-@dataclass
+@dataclass(slots=True, eq=False)
 class _Request:
     writes: list[Write]
     task: asyncio.Task[None]
+    started_at: float
 
 
 @dataclass
@@ -69,20 +67,20 @@ class _Lane:
     wait: float | None
     """After this time, the server reports the unfinished items as pending. `None`: every write goes alone."""
     queue: deque[Write] = field(default_factory=deque)
-    in_flight: int = 0
-    started_at: float = 0.0
+    requests: list[_Request] = field(default_factory=list)
+    """Those in flight, the oldest first."""
 
 
 class Batcher:
-    def __init__(self, transport: "Transport", interval: float) -> None:
-        self._transport, self._interval = transport, interval
+    def __init__(self, transport: "Transport", interval: float | None) -> None:
+        self._transport = transport
+        self._pacing = LoadPacing() if interval is None else ClockPacing(interval)
         self._support = _batch.Support()
         # Streams without a quorum, and large bodies, have connections of their own so that they delay no token.
         self._prompt, self._delayed, self._large = _Lane(4, 0.5), _Lane(2, FOREVER), _Lane(2, None)
         self._writers: deque[Callable[[], None]] = deque()
-        self._is_notified = self._is_urgent = False
+        self._is_notified = self._is_urgent = self._is_dispatch_queued = False
         self._timer: asyncio.TimerHandle | None = None
-        self._round_at = self._cpu_time = 0.0
 
     def notify(self, submit: Callable[[], None], is_urgent: bool) -> None:
         """Calls `submit` in the next round, so that a writer's append includes its latest values. Thread-safe."""
@@ -90,7 +88,18 @@ class Batcher:
         # Waking the I/O thread costs more than a token does, so only the first writer of a round does it.
         if not self._is_notified or (is_urgent and not self._is_urgent):
             self._is_notified = True
-            io_loop().call_soon_threadsafe(self._schedule, is_urgent)
+            io_loop().call_soon_threadsafe(self._dispatch, is_urgent)
+
+    def may_overlap(self, write: Write) -> bool:
+        """Whether a writer should send further values although this write is unanswered. Thread-safe.
+
+        An overdue write may wait for a group without a quorum, and each of its successors would occupy a connection.
+        """
+        request = write.request
+        if not request or not self._pacing.is_on_its_way(time.monotonic() - request.started_at):
+            return False
+        # Without shared requests, each further append would take a connection from another stream.
+        return not self._support.is_rejected
 
     def submit(self, write: Write) -> None:
         """Adds a write to the current round."""
@@ -114,7 +123,11 @@ class Batcher:
         self.submit(write := Write(call, on_done, contextvars.copy_context()))
         # It joins a round that is due anyway. Nobody waits for a periodic keep-alive.
         is_periodic = call.retry_time == FOREVER and "stream-keep-alive" in call.headers
-        self._schedule(is_urgent=not (self._writers or is_periodic))
+        self._is_urgent |= not (self._writers or is_periodic)
+        if not self._is_dispatch_queued:
+            # The other tasks that are ready add their writes first.
+            self._is_dispatch_queued = True
+            loop.call_soon(self._dispatch)
         expiry = loop.call_later(limit := self._transport.timeout + self._transport.retry_time, expire)
         try:
             if isinstance(outcome := await future, Exception):
@@ -124,44 +137,51 @@ class Batcher:
             expiry.cancel()
             write.withdraw()
 
-    def _schedule(self, is_urgent: bool = False) -> None:
-        self._is_urgent |= is_urgent
-        lanes = [lane for lane in (self._delayed, self._large) if lane.queue]
-        if self._prompt.queue or self._writers or self._is_notified:
-            lanes.append(self._prompt)
+    def _dispatch(self, is_urgent: bool = False) -> None:
+        """Starts the requests that are due, and sets the timer for the next."""
+        # An earlier round may have served the urgent writer already.
+        self._is_urgent |= is_urgent and bool(self._writers)
+        self._is_dispatch_queued = False
+        now, wake_at = read_clocks(), FOREVER
+        for lane in self._prompt, self._delayed, self._large:
+            while (due := self._due(lane, now)) <= now.wall:
+                if lane is self._prompt:
+                    self._run_round(now)
+                else:
+                    self._start(lane)
+            wake_at = min(wake_at, due)
         if self._timer:
             self._timer.cancel()
-        if (due := min(map(self._due, lanes), default=FOREVER)) < FOREVER:
-            self._timer = asyncio.get_running_loop().call_later(max(due - time.monotonic(), 0), self._dispatch)
+        if wake_at < FOREVER:
+            self._timer = asyncio.get_running_loop().call_later(wake_at - time.monotonic(), self._dispatch)
 
-    def _due(self, lane: _Lane) -> float:
-        """When the lane may start a request."""
-        if lane.in_flight >= lane.connections:
+    def _due(self, lane: _Lane, now: Clocks) -> float:
+        """When the lane starts its next request."""
+        is_prompt = lane is self._prompt
+        has_work = lane.queue or (is_prompt and (self._writers or self._is_notified))
+        if not has_work or len(lane.requests) >= lane.connections:
             return FOREVER
+        requests = lane.requests
         due = 0.0
-        if lane is self._prompt and not self._is_urgent:
-            busy = (time.thread_time() - self._cpu_time) / _CPU_SHARE
-            due = self._round_at + min(max(self._interval, busy), self._interval * _MAX_STRETCH)
-        if lane.wait and lane.in_flight >= lane.connections // 2 and not self._support.is_rejected:
-            # Otherwise a few rounds with a stuck item each would take all connections for a whole `wait`.
-            due = max(due, lane.started_at + min(lane.wait, self._transport.timeout / 2) / lane.connections)
-        return due
+        if is_prompt and not self._is_urgent:
+            due = self._pacing.due(now, requests[-1].started_at if requests else None)
+        if not lane.wait or len(requests) < lane.connections // 2 or self._support.is_rejected:
+            return due
+        oldest_age = max(due, now.wall) - requests[0].started_at
+        if is_prompt and len(requests) < PIPELINE_DEPTH and self._pacing.is_on_its_way(oldest_age):
+            return due
+        # Otherwise a few rounds with a stuck item each would take all connections for a whole `wait`.
+        return max(due, requests[-1].started_at + min(lane.wait, self._transport.timeout / 2) / lane.connections)
 
-    def _dispatch(self) -> None:
-        now = time.monotonic()
-        if self._due(self._prompt) <= now:
-            # Cleared first: a writer that arrives during the loop then announces the next round.
-            self._is_notified = self._is_urgent = False
-            self._round_at, self._cpu_time = now, time.thread_time()
-            for _ in range(len(self._writers)):
-                self._writers.popleft()()
-            self._start(self._prompt)
-            # What did not fit has had its wait.
-            self._is_urgent = bool(self._prompt.queue)
-        for lane in self._delayed, self._large:
-            if self._due(lane) <= now:
-                self._start(lane)
-        self._schedule()
+    def _run_round(self, now: Clocks) -> None:
+        # Cleared first: a writer that arrives during the loop then announces the next round.
+        self._is_notified = self._is_urgent = False
+        self._pacing.record_round(now)
+        for _ in range(len(self._writers)):
+            self._writers.popleft()()
+        self._start(self._prompt)
+        # What did not fit has had its wait.
+        self._is_urgent = bool(self._prompt.queue)
 
     def _start(self, lane: _Lane) -> None:
         """Starts a request with the oldest writes of a lane."""
@@ -181,22 +201,23 @@ class Batcher:
             return
         support.needs_control = False
         # A plain request has no `wait`, so only one may hold a connection of the lane.
-        is_single |= len(writes) == 1 and not lane.in_flight
+        is_single |= len(writes) == 1 and not lane.requests
         sending = self._send_single(writes[0]) if is_single else self._send_batch(lane, writes, size)
-        request = _Request(writes, writes[0].context.copy().run(spawn, sending))
+        request = _Request(writes, writes[0].context.copy().run(spawn, sending), time.monotonic())
         for write in writes:
             write.request = request
-        lane.in_flight += 1
-        lane.started_at = time.monotonic()
+        lane.requests.append(request)
         request.task.add_done_callback(lambda _: self._finish(lane, request))
 
     def _finish(self, lane: _Lane, request: _Request) -> None:
-        lane.in_flight -= 1
+        lane.requests.remove(request)
+        if lane is self._prompt:
+            self._pacing.record_round_trip(time.monotonic() - request.started_at, len(request.writes))
         # Such as an exception of an instrumented httpx. No caller may be left waiting.
         if not request.task.cancelled() and isinstance(error := request.task.exception(), Exception):
             for write in request.writes:
                 write.settle(error)
-        self._schedule()
+        self._dispatch()
 
     async def _send_single(self, write: Write) -> None:
         result: Reply | HoldfastError
@@ -229,7 +250,7 @@ class Batcher:
                 raise asyncio.CancelledError
             batch.body = _batch.request_body([write.call for write in sent], transport.headers)
 
-        async def consume(response: httpx.Response) -> None:
+        async def consume(response: Response) -> None:
             nonlocal redirect
             rest = b""
             async for chunk in response.aiter_bytes():

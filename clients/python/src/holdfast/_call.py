@@ -11,6 +11,7 @@ import httpx
 
 from ._errors import UNEXPECTED_RESPONSE, HoldfastError, OutcomeUnknown, Unavailable
 from ._node import Node
+from ._request import Response
 from ._runtime import Coro
 from ._tokens import Author, Token
 from ._wire import EVENT_STREAM, is_json, media_type
@@ -47,7 +48,7 @@ class Call:
     is_live: bool = False
     is_raw: bool = False
     """The application has chosen the route, so the form of its response is unknown."""
-    consume: Callable[[httpx.Response], Coro[None]] | None = None
+    consume: Callable[[Response], Coro[None]] | None = None
     """Reads a streamed response, whose media type is `streamed_type`."""
     streamed_type: str = EVENT_STREAM
 
@@ -76,13 +77,14 @@ def backoff(failures: int, limit: float = 5.0) -> float:
     return min(0.1 * 2.0 ** min(failures, 10), limit) * random.uniform(0.5, 1)
 
 
-def is_success(call: Call, response: httpx.Response) -> bool:
+def is_success(call: Call, response: Response) -> bool:
     """A proxy's page with status 200 must not pass for an acknowledgement."""
     content_type = media_type(response.headers.get("content-type", ""))
+    is_2xx = 200 <= response.status_code < 300
     if call.is_raw:
         is_page = content_type == "text/html" and "stream-next-offset" not in response.headers
-        return (response.is_success or response.status_code == 304) and not is_page
-    if not response.is_success:
+        return (is_2xx or response.status_code == 304) and not is_page
+    if not is_2xx:
         return False
     if call.consume:
         return content_type == call.streamed_type

@@ -53,7 +53,7 @@ class Client:
         poll: bool = False,
         headers: Mapping[str, str] | None = None,
         tls: ssl.SSLContext | None = None,
-        batch_interval: float = 0.02,
+        batch_interval: float | None = None,
     ) -> None:
         self._transport = Transport(
             urls, token, timeout, live_timeout, retry_time, wait_for_cluster, poll, headers, tls, batch_interval

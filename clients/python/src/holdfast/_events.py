@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -12,6 +12,7 @@ from . import _json
 from ._call import FOREVER, Call, backoff, is_outage
 from ._errors import InvalidRequest
 from ._positions import UNAVAILABLE, Item
+from ._request import Response
 from ._runtime import Coro, Interrupted, cancel, spawn
 from ._wire import AS_MESSAGES, EventParser
 
@@ -35,11 +36,22 @@ class Stalled(Exception):
     """An event that is due does not arrive, and one of the streams may be the cause."""
 
 
+def _by_stream(events: list[list[Item]]) -> list[Item]:
+    """Puts the items of each stream next to each other, in their order."""
+    if len(events) == 1:
+        return events[0]
+    streams: dict[str, list[Item]] = {}
+    for items in events:
+        for item in items:
+            streams.setdefault(item["stream"], []).append(item)
+    return [item for items in streams.values() for item in items]
+
+
 class Events:
     """The successive responses for a selection of streams.
 
-    `request` returns the query and the body, given whether they are for a long-poll. `receive` gets the items of an
-    event and whether it is the first of its response, and returns whether to read on.
+    `request` returns the query and the body, given whether they are for a long-poll. `receive` gets the items of one
+    or more events and whether they begin their response, and returns whether to read on.
     """
 
     def __init__(
@@ -69,26 +81,22 @@ class Events:
             query, call.body = self._request(mode == "long-poll")
             call.query = {**query, **_QUERY, "live": mode}
 
-        async def consume(response: httpx.Response) -> None:
+        async def consume(response: Response) -> None:
             nonlocal is_streaming, silent_ticks
             parser = EventParser()
             async for chunk in response.aiter_bytes():
                 silent_ticks = 0
-                for kind, data in parser.feed(chunk):
-                    if kind == b"overflow":
-                        raise InvalidRequest("too_many_streams", f"the prefix has outgrown its limit: {data.decode()}")
-                    if kind == b"data":
-                        items = self._parse(data)
-                        is_first, is_streaming, self.has_started = not is_streaming, True, True
-                        # If this response fails, the caller begins anew, with a fresh backoff.
-                        stop.set()
-                        if not await self._receive(items, is_first):
-                            return
+                for items in self._deliveries(parser.feed(chunk), is_streaming):
+                    is_first, is_streaming, self.has_started = not is_streaming, True, True
+                    # If this response fails, the caller begins anew, with a fresh backoff.
+                    stop.set()
+                    if not await self._receive(items, is_first):
+                        return
 
         stop = asyncio.Event()
         call = Call("POST", "/v1/follow", is_live=mode != "false", prepare=prepare, consume=consume, stop=stop)
         call.retry_time = FOREVER if self._is_live else None
-        request = spawn(self._transport.send(call))
+        request = spawn(self._transport.receive(call))
         try:
             while not request.done():
                 is_watched = is_behind or not is_streaming
@@ -125,6 +133,29 @@ class Events:
             self._transport.warn("follow", "responses of /v1/follow keep ending early; see the logs of node and proxy")
         await asyncio.sleep(backoff(self._failures))
         self._failures += 1
+
+    def _deliveries(self, events: Iterator[tuple[bytes, bytes]], is_streaming: bool) -> Iterator[list[Item]]:
+        """Combines the live events that have arrived together, so that a reader that is behind handles fewer."""
+        combined: list[list[Item]] = []
+        failure: Exception | None = None
+        try:
+            for kind, data in events:
+                if kind == b"overflow":
+                    raise InvalidRequest("too_many_streams", f"the prefix has outgrown its limit: {data.decode()}")
+                if kind != b"data":
+                    continue
+                if is_streaming and self._is_live:
+                    combined.append(self._parse(data))
+                else:
+                    # The first event of a response determines where each stream starts.
+                    is_streaming = True
+                    yield self._parse(data)
+        except (InvalidRequest, httpx.DecodingError) as error:
+            failure = error
+        if combined:
+            yield _by_stream(combined)
+        if failure:
+            raise failure
 
     def _parse(self, data: bytes) -> list[Item]:
         try:

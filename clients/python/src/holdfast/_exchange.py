@@ -2,16 +2,17 @@
 
 import json
 import ssl
-from collections.abc import AsyncIterator
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from typing import TYPE_CHECKING
 from urllib.parse import quote, urlencode
 
 import httpx
 
 from ._call import Call, is_success
+from ._connection import PIECE_BYTES
 from ._errors import HoldfastError, error_of
 from ._node import Node
+from ._request import Request, Response, as_httpx
 from ._tokens import Token
 from ._wire import JSON, encode, media_type, present
 
@@ -20,15 +21,9 @@ if TYPE_CHECKING:
 
 _MAX_ERROR_BYTES = 1 << 20
 _MAX_REDIRECTS = 3
-# The timeout applies to each piece of an upload.
-PIECE_BYTES = 32 << 10
+_REDIRECTS = (301, 302, 303, 307, 308)
 # In bytes per second. It bounds the time for which a body may still be on its way after it has left this machine.
 _SLOWEST_LINK = 2000
-
-
-async def _pieces(body: bytes) -> AsyncIterator[bytes]:
-    for start in range(0, len(body), PIECE_BYTES):
-        yield body[start : start + PIECE_BYTES]
 
 
 async def _read_error(response: httpx.Response) -> HoldfastError:
@@ -55,7 +50,7 @@ def root_cause(error: BaseException) -> str:
     return f"{type(error).__name__} {error}".strip()
 
 
-async def exchange(transport: "Transport", node: Node, call: Call, token: Token) -> httpx.Response | HoldfastError:
+async def exchange(transport: "Transport", node: Node, call: Call, token: Token) -> Response | HoldfastError:
     """Returns an error response instead of raising it, so that its connection is reused."""
     headers = transport.headers | ({"authorization": f"Bearer {token.value}"} if token.value else {})
     headers |= {name.lower(): str(value) for name, value in present(call.headers).items()}
@@ -67,24 +62,36 @@ async def exchange(transport: "Transport", node: Node, call: Call, token: Token)
     limit = call.timeout or transport.timeout
     # The progress of an upload through a proxy's buffers is invisible, so each timeout doubles the next one.
     limit = min(limit * 2 ** min(call.timeouts, 20), limit + len(body) / _SLOWEST_LINK)
-    timeout = httpx.Timeout(limit, read=transport.live_timeout if call.is_live else limit)
-    if is_long := len(body) > PIECE_BYTES:
-        headers["content-length"] = str(len(body))
-    async with node.connection() as client:
-        for _ in range(_MAX_REDIRECTS):
-            content = _pieces(body) if is_long else body
-            request = client.build_request(call.method, url, headers=headers, content=content, timeout=timeout)
-            async with aclosing(await client.send(request, stream=True)) as response:
-                node.record_response()
-                if is_success(call, response):
-                    transport.are_urls_confirmed = True
-                    await (call.consume(response) if call.consume else response.aread())
-                    return response
-                error = await _read_error(response)
-            is_followed = error.code == "not_leader" or "stream-snapshot-offset" in response.headers
-            if not is_followed or not response.next_request:
-                break
-            url = str(response.next_request.url)
-            if not any(url.startswith(f"{known.url}/") for known in transport.nodes):
-                headers = {name: headers[name] for name in headers.keys() - {"authorization", *transport.headers}}
-        return error
+    read_limit = transport.live_timeout if call.is_live else limit
+    # These would hold their shared connections for a whole timeout after the client has left a frozen node.
+    # A long upload continues, because on a slow link it may be why the other request has timed out.
+    is_interruptible = call.is_live or (bool(call.stream or call.consume) and len(call.body) <= PIECE_BYTES)
+
+    async def handle(response: Response) -> Response | HoldfastError:
+        node.record_response()
+        if not is_success(call, response):
+            return await _read_error(as_httpx(response))
+        transport.are_urls_confirmed = True
+        await (call.consume(response) if call.consume else response.aread())
+        return response
+
+    for _ in range(_MAX_REDIRECTS):
+        request = Request(call.method, url, headers, body, limit, read_limit, call.is_raw)
+        result = await node.send(request, handle, is_interruptible)
+        if not isinstance(result, HoldfastError) or not (location := _redirect_of(url, result)):
+            break
+        url = location
+        if not any(url.startswith(f"{known.url}/") for known in transport.nodes):
+            headers = {name: headers[name] for name in headers.keys() - {"authorization", *transport.headers}}
+    return result
+
+
+def _redirect_of(url: str, error: HoldfastError) -> str | None:
+    """Only the redirects of a node are followed: to a leader, and to a snapshot."""
+    is_followed = error.code == "not_leader" or "stream-snapshot-offset" in error.headers
+    if not is_followed or error.status not in _REDIRECTS or "location" not in error.headers:
+        return None
+    try:
+        return str(httpx.URL(url).join(error.headers["location"]).copy_with(fragment=None))
+    except (httpx.InvalidURL, ValueError) as invalid:
+        raise httpx.RemoteProtocolError(f"the location of a redirect is invalid: {invalid}") from None

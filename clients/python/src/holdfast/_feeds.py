@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 
 # The default of `http.follow_streams`.
 _MAX_STREAMS = 256
-# The server sends at most one event per interval. Starts and polls are spaced up to as far, the more loops there are.
-_EVENT_INTERVAL = 0.05
-_INTERVAL_PER_STREAM = 0.001
+# Starts and polls are spaced the further, the more loops there are.
+_MAX_SPACING = 0.05
+_SPACING_PER_STREAM = 0.001
 _MAX_STARTING = 2
 # So few feeds are not worth a reconnection, and a feed with so few streams is cheap to reconnect.
 _FEW_FEEDS = 2
@@ -178,7 +178,7 @@ class _Feed:
 
 
 def _spacing(streams: int) -> float:
-    return min(streams * _INTERVAL_PER_STREAM, _EVENT_INTERVAL)
+    return min(streams * _SPACING_PER_STREAM, _MAX_SPACING)
 
 
 class Feeds:

@@ -2,27 +2,30 @@
 
 import asyncio
 import functools
+import os
 import socket
 import ssl
 import time
 import urllib.request
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+import weakref
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing, asynccontextmanager
+from types import FunctionType
 
 import httpx
 
+from ._connection import PIECE_BYTES, Connection
 from ._errors import invalid, require
-from ._runtime import Coro, T, spawn
+from ._request import DirectResponse, Request, Response
+from ._runtime import Coro, T, io_loop, spawn
 
 _MAX_IDLE = 128
+_INTERRUPTED = "another request has timed out"
 _default_tls = functools.cache(httpx.create_ssl_context)
 
 
 class Node:
-    """A stack of httpx clients with one connection each.
-
-    The pool of a shared client needs time quadratic in its connections for every request.
-    """
+    """Sends a request over a direct connection, which is cheap, or with httpx if only that can do it."""
 
     def __init__(self, url: str, tls: ssl.SSLContext | None) -> None:
         try:
@@ -40,8 +43,12 @@ class Node:
         """How long callers have waited before they gave up, since the last response."""
         self._tls, self._is_secure = tls, parsed.scheme == "https"
         self._proxy_variable, self._proxy = _proxy_for(parsed)
-        self._idle: list[httpx.AsyncClient] = []
-        self._interruptible: set[asyncio.Event] = set()
+        self._host, self._port = parsed.raw_host.decode(), parsed.port or (443 if self._is_secure else 80)
+        self._authority, self._base_path = parsed.netloc.decode(), parsed.raw_path.decode().rstrip("/")
+        self._idle_connections: list[Connection] = []
+        self._idle_clients: list[httpx.AsyncClient] = []
+        self._interruptible: set[Callable[[], None]] = set()
+        weakref.finalize(self, _close_abandoned, self._idle_connections, os.getpid())
 
     @property
     def proxy_hint(self) -> str:
@@ -51,53 +58,148 @@ class Node:
     def record_response(self) -> None:
         self.responded_at, self.silence = time.monotonic(), 0.0
 
-    def _new_client(self) -> httpx.AsyncClient:
+    async def send(self, request: Request, handle: Callable[[Response], Coro[T]], is_interruptible: bool) -> T:
+        """Passes the response to `handle`. An interruptible request fails as soon as `interrupt` is called."""
+        is_own = request.url.startswith(f"{self.url}/")
+        if self._proxy or request.is_raw or not is_own or _is_httpx_instrumented():
+            return await self._run(self._send_with_httpx(request, handle), is_interruptible)
+        return await self._send_directly(request, handle, is_interruptible)
+
+    def interrupt(self) -> None:
+        for interrupt in self._interruptible:
+            interrupt()
+
+    async def close(self) -> None:
+        _close_all(self._idle_connections)
+        while self._idle_clients:
+            await self._idle_clients.pop().aclose()
+
+    def _tls_context(self) -> ssl.SSLContext:
         try:
             # Loading the trust store is slow, and can fail. A context that trusts nobody suffices without TLS.
             self._tls = self._tls or (_default_tls() if self._is_secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
         except OSError as error:
             raise invalid(f"the trusted certificates cannot be loaded: {error}; check SSL_CERT_FILE") from error
+        return self._tls
+
+    async def _send_directly(
+        self, request: Request, handle: Callable[[Response], Coro[T]], is_interruptible: bool
+    ) -> T:
+        headers = {"host": self._authority, **_default_headers(), **request.headers}
+        if request.body or request.method in ("POST", "PUT"):
+            headers.setdefault("content-length", str(len(request.body)))
+        target = self._base_path + request.url.removeprefix(self.url)
+        reused = self._take_idle_connection()
+        connection = reused or Connection()
+
+        def interrupt() -> None:
+            connection.close(httpx.ReadError(_INTERRUPTED))
+
+        if is_interruptible:
+            self._interruptible.add(interrupt)
         try:
-            transport = httpx.AsyncHTTPTransport(self._tls, proxy=self._proxy, socket_options=_socket_options())
+            if not reused:
+                tls = self._tls_context() if self._is_secure else None
+                await connection.open(self._host, self._port, tls, _socket_options(), request.timeout)
+            head = await connection.send(
+                request.method, target, headers, request.body, request.timeout, request.read_timeout
+            )
+            response = DirectResponse(request, head, connection)
+            # httpx has the decoders.
+            return await handle(response.to_httpx() if "content-encoding" in response.headers else response)
+        finally:
+            self._interruptible.discard(interrupt)
+            if len(self._idle_connections) >= _MAX_IDLE:
+                self._idle_connections.pop(0).close()
+            if connection.release():
+                self._idle_connections.append(connection)
+
+    def _take_idle_connection(self) -> Connection | None:
+        while self._idle_connections:
+            if (connection := self._idle_connections.pop()).is_usable():
+                return connection
+            connection.close()
+        return None
+
+    async def _send_with_httpx(self, request: Request, handle: Callable[[Response], Coro[T]]) -> T:
+        headers, body = request.headers, request.body
+        if is_long := len(body) > PIECE_BYTES:
+            headers = {**headers, "content-length": str(len(body))}
+        content = _pieces(body) if is_long else body
+        timeout = httpx.Timeout(request.timeout, read=request.read_timeout)
+        async with self._client() as client:
+            built = client.build_request(request.method, request.url, headers=headers, content=content, timeout=timeout)
+            async with aclosing(await client.send(built, stream=True)) as response:
+                return await handle(response)
+
+    def _new_client(self) -> httpx.AsyncClient:
+        tls = self._tls_context()
+        try:
+            transport = httpx.AsyncHTTPTransport(tls, proxy=self._proxy, socket_options=_socket_options())
         except (ImportError, ValueError, httpx.InvalidURL) as error:
             raise invalid(f"cannot connect to {self.url}{self.proxy_hint}: {error}") from error
         return httpx.AsyncClient(transport=transport, trust_env=False)
 
     @asynccontextmanager
-    async def connection(self) -> AsyncIterator[httpx.AsyncClient]:
-        client = self._idle.pop() if self._idle else self._new_client()
+    async def _client(self) -> AsyncIterator[httpx.AsyncClient]:
+        """Each has one connection: the pool of a shared one needs time quadratic in its size for every request."""
+        client = self._idle_clients.pop() if self._idle_clients else self._new_client()
         is_reusable = False
         try:
             yield client
-            is_reusable = len(self._idle) < _MAX_IDLE
+            is_reusable = len(self._idle_clients) < _MAX_IDLE
         finally:
             if is_reusable:
-                self._idle.append(client)
+                self._idle_clients.append(client)
             else:
                 await asyncio.shield(spawn(client.aclose()))
 
-    async def run(self, exchange: Coro[T], is_interruptible: bool) -> T:
-        """Runs an exchange with the node. An interruptible one fails as soon as `interrupt` is called."""
+    async def _run(self, exchange: Coro[T], is_interruptible: bool) -> T:
+        """Runs httpx in a task of its own, which can be left before it has ended."""
         task, ended = spawn(exchange), asyncio.Event()
         task.add_done_callback(lambda _: ended.set())
         if is_interruptible:
-            self._interruptible.add(ended)
+            self._interruptible.add(ended.set)
         try:
             await ended.wait()
         finally:
-            self._interruptible.discard(ended)
+            self._interruptible.discard(ended.set)
             _insist(task)
         if not task.done():
-            raise httpx.ReadError("another request has timed out")
+            raise httpx.ReadError(_INTERRUPTED)
         return task.result()
 
-    def interrupt(self) -> None:
-        for ended in self._interruptible:
-            ended.set()
 
-    async def close(self) -> None:
-        while self._idle:
-            await self._idle.pop().aclose()
+async def _pieces(body: bytes) -> AsyncIterator[bytes]:
+    for start in range(0, len(body), PIECE_BYTES):
+        yield body[start : start + PIECE_BYTES]
+
+
+def _close_all(connections: list[Connection]) -> None:
+    while connections:
+        connections.pop().close()
+
+
+def _close_abandoned(connections: list[Connection], pid: int) -> None:
+    """The event loop refers to the idle connections of a client that nobody has closed. Runs in any thread."""
+    if connections and pid == os.getpid():
+        io_loop().call_soon_threadsafe(_close_all, connections)
+
+
+@functools.cache
+def _default_headers() -> dict[str, str]:
+    """Those of httpx. `Connection: keep-alive` is the default of HTTP/1.1."""
+    headers = httpx.AsyncClient(transport=httpx.AsyncBaseTransport(), trust_env=False).headers
+    return {name: value for name, value in headers.items() if name != "connection"}
+
+
+def _is_httpx_instrumented() -> bool:
+    """Whether a library for tracing or mocking has replaced a method of httpx, and so expects to see every request."""
+    for method in httpx.AsyncClient.send, httpx.AsyncHTTPTransport.handle_async_request:
+        # A wrapper can copy the name and the module of a function, but not its globals.
+        if type(method) is not FunctionType or method.__globals__.get("__name__", "").partition(".")[0] != "httpx":
+            return True
+    return False
 
 
 @functools.cache

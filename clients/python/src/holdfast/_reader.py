@@ -6,7 +6,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 from functools import partial
 from typing import Any
@@ -19,10 +19,10 @@ from ._feeds import Dismissal, Member
 from ._positions import UNAVAILABLE, Item, Position, Positions, Update
 from ._runtime import Interrupted, Remote, io_loop, log, until
 from ._transport import Transport, operation
-from ._wire import AS_MESSAGES, QUALIFIED, Message, byte_offset, is_json, messages_of, present, stream_path
+from ._wire import AS_MESSAGES, QUALIFIED, Message, byte_offset, is_json, joined_run, messages_of, present, stream_path
 
 # What a shared connection buffers for a loop that is not taking its updates.
-_MAX_BUFFERED_ITEMS = 64
+_MAX_BUFFERED_ITEMS = 256
 _MAX_BUFFERED_BYTES = 256 << 10
 # A loop that a shared connection could not serve uses its own for at least this long.
 _ALONE_PERIOD = 5
@@ -44,6 +44,10 @@ class _Session:
     """The I/O loop, once the session has started."""
     error: Exception | None = None
     updates: int = 0
+
+
+def _is_live_append(item: Item, stream: str) -> bool:
+    return item["stream"] == stream and "data" in item and "upToDate" in item and "error" not in item
 
 
 class Reader:
@@ -113,12 +117,27 @@ class Reader:
                     self._reject(items[0])
                     break
                 if update := self._positions.gap_before(items[0]) or self._positions.advance(items.popleft()):
+                    if items and self._is_live:
+                        update = self._extend(update, items)
                     self._session.updates += 1
                     self._discontinuities = 0
                     if (update.closed and self._ends_at_close) or (update.up_to_date and not self._is_live):
                         self.close()
                     return update
         return None
+
+    def _extend(self, update: Update, items: deque[Item]) -> Update:
+        """Adds the appends that have arrived since. With an update for each, a slow consumer would never catch up."""
+        if update.type != "messages" or not update.up_to_date:
+            return update
+        messages, is_run = update.messages, False
+        while items and _is_live_append(items[0], update.stream) and self._positions.is_continued_by(items[0]):
+            item = items.popleft()
+            is_run = isinstance(item["data"], str)
+            if following := self._positions.advance(item):
+                messages += following.messages
+                update = following
+        return replace(update, messages=[joined_run(messages)] if is_run and messages else messages)
 
     def _reject(self, item: Item) -> None:
         """Reads again from the position, where the server reports a trim or a deletion as such."""

@@ -24,9 +24,10 @@ from ._call import (
     unknown_outcome,
 )
 from ._errors import UNEXPECTED_RESPONSE, HoldfastError, Unavailable, invalid, require
-from ._exchange import PIECE_BYTES, exchange, root_cause
+from ._exchange import exchange, root_cause
 from ._feeds import Feeds
 from ._node import Node
+from ._request import Response, as_httpx
 from ._runtime import Coro, T, cancel, io_loop, log, run_async, running_loop, spawn, until
 from ._tokens import Author, Token, Tokens, TokenSource
 
@@ -57,12 +58,13 @@ class Transport:
         poll: bool,
         headers: Mapping[str, str] | None,
         tls: ssl.SSLContext | None,
-        batch_interval: float,
+        batch_interval: float | None,
     ) -> None:
         require(urls, "urls is empty")
         require(timeout > 0 and live_timeout > 0, "timeout and live_timeout must be positive")
         require(retry_time >= 0, f"retry_time must not be negative, but is {retry_time}")
-        require(0 <= batch_interval <= 10, f"batch_interval must be 0 to 10 seconds, not {batch_interval}")
+        is_interval_valid = batch_interval is None or 0 <= batch_interval <= 10
+        require(is_interval_valid, f"batch_interval must be 0 to 10 seconds, not {batch_interval}")
         self.timeout, self.live_timeout, self.retry_time = timeout, live_timeout, retry_time
         self.tokens = Tokens(token, timeout)
         self.poll_until = FOREVER if poll else 0.0
@@ -138,7 +140,12 @@ class Transport:
 
     async def send(self, call: Call) -> httpx.Response:
         """Returns a successful response, and raises any other."""
-        return await self._complete(call, self.attempt, None)
+        assert not call.consume, "a response that is consumed needs `receive`"
+        return as_httpx(await self._complete(call, self.attempt, None))
+
+    async def receive(self, call: Call) -> None:
+        """Like `send`, for a response that `call.consume` reads."""
+        await self._complete(call, self.attempt, None)
 
     async def write(self, call: Call, failure: Exception | None = None) -> Reply:
         """Like `send`, over the connections that writes share. `failure` is that of an attempt by the caller."""
@@ -247,7 +254,7 @@ class Transport:
             spawn(self._current.close())
         self._current, self._detour = node, None
 
-    async def attempt(self, call: Call) -> httpx.Response:
+    async def attempt(self, call: Call) -> Response:
         """Sends a request once."""
         call.node = call.token = None
         try:
@@ -260,16 +267,13 @@ class Transport:
             raise
         return await self._attempt_with(call, token)
 
-    async def _attempt_with(self, call: Call, token: Token) -> httpx.Response:
+    async def _attempt_with(self, call: Call, token: Token) -> Response:
         node = self._node_for(call)
         call.node, call.token, call.sent_at = node, token, time.monotonic()
         if call.prepare:
             call.prepare(token)
-        # These would hold their shared connections for a whole timeout after the client has left a frozen node.
-        # A long upload continues, because on a slow link it may be why the other request has timed out.
-        is_interruptible = call.is_live or (bool(call.stream or call.consume) and len(call.body) <= PIECE_BYTES)
         try:
-            result = await node.run(exchange(self, node, call, token), is_interruptible)
+            result = await exchange(self, node, call, token)
         except (httpx.LocalProtocolError, httpx.InvalidURL, UnicodeEncodeError) as error:
             raise invalid(f"a header or the path of the request is invalid: {error}") from error
         except (httpx.RequestError, OSError) as error:

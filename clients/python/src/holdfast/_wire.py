@@ -51,6 +51,12 @@ def compact_messages(offset: str, values: list[Any], sizes: list[int], times: li
     return messages
 
 
+def joined_run(runs: list[Message]) -> Message:
+    """Consecutive runs of a stream that is not JSON, as one."""
+    values = [run.value for run in runs]
+    return Message("".join(values) if isinstance(values[0], str) else b"".join(values), runs[0].offset, runs[-1].next)
+
+
 def media_type(content_type: str) -> str:
     return content_type.partition(";")[0].strip().lower()
 

@@ -204,7 +204,7 @@ class Pipeline:
         return True
 
     def expedite(self, batch: _Batch) -> Promise[None] | None:
-        """Sends a batch without waiting for the interval. Returns a future for its outcome, unless that is known."""
+        """Sends a batch without waiting for the next round. Returns a future for its outcome, unless that is known."""
         if batch.outcome is not None:
             return None
         self._require_own()
@@ -276,8 +276,10 @@ class Pipeline:
     def _can_send(self) -> bool:
         if not self._flights:
             return bool(self._queued)
-        # Only a full batch is pipelined. Any other grows until its predecessor is acknowledged.
-        return len(self._queued) > 1 and len(self._flights) < _MAX_IN_FLIGHT and self.has_stored
+        if not self._queued or len(self._flights) >= _MAX_IN_FLIGHT or not self.has_stored:
+            return False
+        # Unless the server is distant, a batch that is not full grows until its predecessor is acknowledged.
+        return len(self._queued) > 1 or self._target.transport.batcher.may_overlap(self._flights[0].write)
 
     def _notify(self) -> None:
         """Asks for a turn in the batcher's next round. The caller holds the lock."""

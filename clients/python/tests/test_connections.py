@@ -1,0 +1,262 @@
+"""Direct connections behave as httpx does. Tests with the fixture `kind` run with both."""
+
+import asyncio
+import datetime
+import functools
+import gc
+import gzip
+import socket
+import socketserver
+import ssl
+import struct
+import threading
+from contextlib import suppress
+from http.client import parse_headers
+
+import httpx
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519
+from support import until
+
+from holdfast import Holdfast, HoldfastError, InvalidRequest, OutcomeUnknown, Unavailable
+from holdfast._connection import Connection
+
+DELETED = b"HTTP/1.1 204 No Content\r\n\r\n"
+OK = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n"
+CHUNKED = OK + b"transfer-encoding: chunked\r\n\r\n"
+STATUS = b'{"a":1}'
+ZIPPED = gzip.compress(STATUS)
+
+
+def error(status, code, headers=b""):
+    body = b'{"error":{"code":"%b","message":"scripted"}}' % code
+    head = b"HTTP/1.1 %d X\r\ncontent-type: application/json\r\ncontent-length: %d\r\n" % (status, len(body))
+    return head + headers + b"\r\n" + body
+
+
+class Peer(socketserver.StreamRequestHandler):
+    def handle(self):
+        self.server.peers.append(self)
+        with suppress(OSError):
+            while line := self.rfile.readline():
+                headers = {name.lower(): value for name, value in parse_headers(self.rfile).items()}
+                body = self.rfile.read(int(headers.get("content-length", 0)))
+                self.server.requests.append((line, headers, body))
+                for step in self.server.responses.pop(0) if self.server.responses else [DELETED]:
+                    step(self) if callable(step) else self.wfile.write(step)
+        self.server.closed.append(self)
+
+    def end(self):
+        self.connection.shutdown(socket.SHUT_RDWR)
+
+    def reset(self):
+        self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self.rfile.close()
+        self.connection.close()
+        raise ConnectionResetError
+
+
+class Server(socketserver.ThreadingTCPServer):
+    """Answers each request with the next list of `responses`: bytes to send, and methods of `Peer`."""
+
+    daemon_threads, tls = True, None
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Peer)
+        self.url = f"http://127.0.0.1:{self.server_address[1]}"
+        self.responses, self.requests, self.peers, self.closed = [], [], [], []
+        threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
+
+    def get_request(self):
+        connection, address = super().get_request()
+        return (self.tls.wrap_socket(connection, server_side=True) if self.tls else connection), address
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+
+@pytest.fixture
+def server():
+    with Server() as server:
+        yield server
+
+
+def instrument(monkeypatch):
+    """Wraps httpx as a tracing library does. Returns the requests that it sees."""
+    seen, original = [], httpx.AsyncClient.send
+
+    @functools.wraps(original)
+    async def send(self, request, **options):
+        seen.append(request)
+        return await original(self, request, **options)
+
+    monkeypatch.setattr(httpx.AsyncClient, "send", send)
+    return seen
+
+
+@pytest.fixture(params=["direct", "httpx"])
+def kind(request, monkeypatch):
+    if request.param == "httpx":
+        instrument(monkeypatch)
+
+
+def test_requests_are_the_same_and_only_an_instrumented_httpx_sees_them(server, monkeypatch):
+    def requests():
+        server.requests.clear()
+        server.responses = [[error(400, b"scripted")] for _ in range(4)]
+        with Holdfast(f"{server.url}/base", token="secret", headers={"X-Tenant": "1"}) as client:
+            stream = client.stream("a b/é")
+            for call in stream.create, stream.info, stream.delete, lambda: stream.append("x" * 100_000, key="k"):
+                with pytest.raises(InvalidRequest, match="scripted"):
+                    call()
+        return [(line, headers | {"connection": "keep-alive"}, body) for line, headers, body in server.requests]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(httpx.AsyncClient, "build_request", lambda *_, **__: pytest.fail("httpx is used"))
+        direct = requests()
+    seen = instrument(monkeypatch)
+    assert requests() == direct and len(seen) == 4
+
+
+VALID = {
+    "length": [OK + b"content-length: 7\r\n\r\n" + STATUS],
+    "chunks and trailer": [CHUNKED + b'3;x=y\r\n{"a\r\n4\r\n":1}\r\n0\r\nx: y\r\n\r\n'],
+    "until the close": [OK + b"\r\n" + STATUS, Peer.end],
+    "interim response": [b"HTTP/1.1 103 Early Hints\r\n\r\n" + OK + b"content-length: 7\r\n\r\n" + STATUS],
+    "compressed": [OK + b"Content-Encoding: gzip\r\ncontent-length: %d\r\n\r\n" % len(ZIPPED) + ZIPPED],
+    "long": [OK + b"content-length: 2000007\r\n\r\n" + b" " * 2_000_000 + STATUS],
+}
+
+
+@pytest.mark.parametrize("framing", VALID)
+def test_every_framing_is_read(kind, server, framing):
+    server.responses = [VALID[framing]]
+    with Holdfast(server.url, retry_time=0) as client:
+        assert client.subscription("a").status() == {"a": 1}
+
+
+BROKEN = {
+    "closed": ([Peer.end], "RemoteProtocolError"),
+    "reset": ([Peer.reset], "ConnectionResetError"),
+    "not HTTP": ([b"SSH-2.0\r\n\r\n"], "RemoteProtocolError"),
+    "cut head": ([OK, Peer.end], "RemoteProtocolError"),
+    "endless head": ([OK + b"x: " + b"y" * 1_000_000], "RemoteProtocolError"),
+    "cut body": ([OK + b"content-length: 8\r\n\r\n" + STATUS, Peer.end], "RemoteProtocolError"),
+    "cut chunks": ([CHUNKED + b"2\r\n{}\r\n", Peer.end], "RemoteProtocolError"),
+    "bad chunk": ([CHUNKED + b"2\r\n{}\r\nzz\r\n"], "RemoteProtocolError"),
+    "reset body": ([OK + b"\r\n" + STATUS, Peer.reset], "ConnectionResetError"),
+    "bad compression": ([OK + b"content-encoding: gzip\r\ncontent-length: 7\r\n\r\n" + STATUS], "decompressing"),
+    "silence": ([b""], "ReadTimeout"),
+    "silent body": ([CHUNKED], "ReadTimeout"),
+}
+
+
+@pytest.mark.parametrize("fault", BROKEN)
+def test_broken_response_leaves_the_outcome_unknown(kind, server, fault):
+    steps, cause = BROKEN[fault]
+    server.responses = [steps]
+    timeout = 0.3 if cause == "ReadTimeout" else 60
+    with Holdfast(server.url, timeout=timeout) as client, pytest.raises(OutcomeUnknown, match=cause):
+        client.stream("a").delete()
+    assert len(server.requests) <= 1
+
+
+def test_refused_connection_and_invalid_header_have_executed_nothing(kind, server):
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{unused.getsockname()[1]}"
+        with Holdfast(url) as client, pytest.raises(Unavailable, match="ConnectionRefusedError"):
+            client.stream("a").delete()
+    for headers in {"x": "a\r\ny: b"}, {"x y": "a"}, {"x": "é"}:
+        with Holdfast(server.url, headers=headers) as client, pytest.raises(InvalidRequest, match="header"):
+            client.stream("a").delete()
+    assert not server.requests
+
+
+@pytest.mark.parametrize("farewell", [b"", error(404, b"stream_not_found")])
+def test_connection_is_reused_until_the_server_closes_it(kind, server, farewell):
+    with Holdfast(server.url) as client:
+        client.stream("a").delete()
+        client.stream("a").delete()
+        [peer] = server.peers
+        peer.wfile.write(farewell)
+        peer.end()
+        client.stream("a").delete()
+    assert len(server.peers) == 2 and len(server.requests) == 3
+
+
+def test_surplus_response_does_not_answer_the_next_request(server):
+    server.responses = [[DELETED + DELETED], [error(404, b"stream_not_found")]]
+    with Holdfast(server.url) as client:
+        client.stream("a").delete()
+        with pytest.raises(HoldfastError, match="stream_not_found"):
+            client.stream("a").delete()
+
+
+async def test_close_is_seen_before_the_event_loop_reports_it(server):
+    connection = Connection()
+    await connection.open(*server.server_address, None, [], 60)
+    await connection.send("GET", "/", {"host": "a"}, b"", 60, 60)
+    assert await connection.read(60) == b"" and connection.release()
+    server.peers[0].end()
+    # It blocks the event loop, as a frozen process or a busy greenlet does.
+    until(lambda: server.closed)
+    assert not connection.is_usable()
+    connection.close()
+
+
+async def test_unread_response_is_not_buffered(server):
+    server.responses = [[OK + b"\r\n" + b" " * 8_000_000, Peer.end]]
+    connection, sizes = Connection(), []
+    await connection.open(*server.server_address, None, [], 60)
+    await connection.send("GET", "/", {"host": "a"}, b"", 60, 60)
+    await asyncio.sleep(0.1)
+    while chunk := await connection.read(60):
+        sizes.append(len(chunk))
+    connection.close()
+    assert sum(sizes) == 8_000_000 and max(sizes) < 1_000_000
+
+
+def test_client_that_is_not_closed_leaves_no_connection(server, monkeypatch):
+    monkeypatch.setattr("holdfast._connection._IDLE_TIMEOUT", 3600)
+    Holdfast(server.url).stream("a").delete()
+    until(lambda: (gc.collect(), server.closed)[1])
+
+
+def test_redirect_to_a_leader_reveals_the_token_only_to_known_nodes(kind, server):
+    with Server() as leader:
+        for urls, token in ([server.url], None), ([server.url, leader.url], "Bearer secret"):
+            server.responses = [[error(307, b"not_leader", b"location: %b/moved\r\n" % leader.url.encode())]]
+            with Holdfast(urls, token="secret") as client:
+                client.stream("a").delete()
+            line, headers, _ = leader.requests.pop()
+            assert line.startswith(b"DELETE /moved ") and headers.get("authorization") == token
+
+
+def test_tls_verifies_the_certificate_and_the_name(kind, server, tmp_path):
+    key, now = ed25519.Ed25519PrivateKey.generate(), datetime.datetime.now(datetime.timezone.utc)
+    subject, day = x509.Name.from_rfc4514_string("CN=localhost"), datetime.timedelta(days=1)
+    builder = x509.CertificateBuilder(subject, subject, key.public_key(), 1, now - day, now + day)
+    certificate = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), False).sign(key, None)
+    pem = serialization.Encoding.PEM
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    (path := tmp_path / "localhost.pem").write_bytes(certificate.public_bytes(pem) + private)
+    server.tls, trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    for context in server.tls, trusting:
+        context.load_cert_chain(path)
+        context.load_verify_locations(path)
+        context.verify_mode = ssl.CERT_REQUIRED
+    port = server.server_address[1]
+
+    for host, tls in ("localhost", None), ("127.0.0.1", trusting):
+        with Holdfast(f"https://{host}:{port}", tls=tls) as client, pytest.raises(Unavailable, match="VERIFY_FAILED"):
+            client.stream("a").delete()
+    server.responses = [VALID["long"], [error(400, b"scripted")]]
+    with Holdfast(f"https://localhost:{port}", tls=trusting) as client:
+        assert client.subscription("a").status() == {"a": 1}
+        with pytest.raises(InvalidRequest, match="scripted"):
+            client.stream("a").append("x" * 2_000_000)
+    assert len(server.peers) == 1
