@@ -31,8 +31,8 @@ def pauses(pacing, thread, application, rounds=200):
         pytest.param(0.0001, 0.0001, 0, id="idle"),
         pytest.param(0.0005, 0.0002, 0, id="busy I/O thread in a process with time to spare"),
         pytest.param(0.0002, 0.01, 0, id="busy application with few writes"),
-        pytest.param(0.006, 0.003, 0.003, id="saturated: the process gets three quarters"),
-        pytest.param(0.01, 0.025, 0.005, id="saturated: the I/O thread keeps a quarter"),
+        pytest.param(0.012, 0.005, 0.003, id="saturated: the process gets its share"),
+        pytest.param(0.01, 0.028, 0.002, id="saturated: the I/O thread keeps a quarter"),
         pytest.param(0.15, 0, 0.01, id="overloaded: the pause is limited"),
     ],
 )
@@ -67,6 +67,14 @@ def test_requests_are_spread_over_a_round_trip(samples, delay):
     for sample in samples:
         pacing.record_round_trip(*sample)
     assert pacing.due(Clocks(1000, 0, 0), 1000) == pytest.approx(1000 + delay)
+
+
+def test_only_a_process_with_time_to_spare_overlaps_requests():
+    pacing = LoadPacing()
+    pacing.record_round_trip(0.03, 1)
+    assert pacing.is_on_its_way(0.02) and not pacing.is_on_its_way(0.03)
+    pauses(pacing, 0.01, 0.01)
+    assert not pacing.is_on_its_way(0.02)
 
 
 def test_idle_client_needs_no_time_to_pass(url, stream, monkeypatch):

@@ -3,12 +3,13 @@
 import base64
 import json
 import time
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping, Sequence
+
+import httpx
 
 from ._call import Call, Reply, is_outage, may_be_executed
 from ._errors import UNEXPECTED_RESPONSE, HoldfastError, error_of
-from ._runtime import log
+from ._runtime import T, log
 from ._wire import encode
 
 PATH = "/v1/append"
@@ -20,6 +21,8 @@ MAX_ITEM_BYTES = 32 << 10
 ITEM_OVERHEAD = 256
 # Leaves room for escapes below the server's limit of 2 MiB, and below nginx's default of 1 MiB.
 _MAX_BYTES = 384 << 10
+# A call of the parser for each line is several times slower, and one for all lines triggers garbage collections.
+_LINES_PER_PARSE = 32
 _PROBE_INTERVAL = 60
 # The route counts as rejected when it has failed this often in a row, each time after a single write has succeeded.
 _MAX_STRIKES = 3
@@ -46,17 +49,17 @@ def request_body(calls: list[Call], client_headers: Mapping[str, str]) -> bytes:
     return encode({"headers": defaults, "items": items}, as_json=True)
 
 
-def parse_results(lines: bytes) -> list[tuple[int, Reply | HoldfastError]]:
-    """The index and the result in each of these complete lines."""
-    # One call of the parser for all lines is several times faster than one for each.
-    return [
-        (line["index"], _result(line)) for line in json.loads(b"[%b]" % b",".join(filter(None, lines.splitlines())))
-    ]
-
-
-def _result(line: dict[str, Any]) -> Reply | HoldfastError:
-    status, headers = line["status"], line.get("headers", {})
-    return Reply(status, headers) if status < 300 else error_of(PATH, status, headers, line)
+def parse_results(lines: bytes, items: Sequence[T]) -> Iterator[tuple[T, Reply | HoldfastError]]:
+    """The item and the result of each of these complete lines."""
+    complete = list(filter(None, lines.splitlines()))
+    try:
+        for start in range(0, len(complete), _LINES_PER_PARSE):
+            for line in json.loads(b"[%b]" % b",".join(complete[start : start + _LINES_PER_PARSE])):
+                status, headers = line["status"], line.get("headers", {})
+                result = Reply(status, headers) if status < 300 else error_of(PATH, status, headers, line)
+                yield items[line["index"]], result
+    except (ValueError, LookupError, TypeError) as error:
+        raise httpx.DecodingError(f"a result is malformed: {error!r}") from None
 
 
 class Support:

@@ -36,16 +36,18 @@ class Write:
     """One attempt of a call."""
 
     call: Call
-    on_done: Callable[[Outcome], None] | None
+    on_done: Callable[[], None] | None
     """`None` once the write is settled or withdrawn."""
     context: contextvars.Context
     """That of its caller, in which the token function runs."""
     request: "_Request | None" = None
+    outcome: Outcome | None = None
 
     def settle(self, outcome: Outcome) -> None:
         on_done, self.on_done, self.request = self.on_done, None, None
         if on_done:
-            on_done(outcome)
+            self.outcome = outcome
+            on_done()
 
     def withdraw(self) -> None:
         """Frees the connection if no other write waits for its response."""
@@ -110,11 +112,11 @@ class Batcher:
 
     async def attempt(self, call: Call) -> Reply:
         loop = asyncio.get_running_loop()
-        future: asyncio.Future[Outcome] = loop.create_future()
+        settled: asyncio.Future[None] = loop.create_future()
 
-        def on_done(outcome: Outcome) -> None:
-            if not future.done():
-                future.set_result(outcome)
+        def on_done() -> None:
+            if not settled.done():
+                settled.set_result(None)
 
         def expire() -> None:
             if not write.request and call.retry_time != FOREVER:
@@ -130,9 +132,11 @@ class Batcher:
             loop.call_soon(self._dispatch)
         expiry = loop.call_later(limit := self._transport.timeout + self._transport.retry_time, expire)
         try:
-            if isinstance(outcome := await future, Exception):
-                raise outcome
-            return outcome
+            await settled
+            if isinstance(write.outcome, Exception):
+                raise write.outcome
+            assert write.outcome, "a settled write has an outcome"
+            return write.outcome
         finally:
             expiry.cancel()
             write.withdraw()
@@ -255,11 +259,7 @@ class Batcher:
             rest = b""
             async for chunk in response.aiter_bytes():
                 lines, _, rest = (rest + chunk).rpartition(b"\n")
-                try:
-                    results = [(sent[index], result) for index, result in _batch.parse_results(lines)]
-                except (ValueError, LookupError, TypeError) as error:
-                    raise httpx.DecodingError(f"a result is malformed: {error!r}") from None
-                for write, result in results:
+                for write, result in _batch.parse_results(lines, sent):
                     if isinstance(result, HoldfastError) and result.code == "not_leader":
                         redirect = result
                     else:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 # The I/O thread shares the GIL with the application. Pauses keep it to this share of a core,
 _IO_SHARE = 0.25
 # but without an interval only as far as the whole process would otherwise exceed this share.
-_PROCESS_SHARE = 0.75
+_PROCESS_SHARE = 0.85
 # Unused time is saved up to this much, so that a garbage collection or a burst causes no pause.
 _MAX_CREDIT = 0.05
 # The limit of a pause: in seconds, and in intervals if there is one.
@@ -80,7 +80,8 @@ class LoadPacing:
 
     def is_on_its_way(self, age: float) -> bool:
         """Whether only the distance explains why a request of this age is unanswered. Thread-safe."""
-        return age + _MIN_OVERLAP_DELAY < self._round_trip
+        # A process that is short of CPU time is itself slow to read responses, and cannot afford more requests.
+        return age + _MIN_OVERLAP_DELAY < self._round_trip and self._credit > _MAX_CREDIT / 2
 
     def record_round(self, now: Clocks) -> None:
         unused = now.wall - self._round.wall - self._cost(now)
@@ -89,7 +90,7 @@ class LoadPacing:
         self._round = now
 
     def record_round_trip(self, seconds: float, items: int) -> None:
-        if items <= _MAX_SAMPLED_ITEMS:
+        if items <= _MAX_SAMPLED_ITEMS or seconds < self._round_trip:
             self._samples.append(seconds)
             self._round_trip = min(self._samples)
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from typing_extensions import Self
 
-from ._batcher import Outcome, Write
+from ._batcher import Write
 from ._call import FOREVER, Reply, may_be_executed, unknown_outcome
 from ._errors import Conflict, HoldfastError, NotFound, require
 from ._runtime import Interrupted, Promise, Remote, cancel, io_loop, log, spawn, until
@@ -73,10 +73,10 @@ class Receipt:
         return self.result()
 
 
-class _Flight:
+class _Flight(Write):
     """A batch that is being sent. Its first attempt needs no task, which would cost more than the append itself."""
 
-    __slots__ = ("_on_done", "append", "batch", "is_pipelined", "outcome", "write")
+    __slots__ = ("append", "batch", "is_pipelined")
 
     def __init__(
         self,
@@ -86,15 +86,10 @@ class _Flight:
         context: contextvars.Context,
         on_done: Callable[[], None],
     ) -> None:
-        self.batch, self.append, self._on_done = batch, append, on_done
+        super().__init__(append.call, on_done, context)
+        self.batch, self.append = batch, append
         self.is_pipelined = is_pipelined
         """It was sent before its predecessor was acknowledged, so its failure is not final."""
-        self.outcome: Outcome | None = None
-        self.write = Write(append.call, self._settle, context)
-
-    def _settle(self, outcome: Outcome) -> None:
-        self.outcome = outcome
-        self._on_done()
 
 
 class Pipeline:
@@ -128,7 +123,9 @@ class Pipeline:
         self._context: contextvars.Context | None = None
         """Is set once the writer runs on the I/O thread."""
         self._acknowledged_at = time.monotonic()
-        # Bound once: the objects of appends in flight trigger most garbage collections of a busy process.
+        # The objects of appends in flight trigger most garbage collections of a busy process. So the last append is
+        # reused, and these methods are bound once.
+        self._spare: Append | None = None
         self._on_turn, self._on_outcome = self._submit, self._advance
         self._loop = io_loop()
         self._finished = Remote(self._loop, self._run(max_silence), application).finished
@@ -217,8 +214,8 @@ class Pipeline:
             return batch.settled
 
     async def flush(self) -> None:
-        if self._last:
-            await Receipt(self, self._last)
+        if last := self._last:
+            await Receipt(self, last)
 
     def seal(self) -> None:
         """Rejects further appends."""
@@ -279,7 +276,7 @@ class Pipeline:
         if not self._queued or len(self._flights) >= _MAX_IN_FLIGHT or not self.has_stored:
             return False
         # Unless the server is distant, a batch that is not full grows until its predecessor is acknowledged.
-        return len(self._queued) > 1 or self._target.transport.batcher.may_overlap(self._flights[0].write)
+        return len(self._queued) > 1 or self._target.transport.batcher.may_overlap(self._flights[0])
 
     def _notify(self) -> None:
         """Asks for a turn in the batcher's next round. The caller holds the lock."""
@@ -292,20 +289,28 @@ class Pipeline:
         with self._lock:
             while self._can_send():
                 batch = self._queued.popleft()
-                body = join(batch.values, self._is_json)
-                append = Append(self._target, body, self._producer, self._number, self._first_seq)
-                self._number, self._first_seq = self._number + 1, None
-                self._flights.append(
-                    flight := _Flight(batch, append, bool(self._flights), self._context, self._on_outcome)
-                )
-                self._target.transport.batcher.submit(flight.write)
+                append = self._next_append(join(batch.values, self._is_json))
+                flight = _Flight(batch, append, bool(self._flights), self._context, self._on_outcome)
+                self._flights.append(flight)
+                self._target.transport.batcher.submit(flight)
+
+    def _next_append(self, body: bytes) -> Append:
+        append, self._spare = self._spare, None
+        if append:
+            append.reuse(body, self._number)
+        else:
+            append = Append(self._target, body, self._producer, self._number, self._first_seq)
+        self._number, self._first_seq = self._number + 1, None
+        return append
 
     def _advance(self) -> None:
         """Only the result of the oldest append counts. Stored appends are therefore a prefix."""
         while self._flights and (outcome := self._flights[0].outcome):
             if not isinstance(outcome, Reply):
                 return self._oldest_has_failed.set()
-            self._acknowledge(self._flights[0].append.accept(outcome))
+            append = self._flights[0].append
+            self._spare = append if append.is_reusable() else None
+            self._acknowledge(append.accept(outcome))
 
     def _acknowledge(self, offset: str) -> None:
         self.has_stored, self._acknowledged_at = True, time.monotonic()
@@ -315,6 +320,9 @@ class Pipeline:
             batch.values.clear()
             batch.has_exact_offset, batch.outcome = flight.append.has_exact_offset, offset
             self._buffered -= batch.memory_bytes
+            if batch is self._last:
+                # A batch that lived until the next value would outlast garbage collections, and so cause full ones.
+                self._last = None
             self._notify()
             space, self._space = self._space, None
         if space:
@@ -337,7 +345,7 @@ class Pipeline:
                 if error.headers.get("producer-expected-seq") != "0":
                     raise
                 # The stream has forgotten this producer while it was idle, and has stored none of these.
-                self._producer, self._number = uuid.uuid4().hex, 0
+                self._producer, self._number, self._spare = uuid.uuid4().hex, 0, None
                 with self._lock:
                     self._recall()
                     self._notify()
@@ -350,7 +358,7 @@ class Pipeline:
             flight = self._flights.pop()
             if not flight.outcome:
                 self._target.transport.record_abort(flight.append.call)
-            flight.write.withdraw()
+            flight.withdraw()
             self._queued.appendleft(flight.batch)
 
     def _fail(self, error: Exception) -> None:
@@ -402,7 +410,7 @@ _pipelines = weakref.WeakSet[Pipeline]()
 @atexit.register
 def _report_unflushed() -> None:
     for pipeline in _pipelines:
-        if pipeline._last and pipeline._last.outcome is None:
+        if (last := pipeline._last) and last.outcome is None:
             log.error("appends to %s may be lost: the writer was not closed before the exit", pipeline._target.path)
 
 

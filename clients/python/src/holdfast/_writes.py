@@ -185,6 +185,19 @@ class Append:
         self._target = target
         self._first_sent_at = 0.0
 
+    def is_reusable(self) -> bool:
+        """Whether a stored append has the request that the next one of its producer needs, except for `reuse`."""
+        call, headers = self.call, self.call.headers
+        is_usual = "stream-incarnation" in headers and "producer-transient" in headers and "stream-seq" not in headers
+        return is_usual and "producer-retry-age" not in headers and not call.may_be_executed
+
+    def reuse(self, body: bytes, number: int) -> None:
+        """Turns an append that its first attempt has stored into a later one of its producer."""
+        call = self.call
+        call.headers["producer-seq"] = str(number)
+        call.body, call.prepare, call.timeout = body, self._prepare, self._target.timeout
+        self._first_sent_at = 0.0
+
     def _prepare(self, _: Token) -> None:
         headers, now = self.call.headers, self.call.sent_at
         if now < self._target.transport.ordinary_producers_until:
@@ -212,8 +225,8 @@ class Append:
 
     def accept(self, reply: Reply) -> str:
         """Returns the offset after the append."""
-        # Breaks a reference cycle, which would keep the body until the next garbage collection.
-        self.call.prepare = None
+        # Breaks a reference cycle, and frees the body of an append that is kept for reuse.
+        self.call.prepare, self.call.body = None, b""
         self._target.observe(reply)
         # The duplicate of an ordinary producer gets the current tail.
         self.has_exact_offset = reply.status == 200 or "producer-transient" in reply.headers
