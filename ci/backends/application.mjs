@@ -9,6 +9,7 @@ const task = JSON.parse(process.argv[2]);
 const system = await systems[task.system](task);
 const requests = createInterface(process.stdin).on("close", () => process.exit());
 const report = (value) => console.log(JSON.stringify(value));
+const now = () => Number(process.hrtime.bigint() / 1000n) - task.epoch_us;
 
 /** @type {Map<number, Promise<unknown>>} Tokens that are due together share a timer, so that the source costs little. */
 const timers = new Map();
@@ -18,12 +19,13 @@ let started = 0;
 async function* model(id) {
   if (++started === task.ids.length) report("ready");
   const phase = Math.floor((id * task.phases) / task.ids.length) * (task.interval_ms / task.phases);
-  const start = Math.ceil(Date.now() / task.interval_ms) * task.interval_ms + phase;
+  const start = Math.ceil(now() / 1000 / task.interval_ms) * task.interval_ms + phase;
   for (let index = 0; index < task.length; index++) {
     const due = start + index * task.interval_ms;
-    if (due > Date.now() && !timers.has(due)) timers.set(due, sleep(due - Date.now()).then(() => timers.delete(due)));
+    const remaining = timers.has(due) ? 0 : due - now() / 1000;
+    if (remaining > 0) timers.set(due, sleep(remaining).then(() => timers.delete(due)));
     await timers.get(due);
-    const text = `${due - task.epoch_ms} `;
+    const text = `${Math.min(now(), (due + task.max_lateness_ms) * 1000)}:${index} `;
     yield task.content_type === "text/plain" ? text : { text };
   }
 }
@@ -39,12 +41,12 @@ const roles = {
     requests.on("line", () => report(delays.splice(0)));
     report("ready");
     await Promise.all(task.ids.map((id) => {
-      let previous;
+      let expected = 0;
       return system.follow(id, (text) => {
-        for (const due of text.trimEnd().split(" ").map(Number)) {
-          assert(previous === undefined || due === previous + task.interval_ms, "a token is missing or repeated");
-          previous = due;
-          delays.push(Date.now() - task.epoch_ms - due);
+        for (const token of text.trimEnd().split(" ")) {
+          const [yieldedAt, index] = token.split(":").map(Number);
+          assert.equal(index, expected++, "a token is missing or repeated");
+          delays.push(now() - yieldedAt);
         }
       });
     }));

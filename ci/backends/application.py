@@ -30,7 +30,7 @@ def report(value: object) -> None:
 
 
 def now() -> int:
-    return time.time_ns() // 1_000_000 - task.epoch_ms
+    return time.monotonic_ns() // 1000 - task.epoch_us
 
 
 async def model(id: int) -> AsyncIterator[Any]:
@@ -38,14 +38,16 @@ async def model(id: int) -> AsyncIterator[Any]:
     if len(started) == len(task.ids):
         report("ready")
     phase = id * task.phases // len(task.ids) * (task.interval_ms // task.phases)
-    start = (now() // task.interval_ms + 1) * task.interval_ms + phase
-    for due in range(start, start + task.length * task.interval_ms, task.interval_ms):
+    start = (now() // 1000 // task.interval_ms + 1) * task.interval_ms + phase
+    for index in range(task.length):
+        due = start + index * task.interval_ms
         # A late token waits too: a source that never suspends would starve the client's other tasks.
         if due not in timers:
             timers[due] = asyncio.Event()
-            asyncio.get_running_loop().call_later((due - now()) / 1000, lambda at: timers.pop(at).set(), due)
+            asyncio.get_running_loop().call_later(due / 1e3 - now() / 1e6, lambda at: timers.pop(at).set(), due)
         await timers[due].wait()
-        yield f"{due} " if task.content_type == TEXT else {"text": f"{due} "}
+        text = f"{min(now(), (due + task.max_lateness_ms) * 1000)}:{index} "
+        yield text if task.content_type == TEXT else {"text": text}
 
 
 async def write_holdfast() -> None:
@@ -92,13 +94,14 @@ async def follow_holdfast() -> None:
     client = AsyncHoldfast(f"http://127.0.0.1:{task.port}")
 
     async def follow(id: int) -> None:
-        previous = None
+        expected = 0
         async for update in client.history(f"answers/{id}"):
             texts = update.values if task.content_type == TEXT else (value["text"] for value in update.values)
-            for due in map(int, "".join(texts).split()):
-                assert previous in (None, due - task.interval_ms), "a token is missing or repeated"
-                previous = due
-                delays.append(now() - due)
+            for token in "".join(texts).split():
+                yielded_at, index = map(int, token.split(":"))
+                assert index == expected, "a token is missing or repeated"
+                expected += 1
+                delays.append(now() - yielded_at)
 
     report("ready")
     await asyncio.gather(*map(follow, task.ids))

@@ -60,6 +60,8 @@ class Task:
     - `write` streams the responses, and prints "done" after their ends.
     - `follow` reads them live. For each line of input, it prints the delays of the tokens since the previous one.
     - `replay` reads them all for each line of input, and prints "done".
+
+    A token is "TIME:INDEX ", with the time at which the source has yielded it. Times and delays are in microseconds.
     """
 
     role: Literal["write", "follow", "replay"]
@@ -70,12 +72,14 @@ class Task:
     length: int = 1_000_000
     """Tokens per response. By default, a response outlasts the measurement."""
     interval_ms: int = 25
-    phases: int = 5
+    phases: int = 25
     """The responses are spread over this many moments of an interval."""
     max_in_flight: int = 8
     """Unacknowledged tokens per response, for clients that leave backpressure to the application."""
-    epoch_ms: int = time.time_ns() // 1_000_000
-    """A token is the time since this at which it was due, so its delay includes any backlog in the source."""
+    max_lateness_ms: int = 2
+    """Timers are this imprecise. If a token is yielded later, the rest is a backlog, and counts towards its delay."""
+    epoch_us: int = time.monotonic_ns() // 1000
+    """The origin of all times, on the monotonic clock that the processes share."""
 
 
 @dataclass(frozen=True)
