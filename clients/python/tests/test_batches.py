@@ -1,6 +1,7 @@
 """Writes to many streams share requests and connections."""
 
 import asyncio
+import gc
 import json
 import random
 import threading
@@ -10,6 +11,7 @@ from holdfast_server import start_server
 from support import eventually, sign, state
 
 from holdfast import AccessDenied, AsyncHoldfast, NotFound
+from holdfast._batcher import Write
 
 WORDS = [f"{number}é " for number in range(5)]
 NDJSON = [("content-type", "application/x-ndjson")]
@@ -33,6 +35,24 @@ async def test_responses_share_requests(proxy, name):
     await respond_all(proxy.url, name, 200)
     # Alone, each would need at least four.
     assert len(proxy.requests) < 400
+
+
+async def test_shared_requests_leave_no_work_for_the_garbage_collector(aclient, name):
+    streams = [aclient.stream(f"{name}/{number}") for number in range(20)]
+    await asyncio.gather(*(stream.create() for stream in streams))
+    writers = [stream.writer() for stream in streams]
+    gc.collect()
+    gc.disable()
+    try:
+        for number in range(10):
+            await asyncio.gather(*[await writer.append(number) for writer in writers])
+        gc.set_debug(gc.DEBUG_SAVEALL)
+        gc.collect()
+        assert not [garbage for garbage in gc.garbage if isinstance(garbage, Write)]
+    finally:
+        gc.set_debug(0)
+        gc.garbage.clear()
+        gc.enable()
 
 
 @pytest.mark.parametrize("has_route", [True, False])

@@ -290,3 +290,6 @@ class Batcher:
                     write.request = write.call.node = None
                     lane.queue.appendleft(write)
                     self._is_urgent = True
+        finally:
+            # Breaks a reference cycle, which would keep every write until a garbage collection.
+            batch.prepare = None
