@@ -15,11 +15,12 @@ use bytes::Bytes;
 use rocksdb::WriteBatch;
 use storage::index::{Change, Page};
 
-/// The most rows before they are written.
-const ROWS_MAX: usize = 1024;
+/// The most rows before they are written. An append changes three, so this lets a thousand streams get two appends each meanwhile. More
+/// would save little, and lengthen the write, for which the appends of its group wait.
+const ROWS_MAX: usize = 4096;
 
 /// The most bytes before they are written, approximately.
-const BYTES_MAX: usize = 256 << 10;
+const BYTES_MAX: usize = 512 << 10;
 
 /// While RocksDB accepts no writes because the disk is full: the bytes from which writers are asked to wait,
 const BYTES_WAIT_ON_FULL_DISK: usize = 16 << 20;
@@ -52,8 +53,12 @@ impl Recent {
     }
 
     fn set(&mut self, key: Bytes, value: Option<Bytes>) {
-        self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-        Arc::make_mut(&mut self.rows).insert(key, value);
+        let key_len = key.len();
+        let size = |value: &Option<Bytes>| key_len + value.as_ref().map_or(0, Bytes::len);
+        self.bytes += size(&value);
+        if let Some(replaced) = Arc::make_mut(&mut self.rows).insert(key, value) {
+            self.bytes -= size(&replaced);
+        }
     }
 
     fn remove_range(&mut self, mut from: Bytes, mut to: Bytes) {

@@ -7,10 +7,11 @@
 //! Nothing here decides what is stored. An append that has waited in vain, or for which there was no room, is proposed all the
 //! same, and the state machine refuses it.
 
-use std::{collections::BTreeMap, num::NonZeroUsize, time::Duration};
+use std::{collections::BTreeMap, hash::BuildHasher, num::NonZeroUsize, time::Duration};
 
 use lru::LruCache;
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use rustc_hash::FxBuildHasher;
 use tokio::sync::oneshot;
 
 use crate::ids::GroupId;
@@ -35,8 +36,15 @@ const BYTES_MAX: u64 = 16 << 20;
 /// Producers whose last append is remembered, which saves a look at the index with each append.
 const PRODUCERS: NonZeroUsize = NonZeroUsize::new(16 * 1024).expect("not zero");
 
-/// A producer of a stream.
-type Producer = (StreamName, String);
+/// A producer of a stream, as a hash, which spares every append two copies of both names. A collision changes only how long an append waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Producer(u64);
+
+impl Producer {
+    fn of(stream: &StreamName, id: &str) -> Self {
+        Self(FxBuildHasher.hash_one((stream, id)))
+    }
+}
 
 /// What a producer numbers its appends with: `Producer-Epoch` and `Producer-Seq`, which begins at 0 in each epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,7 +125,7 @@ impl EarlyAppends {
         let tuple = command.producer()?;
         Some(Numbered {
             early: self,
-            producer: (command.stream.clone(), tuple.id.clone()),
+            producer: Producer::of(&command.stream, &tuple.id),
             number: AppendNumber {
                 epoch: tuple.epoch,
                 seq: tuple.seq,
@@ -142,9 +150,9 @@ impl<'a> Numbered<'a> {
         }
         state.waiting_bytes += bytes;
         state.attempts += 1;
-        let key = (self.producer.clone(), self.number, state.attempts);
+        let key = (self.producer, self.number, state.attempts);
         let (sender, predecessor) = oneshot::channel();
-        state.waiting.insert(key.clone(), sender);
+        state.waiting.insert(key, sender);
         Some(Place {
             early: self.early,
             key,
@@ -161,15 +169,15 @@ impl<'a> Numbered<'a> {
             Some(last) if self.number.seq == 0 || *last < self.number => *last = self.number,
             Some(_) => {}
             None => {
-                state.handed_over.put(self.producer.clone(), self.number);
+                state.handed_over.put(self.producer, self.number);
             }
         }
         if state.waiting.is_empty() {
             return;
         }
-        let from = (self.producer.clone(), AppendNumber { epoch: 0, seq: 0 }, 0);
-        let to = (self.producer.clone(), self.number.successor(), u64::MAX);
-        let ready: Vec<_> = state.waiting.range(from..=to).map(|(key, _)| key.clone()).collect();
+        let from = (self.producer, AppendNumber { epoch: 0, seq: 0 }, 0);
+        let to = (self.producer, self.number.successor(), u64::MAX);
+        let ready: Vec<_> = state.waiting.range(from..=to).map(|(key, _)| *key).collect();
         debug_assert!(
             ready.iter().all(|(_, number, _)| number.epoch < self.number.epoch
                 || number.epoch == self.number.epoch && number.seq.saturating_sub(1) <= self.number.seq),
@@ -274,7 +282,7 @@ mod tests {
     fn numbered<'a>(early: &'a EarlyAppends, id: &str, epoch: u64, seq: u64) -> Numbered<'a> {
         Numbered {
             early,
-            producer: (StreamName::from_parts("b", "s"), id.to_owned()),
+            producer: Producer::of(&StreamName::from_parts("b", "s"), id),
             number: AppendNumber { epoch, seq },
         }
     }

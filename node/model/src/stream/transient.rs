@@ -4,6 +4,7 @@
 //! full, the previous one is deleted as one range. This approximates LRU eviction without a scan or a log entry.
 
 use std::borrow::Cow;
+use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
@@ -77,7 +78,11 @@ impl Cohorts {
 
 /// No header contains NUL, so this is not the id of an ordinary producer.
 fn cohort_row_id(cohort: u64, id: &str) -> String {
-    format!("\0{cohort}\0{id}")
+    // `format!` would grow the string twice, in every append.
+    let mut row_id = String::with_capacity(id.len() + 8);
+    let written = write!(row_id, "\0{cohort}\0{id}");
+    debug_assert!(written.is_ok(), "a write to memory failed");
+    row_id
 }
 
 /// The inverse of [`ProducerState::row_id`].

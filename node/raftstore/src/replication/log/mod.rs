@@ -115,7 +115,14 @@ impl GroupLog {
     /// Removes flushed entries from memory. They have been applied, and are read from the journal if a follower needs them.
     pub(crate) fn forget_flushed(&self) {
         let flushed_next = self.shared.flushed_next.load(Ordering::Acquire);
-        self.state().evict_below(flushed_next);
+        let mut state = self.state();
+        state.evict_below(flushed_next);
+        state.shrink_cache();
+    }
+
+    /// Removes the entries below this index from memory, because no follower will ask for them.
+    pub(crate) fn forget_below(&self, index: u64) {
+        self.state().evict_below(index);
     }
 
     /// The oldest segment of the journal with entries of this log.

@@ -137,6 +137,10 @@ impl GroupLogState {
         while self.cache.front().is_some_and(is_below) {
             self.evict_oldest();
         }
+    }
+
+    /// Frees the capacity that the cache has needed for more entries.
+    pub(super) fn shrink_cache(&mut self) {
         let capacity = 2 * self.cache.len() + 64;
         self.cache.shrink_to(capacity);
     }

@@ -87,6 +87,10 @@ impl StateMachine {
         changed.extend(self.write(state, changes)?);
         let is_maintenance_due = state.has_garbage || self.is_flush_due(state);
         self.publish_applied(state);
+        // The next entries then reuse this memory while it is still in the CPU's caches.
+        if state.position.membership.membership().nodes().nth(1).is_none() {
+            self.log.forget_below(next_index(state.position.applied));
+        }
         drop(guard);
         self.applied_more.notify_waiters();
         // Followers report the readers of streams, but not those who wait for anything else.
