@@ -71,6 +71,11 @@ pub trait File: Send + Sync + 'static {
     /// Reads up to `len` bytes at `offset`; fewer only at the end of the file.
     fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>>;
 
+    /// Reads exactly `len` bytes at `offset`, if that needs no waiting for the device. `None` says nothing about the file.
+    fn read_cached(&self, _offset: u64, _len: usize) -> Option<Bytes> {
+        None
+    }
+
     /// Makes all previous writes durable (`fdatasync`). After an error the state of unsynced writes is unknown, and a second call may
     /// report success for lost data: the caller must stop.
     fn sync(&self) -> Fut<'_, io::Result<()>>;

@@ -232,6 +232,18 @@ impl File for FileHandle {
         })
     }
 
+    fn read_cached(&self, offset: u64, len: usize) -> Option<Bytes> {
+        let read = self.mounted.now(|state| {
+            // Most reads miss, because the path through the device has far more cases.
+            if state.frozen || !state.rng.random_ratio(1, 4) {
+                return Ok(None);
+            }
+            let range = offset..offset.saturating_add(len as u64);
+            state.read(self.inode, &self.path, range).map(Some)
+        });
+        read.ok().flatten().filter(|bytes| bytes.len() == len)
+    }
+
     fn sync(&self) -> Fut<'_, io::Result<()>> {
         Box::pin(async move {
             // What is written during the sync is not covered by it.

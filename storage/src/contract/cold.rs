@@ -19,11 +19,22 @@ pub async fn all(make: Make<'_>) {
     an_object_is_never_overwritten(make).await;
     one_of_several_concurrent_puts_succeeds(make).await;
     ranges_end_with_the_object(make).await;
+    a_cached_range_is_whole_and_current_or_absent(make).await;
     lists_are_sorted_and_paged(make).await;
     listed_objects_have_their_lengths(make).await;
     a_repeated_delete_succeeds(make).await;
     a_name_may_be_the_prefix_of_another(make).await;
     invalid_keys_are_refused(make).await;
+}
+
+/// A read that does not wait may give up, but returns neither a deleted object nor fewer bytes than it was asked for.
+pub async fn a_cached_range_is_whole_and_current_or_absent(make: Make<'_>) {
+    let cold = make();
+    cold.put_if_absent("a", vec![Bytes::from("one two")]).await.unwrap();
+    assert!(cold.get_cached("a", 4..7).is_none_or(|bytes| bytes == "two"));
+    assert_eq!(cold.get_cached("a", 4..8), None, "a range past the end");
+    cold.delete("a").await.unwrap();
+    assert_eq!(cold.get_cached("a", 4..7), None, "a deleted object");
 }
 
 /// The pieces are joined, also if there are none.

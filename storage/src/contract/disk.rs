@@ -22,6 +22,7 @@ pub async fn all(disk: &dyn Disk) {
     a_removed_file_can_be_read_while_it_is_open(disk).await;
     many_pieces_are_written_in_order(disk).await;
     reads_are_short_only_at_the_end(disk).await;
+    a_cached_read_is_whole_and_current_or_absent(disk).await;
     gaps_and_extensions_are_zeros(disk).await;
     handles_share_the_file(disk).await;
     free_space_is_part_of_the_total(disk).await;
@@ -47,6 +48,17 @@ pub async fn written_bytes_are_read(disk: &dyn Disk) {
     assert_eq!(read(&*file, 0, 100).await, b"hello there", "a write over synced bytes");
     assert_eq!(read(&*file, 6, 3).await, b"the");
     assert_eq!(file.len().await.expect("len"), 11);
+}
+
+/// A read that does not wait may give up, but returns neither old bytes nor fewer than it was asked for.
+pub async fn a_cached_read_is_whole_and_current_or_absent(disk: &dyn Disk) {
+    let file = create(disk, "cached/a", b"hello world").await;
+    write(&*file, 6, b"there").await;
+    // A simulated disk gives up at random.
+    for _ in 0..32 {
+        assert!(file.read_cached(6, 5).is_none_or(|bytes| bytes == "there"));
+        assert_eq!(file.read_cached(6, 6), None, "a read past the end");
+    }
 }
 
 /// A name is created once. A missing file can't be opened or removed.

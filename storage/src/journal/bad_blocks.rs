@@ -199,6 +199,10 @@ impl File for MaskedFile {
         })
     }
 
+    fn read_cached(&self, offset: u64, len: usize) -> Option<Bytes> {
+        self.inner.read_cached(offset, len)
+    }
+
     fn sync(&self) -> Fut<'_, io::Result<()>> {
         self.inner.sync()
     }

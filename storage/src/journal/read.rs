@@ -39,6 +39,16 @@ impl Journal {
         }
     }
 
+    /// As [`Journal::read`], if the bytes are in memory or in the page cache, so it may run on any thread. `None` after any error.
+    #[must_use]
+    pub fn read_cached(&self, position: Position, len: usize) -> Option<Bytes> {
+        if let Some(bytes) = self.shared().queued(position, len as u64).ok()? {
+            return Some(bytes);
+        }
+        let file = self.shared().open_files().get(&position.segment)?.clone();
+        file.read_cached(position.offset, len)
+    }
+
     /// Reads a whole payload and verifies it.
     ///
     /// # Errors

@@ -25,7 +25,7 @@ use crate::{
     error::ColdError,
     local::{
         folders::{create_durably, entries},
-        read::read_up_to,
+        read::{open_cached, read_cached, read_up_to},
     },
 };
 
@@ -142,6 +142,12 @@ impl ColdStore for LocalColdStore {
                 false => at(&path, error).into(),
             })
         })
+    }
+
+    fn get_cached(&self, key: &str, range: Range<u64>) -> Option<Bytes> {
+        let file = open_cached(&self.path(key).ok()?)?;
+        let len = usize::try_from(range.end.checked_sub(range.start)?).ok()?;
+        read_cached(&file, range.start, len)
     }
 
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {

@@ -20,7 +20,7 @@ use crate::{
     disk::{Disk, File, Fut, Space},
     local::{
         folders::{UNSUPPORTED, create_durably, entries},
-        read::read_up_to,
+        read::{read_cached, read_up_to},
     },
 };
 
@@ -296,6 +296,10 @@ impl File for LocalFile {
 
     fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>> {
         Box::pin(async move { read_up_to(&self.file, offset, len) })
+    }
+
+    fn read_cached(&self, offset: u64, len: usize) -> Option<Bytes> {
+        read_cached(&self.file, offset, len)
     }
 
     fn sync(&self) -> Fut<'_, io::Result<()>> {

@@ -1,6 +1,6 @@
 //! Positioned reads of files.
 
-use std::{fs::File, io};
+use std::{fs::File, io, path::Path};
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
@@ -28,4 +28,41 @@ pub(super) fn read_up_to(file: &File, offset: u64, len: usize) -> io::Result<Byt
     }
     buffer.truncate(room);
     Ok(buffer.into())
+}
+
+/// Reads exactly `len` bytes at `offset`, if all of them are in the page cache. Never waits for the disk.
+#[cfg(target_os = "linux")]
+pub(super) fn read_cached(file: &File, offset: u64, len: usize) -> Option<Bytes> {
+    use rustix::io::{ReadWriteFlags, preadv2};
+
+    let mut buffer = vec![0; len];
+    // A file system or a kernel without the flag fails the call, which then costs little.
+    let read = preadv2(
+        file,
+        &mut [io::IoSliceMut::new(&mut buffer)],
+        offset,
+        ReadWriteFlags::NOWAIT,
+    );
+    (read == Ok(len)).then(|| buffer.into())
+}
+
+/// Opens a file for reading, if its whole path is in the kernel's cache. Never waits for the disk.
+#[cfg(target_os = "linux")]
+pub(super) fn open_cached(path: &Path) -> Option<File> {
+    use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC;
+    let opened = openat2(CWD, path, flags, Mode::empty(), ResolveFlags::CACHED);
+    opened.ok().map(File::from)
+}
+
+/// Other systems cannot tell whether a read would wait.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn read_cached(_: &File, _offset: u64, _len: usize) -> Option<Bytes> {
+    None
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn open_cached(_: &Path) -> Option<File> {
+    None
 }

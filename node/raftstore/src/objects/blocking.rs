@@ -31,6 +31,10 @@ impl<C: ColdStore> ColdStore for Blocking<C> {
         offload(async move { store.get_range(&key, range).await })
     }
 
+    fn get_cached(&self, key: &str, range: Range<u64>) -> Option<Bytes> {
+        self.0.get_cached(key, range)
+    }
+
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
         let (store, prefix, after) = (self.0.clone(), prefix.to_owned(), after.map(str::to_owned));
         offload(async move { store.list(&prefix, after.as_deref(), limit).await })

@@ -77,6 +77,19 @@ impl Store {
         try_join_all(sources.map(|(run, source)| self.wait_for(run, source))).await
     }
 
+    /// Reads and verifies an uncompressed run, if the store has it without waiting. It is not cached, since the store's own cache has the
+    /// same bytes. Any failure is left to [`Store::read_runs`].
+    pub(crate) fn read_at_hand(&self, run: &StoredRun) -> Option<Bytes> {
+        if run.location.frame_len.is_some() {
+            return None;
+        }
+        let key = key_of(self.cluster()?, run.group, run.location.object);
+        let bytes = self.backend.get_cached(&key, run.range())?;
+        count(&self.traffic.gets, 1);
+        count(&self.traffic.get_bytes, bytes.len() as u64);
+        run.matches(&bytes).then_some(bytes)
+    }
+
     /// Reads the runs of many streams, past the caches. If they are sorted by location, this takes few, large requests.
     pub fn scan(self: &Arc<Self>, mut runs: &[StoredRun]) -> BoxStream<'static, Result<Bytes, ColdReadError>> {
         let coalescing = Coalescing {

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use storage::checksum;
 
 use super::frame;
 use crate::ids::GroupId;
@@ -44,7 +45,7 @@ impl StoredRun {
 
     /// Whether these are its uncompressed bytes.
     pub(super) fn matches(&self, bytes: &[u8]) -> bool {
-        bytes.len() == self.len as usize && crc32c::crc32c(bytes) == self.crc32c
+        bytes.len() == self.len as usize && checksum::crc32c(bytes) == self.crc32c
     }
 
     /// Its verified bytes, from a response that begins at offset `from` of the object; `None` if they are corrupt or

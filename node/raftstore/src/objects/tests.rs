@@ -1,6 +1,7 @@
 //! Tests of frames, of reads of runs, and of the caches.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use net::rng::{RngSource, RngStream};
 use net::rt;
 use rand::RngExt;
 use storage::cold::ColdStore;
-use storage::disk::Disk;
+use storage::disk::{Disk, Fut};
+use storage::error::ColdError;
 use storage::memory::{MemoryColdStore, MemoryDisk};
 
 use super::frame::{CONTENT_BYTES_MAX, Encoder, decompress, expand, looks_random};
@@ -246,4 +248,43 @@ fn a_fetch_in_flight_does_not_refill_cleared_caches() {
         assert_eq!((fixture.store.cached_bytes(), file.len().await.unwrap()), (0, 0));
         assert_eq!(fixture.read(&[0]).await, 1);
     });
+}
+
+/// A store whose objects are all in its own cache.
+struct Resident(Bytes);
+
+impl ColdStore for Resident {
+    fn get_cached(&self, _: &str, range: Range<u64>) -> Option<Bytes> {
+        Some(self.0.slice(range.start as usize..range.end as usize))
+    }
+
+    fn put_if_absent(&self, _: &str, _: Vec<Bytes>) -> Fut<'_, Result<(), ColdError>> {
+        unreachable!("it is only read")
+    }
+
+    fn get_range(&self, _: &str, _: Range<u64>) -> Fut<'_, Result<Bytes, ColdError>> {
+        unreachable!("this read may wait")
+    }
+
+    fn list(&self, _: &str, _: Option<&str>, _: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
+        unreachable!("it is only read")
+    }
+
+    fn delete(&self, _: &str) -> Fut<'_, Result<(), ColdError>> {
+        unreachable!("it is only read")
+    }
+}
+
+#[test]
+fn only_uncompressed_and_intact_runs_are_read_at_hand_and_none_is_cached_twice() {
+    let rng = &mut rng();
+    let contents = [noise(rng, RUN_BYTES), text(rng, RUN_BYTES), noise(rng, RUN_BYTES)];
+    let (mut object, runs) = pack(&contents);
+    *object.last_mut().unwrap() ^= 1;
+    let options = Options::of(&crate::config::Config::default().cold);
+    let store = Store::new(Arc::new(Resident(object.into())), options);
+    store.set_cluster(1);
+    let read: Vec<_> = runs.iter().map(|run| store.read_at_hand(run)).collect();
+    assert_eq!(read, [Some(contents[0].clone().into()), None, None]);
+    assert_eq!(store.cached_bytes(), 0);
 }

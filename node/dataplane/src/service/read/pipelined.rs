@@ -16,6 +16,10 @@ const GROWTH: u64 = 4;
 /// The most readers of a node that have large pieces. Every client seems fast until the buffers of its connection are full.
 const LARGE_READERS: Quantum = Quantum::new(1..=16);
 
+/// Shorter pieces are joined: one write of 1 MiB to a socket costs 40% less than sixteen of 64 KiB. For longer ones, the copy costs more
+/// than it saves.
+const JOIN_BELOW_BYTES: usize = 128 << 10;
+
 /// A client keeps up if it takes the bytes of one fetch within this time.
 const KEEPS_UP: Duration = Duration::from_millis(20);
 
@@ -93,8 +97,9 @@ impl PipelinedReading {
                 let is_large = self.is_ahead_large;
                 self.ahead = Some(rt::spawn("read ahead", async move {
                     let pieces = chain.read(from, to).await?;
-                    // One write of 1 MiB to a socket costs 40% less than sixteen of 64 KiB.
-                    Ok(if is_large && pieces.len() > 1 {
+                    let bytes: usize = pieces.iter().map(Bytes::len).sum();
+                    let are_short = pieces.len() > 1 && bytes / pieces.len() < JOIN_BELOW_BYTES;
+                    Ok(if is_large && are_short {
                         vec![pieces.concat().into()]
                     } else {
                         pieces

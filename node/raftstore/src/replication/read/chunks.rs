@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use net::rt::{self, Instant, Quantum};
+use storage::checksum;
 use storage::journal::{Extent, Journal, JournalError, Position};
 
 use super::error::ReadError;
@@ -58,7 +59,7 @@ pub(crate) enum Division {
 }
 
 /// Collects the bytes of chunks.
-struct Output {
+pub(super) struct Output {
     division: Division,
     pieces: Vec<Bytes>,
     /// The short chunks since the last piece.
@@ -66,7 +67,7 @@ struct Output {
 }
 
 impl Output {
-    fn new(division: Division, chunks: &[ChunkRef]) -> Self {
+    pub(super) fn new(division: Division, chunks: &[ChunkRef]) -> Self {
         let short = chunks
             .iter()
             .take_while(|chunk| Self::joins(division, chunk.len as usize));
@@ -82,7 +83,7 @@ impl Output {
     }
 
     /// Adds the bytes of a chunk. `owned` is called if they become a piece of their own.
-    fn add<B: AsRef<[u8]>>(&mut self, bytes: B, owned: impl FnOnce(B) -> Bytes) {
+    pub(super) fn add<B: AsRef<[u8]>>(&mut self, bytes: B, owned: impl FnOnce(B) -> Bytes) {
         if Self::joins(self.division, bytes.as_ref().len()) {
             return self.joined.extend_from_slice(bytes.as_ref());
         }
@@ -97,7 +98,7 @@ impl Output {
         }
     }
 
-    fn finish(mut self) -> Vec<Bytes> {
+    pub(super) fn finish(mut self) -> Vec<Bytes> {
         self.end_joined();
         self.pieces
     }
@@ -308,7 +309,7 @@ async fn read_one(journal: &Journal, position: Position, chunk: &ChunkRef) -> Re
             Err(JournalError::Freed { .. }) => return Err(ReadError::Gone),
             Err(error) => return Err(io::Error::other(error).into()),
         };
-        if bytes.len() == chunk.len as usize && crc32c::crc32c(&bytes) == chunk.crc32c {
+        if bytes.len() == chunk.len as usize && checksum::crc32c(&bytes) == chunk.crc32c {
             return Ok(bytes);
         }
     }
@@ -317,7 +318,7 @@ async fn read_one(journal: &Journal, position: Position, chunk: &ChunkRef) -> Re
 }
 
 /// The position of a chunk in the journal, and the offset at which it ends there.
-fn in_journal(chunk: &ChunkRef) -> Option<(Position, u64)> {
+pub(super) fn in_journal(chunk: &ChunkRef) -> Option<(Position, u64)> {
     match chunk.location {
         Location::Journal(at) => Some((at, at.offset + u64::from(chunk.len))),
         Location::Cold(_) => None,
@@ -335,7 +336,7 @@ fn by_tier(chunks: &[ChunkRef]) -> Vec<Range<usize>> {
 }
 
 /// Splits chunks into those that are read together.
-fn neighbours(chunks: &[ChunkRef]) -> Vec<Range<usize>> {
+pub(super) fn neighbours(chunks: &[ChunkRef]) -> Vec<Range<usize>> {
     let mut all: Vec<Range<usize>> = Vec::new();
     for (next, chunk) in chunks.iter().enumerate() {
         match all.last_mut() {

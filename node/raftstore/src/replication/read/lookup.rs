@@ -53,6 +53,9 @@ impl ChunkLookup {
             at: from,
             to: to.min(Offset(from.0.saturating_add(READ_BYTES.get_u64()))),
         };
+        if lookup.add_few(machine)? {
+            return Ok(lookup);
+        }
         // The chunk with the last byte ends less than its length after it, so one scan nearly always finds all.
         let has_more = lookup.add(machine, PIECE_BYTES as u64, CHUNKS.get(), |_| true)?;
         if !has_more || !lookup.chunks.last().is_some_and(is_in_journal) {
@@ -62,6 +65,23 @@ impl ChunkLookup {
         let machine = machine.clone();
         let rest = rt::blocking(move || lookup.add(&machine, 0, CHUNKS_MAX.get(), is_in_journal).map(|_| lookup));
         rest.await.map_err(io::Error::other)?
+    }
+
+    /// Adds all chunks, if they are so few that they need no scan.
+    fn add_few(&mut self, machine: &StateMachine) -> io::Result<bool> {
+        let rows = machine.rows_of(self.generation);
+        let Some(found) = rows.few_chunks(self.incarnation, self.at, self.to)? else {
+            return Ok(false);
+        };
+        for (end, row) in found {
+            let (end, chunk) = self.narrow(end, ChunkRef::decode(&row)?, &row)?;
+            let is_next = self.push(end, chunk);
+            debug_assert!(
+                is_next,
+                "the chunk that ends at {end:?} does not follow the previous one"
+            );
+        }
+        Ok(true)
     }
 
     /// Adds up to `count` chunks, as long as they are `wanted`. Returns whether only that number has ended it. Rows are keyed by their

@@ -14,8 +14,10 @@
 //! | `lookup` | the chunks for one read |
 //! | `prefetch` | read-ahead of cold chunks |
 //! | `chunks` | verified bytes from the journal and the object store |
+//! | `at_hand` | the same from the page cache, without a blocking thread |
 //! | `error` | why bytes cannot be read |
 
+mod at_hand;
 pub(super) mod chunks;
 mod copy;
 pub(super) mod error;

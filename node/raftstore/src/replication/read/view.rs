@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use net::rt::{self, Quantum};
 
 use crate::ids::MemberId;
 use crate::keys::{Chunk, ChunkRef, Key, KeyRange};
@@ -22,6 +23,9 @@ use crate::stream::{BlobRow, BucketRow, Offset, ProducerState, StreamName, Strea
 
 /// Chunks that are looked up at once to find the end of one append. Nearly all appends have a single chunk.
 const CHUNKS_OF_APPEND: usize = 4;
+
+/// Other tasks run after a longer read that has not waited.
+const YIELD_FROM_BYTES: Quantum = Quantum::new(256..=64 << 10);
 
 /// Whether a read prefetches the cold chunks after its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -269,10 +273,7 @@ impl GroupView {
                 }
                 continue;
             }
-            if read_ahead == ReadAhead::IfSequential {
-                self.machine.prefetch(incarnation, start, &chunks)?;
-            }
-            let mut pieces = match self.machine.read_prefix(on_corruption, &chunks).await {
+            let mut pieces = match self.fetch(on_corruption, read_ahead, incarnation, start, &chunks).await {
                 Ok(pieces) => pieces,
                 // A snapshot may have replaced the rows meanwhile.
                 Err(ReadError::Gone) => continue,
@@ -288,6 +289,28 @@ impl GroupView {
             return Ok(pieces);
         }
         Err(ReadError::Gone)
+    }
+
+    /// The bytes of the first chunks of a lookup, which begin at `start`.
+    async fn fetch(
+        &self,
+        on_corruption: OnCorruption,
+        read_ahead: ReadAhead,
+        incarnation: u64,
+        start: Offset,
+        chunks: &[ChunkRef],
+    ) -> Result<Vec<Bytes>, ReadError> {
+        if let Some(pieces) = self.machine.read_at_hand(chunks) {
+            // A caller that scans a stream would otherwise keep the thread until its end.
+            if pieces.iter().map(Bytes::len).sum::<usize>() > YIELD_FROM_BYTES.get() {
+                rt::yield_now().await;
+            }
+            return Ok(pieces);
+        }
+        if read_ahead == ReadAhead::IfSequential {
+            self.machine.prefetch(incarnation, start, chunks)?;
+        }
+        self.machine.read_prefix(on_corruption, chunks).await
     }
 
     /// The bytes of chunks that follow each other, in one piece.
@@ -380,6 +403,12 @@ impl GroupView {
         mut visit: impl FnMut(Offset, &Chunk),
     ) -> Result<Offset, ReadError> {
         let rows = self.machine.rows(&self.machine.state());
+        if let Some(found) = rows.few_chunks(incarnation, from, to)? {
+            for (end, row) in found {
+                visit(end, &Chunk::decode(&row).map_err(io::Error::from)?);
+            }
+            return Ok(to);
+        }
         let mut chunks = rows
             .chunks(rows.chunks_from(incarnation, from), CHUNKS.get())
             .take(CHUNKS.get());

@@ -18,6 +18,9 @@ pub(crate) const PAGE: Quantum = Quantum::new(2..=1024);
 /// Rows that are deleted one by one rather than as a range: every read of the index checks all ranges that were deleted lately.
 const SINGLE_DELETES_MAX: Quantum = Quantum::new(1..=64);
 
+/// The most chunks that are looked up one by one rather than by a scan.
+const FEW_CHUNKS: u64 = 4;
+
 /// The rows of one generation of a group.
 #[derive(Clone, Copy)]
 pub(crate) struct Rows<'a> {
@@ -177,6 +180,32 @@ impl<'a> Rows<'a> {
             others.iter().for_each(|end| batch.delete(key(end)));
         }
         batch.put(key(last), chunk.encode());
+    }
+
+    /// The ends and encoded rows of the chunks of the bytes `from..to`, in order, if a chunk ends at `to` and they are few, as in a
+    /// finished response. Each row then gives the key of the previous one, and a lookup by key costs a fraction of a scan.
+    pub(crate) fn few_chunks(
+        self,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+    ) -> io::Result<Option<Vec<(Offset, Bytes)>>> {
+        let (mut found, mut end) = (Vec::new(), to);
+        while end > from {
+            let Some(row) = self.index.get(&self.chunk_key(incarnation, end))? else {
+                return Ok(None);
+            };
+            let start = Offset(end.0.saturating_sub(ChunkRef::decode(&row)?.len.into()));
+            found.push((end, row));
+            // At the average length so far, the rest would take too many lookups.
+            let covered = to.0 - start.0;
+            if covered.saturating_mul(FEW_CHUNKS) < (to.0 - from.0).saturating_mul(found.len() as u64) {
+                return Ok(None);
+            }
+            end = start;
+        }
+        found.reverse();
+        Ok((!found.is_empty()).then_some(found))
     }
 
     /// The chunks of a range, with the offsets at which they end. Reads `page` rows at once.
