@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use net::rt::Instant;
+use http::Request;
+use net::{rt::Instant, serve::Client};
 use node::{
     config::{Config, WriteRouting},
     ids::GroupId,
@@ -166,6 +167,39 @@ fn an_unfinished_item_is_reported_last_and_as_unknown() {
 }
 
 #[test]
+fn quick_results_are_sent_whole_and_a_slow_item_does_not_hold_them_back() {
+    with_server(async |server| {
+        server.create("a").await;
+        let post = |items| {
+            let uri = format!("http://{}/v1/append", server.node.address());
+            Request::post(uri).body(request(items).into()).unwrap()
+        };
+        let quick = json!({"stream": "a", "body": "x"});
+        let whole = server.send(post(json!([quick, quick]))).await;
+        assert_eq!(
+            header(whole.headers(), "content-length"),
+            whole.body().len().to_string()
+        );
+
+        let producer = |seq| json!({"producer-id": "p", "producer-epoch": "0", "producer-seq": seq});
+        let early = json!({"stream": "a", "headers": producer("1"), "body": "z"});
+        let (client, timeout) = (Client::default(), Duration::from_secs(20));
+        let items = json!([early, {"stream": "b", "method": "PUT"}]);
+        let mut response = client.open(post(items), timeout).await.unwrap();
+        let mut next = async || {
+            let line = response.body_mut().next(timeout).await.unwrap().expect("a line");
+            outcomes(vec![serde_json::from_slice(&line).unwrap()])
+        };
+        assert_eq!(next().await, ["201"]);
+        // The early append is still waiting, and so is stored after this one.
+        let first = json!([{"stream": "a", "headers": producer("0"), "body": "y"}]);
+        assert_eq!(outcomes(send(server, "", &[], first).await), ["200"]);
+        assert_eq!(next().await, ["200"]);
+        assert_eq!(server.read("a").await, "xxyz");
+    });
+}
+
+#[test]
 fn permissions_quotas_and_rate_limits_apply_to_each_item() {
     let rules = "[[bucket]]\nname = \"chat\"\nstored = \"10B\"\n[[bucket]]\nname = \"slow\"\nrequests_per_second = 2\n";
     with_rules(rules, async |server: &Server| {
@@ -194,6 +228,11 @@ fn permissions_quotas_and_rate_limits_apply_to_each_item() {
             "forbidden",
         ];
         assert_eq!(outcomes(send(server, "", &ann, items).await), expected);
+
+        // The official producers would take a 403 for a stale epoch.
+        let producer = json!({"producer-id": "p", "producer-epoch": "0", "producer-seq": "0"});
+        let items = json!([{"stream": "chat/bob", "headers": producer, "body": "x"}]);
+        assert_eq!(outcomes(send(server, "", &ann, items).await), ["insufficient_scope"]);
 
         let items = (0..50).map(|number| json!({"stream": format!("slow/{number}"), "method": "PUT"}));
         let mut found = outcomes(send(server, "", &ann, items.collect()).await);

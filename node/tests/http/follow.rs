@@ -319,6 +319,34 @@ fn backlogs_are_served_in_turns_and_every_id_resumes_exactly() {
 }
 
 #[test]
+fn tokens_are_not_held_back_unless_the_ids_are_large() {
+    with_server(async |server: &Server| {
+        for number in 0..200 {
+            server.create(&format!("many/{number}")).await;
+        }
+        let mut tracking = Follower::track(server, "", &json!({"streams": {}, "prefix": "many/"}), "").await;
+        let mut listed = Follower::open(server, "stream=many/0&offset=now").await;
+        let mut large = Follower::open(server, "prefix=many/&offset=now").await;
+        for follower in [&mut tracking, &mut listed, &mut large] {
+            follower.event().await;
+        }
+        for _ in 0..40 {
+            server.append("many/0", b"x").await;
+            rt::sleep(Duration::from_millis(5)).await;
+        }
+        let mut counts = Vec::new();
+        for mut follower in [tracking, listed, large] {
+            let mut events = 1;
+            while follower.event().await[0]["streamNextOffset"] != offset(40) {
+                events += 1;
+            }
+            counts.push(events);
+        }
+        assert!(matches!(counts[..], [40, 40, 2..=10]), "{counts:?}");
+    });
+}
+
+#[test]
 fn a_response_ends_after_its_lifetime_and_at_shutdown() {
     let brief = |config: &mut node::config::Config| {
         config.http.sse_lifetime = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use http::{StatusCode, request::Parts};
 use tokio::sync::OnceCell;
 
 use super::{
-    request::{ApiRequest, BucketRequest, SnapshotRequest, SubscriptionRequest},
+    request::{ApiRequest, BucketRequest, SnapshotRequest, SubscriptionRequest, WriteAction},
     routes::ClusterPath,
 };
 use crate::{access::Account, config::OnSnapshot, stream::RetentionChange};
@@ -29,7 +29,11 @@ impl Action {
     /// `None` if the request is not audited.
     pub(super) fn of(head: &Parts, request: &ApiRequest, on_snapshot: OnSnapshot) -> Option<Self> {
         Some(match request {
-            ApiRequest::Delete(..) => Self("delete_stream", None),
+            ApiRequest::Write(write) => match write.action {
+                WriteAction::Delete(_) => Self("delete_stream", None),
+                WriteAction::Discard => Self("delete_stream", Some("discard".to_owned())),
+                _ => return None,
+            },
             ApiRequest::Bucket(_, BucketRequest::Delete) => Self("delete_bucket", None),
             ApiRequest::SetRetention(_, request) => Self::set_retention(request.change),
             ApiRequest::Bucket(_, BucketRequest::SetRetention { change }) => Self::set_retention(*change),
@@ -64,7 +68,7 @@ impl Action {
 impl AuditRecord {
     pub(super) fn new(
         Action(action, detail): Action,
-        head: &Parts,
+        path: String,
         account: Option<&Account>,
         address: Option<IpAddr>,
     ) -> Self {
@@ -74,7 +78,7 @@ impl AuditRecord {
                 .and_then(Account::client)
                 .unwrap_or_else(|| "anonymous".to_owned()),
             address,
-            path: head.uri.path().to_owned(),
+            path,
             detail: OnceCell::new_with(detail),
             status: None,
         }

@@ -80,15 +80,10 @@ impl Counts {
 
     /// Counts an answer whose head was ready this long after the request's head; its body may still be on its way.
     pub(super) fn answered(&self, method: &Method, uri: &Uri, status: StatusCode, after: Duration) {
-        // Its items are counted instead. Its own head is sent before they finish, and would hide their errors and latency.
+        // Its items are counted instead. Its own status would hide their errors.
         if status == StatusCode::OK && uri.path() == BATCH_PATH {
             return;
         }
-        let last = METHODS.len() - 1;
-        let method_at = METHODS.iter().position(|name| name == &method.as_str()).unwrap_or(last);
-        let status_at = usize::from(status.as_u16()).saturating_sub(100).min(STATUSES - 1);
-        self.answers[method_at * STATUSES + status_at].fetch_add(1, Ordering::Relaxed);
-
         let is_live = |query: &str| {
             query
                 .split('&')
@@ -100,6 +95,19 @@ impl Counts {
             _ if uri.query().is_some_and(is_live) => &self.live_reads,
             _ => &self.reads,
         };
+        self.count(method, status, times, after);
+    }
+
+    /// Counts the result of an item of `POST /v1/append`.
+    pub(super) fn item_finished(&self, method: &Method, status: StatusCode, after: Duration) {
+        self.count(method, status, &self.writes, after);
+    }
+
+    fn count(&self, method: &Method, status: StatusCode, times: &Times, after: Duration) {
+        let last = METHODS.len() - 1;
+        let method_at = METHODS.iter().position(|name| name == &method.as_str()).unwrap_or(last);
+        let status_at = usize::from(status.as_u16()).saturating_sub(100).min(STATUSES - 1);
+        self.answers[method_at * STATUSES + status_at].fetch_add(1, Ordering::Relaxed);
         let us = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_US.partition_point(|bound| *bound < us);
         times.buckets[bucket].fetch_add(1, Ordering::Relaxed);

@@ -59,13 +59,27 @@ pub(super) fn vary(headers: &mut HeaderMap, names: HeaderValue) {
     headers.insert(header::VARY, joined.unwrap_or(names));
 }
 
-/// The value of a header that may be given once.
-pub(super) fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, ApiError> {
-    // An append looks up over a dozen headers, most of them absent. Comparing names costs less than hashing one.
-    if !headers.keys().any(|sent| sent == name) {
-        return Ok(None);
+/// The headers of a request, or of an item of `POST /v1/append`. Both are parsed by the same functions.
+pub(super) trait Headers {
+    /// The values of a header, in the order in which they were sent.
+    fn values_of(&self, name: &HeaderName) -> impl Iterator<Item = &HeaderValue>;
+
+    fn has(&self, name: &HeaderName) -> bool {
+        self.values_of(name).next().is_some()
     }
-    let mut values = headers.get_all(name).iter();
+}
+
+impl Headers for HeaderMap {
+    fn values_of(&self, name: &HeaderName) -> impl Iterator<Item = &HeaderValue> {
+        // An append looks up over a dozen headers, most of them absent. Comparing names costs less than hashing one.
+        let is_sent = self.keys().any(|sent| sent == name);
+        is_sent.then(|| self.get_all(name)).into_iter().flatten()
+    }
+}
+
+/// The value of a header that may be given once.
+pub(super) fn single<'a>(headers: &'a impl Headers, name: &HeaderName) -> Result<Option<&'a HeaderValue>, ApiError> {
+    let mut values = headers.values_of(name);
     let first = values.next();
     if values.next().is_some() {
         return Err(ErrorCode::BadHeader.with_message(format!("{name} must not be repeated")));
@@ -74,7 +88,7 @@ pub(super) fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Op
 }
 
 /// A header that is `true` or `false`, in either case. `label` is its name in errors.
-pub(super) fn flag(headers: &HeaderMap, name: &HeaderName, label: &str) -> Result<bool, ApiError> {
+pub(super) fn flag(headers: &impl Headers, name: &HeaderName, label: &str) -> Result<bool, ApiError> {
     match single(headers, name)?.map(HeaderValue::as_bytes) {
         None => Ok(false),
         Some(sent) if sent.eq_ignore_ascii_case(b"false") => Ok(false),
@@ -91,7 +105,7 @@ pub(super) fn closed_headers(reason: Option<CloseReason>) -> impl Iterator<Item 
 
 /// The value of a header as text, of at most `max` bytes.
 pub(super) fn text<'a>(
-    headers: &'a HeaderMap,
+    headers: &'a impl Headers,
     name: &HeaderName,
     code: ErrorCode,
     max: usize,
@@ -108,7 +122,7 @@ pub(super) fn text<'a>(
 }
 
 /// `Content-Type`: `type/subtype`, perhaps with parameters. It keeps the client's spelling.
-pub(super) fn content_type(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
+pub(super) fn content_type(headers: &impl Headers) -> Result<Option<String>, ApiError> {
     let Some(value) = text(
         headers,
         &header::CONTENT_TYPE,
@@ -121,7 +135,7 @@ pub(super) fn content_type(headers: &HeaderMap) -> Result<Option<String>, ApiErr
     let essence = value.split(';').next().unwrap_or("").trim();
     let is_media_type = essence
         .split_once('/')
-        .is_some_and(|(kind, sub)| is_token(kind) && is_token(sub));
+        .is_some_and(|(kind, sub)| is_token(kind.as_bytes()) && is_token(sub.as_bytes()));
     // Responses repeat the parameters in a header, so they must be valid there.
     if !is_media_type || !value.bytes().all(|b| b == b'\t' || (b' '..=b'~').contains(&b)) {
         return Err(ErrorCode::BadContentType.with_message("Content-Type must be a media type, such as text/plain"));
@@ -130,11 +144,9 @@ pub(super) fn content_type(headers: &HeaderMap) -> Result<Option<String>, ApiErr
 }
 
 /// RFC 9110, 5.6.2.
-fn is_token(text: &str) -> bool {
-    !text.is_empty()
-        && text
-            .bytes()
-            .all(|b| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b))
+pub(super) fn is_token(text: &[u8]) -> bool {
+    let is_allowed = |b: &u8| b.is_ascii_alphanumeric() || *b == b'-' || b"!#$%&'*+.^_`|~".contains(b);
+    !text.is_empty() && text.iter().all(is_allowed)
 }
 
 /// Digits only, up to [`PRODUCER_NUMBER_MAX`].
@@ -152,9 +164,9 @@ pub(super) fn plain_integer(value: &HeaderValue) -> Option<u64> {
 }
 
 /// `If-Match` or `If-None-Match`; given several times they are one list (RFC 9110, 5.3).
-pub(super) fn condition(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Condition>, ApiError> {
+pub(super) fn condition(headers: &impl Headers, name: &HeaderName) -> Result<Option<Condition>, ApiError> {
     let bad = |message: String| ErrorCode::BadCondition.with_message(format!("{name}: {message}"));
-    let values = headers.get_all(name).iter().map(HeaderValue::to_str);
+    let values = headers.values_of(name).map(HeaderValue::to_str);
     let values: Vec<&str> = values
         .collect::<Result<_, _>>()
         .map_err(|_| bad("must be printable ASCII".to_owned()))?;
@@ -167,7 +179,7 @@ pub(super) fn condition(headers: &HeaderMap, name: &HeaderName) -> Result<Option
 }
 
 /// `Stream-Incarnation` of a request.
-pub(super) fn incarnation(headers: &HeaderMap) -> Result<Option<IncarnationToken>, ApiError> {
+pub(super) fn incarnation(headers: &impl Headers) -> Result<Option<IncarnationToken>, ApiError> {
     let parse = |value: &HeaderValue| {
         let token = value.to_str().ok().and_then(|text| text.parse().ok());
         token.ok_or_else(|| {

@@ -4,7 +4,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::{
     errors::{ApiError, ErrorCode},
-    headers::{plain_integer, single, value},
+    headers::{Headers, plain_integer, single, value},
 };
 use crate::{
     stream::{Lifetime, Retention, RetentionChange},
@@ -17,7 +17,7 @@ pub(super) const STREAM_RETENTION_AGE: HeaderName = HeaderName::from_static("str
 pub(super) const STREAM_RETENTION_BYTES: HeaderName = HeaderName::from_static("stream-retention-bytes");
 
 /// `Stream-TTL` or `Stream-Expires-At`, as PUT may send them.
-pub(super) fn lifetime(headers: &HeaderMap) -> Result<Lifetime, ApiError> {
+pub(super) fn lifetime(headers: &impl Headers) -> Result<Lifetime, ApiError> {
     let ttl = single(headers, &STREAM_TTL)?;
     let expires_at = single(headers, &STREAM_EXPIRES_AT)?;
     match (ttl, expires_at) {
@@ -40,7 +40,7 @@ pub(super) fn lifetime(headers: &HeaderMap) -> Result<Lifetime, ApiError> {
 }
 
 /// `Stream-Retention-Age` (seconds) and `Stream-Retention-Bytes`, as PUT may send them.
-pub(super) fn retention(headers: &HeaderMap) -> Result<Retention, ApiError> {
+pub(super) fn retention(headers: &impl Headers) -> Result<Retention, ApiError> {
     let limit = |name: &HeaderName| single(headers, name)?.map(|sent| positive(name, sent, "")).transpose();
     Ok(Retention {
         age_ms: limit(&STREAM_RETENTION_AGE)?.map(|seconds| seconds * 1000),
@@ -49,7 +49,7 @@ pub(super) fn retention(headers: &HeaderMap) -> Result<Retention, ApiError> {
 }
 
 /// The same headers as PATCH sends them: at least one, and `none` removes a limit.
-pub(super) fn retention_change(headers: &HeaderMap) -> Result<RetentionChange, ApiError> {
+pub(super) fn retention_change(headers: &impl Headers) -> Result<RetentionChange, ApiError> {
     let limit = |name: &HeaderName, unit: u64| match single(headers, name)? {
         None => Ok(None),
         Some(sent) if sent.as_bytes().eq_ignore_ascii_case(b"none") => Ok(Some(None)),

@@ -13,6 +13,7 @@
 //! | | `audit` | the log of destructive and admin requests |
 //! | | `admission` | requests that the listener does not admit |
 //! | 3: responses | `response`, `response_body` | status, headers and body for each outcome |
+//! | | `written` | the result of a write, for a response or an item |
 //! | | `charged_body` | counts unsent responses against their budget |
 //! | | `refusal` | maps rejections and service errors to error responses |
 //! | | `rewrite` | messages in envelopes, and State Protocol events with offsets |
@@ -55,6 +56,7 @@ mod routes;
 mod server;
 mod starting;
 mod usage;
+mod written;
 
 pub(crate) use admission::{NotAdmitted, RequestClass};
 pub(crate) use connection::{ConnectionInfo, Origin};

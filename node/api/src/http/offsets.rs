@@ -47,19 +47,22 @@ impl fmt::Display for PrintedOffset {
 pub(super) fn qualify<B>(result: &mut Result<Response<B>, ApiError>) {
     match result {
         Ok(response) => qualify_headers(response.headers_mut().iter_mut()),
-        Err(error) => {
-            let token = error.headers.iter().find(|(name, _)| name == STREAM_INCARNATION);
-            let Some(token) = token.map(|(_, token)| text(token).to_owned()) else {
-                return;
-            };
-            for name in FIELDS {
-                if let Some(Value::String(offset)) = error.field_mut(name) {
-                    *offset = format!("{offset}~{token}");
-                }
-            }
-            qualify_headers(error.headers.iter_mut().map(|(name, value)| (&*name, value)));
+        Err(error) => qualify_error(error),
+    }
+}
+
+/// The same for an error.
+pub(super) fn qualify_error(error: &mut ApiError) {
+    let token = error.headers.iter().find(|(name, _)| name == STREAM_INCARNATION);
+    let Some(token) = token.map(|(_, token)| text(token).to_owned()) else {
+        return;
+    };
+    for name in FIELDS {
+        if let Some(Value::String(offset)) = error.field_mut(name) {
+            *offset = format!("{offset}~{token}");
         }
     }
+    qualify_headers(error.headers.iter_mut().map(|(name, value)| (&*name, value)));
 }
 
 fn qualify_headers<'a>(headers: impl Iterator<Item = (&'a HeaderName, &'a mut HeaderValue)>) {

@@ -9,6 +9,7 @@ mod copy;
 mod follow;
 pub(super) mod follow_body;
 mod forks;
+mod item_headers;
 mod lifecycle;
 mod listing;
 mod read;
@@ -16,32 +17,29 @@ mod snapshots;
 pub(super) mod subscription_body;
 mod subscriptions;
 mod write;
+mod write_headers;
 
-use http::{HeaderValue, Method, Uri, header, request::Parts};
+use http::{HeaderValue, Method, Uri, request::Parts};
 
-pub(super) use batch::{Batch, BatchOptions, Item};
+pub(super) use batch::{Batch, BatchOptions, InvalidItem, Item, ItemRules};
 pub(super) use buckets::{BucketRequest, not_a_stream};
 pub(super) use follow::{FollowMode, FollowOptions, FollowRequest, too_many_positions, too_many_streams};
-pub(super) use forks::source_incarnation;
-pub(super) use lifecycle::{is_claim, is_discard, is_keep_alive, lifecycle};
 pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};
 pub(super) use snapshots::SnapshotRequest;
 pub(super) use subscriptions::{OperatorRequest, SubscriptionRequest, WakeRequest};
-pub(super) use write::{
-    RetentionRequest, asks_for_json, implied_create, json_mode, no_messages, sequence, start_offset, typed,
-};
+pub(super) use write::{Creation, ForkCreation, SharedOptions, Write, WriteAction};
+pub(super) use write_headers::{RetentionRequest, UntypedAppend, no_messages};
 
 use super::{
     console::ConsoleFile,
     errors::{ApiError, not_allowed},
-    headers::condition,
     query,
     routes::{AdminEndpoint, ClusterPath, ReservedPath, Route, route_with_roots, stream_at, stream_in},
 };
 use crate::{
     config::Config,
     service::{copy::PageRequest, listing::Listing},
-    stream::{Append, Create, Delete, ForkRequest, StreamName, subscription::SubscriptionId},
+    stream::{StreamName, subscription::SubscriptionId},
 };
 use listing::listing;
 
@@ -64,20 +62,12 @@ pub(super) enum ApiRequest {
     Bucket(String, BucketRequest),
     /// GET or HEAD of the list of a bucket's streams.
     List(String, Listing),
-    /// PUT.
-    Create(StreamName, Create),
-    /// PUT of a fork.
-    Fork(StreamName, ForkRequest),
-    /// POST.
-    Append(StreamName, Append),
-    /// POST with `Stream-Create: true`.
-    AppendOrCreate(StreamName, Append),
+    /// PUT, POST or DELETE of a stream.
+    Write(Box<Write>),
     /// POST of writes to the streams in its body.
     Batch(BatchOptions),
     /// PATCH.
     SetRetention(StreamName, RetentionRequest),
-    /// DELETE.
-    Delete(StreamName, Delete),
     /// GET.
     Read(StreamName, ReadRequest),
     /// HEAD.
@@ -129,12 +119,8 @@ impl ApiRequest {
             | Self::Subscription(..)
             | Self::ListSubscriptions(_)
             | Self::WebhookKeys => None,
-            Self::Create(stream, _)
-            | Self::Fork(stream, _)
-            | Self::Append(stream, _)
-            | Self::AppendOrCreate(stream, _)
-            | Self::SetRetention(stream, _)
-            | Self::Delete(stream, _)
+            Self::Write(write) => Some(&write.stream),
+            Self::SetRetention(stream, _)
             | Self::Read(stream, _)
             | Self::Head(stream, _)
             | Self::CopyPage(stream, _)
@@ -261,25 +247,16 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
             return Err(not_allowed("GET, HEAD, OPTIONS"));
         }
     };
-    if matches!(*method, Method::PUT | Method::POST | Method::PATCH | Method::DELETE) {
-        // Evaluated when the stream is known; an invalid one is refused before the body arrives.
-        condition(headers, &header::IF_NONE_MATCH)?;
-        start_offset(method, headers)?;
-    }
     Ok(match *method {
         Method::GET => {
             let read = read::read(&stream, uri, headers, config.http.state_offsets)?;
             ApiRequest::Read(stream, read)
         }
         Method::HEAD => ApiRequest::Head(stream, read::head(uri, headers)?),
-        Method::POST if write::creates_missing(headers)? => ApiRequest::AppendOrCreate(stream, write::append(headers)?),
-        Method::POST => ApiRequest::Append(stream, write::append(headers)?),
-        Method::PATCH => ApiRequest::SetRetention(stream, write::retention(headers)?),
-        Method::PUT => match forks::request(headers, &config.http)? {
-            Some(request) => ApiRequest::Fork(stream, request),
-            None => ApiRequest::Create(stream, write::create(headers)?),
-        },
-        Method::DELETE => ApiRequest::Delete(stream, write::delete(headers)?),
+        Method::PUT | Method::POST | Method::DELETE => {
+            ApiRequest::Write(Write::parse(method, stream, headers, &config.http)?)
+        }
+        Method::PATCH => ApiRequest::SetRetention(stream, write_headers::retention(headers)?),
         _ => return Err(not_allowed("GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS")),
     })
 }

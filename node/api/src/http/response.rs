@@ -3,22 +3,22 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 
 use super::{
     cors,
     errors::{ApiError, ErrorCode},
     headers::{
-        JSON_MODE, NO_STORE, PRODUCER_EPOCH, PRODUCER_SEQ, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_IDLE_TIMEOUT,
-        STREAM_INCARNATION, STREAM_MODE, STREAM_NEXT_OFFSET, STREAM_OFFSET, STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE,
-        TRUE, closed_headers, value,
+        JSON_MODE, NO_STORE, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_IDLE_TIMEOUT, STREAM_INCARNATION,
+        STREAM_MODE, STREAM_NEXT_OFFSET, STREAM_OFFSET, STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE,
+        closed_headers, value,
     },
     refusal,
     response_body::ResponseBody,
 };
 use crate::{
     service::read::Reading,
-    stream::{IncarnationToken, LastAccepted, Outcome, StreamPosition, StreamRow},
+    stream::{ETag, IncarnationToken, Offset, Outcome, StreamPosition, StreamRow},
 };
 
 /// The result of a handler.
@@ -69,39 +69,6 @@ pub(super) fn error(error: ApiError) -> Response<ResponseBody> {
         response.headers_mut().insert(name, value);
     }
     response
-}
-
-/// The response to a POST: 200 if a producer's append with a body was `stored`, 204 otherwise.
-pub(super) fn appended(outcome: Outcome, stored: bool) -> HttpResult {
-    let (status, position, producer) = match &outcome {
-        Outcome::Appended { position, producer } if stored && producer.is_some() => {
-            (StatusCode::OK, position, *producer)
-        }
-        Outcome::Appended { position, producer } => (StatusCode::NO_CONTENT, position, *producer),
-        Outcome::Duplicate { position, producer } => (StatusCode::NO_CONTENT, position, Some(*producer)),
-        Outcome::AlreadyClosed { position } | Outcome::Alive { position, .. } => {
-            (StatusCode::NO_CONTENT, position, None)
-        }
-        other => return Err(unexpected_outcome("POST", other)),
-    };
-    let mut response = at_position(status, position);
-    put_producer(response.headers_mut(), producer);
-    Ok(response)
-}
-
-pub(super) fn put_producer(headers: &mut HeaderMap, producer: Option<LastAccepted>) {
-    if let Some(LastAccepted { epoch, seq }) = producer {
-        headers.insert(PRODUCER_EPOCH, epoch.into());
-        headers.insert(PRODUCER_SEQ, seq.into());
-    }
-}
-
-/// The response to a DELETE.
-pub(super) fn deleted(outcome: Outcome) -> HttpResult {
-    match outcome {
-        Outcome::Deleted => Ok(empty(StatusCode::NO_CONTENT)),
-        other => Err(unexpected_outcome("DELETE", &other)),
-    }
 }
 
 /// The error for a refusal, or for an outcome that the state machine never gives to such a command.
@@ -179,18 +146,45 @@ pub(super) fn head(row: &StreamRow, token: IncarnationToken, unchanged: bool) ->
     response
 }
 
-fn put_position(headers: &mut HeaderMap, position: &StreamPosition) {
-    headers.insert(STREAM_NEXT_OFFSET, value(position.tail));
-    headers.insert(header::ETAG, value(position.etag()));
+/// The value of a response header, before it is formatted.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Field<'a> {
+    Offset(Offset),
+    Tag(ETag),
+    Number(u64),
+    Value(&'a HeaderValue),
+}
+
+impl From<Field<'_>> for HeaderValue {
+    fn from(field: Field<'_>) -> Self {
+        match field {
+            Field::Offset(offset) => value(offset),
+            Field::Tag(tag) => value(tag),
+            Field::Number(number) => number.into(),
+            Field::Value(value) => value.clone(),
+        }
+    }
+}
+
+/// Passes the headers that describe a position to `put`.
+pub(super) fn visit_position(position: &StreamPosition, put: &mut impl FnMut(&HeaderName, Field<'_>)) {
+    put(&STREAM_NEXT_OFFSET, Field::Offset(position.tail));
+    put(&header::ETAG, Field::Tag(position.etag()));
     if let Some(token) = position.token {
-        headers.insert(STREAM_INCARNATION, u64::from(token).into());
+        put(&STREAM_INCARNATION, Field::Number(token.into()));
     }
     if let Some(seconds) = position.idle_timeout_s {
-        headers.insert(STREAM_IDLE_TIMEOUT, seconds.get().into());
+        put(&STREAM_IDLE_TIMEOUT, Field::Number(seconds.get().into()));
     }
     if position.closed {
-        headers.extend(closed_headers(position.close_reason));
+        for (name, value) in closed_headers(position.close_reason) {
+            put(&name, Field::Value(&value));
+        }
     }
+}
+
+fn put_position(headers: &mut HeaderMap, position: &StreamPosition) {
+    visit_position(position, &mut |name, field| drop(headers.insert(name, field.into())));
 }
 
 fn put_stream(headers: &mut HeaderMap, row: &StreamRow, token: IncarnationToken) {

@@ -6,9 +6,13 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
+use super::{
+    errors::{ApiError, ErrorCode},
+    headers::Headers,
+};
 use crate::identity::Restore;
 
-const CONDITIONS: [HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
+pub(super) const CONDITIONS: [HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
 
 /// A valid tag that no stream has.
 const STALE: &str = "stale";
@@ -18,9 +22,15 @@ fn suffix(restore: Restore) -> String {
 }
 
 /// Whether a request has a condition that names a tag.
-pub(super) fn names_a_tag(headers: &HeaderMap) -> bool {
-    let mut values = CONDITIONS.iter().flat_map(|name| headers.get_all(name));
+pub(super) fn names_a_tag(headers: &impl Headers) -> bool {
+    let mut values = CONDITIONS.iter().flat_map(|name| headers.values_of(name));
     values.any(|value| value.as_bytes().contains(&b'"'))
+}
+
+/// The error for a request that names a tag, while this node does not know whether its cluster was restored.
+pub(super) fn unknown() -> ApiError {
+    let message = "this node has not joined its cluster yet, and cannot evaluate entity tags; retry later";
+    ErrorCode::NoLeader.with_message(message)
 }
 
 /// A quoted tag with the suffix.
@@ -44,18 +54,21 @@ pub(super) fn resolve(headers: &mut HeaderMap, restore: Restore) {
         let header::Entry::Occupied(mut values) = headers.entry(name) else {
             continue;
         };
-        let suffix = suffix(restore);
-        for value in values.iter_mut() {
-            let Ok(text) = value.to_str() else { continue };
-            // Every second part is between quotes.
-            let parts = text.split('"').enumerate().map(|(at, part)| match at % 2 {
-                0 => part,
-                _ => part.strip_suffix(&suffix).unwrap_or(STALE),
-            });
-            if let Ok(resolved) = HeaderValue::try_from(parts.collect::<Vec<_>>().join("\"")) {
-                *value = resolved;
-            }
-        }
+        values.iter_mut().for_each(|value| resolve_value(value, restore));
+    }
+}
+
+/// The same for one value of a condition.
+pub(super) fn resolve_value(value: &mut HeaderValue, restore: Restore) {
+    let suffix = suffix(restore);
+    let Ok(text) = value.to_str() else { return };
+    // Every second part is between quotes.
+    let parts = text.split('"').enumerate().map(|(at, part)| match at % 2 {
+        0 => part,
+        _ => part.strip_suffix(&suffix).unwrap_or(STALE),
+    });
+    if let Ok(resolved) = HeaderValue::try_from(parts.collect::<Vec<_>>().join("\"")) {
+        *value = resolved;
     }
 }
 

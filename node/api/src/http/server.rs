@@ -1,15 +1,10 @@
 //! The request pipeline: checks, parses and authorizes a request, calls its handler, and adds the headers that all responses have.
 
-use std::{
-    net::IpAddr,
-    sync::{Arc, atomic::AtomicU64},
-};
+use std::sync::{Arc, atomic::AtomicU64};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use http::{HeaderValue, Method, Request, Response, Uri, Version, header, request::Parts};
+use http::{HeaderValue, Method, Response, header, request::Parts};
 use http_body::Body;
-use http_body_util::Full;
 use net::{clock::Clock, rng::RngSource, rt};
 
 use super::{
@@ -23,12 +18,12 @@ use super::{
     console,
     cors::AllowedOrigins,
     date::Date,
-    errors::{ApiError, ErrorCode},
+    errors::ApiError,
     framing, gzip,
-    handlers::{self, Context, Pipeline, Shared},
+    handlers::{self, Context, Shared},
     headers::vary,
     offsets,
-    request::{self, ApiRequest, Item},
+    request::{self, ApiRequest},
     response::{self, HttpResult},
     response_body::ResponseBody,
     restored_tags,
@@ -46,7 +41,6 @@ use crate::{
 /// What the response to a request depends on, whether the request succeeds or fails.
 #[derive(Default)]
 struct Caller {
-    is_item: bool,
     token_source: Option<TokenSource>,
     consumer: Option<Consumer>,
     vary: Option<HeaderValue>,
@@ -233,8 +227,7 @@ impl Http {
         self.origins.check(head).map_err(denied)?;
         let mut request = request::parse(head, &self.cx.node.config)?;
         if !knows_its_tags && !matches!(request, ApiRequest::Console(_) | ApiRequest::Admin(_)) {
-            let message = "this node has not joined its cluster yet, and cannot evaluate entity tags; retry later";
-            return Err(ErrorCode::NoLeader.with_message(message));
+            return Err(restored_tags::unknown());
         }
         if self.cx.node.config.http.read_consistency == ReadConsistency::Local {
             request.read_locally_by_default(&head.uri);
@@ -255,11 +248,12 @@ impl Http {
             shared: self.cx.clone(),
             client: context.client.unwrap_or(origin.address),
             from_operator: origin.from_operator,
-            is_item: caller.is_item,
+            ip: origin.ip,
+            is_item: false,
             deadline_ns: AtomicU64::new(self.cx.new_deadline_ns()),
             audit: Action::of(head, &request, self.cx.node.config.http.on_snapshot).map(|action| {
                 let account = context.grant.as_ref().map(|grant| &grant.account);
-                Box::new(AuditRecord::new(action, head, account, origin.ip))
+                Box::new(AuditRecord::new(action, head.uri.path().to_owned(), account, origin.ip))
             }),
         };
         let qualified = handlers::wants_qualified(&cx, &head.uri, &request).await?;
@@ -276,8 +270,7 @@ impl Http {
             body,
             received: &received,
         };
-        let pipeline = || ItemPipeline::boxed(self, origin);
-        let mut result = handlers::handle(&cx, head, &mut context, request, counted, pipeline).await;
+        let mut result = handlers::handle(&cx, head, &mut context, request, counted).await;
         if let Some(denial) = recheck.as_deref().and_then(Recheck::denial) {
             debug_assert!(result.is_err(), "no handler acts on a body that broke off");
             result = Err(denied(denial));
@@ -311,63 +304,5 @@ impl Http {
             restored_tags::resolve(&mut head.headers, restore);
         }
         is_member
-    }
-}
-
-/// The pipeline for the items of one `POST /v1/append`. It omits the headers that the enclosing response has.
-struct ItemPipeline {
-    http: Http,
-    address: ClientId,
-    ip: Option<IpAddr>,
-    started: rt::Instant,
-}
-
-impl ItemPipeline {
-    fn boxed(http: &Http, origin: Origin<'_>) -> Box<dyn Pipeline> {
-        Box::new(Self {
-            http: http.clone(),
-            address: origin.address,
-            ip: origin.ip,
-            started: rt::Instant::now(),
-        })
-    }
-
-    fn finish(&self, method: &Method, uri: &Uri, result: HttpResult) -> Response<ResponseBody> {
-        let cx = &self.http.cx;
-        let mut response = result.unwrap_or_else(|error| self.http.failure(error));
-        if let Some(restore) = cx.node.membership.last_restore() {
-            restored_tags::qualify(response.headers_mut(), restore);
-        }
-        cx.counts
-            .answered(method, uri, response.status(), self.started.elapsed());
-        response
-    }
-}
-
-impl Pipeline for ItemPipeline {
-    fn execute(&self, item: Item) -> BoxFuture<'_, Response<ResponseBody>> {
-        let (mut head, body) = Request::new(Full::new(item.body)).into_parts();
-        (head.method, head.uri, head.headers) = (item.method, item.uri, item.headers);
-        // This version needs no `Host`.
-        head.version = Version::HTTP_2;
-        Box::pin(async move {
-            let origin = Origin {
-                address: self.address,
-                ip: self.ip,
-                from_operator: false,
-                // The enclosing request has attributed the connection.
-                on_authenticated: &|_| {},
-            };
-            let mut caller = Caller {
-                is_item: true,
-                ..Caller::default()
-            };
-            let result = self.http.respond(origin, &mut head, body, &mut caller).await;
-            self.finish(&head.method, &head.uri, result)
-        })
-    }
-
-    fn fail(&self, error: ApiError) -> Response<ResponseBody> {
-        self.finish(&Method::POST, &Uri::default(), Err(error))
     }
 }

@@ -110,7 +110,11 @@ impl Buckets {
                 create.registry_index = registry_index;
                 create.retention_default = retention;
             }
-            match self.writer.write_routed(command.clone(), routing, deadline).await? {
+            match self
+                .writer
+                .write_routed(&mut command.clone(), routing, deadline)
+                .await?
+            {
                 Outcome::Refused(Refusal::Bucket(BucketRefusal::Sealed { at })) if Instant::now() < deadline => {
                     at_least = at;
                 }

@@ -260,18 +260,23 @@ impl Service {
     ///
     /// # Errors
     /// When there is no outcome; see [`WriteError`].
-    pub async fn write(&self, command: Command, missing: Missing, deadline: Instant) -> Result<Outcome, WriteError> {
-        self.write_routed(command, missing, self.config.http.write_routing, deadline)
+    pub async fn write(
+        &self,
+        mut command: Command,
+        missing: Missing,
+        deadline: Instant,
+    ) -> Result<Outcome, WriteError> {
+        self.write_routed(&mut command, missing, self.config.http.write_routing, deadline)
             .await
     }
 
-    /// The same with a routing other than the configured one.
+    /// The same with a routing other than the configured one. It may change the command.
     ///
     /// # Errors
     /// When there is no outcome; see [`WriteError`].
     pub async fn write_routed(
         &self,
-        mut command: Command,
+        command: &mut Command,
         missing: Missing,
         routing: WriteRouting,
         deadline: Instant,
@@ -285,17 +290,17 @@ impl Service {
                 | Op::Append(Append { close: true, .. })
         ) {
             self.writer
-                .assign_request_id(group_of(&command.stream, self.groups.count()), &mut command);
+                .assign_request_id(group_of(&command.stream, self.groups.count()), command);
         }
         // Boxed: they are rare, and every append would carry the room for them.
         match &command.op {
             Op::Create(_) | Op::SequencedCreate(_) => {
-                Box::pin(self.buckets.create(command, missing, routing, deadline)).await
+                Box::pin(self.buckets.create(command.clone(), missing, routing, deadline)).await
             }
             Op::Append(Append {
                 producer: Some(tuple), ..
             }) if tuple.seq == 0 => Box::pin(self.writer.write_of_new_producer(command, routing, deadline)).await,
-            Op::KeepAlive | Op::Import(_) => Box::pin(self.writer.repeat(command, deadline)).await.0,
+            Op::KeepAlive | Op::Import(_) => Box::pin(self.writer.repeat(command.clone(), deadline)).await.0,
             _ => self.writer.write_routed(command, routing, deadline).await,
         }
     }

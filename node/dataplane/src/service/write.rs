@@ -82,34 +82,34 @@ impl Writer {
     ///
     /// # Errors
     /// When there is no outcome; see [`WriteError`].
-    pub async fn write(&self, command: Command, deadline: Instant) -> Result<Outcome, WriteError> {
-        self.write_routed(command, WriteRouting::Forward, deadline).await
+    pub async fn write(&self, mut command: Command, deadline: Instant) -> Result<Outcome, WriteError> {
+        self.write_routed(&mut command, WriteRouting::Forward, deadline).await
     }
 
-    /// The same for a client's command, which may be redirected to the leader instead.
+    /// The same for a client's command, which may be redirected to the leader instead. A retry may change the command.
     ///
     /// # Errors
     /// When there is no outcome; see [`WriteError`].
     pub fn write_routed(
         &self,
-        command: Command,
+        command: &mut Command,
         routing: WriteRouting,
         deadline: Instant,
     ) -> impl Future<Output = Result<Outcome, WriteError>> {
         let group = group_of(&command.stream, self.leaders.groups.count());
-        self.write_to(group, command, routing, deadline)
+        self.carry(group, command, routing, deadline)
     }
 
     /// Writes the first append of a producer. If the stream remembers as many producers as it may, the one that was idle longest is
     /// evicted first, provided that it was idle for long enough.
     pub(super) async fn write_of_new_producer(
         &self,
-        command: Command,
+        command: &Command,
         routing: WriteRouting,
         deadline: Instant,
     ) -> Result<Outcome, WriteError> {
         loop {
-            let outcome = self.write_routed(command.clone(), routing, deadline).await?;
+            let outcome = self.write_routed(&mut command.clone(), routing, deadline).await?;
             let is_full = outcome == Outcome::Refused(Refusal::TooManyProducers);
             if !is_full || self.membership.log_format() < LOG_FORMAT_SEQUENCED || Instant::now() >= deadline {
                 return Ok(outcome);
@@ -134,14 +134,24 @@ impl Writer {
     ///
     /// # Errors
     /// When there is no outcome; see [`WriteError`].
-    pub(crate) fn write_to(
+    pub(crate) async fn write_to(
         &self,
         group: GroupId,
-        command: Command,
+        mut command: Command,
+        routing: WriteRouting,
+        deadline: Instant,
+    ) -> Result<Outcome, WriteError> {
+        self.carry(group, &mut command, routing, deadline).await
+    }
+
+    /// The command is borrowed from here on, because each `async fn` that took it would hold two copies in the future of every append.
+    fn carry(
+        &self,
+        group: GroupId,
+        command: &mut Command,
         routing: WriteRouting,
         deadline: Instant,
     ) -> impl Future<Output = Result<Outcome, WriteError>> {
-        // Not `async`, which would keep another copy of the command in the future.
         let explain = move |because| self.leaders.explain(group, because);
         self.retry(group, command, routing, deadline)
             .map_err(move |error| match error {
@@ -159,12 +169,12 @@ impl Writer {
     async fn retry(
         &self,
         group: GroupId,
-        mut command: Command,
+        command: &mut Command,
         routing: WriteRouting,
         deadline: Instant,
     ) -> Result<Outcome, WriteError> {
         let leaders = &self.leaders;
-        let mut policy = RetryPolicy::new(&command, || leaders.groups.committed_lower_bound(group));
+        let mut policy = RetryPolicy::new(command, || leaders.groups.committed_lower_bound(group));
         let redirects = routing == WriteRouting::Redirect && command.is_client_command();
         let began = Instant::now();
         let (mut backoff, mut attempt_began) = (Leaders::backoff(deadline), began);
@@ -176,20 +186,20 @@ impl Writer {
             {
                 return Err(self.redirect(node));
             }
-            let attempt = self.attempt(leader, group, &command, began, deadline).await;
+            let attempt = self.attempt(leader, group, command, began, deadline).await;
             if let Err(AttemptError::NotStored(because) | AttemptError::Failed(WriteError::Unknown { because })) =
                 &attempt
             {
                 leaders.note_missed(group, leader, attempt_began, because);
             }
-            if policy.skip_earlier_deletion(&attempt, &mut command) {
+            if policy.skip_earlier_deletion(&attempt, command) {
                 continue;
             }
             let because = match policy.decide(attempt, self.membership.log_format(), Instant::now()) {
                 Decision::Finish(result) => return result,
                 Decision::Retry { because } => because,
             };
-            policy.prepare_retry(&mut command);
+            policy.prepare_retry(command);
             debug_assert!(
                 !policy.may_be_stored()
                     || command.options.lifecycle.request.is_some()
@@ -229,8 +239,7 @@ impl Writer {
         reachable.map_err(|error| AttemptError::NotStored(error.to_string()))?;
         match leader {
             Leader::Other { node } => forward::send(&self.leaders.peers, node, group, command, deadline).await,
-            // Boxed to keep the future small.
-            _ => Box::pin(self.propose(group, command, deadline)).await,
+            _ => self.propose(group, command, deadline).await,
         }
     }
 
@@ -249,7 +258,8 @@ impl Writer {
         let command = ahead.as_ref().map_or(command, |ahead| &ahead.command);
         let first_index = cfg!(debug_assertions).then(|| groups.view(group).applied_lower_bound());
         let submitted = match self.leaders.check_space(group, command, deadline).await {
-            Ok(()) => groups.submit(group, command, deadline).await,
+            // Boxed, because its future is large and ends at once, while this one lasts until the commit.
+            Ok(()) => Box::pin(groups.submit(group, command, deadline)).await,
             Err(error) => Err(error),
         };
         let answer = match submitted {
@@ -296,7 +306,7 @@ impl Writer {
         reachable.map_err(|error| NotExecuted(error.to_string()))?;
         // The sender of a command may learn of a negotiated format before this node does.
         let log_format = self.membership.log_format().max(command.log_format());
-        let attempt = Box::pin(self.propose(group, &command, deadline)).await;
+        let attempt = self.propose(group, &command, deadline).await;
         if let Err(AttemptError::Failed(WriteError::Unknown { because })) = &attempt {
             tracing::debug!(group = group.0, because, "outcome of forwarded write is unknown");
         }

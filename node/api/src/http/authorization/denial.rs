@@ -53,7 +53,15 @@ pub(super) fn missing_permission(missing: &MissingPermission, has_token: bool) -
 /// retry with the next epoch indefinitely.
 pub(in crate::http) fn avoid_forbidden_for_producers(error: ApiError, head: &Parts) -> ApiError {
     let is_producer_append = head.method == Method::POST && head.headers.contains_key(PRODUCER_ID);
-    if error.status != StatusCode::FORBIDDEN || !is_producer_append {
+    match is_producer_append {
+        true => avoid_forbidden(error),
+        false => error,
+    }
+}
+
+/// The same for a write that is known to be a producer append.
+pub(in crate::http) fn avoid_forbidden(error: ApiError) -> ApiError {
+    if error.status != StatusCode::FORBIDDEN {
         return error;
     }
     let has_challenge = error.headers.iter().any(|(name, _)| name == header::WWW_AUTHENTICATE);

@@ -24,13 +24,13 @@ use http::request::Parts;
 use net::clock::Clock;
 
 pub(super) use credentials::{Credentials, TokenSource, bearer};
-pub(super) use denial::{avoid_forbidden_for_producers, invalid_wake_token};
+pub(super) use denial::{avoid_forbidden, avoid_forbidden_for_producers, invalid_wake_token};
 pub(super) use lease::Lease;
 pub(super) use recheck::{AuthorizedBody, Recheck};
 
 use super::{
     errors::{ApiError, ErrorCode},
-    request::{ApiRequest, FollowRequest, SubscriptionRequest},
+    request::{ApiRequest, FollowRequest, SubscriptionRequest, WriteAction},
     routes::ClusterPath,
     usage::{Consumer, FollowUsage, rate_limited},
 };
@@ -245,9 +245,8 @@ pub(super) async fn identify(access: &Arc<Access>, clock: &Arc<dyn Clock>, head:
 
 fn quotas(access: &Access, grant: &Grant, request: &ApiRequest) -> Vec<Quota> {
     let (right, stream) = match request {
-        ApiRequest::Create(stream, _) | ApiRequest::Fork(stream, _) => (Right::Create, stream),
-        ApiRequest::Append(stream, _) | ApiRequest::Import(stream) => (Right::Append, stream),
-        ApiRequest::AppendOrCreate(stream, _) => {
+        ApiRequest::Write(write) if matches!(write.action, WriteAction::AppendOrCreate(..)) => {
+            let stream = &write.stream;
             // The token may have one of the rights, and anonymous access the other.
             let both = [Right::Create, Right::Append].map(|right| access.write_quotas(grant, right, stream));
             let mut quotas = both.concat();
@@ -255,6 +254,8 @@ fn quotas(access: &Access, grant: &Grant, request: &ApiRequest) -> Vec<Quota> {
             quotas.dedup();
             return quotas;
         }
+        ApiRequest::Write(write) if !write.is_deletion() => (permissions::write_right(&write.action), &write.stream),
+        ApiRequest::Import(stream) => (Right::Append, stream),
         _ => return Vec::new(),
     };
     access.write_quotas(grant, right, stream)

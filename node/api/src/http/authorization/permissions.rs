@@ -3,8 +3,7 @@
 use http::{Method, request::Parts};
 
 use super::super::{
-    headers::STREAM_IDLE_TIMEOUT,
-    request::{ApiRequest, BucketRequest, SnapshotRequest, SubscriptionRequest},
+    request::{ApiRequest, BucketRequest, SnapshotRequest, SubscriptionRequest, Write, WriteAction},
     routes::{AdminEndpoint, ClusterPath},
 };
 use crate::{
@@ -31,16 +30,10 @@ impl<'a> Requirements<'a> {
     pub(super) fn of(head: &Parts, request: &'a ApiRequest, policy: Policy, snapshots_trim: bool) -> Option<Self> {
         let primary = primary(&head.method, request)?;
         let mut secondary = match request {
-            // A fork also keeps its source's data and name from being freed.
-            ApiRequest::Fork(stream, fork) => {
-                let rights = [Right::Read].into_iter().chain(policy.fork_right(&fork.source, stream));
-                rights.map(|right| (right, Target::stream(&fork.source))).collect()
-            }
+            ApiRequest::Write(write) => side_effects(write, policy),
             ApiRequest::Snapshots(stream, SnapshotRequest::Publish { .. }, _) if snapshots_trim => {
                 vec![(policy.snapshot_trim, Target::stream(stream))]
             }
-            // Also if the stream exists: a request is authorized before any lookup.
-            ApiRequest::AppendOrCreate(stream, _) => vec![(Right::Create, Target::stream(stream))],
             // An import can backdate data, and set the state of any producer.
             ApiRequest::Import(_) => vec![(Right::Operate, Target::Any)],
             ApiRequest::Follow(follow) => read_permissions(&follow.query.selection).skip(1).collect(),
@@ -49,7 +42,7 @@ impl<'a> Requirements<'a> {
         secondary.extend(
             policy
                 .close
-                .and_then(|right| Some((right, Target::stream(closed_by(head, request)?)))),
+                .and_then(|right| Some((right, Target::stream(closed_by(request)?)))),
         );
         Some(Self { primary, secondary })
     }
@@ -67,17 +60,42 @@ impl<'a> Requirements<'a> {
     }
 }
 
+/// The permissions that a write requires besides [its own](write_right), and that of closing.
+fn side_effects(write: &Write, policy: Policy) -> Vec<Permission<'_>> {
+    match &write.action {
+        // A fork also keeps its source's data and name from being freed.
+        WriteAction::Fork(fork) => {
+            let source = &fork.request.source;
+            let rights = [Right::Read]
+                .into_iter()
+                .chain(policy.fork_right(source, &write.stream));
+            rights.map(|right| (right, Target::stream(source))).collect()
+        }
+        // Also if the stream exists: a request is authorized before any lookup.
+        WriteAction::AppendOrCreate(..) => vec![(Right::Create, Target::stream(&write.stream))],
+        _ => Vec::new(),
+    }
+}
+
+/// The right that a write itself requires.
+pub(super) fn write_right(action: &WriteAction) -> Right {
+    match action {
+        WriteAction::Create(_) | WriteAction::Fork(_) => Right::Create,
+        WriteAction::Append(_) | WriteAction::AppendOrCreate(..) | WriteAction::KeepAlive | WriteAction::Claim(_) => {
+            Right::Append
+        }
+        WriteAction::Delete(_) | WriteAction::Discard => Right::Delete,
+    }
+}
+
 /// The stream that a request closes, at once or through an idle timeout.
-fn closed_by<'a>(head: &Parts, request: &'a ApiRequest) -> Option<&'a StreamName> {
-    let (stream, closes) = match request {
-        ApiRequest::Append(stream, append) | ApiRequest::AppendOrCreate(stream, append) => (stream, append.close),
-        ApiRequest::Create(stream, create) => (stream, create.closed),
-        ApiRequest::Fork(stream, fork) => (stream, fork.closed),
+fn closed_by(request: &ApiRequest) -> Option<&StreamName> {
+    match request {
+        ApiRequest::Write(write) if write.closes() => Some(&write.stream),
         // Only its body tells.
-        ApiRequest::Import(stream) => (stream, true),
-        _ => return None,
-    };
-    (closes || head.headers.contains_key(STREAM_IDLE_TIMEOUT)).then_some(stream)
+        ApiRequest::Import(stream) => Some(stream),
+        _ => None,
+    }
 }
 
 /// The permissions that reading these streams requires. A prefix requires the same as its listing.
@@ -175,12 +193,9 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             let prefix = &listing.prefix;
             (Right::Read, Target::Streams { bucket, prefix })
         }
-        ApiRequest::Create(stream, _) | ApiRequest::Fork(stream, _) => (Right::Create, Target::stream(stream)),
-        ApiRequest::Append(stream, _) | ApiRequest::AppendOrCreate(stream, _) => {
-            (Right::Append, Target::stream(stream))
-        }
+        ApiRequest::Write(write) => (write_right(&write.action), Target::stream(&write.stream)),
         // A lower retention limit deletes data.
-        ApiRequest::Delete(stream, _) | ApiRequest::SetRetention(stream, _) => (Right::Delete, Target::stream(stream)),
+        ApiRequest::SetRetention(stream, _) => (Right::Delete, Target::stream(stream)),
         ApiRequest::Read(stream, _) | ApiRequest::Head(stream, _) => (Right::Read, Target::stream(stream)),
         ApiRequest::Follow(follow) => {
             let first = read_permissions(&follow.query.selection).next();

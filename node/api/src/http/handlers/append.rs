@@ -1,195 +1,149 @@
 //! POST of a stream.
 
 use bytes::Bytes;
-use http::request::Parts;
-use http_body::Body;
 
-use super::{conditions, context::Context, write::write};
+use super::{
+    conditions::{self, content_type},
+    submit::{Scope, submit},
+};
 use crate::{
-    access::Quota,
     http::{
         body::Reservation,
         errors::{ApiError, ErrorCode},
         headers::{PRODUCER_TRANSIENT, TRUE},
-        json, request,
-        response::{self, HttpResult},
+        json,
+        request::{self, Creation, SharedOptions, UntypedAppend},
+        response,
+        written::{WriteResult, Written},
     },
-    stream::{
-        Append, Command, IncarnationToken, LifecycleOptions, Op, Outcome, Refusal, StreamName, has_json_suffix, is_json,
-    },
+    stream::{Append, Command, Op, Outcome, Refusal, StreamName, has_json_suffix, is_json},
 };
 
-/// The parts of a request that are the same in all attempts at its append.
-#[derive(Clone, Copy)]
-struct Post<'a> {
-    cx: &'a Context,
-    head: &'a Parts,
-    quotas: &'a [Quota],
-    incarnation: Option<IncarnationToken>,
-    lifecycle: &'a LifecycleOptions,
+/// The command of an append, before its body is framed.
+pub(super) fn command(options: &SharedOptions, stream: StreamName, append: Append, body: Bytes) -> Command {
+    let mut command = Command::new(stream, Op::Append(append), body);
+    command.options.incarnation = options.incarnation;
+    command.options.lifecycle = options.lifecycle;
+    command
 }
 
-pub(super) async fn append<B>(
-    cx: &Context,
-    head: &Parts,
-    quotas: &[Quota],
-    stream: StreamName,
-    append: Append,
-    body: B,
-) -> HttpResult
-where
-    B: Body<Data = Bytes>,
-{
-    let is_keep_alive = request::is_keep_alive(&head.headers)?;
-    let is_claim = request::is_claim(&head.headers)?;
-    let post = Post {
-        cx,
-        head,
-        quotas,
-        lifecycle: &conditions::lifecycle(cx, head, false).await?,
-        incarnation: conditions::incarnation(cx, head).await?,
-    };
-    let (body, mut held) = cx.collect(body, cx.bodies.limits(&head.headers)).await?;
-    if is_keep_alive {
-        return Box::pin(post.keep_alive(stream, &body)).await;
+/// Executes the [`command`] of an append. It is borrowed, because each `async fn` that took it would hold two copies.
+pub(super) async fn append(scope: &Scope<'_>, command: &mut Command, held: &mut Reservation) -> WriteResult {
+    if content_type(command).is_some_and(has_json_suffix) {
+        return Box::pin(append_in_any_mode(scope, command)).await;
     }
-    if is_claim {
-        return Box::pin(post.claim(stream, append, &body, &mut held)).await;
-    }
-    let append = request::typed(append, &head.headers, body.len())?;
-    if append.content_type.as_deref().is_some_and(has_json_suffix) {
-        return Box::pin(post.append_in_any_mode(&stream, &append, &body)).await;
-    }
-    post.attempt(stream, append, false, body, &mut held).await
+    attempt(scope, command, held).await
 }
 
 /// POST with `Stream-Create: true`. If there is no stream, creates an empty one and appends again.
-pub(super) async fn append_or_create<B>(
-    cx: &Context,
-    head: &Parts,
-    quotas: &[Quota],
+pub(super) async fn append_or_create(
+    scope: &Scope<'_>,
     stream: StreamName,
-    append: Append,
-    body: B,
-) -> HttpResult
-where
-    B: Body<Data = Bytes>,
-{
-    let post = Post {
-        cx,
-        head,
-        quotas,
-        incarnation: None,
-        lifecycle: &conditions::lifecycle(cx, head, true).await?,
-    };
-    let create = request::implied_create(&head.headers)?;
-    let json_mode = request::json_mode(&head.headers, &create.content_type)?;
-    if json_mode {
-        conditions::require_upgrade(cx).await?;
-    }
-    let (body, _held) = cx.collect(body, cx.bodies.limits(&head.headers)).await?;
-    let append = request::typed(append, &head.headers, body.len())?;
-    match post.append_in_any_mode(&stream, &append, &body).await {
+    append: UntypedAppend,
+    creation: Box<Creation>,
+    body: Bytes,
+) -> WriteResult {
+    let append = command(scope.options, stream.clone(), append.typed(body.len())?, body);
+    match append_in_any_mode(scope, &append).await {
         Err(error) if error.code == "stream_not_found" => {}
         result => return result,
     }
-    let mut command = Command::new(stream.clone(), Op::Create(create), Bytes::new());
-    command.options.json_mode = json_mode;
-    command.options.lifecycle.idle_timeout_s = post.lifecycle.idle_timeout_s;
-    match write(cx, head, quotas, command).await? {
+    let mut command = Command::new(stream, Op::Create(creation.create), Bytes::new());
+    command.options.json_mode = creation.json_mode;
+    command.options.lifecycle.idle_timeout_s = scope.options.lifecycle.idle_timeout_s;
+    match submit(scope.cx, scope.head, scope.quotas, &mut command).await? {
         // If another request was first, the append decides whether its stream will do.
         Outcome::Created { .. }
         | Outcome::Exists { .. }
         | Outcome::Refused(Refusal::Conflict { .. } | Refusal::Gone) => {}
         other => return Err(response::unexpected_outcome("PUT", &other)),
     }
-    post.append_in_any_mode(&stream, &append, &body).await
+    append_in_any_mode(scope, &append).await
 }
 
-impl Post<'_> {
-    async fn keep_alive(self, stream: StreamName, body: &Bytes) -> HttpResult {
-        if !body.is_empty() {
-            let message = "Stream-Keep-Alive cannot be combined with a body; every append restarts the idle timeout";
-            return Err(ErrorCode::BadHeader.with_message(message));
-        }
-        conditions::require_lifecycle(self.cx).await?;
-        let mut command = Command::new(stream, Op::KeepAlive, Bytes::new());
-        command.options.incarnation = self.incarnation;
-        response::appended(write(self.cx, self.head, &[], command).await?, false)
+pub(super) async fn keep_alive(scope: &Scope<'_>, stream: StreamName, body: &Bytes) -> WriteResult {
+    let Scope { cx, head, options, .. } = *scope;
+    if !body.is_empty() {
+        let message = "Stream-Keep-Alive cannot be combined with a body; every append restarts the idle timeout";
+        return Err(ErrorCode::BadHeader.with_message(message));
     }
+    conditions::require_lifecycle(cx).await?;
+    let mut command = Command::new(stream, Op::KeepAlive, Bytes::new());
+    command.options.incarnation = options.incarnation;
+    conditions::check_command(cx, options.if_none_match.as_ref(), &command).await?;
+    Written::of_append(submit(cx, head, &[], &mut command).await?, false)
+}
 
-    async fn claim(self, stream: StreamName, append: Append, body: &Bytes, held: &mut Reservation) -> HttpResult {
-        if !body.is_empty() {
-            let message = "Stream-Claim cannot be combined with a body; an append needs only Stream-Seq";
-            return Err(ErrorCode::BadHeader.with_message(message));
-        }
-        debug_assert!(append.is_claim(0));
-        conditions::require_attempts(self.cx).await?;
-        self.attempt(stream, append, false, Bytes::new(), held).await
+pub(super) async fn claim(
+    scope: &Scope<'_>,
+    stream: StreamName,
+    append: Append,
+    body: &Bytes,
+    held: &mut Reservation,
+) -> WriteResult {
+    if !body.is_empty() {
+        let message = "Stream-Claim cannot be combined with a body; an append needs only Stream-Seq";
+        return Err(ErrorCode::BadHeader.with_message(message));
     }
+    debug_assert!(append.is_claim(0), "the parser has accepted a claim without Stream-Seq");
+    conditions::require_attempts(scope.cx).await?;
+    attempt(scope, &mut command(scope.options, stream, append, Bytes::new()), held).await
+}
 
-    /// Appends a body that the caller keeps. A `+json` type is framed for the stream's mode as the local replica has it, which saves a
-    /// linearizable read. The state machine rejects the wrong framing; the append is then repeated.
-    async fn append_in_any_mode(self, stream: &StreamName, append: &Append, body: &Bytes) -> HttpResult {
-        let attempt = |json_mode| async move {
-            let mut held = self.cx.body_budget().reserve();
-            self.attempt(stream.clone(), append.clone(), json_mode, body.clone(), &mut held)
-                .await
-        };
-        if !append.content_type.as_deref().is_some_and(has_json_suffix) {
-            return attempt(false).await;
-        }
-        let assumed = self.cx.row(stream, true).await.is_ok_and(|row| row.json_mode);
-        let error = match attempt(assumed).await {
-            // With JSON framing, the body may have been rejected before it reached the state machine.
-            Err(error) if error.code == "content_type_mismatch" || assumed && error.status.is_client_error() => error,
-            result => return result,
-        };
-        match self.cx.row(stream, false).await?.json_mode {
-            json_mode if json_mode != assumed => attempt(json_mode).await,
-            _ => Err(error),
-        }
-    }
-
-    /// Frames the body and writes it. `held` counts the framed body.
-    async fn attempt(
-        self,
-        stream: StreamName,
-        append: Append,
-        json_mode: bool,
-        mut body: Bytes,
-        held: &mut Reservation,
-    ) -> HttpResult {
-        if json_mode || append.content_type.as_deref().is_some_and(is_json) {
-            body = match json::read(body, self.cx.json_limits, held).await {
-                Ok(messages) if !messages.is_empty() => messages,
-                invalid => {
-                    let error = invalid.err().unwrap_or_else(request::no_messages);
-                    return Err(Box::pin(self.invalid_body(&stream, &append, error)).await);
-                }
-            };
-        }
-        let stored = !body.is_empty();
-        let mut command = Command::new(stream, Op::Append(append), body);
-        command.options.incarnation = self.incarnation;
+/// Appends a body that the caller keeps. A `+json` type is framed for the stream's mode as the local replica has it, which saves a
+/// linearizable read. The state machine rejects the wrong framing; the append is then repeated.
+async fn append_in_any_mode(scope: &Scope<'_>, command: &Command) -> WriteResult {
+    let (cx, stream) = (scope.cx, &command.stream);
+    let attempt = |json_mode| async move {
+        let mut held = cx.body_budget().reserve();
+        let mut command = command.clone();
         command.options.json_mode = json_mode;
-        command.options.lifecycle = *self.lifecycle;
-        let result = response::appended(write(self.cx, self.head, self.quotas, command).await?, stored);
-        if !self.lifecycle.is_transient {
-            return result;
-        }
-        // Earlier versions ignore the header, so a client relies on its guarantees only if it is confirmed.
-        let mut response = result.map_err(|error| error.with_header(PRODUCER_TRANSIENT, TRUE))?;
-        response.headers_mut().insert(PRODUCER_TRANSIENT, TRUE);
-        Ok(response)
+        attempt(scope, &mut command, &mut held).await
+    };
+    if !content_type(command).is_some_and(has_json_suffix) {
+        return attempt(false).await;
     }
+    let assumed = cx.row(stream, true).await.is_ok_and(|row| row.json_mode);
+    let error = match attempt(assumed).await {
+        // With JSON framing, the body may have been rejected before it reached the state machine.
+        Err(error) if error.code == "content_type_mismatch" || assumed && error.status.is_client_error() => error,
+        result => return result,
+    };
+    match cx.row(stream, false).await?.json_mode {
+        json_mode if json_mode != assumed => attempt(json_mode).await,
+        _ => Err(error),
+    }
+}
 
-    /// The error for an invalid JSON body, unless the stream is missing, recreated, closed, or of another type: those errors come first.
-    async fn invalid_body(self, stream: &StreamName, append: &Append, error: ApiError) -> ApiError {
-        match conditions::row(self.cx, stream, self.incarnation).await {
-            Ok((row, position)) => conditions::objection(&row, &position, append).unwrap_or(error),
-            Err(lookup) if lookup.status.is_client_error() => lookup,
-            Err(_) => error,
-        }
+/// Frames the body and writes it. `held` counts the framed body.
+async fn attempt(scope: &Scope<'_>, command: &mut Command, held: &mut Reservation) -> WriteResult {
+    let (cx, options) = (scope.cx, scope.options);
+    if command.options.json_mode || content_type(command).is_some_and(is_json) {
+        command.body = match json::read(std::mem::take(&mut command.body), cx.json_limits, held).await {
+            Ok(messages) if !messages.is_empty() => messages,
+            invalid => {
+                let error = invalid.err().unwrap_or_else(request::no_messages);
+                return Err(Box::pin(invalid_body(scope, command, error)).await);
+            }
+        };
+    }
+    let stored = !command.body.is_empty();
+    conditions::check_command(cx, options.if_none_match.as_ref(), command).await?;
+    let result = Written::of_append(submit(cx, scope.head, scope.quotas, command).await?, stored);
+    if !options.lifecycle.is_transient {
+        return result;
+    }
+    // Earlier versions ignore the header, so a client relies on its guarantees only if it is confirmed.
+    let mut written = result.map_err(|error| error.with_header(PRODUCER_TRANSIENT, TRUE))?;
+    written.is_transient = true;
+    Ok(written)
+}
+
+/// The error for an invalid JSON body, unless the stream is missing, recreated, closed, or of another type: those errors come first.
+async fn invalid_body(scope: &Scope<'_>, command: &Command, error: ApiError) -> ApiError {
+    match conditions::row(scope.cx, &command.stream, command.options.incarnation).await {
+        Ok((row, position)) => conditions::objection(&row, &position, content_type(command)).unwrap_or(error),
+        Err(lookup) if lookup.status.is_client_error() => lookup,
+        Err(_) => error,
     }
 }

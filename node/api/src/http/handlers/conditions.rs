@@ -2,67 +2,64 @@
 
 use std::sync::Arc;
 
-use http::{header, request::Parts};
-
 use super::context::Context;
 use crate::{
     http::{
         errors::ApiError,
-        headers::{self, condition},
-        refusal, request,
+        refusal,
+        request::{Write, WriteAction},
     },
-    service::log_format,
+    service::log_format::{self, UpgradeUnfinished},
     stream::{
-        Append, IncarnationToken, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE,
-        LifecycleOptions, Offset, StreamName, StreamPosition, StreamRow, same_content_type,
+        Command, Condition, IncarnationToken, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY,
+        LOG_FORMAT_STORAGE, LifecycleOptions, Op, StreamName, StreamPosition, StreamRow, same_content_type,
     },
 };
 
+async fn require(cx: &Context, log_format: u8) -> Result<(), UpgradeUnfinished> {
+    log_format::wait_for(&cx.node.membership, log_format).await
+}
+
 /// Fails unless the cluster has negotiated [`LOG_FORMAT_HISTORY`].
 pub(super) async fn require_upgrade(cx: &Context) -> Result<(), ApiError> {
-    // Boxed to keep the future of every write small.
-    let negotiated = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_HISTORY)).await;
+    let negotiated = require(cx, LOG_FORMAT_HISTORY).await;
     negotiated.map_err(|_| refusal::upgrade_unfinished())
 }
 
 /// Fails unless the cluster has negotiated [`LOG_FORMAT_ENDINGS`].
 pub(super) async fn require_lifecycle(cx: &Context) -> Result<(), ApiError> {
-    let negotiated = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_ENDINGS)).await;
+    let negotiated = require(cx, LOG_FORMAT_ENDINGS).await;
     negotiated.map_err(refusal::lifecycle_unsupported)
 }
 
 /// Fails unless the cluster has negotiated [`LOG_FORMAT_ATTEMPTS`].
 pub(super) async fn require_attempts(cx: &Context) -> Result<(), ApiError> {
-    let negotiated = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_ATTEMPTS)).await;
+    let negotiated = require(cx, LOG_FORMAT_ATTEMPTS).await;
     negotiated.map_err(refusal::attempts_unsupported)
 }
 
-/// The [`LifecycleOptions`] of a write, if the cluster supports them.
-pub(super) async fn lifecycle(cx: &Context, head: &Parts, may_create: bool) -> Result<LifecycleOptions, ApiError> {
-    let options = request::lifecycle(&head.headers, may_create)?;
-    if options != LifecycleOptions::default() {
+/// Fails unless the cluster supports the options of a write.
+pub(super) async fn require_support(cx: &Context, write: &Write) -> Result<(), ApiError> {
+    if matches!(write.action, WriteAction::Discard) {
+        require_attempts(cx).await?;
+    }
+    if write.options.lifecycle != LifecycleOptions::default() {
         require_lifecycle(cx).await?;
     }
-    Ok(options)
-}
-
-/// The `Stream-Start-Offset` of a PUT, if the cluster supports it.
-pub(super) async fn start_offset(cx: &Context, head: &Parts) -> Result<Option<Offset>, ApiError> {
-    let start = request::start_offset(&head.method, &head.headers)?;
-    if start.is_some() {
-        let negotiated = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_STORAGE)).await;
+    let creation = match &write.action {
+        // Its token is compared with a row, and enters no command.
+        WriteAction::Fork(_) => return Ok(()),
+        WriteAction::Create(creation) | WriteAction::AppendOrCreate(_, creation) => Some(creation),
+        _ => None,
+    };
+    if creation.is_some_and(|creation| creation.start.is_some()) {
+        let negotiated = require(cx, LOG_FORMAT_STORAGE).await;
         negotiated.map_err(|_| refusal::upgrade_unfinished())?;
     }
-    Ok(start)
-}
-
-/// The `Stream-Incarnation` of a write, for the options of its command.
-pub(super) async fn incarnation(cx: &Context, head: &Parts) -> Result<Option<IncarnationToken>, ApiError> {
-    let token = headers::incarnation(&head.headers)?;
-    if token.is_some() {
+    if write.options.incarnation.is_some() || creation.is_some_and(|creation| creation.json_mode) {
         require_upgrade(cx).await?;
     }
-    Ok(token)
+    Ok(())
 }
 
 /// The linearizable row of a stream, and its position with its token, which must be `expected` if that is given.
@@ -95,36 +92,52 @@ pub(super) fn identified(
 }
 
 /// Refuses a POST, PATCH or DELETE whose `If-None-Match` names the present state of the stream. A stream never returns to an earlier
-/// state, so this need not be one step with the write.
+/// state, so this need not be one step with the write. `sent_type` is the content type of an append with a body.
 pub(super) async fn check_if_none_match(
     cx: &Context,
-    head: &Parts,
+    if_none_match: Option<&Condition>,
     stream: &StreamName,
     expected: Option<IncarnationToken>,
-    append: Option<&Append>,
+    sent_type: Option<&str>,
 ) -> Result<(), ApiError> {
-    if !head.headers.contains_key(header::IF_NONE_MATCH) {
+    if if_none_match.is_none() {
         return Ok(());
     }
     // Boxed to keep the future of every write small.
     let (row, position) = Box::pin(row(cx, stream, expected)).await?;
-    if !forbids(head, &position)? {
+    if !forbids(if_none_match, &position) {
         return Ok(());
     }
     // A condition counts only where the request would succeed without it (RFC 9110, 13.2.1).
-    let objection = append.and_then(|append| objection(&row, &position, append));
-    Err(objection.unwrap_or_else(|| refusal::none_match(&position)))
+    Err(objection(&row, &position, sent_type).unwrap_or_else(|| refusal::none_match(&position)))
 }
 
-/// Whether the request's `If-None-Match` names a stream in this state.
-pub(super) fn forbids(head: &Parts, position: &StreamPosition) -> Result<bool, ApiError> {
-    let condition = condition(&head.headers, &header::IF_NONE_MATCH)?;
-    Ok(condition.is_some_and(|condition| condition.forbids_write(position)))
+/// [`check_if_none_match`] for the stream of a command.
+pub(super) fn check_command(
+    cx: &Context,
+    if_none_match: Option<&Condition>,
+    command: &Command,
+) -> impl Future<Output = Result<(), ApiError>> {
+    let expected = command.options.incarnation;
+    check_if_none_match(cx, if_none_match, &command.stream, expected, content_type(command))
+}
+
+/// The content type of an append with a body.
+pub(super) fn content_type(command: &Command) -> Option<&str> {
+    match &command.op {
+        Op::Append(append) => append.content_type.as_deref(),
+        _ => None,
+    }
+}
+
+/// Whether an `If-None-Match` names a stream in this state.
+pub(super) fn forbids(if_none_match: Option<&Condition>, position: &StreamPosition) -> bool {
+    if_none_match.is_some_and(|condition| condition.forbids_write(position))
 }
 
 /// The error for any append with a body, if the stream is closed or of another type.
-pub(super) fn objection(row: &StreamRow, position: &StreamPosition, append: &Append) -> Option<ApiError> {
-    let sent = append.content_type.as_ref()?;
+pub(super) fn objection(row: &StreamRow, position: &StreamPosition, sent_type: Option<&str>) -> Option<ApiError> {
+    let sent = sent_type?;
     if position.closed {
         return Some(refusal::closed(position));
     }

@@ -1,6 +1,7 @@
 //! The state that all handlers share.
 
 use std::{
+    net::IpAddr,
     ops::Deref,
     sync::{
         Arc,
@@ -46,6 +47,8 @@ pub(in crate::http) struct Context {
     pub(in crate::http) shared: Arc<Shared>,
     pub(in crate::http) client: ClientId,
     pub(in crate::http) from_operator: bool,
+    /// The remote address, for the audit log.
+    pub(in crate::http) ip: Option<IpAddr>,
     /// Whether the request is an item of `POST /v1/append`.
     pub(in crate::http) is_item: bool,
     pub(in crate::http) deadline_ns: AtomicU64,

@@ -6,7 +6,7 @@ use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
 use serde_json::json;
 
-use super::{conditions, context::Context, write::write};
+use super::{conditions, context::Context, submit::submit};
 use crate::{
     access::{Grant, Quota, Right, Target},
     copy_api::{self, Capabilities, HEAD_BYTES_MAX, Import},
@@ -96,7 +96,9 @@ pub(super) async fn import(
     let mut command = Command::new(name, Op::Import(Box::new(import)), data);
     // The data was checked for this incarnation, and no repetition of the command may reach a later one.
     command.options.incarnation = position.token;
-    match write(cx, head, quotas, command).await? {
+    let if_none_match = headers::condition(&head.headers, &http::header::IF_NONE_MATCH)?;
+    conditions::check_command(cx, if_none_match.as_ref(), &command).await?;
+    match submit(cx, head, quotas, &mut command).await? {
         Outcome::Appended { position, .. } => {
             let mut response = response::at_position(StatusCode::NO_CONTENT, &position);
             let earliest = value(position.earliest);

@@ -1,26 +1,24 @@
 //! PUT with `Stream-Forked-From`: creates a fork of a stream.
 
 use bytes::Bytes;
-use http::request::Parts;
-use http_body::Body;
 
 use super::{
     conditions,
-    context::Context,
+    create::{Settings, created},
     quotas::reserve_fork,
-    write::{Settings, created},
+    submit::Scope,
 };
 use crate::{
-    access::Quota,
     http::{
+        body::Reservation,
         errors::{ApiError, ErrorCode},
-        headers::incarnation,
-        json, refusal, request,
-        response::HttpResult,
+        json, refusal,
+        request::ForkCreation,
         routes::bucket_of,
+        written::WriteResult,
     },
     service::{ReadError, buckets::Missing, forks::NoOrigin},
-    stream::{ForkRefusal, ForkRequest, Outcome, Refusal, StreamName, StreamRow, find_duplicate},
+    stream::{ForkRefusal, Outcome, Refusal, StreamName, StreamRow, find_duplicate},
 };
 
 /// How often a fork is tried if its source is replaced meanwhile.
@@ -28,19 +26,25 @@ const ATTEMPTS: usize = 3;
 
 /// PUT of a fork.
 pub(super) async fn fork(
-    cx: &Context,
-    head: &Parts,
-    quotas: &[Quota],
+    scope: &Scope<'_>,
     stream: StreamName,
-    mut request: ForkRequest,
-    body: impl Body<Data = Bytes>,
-) -> HttpResult {
-    let sequence = request::sequence(&head.headers)?;
-    let expected = incarnation(&head.headers)?;
-    let source_token = request::source_incarnation(&head.headers)?;
-    let needs_json = request::asks_for_json(&head.headers)?;
-    let lifecycle = conditions::lifecycle(cx, head, true).await?;
-    let (body, mut held) = cx.collect(body, cx.bodies.limits(&head.headers)).await?;
+    fork: ForkCreation,
+    body: Bytes,
+    held: &mut Reservation,
+) -> WriteResult {
+    let Scope {
+        cx,
+        head,
+        quotas,
+        options,
+    } = *scope;
+    let ForkCreation {
+        mut request,
+        sequence,
+        source_token,
+        needs_json,
+    } = fork;
+    let (expected, lifecycle) = (options.incarnation, options.lifecycle);
     let missing = match bucket_of(head, &cx.node.config) {
         Some(_) => Missing::Refused,
         None => Missing::Made,
@@ -81,7 +85,7 @@ pub(super) async fn fork(
                 {
                     return Err(error);
                 }
-                return created(cx, head, outcome, settings(&row), None);
+                return created(scope, outcome, settings(&row), None);
             }
             Err(ReadError::NotFound) if expected.is_some() => return Err(refusal::incarnation_mismatch(None)),
             Err(ReadError::NotFound) if request.if_match.is_none() => {}
@@ -103,7 +107,7 @@ pub(super) async fn fork(
             ..settings(&origin.row)
         };
         let first = if origin.row.is_json() && !body.is_empty() {
-            json::read(body.clone(), cx.json_limits, &mut held).await?
+            json::read(body.clone(), cx.json_limits, held).await?
         } else {
             body.clone()
         };
@@ -120,7 +124,7 @@ pub(super) async fn fork(
             Outcome::Refused(Refusal::Fork(ForkRefusal::IncarnationChanged | ForkRefusal::IntentGone)) => {}
             // A concurrent request created it. The next round compares the idle timeout.
             Outcome::Exists { .. } if lifecycle.idle_timeout_s.is_some() => {}
-            outcome => return created(cx, head, outcome, settings, tuple.as_ref()),
+            outcome => return created(scope, outcome, settings, tuple.as_ref()),
         }
     }
     Err(refusal::fork(ForkRefusal::IncarnationChanged))

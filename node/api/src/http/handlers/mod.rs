@@ -12,10 +12,11 @@
 //! | `admin`, `cluster`, `console`, `permissions` | health and metrics of this node; the admin API; the console; the permissions of a token |
 //! | `buckets`, `listing`, `quotas` | buckets; lists of buckets and streams; quota checks of writes |
 //! | `conditions` | preconditions of writes |
-//! | `read`, `write` | GET and HEAD; PUT and DELETE of a stream |
-//! | `append`, `retention`, `batch` | POST; PATCH; many writes in one request |
+//! | `read`, `submit` | GET and HEAD; the path of a command to the service |
+//! | `append`, `create`, `forks`, `retention` | POST; PUT; PUT of a fork; PATCH |
+//! | `write`, `batch` | any write to a stream; many writes in one request |
 //! | `copy` | reads and writes of faithful copies |
-//! | `live`, `follow`, `forks`, `snapshots` | long-poll and server-sent events; many streams in one response; PUT of a fork; snapshots and trimming |
+//! | `live`, `follow`, `snapshots` | long-poll and server-sent events; many streams in one response; snapshots and trimming |
 
 mod admin;
 mod append;
@@ -26,6 +27,7 @@ mod conditions;
 mod console;
 mod context;
 mod copy;
+mod create;
 mod follow;
 mod forks;
 mod listing;
@@ -38,6 +40,7 @@ mod read;
 mod retention;
 mod revocation;
 mod snapshots;
+mod submit;
 mod subscriptions;
 mod write;
 
@@ -45,7 +48,6 @@ use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
 
-pub(super) use batch::Pipeline;
 pub(super) use buckets::or_no_bucket;
 pub(super) use context::{Context, Shared};
 pub(super) use read::wants_qualified;
@@ -64,7 +66,6 @@ pub(super) async fn handle(
     context: &mut RequestContext,
     request: ApiRequest,
     body: impl Body<Data = Bytes>,
-    pipeline: impl FnOnce() -> Box<dyn Pipeline>,
 ) -> HttpResult {
     let quotas = &context.quotas;
     match request {
@@ -92,17 +93,11 @@ pub(super) async fn handle(
             ))
             .await
         }
-        ApiRequest::Create(stream, create) => Box::pin(write::create(cx, head, quotas, stream, create, body)).await,
-        ApiRequest::Fork(stream, options) => Box::pin(forks::fork(cx, head, quotas, stream, options, body)).await,
-        ApiRequest::Append(stream, append) => Box::pin(append::append(cx, head, quotas, stream, append, body)).await,
-        ApiRequest::AppendOrCreate(stream, append) => {
-            Box::pin(append::append_or_create(cx, head, quotas, stream, append, body)).await
-        }
-        ApiRequest::Batch(options) => Box::pin(batch::batch(cx, head, options, body, pipeline())).await,
+        ApiRequest::Write(write) => Box::pin(write::single(cx, head, quotas, write, body)).await,
+        ApiRequest::Batch(options) => Box::pin(batch::batch(cx, head, options, body)).await,
         ApiRequest::SetRetention(stream, request) => {
             Box::pin(retention::set_retention(cx, head, stream, request)).await
         }
-        ApiRequest::Delete(stream, delete) => Box::pin(write::delete(cx, head, quotas, stream, delete)).await,
         ApiRequest::Read(stream, read) => match read.live {
             None if read.from_snapshot => {
                 Box::pin(memory::repeatable(cx, head, || snapshots::read(cx, &stream, &read))).await

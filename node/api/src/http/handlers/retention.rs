@@ -1,11 +1,11 @@
 //! PATCH of a stream: changes its retention.
 
-use http::{StatusCode, request::Parts};
+use http::{StatusCode, header, request::Parts};
 
 use super::{conditions, context::Context};
 use crate::{
     http::{
-        headers::{STREAM_EARLIEST_OFFSET, incarnation, value},
+        headers::{STREAM_EARLIEST_OFFSET, condition, incarnation, value},
         lifetime, refusal,
         response::{self, HttpResult},
     },
@@ -21,7 +21,8 @@ pub(super) async fn set_retention(
 ) -> HttpResult {
     let token = incarnation(&head.headers)?;
     conditions::require_upgrade(cx).await?;
-    conditions::check_if_none_match(cx, head, &stream, token, None).await?;
+    let if_none_match = condition(&head.headers, &header::IF_NONE_MATCH)?;
+    conditions::check_if_none_match(cx, if_none_match.as_ref(), &stream, token, None).await?;
     let set = retention::set_retention(&cx.node.reader, &stream, &request, token, cx.deadline()).await;
     let (outcome, retention) = set.map_err(|error| match error {
         RetentionError::Read(error) => refusal::read_failed(error),

@@ -7,19 +7,24 @@ use std::{borrow::Cow, fmt, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use http::{Method, Uri};
 use serde::{
     Deserialize, Deserializer,
     de::{self, MapAccess, SeqAccess, Visitor},
 };
 
+use super::{
+    item_headers::{ItemHeaders, SentHeader, Text},
+    write::Write,
+};
 use crate::{
+    config,
     http::{
         errors::{ApiError, ErrorCode},
-        query,
+        query, restored_tags,
         routes::stream_at,
     },
+    identity::Restore,
     stream::StreamName,
 };
 
@@ -29,15 +34,11 @@ const ITEMS_MAX: usize = 1024;
 /// The most headers of an item, and the most defaults. No write has a use for more.
 const HEADERS_MAX: usize = 24;
 
-/// The longest header value: room for the percent-encoded source of a fork. Every item checks each default again.
-const VALUE_BYTES_MAX: usize = 4096;
-
-const ENCODED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
-
 /// The query of the request.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::http) struct BatchOptions {
-    qualified: bool,
+    /// `offsets=qualified`
+    pub(in crate::http) qualified: bool,
     /// `wait_ms`
     pub(in crate::http) wait: Option<Duration>,
 }
@@ -56,14 +57,24 @@ impl BatchOptions {
     }
 }
 
-/// An item, as the single request that it stands for.
+/// A valid item.
 #[derive(Debug)]
 pub(in crate::http) struct Item {
-    pub(in crate::http) stream: StreamName,
     pub(in crate::http) method: Method,
-    pub(in crate::http) uri: Uri,
-    pub(in crate::http) headers: HeaderMap,
+    pub(in crate::http) write: Box<Write>,
     pub(in crate::http) body: Bytes,
+}
+
+/// An invalid item, and the method under which it is counted.
+pub(in crate::http) type InvalidItem = (Method, ApiError);
+
+/// What the parser needs to know of the node.
+#[derive(Clone, Copy)]
+pub(in crate::http) struct ItemRules<'a> {
+    pub(in crate::http) http: &'a config::Http,
+    /// Only a member knows whether its cluster was restored.
+    pub(in crate::http) is_member: bool,
+    pub(in crate::http) restore: Option<Restore>,
 }
 
 /// A request body of the right shape. Its strings are borrowed from the body, unless they have escapes.
@@ -88,12 +99,8 @@ struct SentItem<'a> {
     base64: Option<Text<'a>>,
 }
 
-/// The bytes of a JSON string. Unlike a `str`, it accepts an unpaired surrogate, which must fail only its own item.
-struct Text<'a>(Cow<'a, [u8]>);
-
-/// Names and values. `None` removes a default.
 #[derive(Default)]
-struct SentHeaders<'a>(Vec<(Text<'a>, Option<Text<'a>>)>);
+struct SentHeaders<'a>(Vec<SentHeader<'a>>);
 
 impl<'a> Batch<'a> {
     /// # Errors
@@ -107,53 +114,80 @@ impl<'a> Batch<'a> {
         self.items.len()
     }
 
-    /// Each item, or why it is invalid.
+    /// Each item, or why it is invalid. `body` is what was [parsed](Self::parse).
     ///
     /// # Errors
     /// 400 for an invalid default header.
-    pub(in crate::http) fn into_items(self, options: BatchOptions) -> Result<Vec<Result<Item, ApiError>>, ApiError> {
-        // Room for the headers of a producer's append, so that the copy for an item need not grow.
-        let defaults = self.headers.apply(HeaderMap::with_capacity(8))?;
-        let items = self.items.into_iter();
-        Ok(items.map(|item| item.validate(&defaults, options)).collect())
+    pub(in crate::http) fn items(
+        &self,
+        body: &Bytes,
+        rules: ItemRules<'_>,
+    ) -> Result<Vec<Result<Item, InvalidItem>>, ApiError> {
+        let (mut defaults, mut headers) = (ItemHeaders::default(), ItemHeaders::default());
+        defaults.set(&ItemHeaders::default(), &self.headers.0, body)?;
+        let mut items = Vec::with_capacity(self.items.len());
+        for sent in &self.items {
+            let target = sent.target().and_then(|target| {
+                headers.set(&defaults, &sent.headers.0, body)?;
+                Ok(target)
+            });
+            items.push(match target {
+                Ok(target) => target.with_headers(&mut headers, rules),
+                Err(error) => Err((Method::POST, error)),
+            });
+        }
+        Ok(items)
     }
 }
 
+/// An item without its headers.
+struct Target {
+    stream: StreamName,
+    method: Method,
+    body: Bytes,
+}
+
 impl SentItem<'_> {
-    fn validate(self, defaults: &HeaderMap, options: BatchOptions) -> Result<Item, ApiError> {
-        let path = self.stream.unicode("stream")?;
-        let stream = stream_at(path)?;
+    fn target(&self) -> Result<Target, ApiError> {
+        let stream = stream_at(self.stream.unicode("stream")?)?;
         debug_assert!(
             !stream.is_reserved(),
-            "an item must not reach the routes of subscriptions"
+            "an item must not reach the cluster's own streams"
         );
-        let mut target = String::with_capacity(path.len() + 32);
-        target.push_str("/v1/stream/");
-        target.extend(utf8_percent_encode(path, ENCODED_IN_PATH));
-        if options.qualified {
-            target.push_str("?offsets=qualified");
-        }
         let method = match self.method.as_ref().map(|method| &*method.0) {
             None | Some(b"POST") => Method::POST,
             Some(b"PUT") => Method::PUT,
             Some(b"DELETE") => Method::DELETE,
             Some(_) => return Err(invalid("method must be POST, PUT or DELETE")),
         };
-        let body = match (self.body, self.base64) {
+        // Copied, because caches keep the body of an append for long.
+        let body = match (&self.body, &self.base64) {
             (None, None) => Vec::new(),
             (Some(text), None) => text.unicode("body")?.into(),
             (None, Some(encoded)) => STANDARD
-                .decode(encoded.0)
+                .decode(&encoded.0)
                 .map_err(|error| invalid(format!("invalid base64: {error}")))?,
             (Some(_), Some(_)) => return Err(invalid("an item cannot have both body and base64")),
         };
-        Ok(Item {
+        Ok(Target {
             stream,
             method,
-            uri: Uri::try_from(target).map_err(|error| ErrorCode::BadPath.with_message(error.to_string()))?,
-            headers: self.headers.apply(defaults.clone())?,
             body: body.into(),
         })
+    }
+}
+
+impl Target {
+    fn with_headers(self, headers: &mut ItemHeaders<'_>, rules: ItemRules<'_>) -> Result<Item, InvalidItem> {
+        let Self { stream, method, body } = self;
+        if let Some(restore) = rules.restore {
+            headers.resolve_tags(restore);
+        }
+        match Write::parse(&method, stream, headers, rules.http) {
+            Ok(_) if !rules.is_member && restored_tags::names_a_tag(headers) => Err((method, restored_tags::unknown())),
+            Ok(write) => Ok(Item { method, write, body }),
+            Err(error) => Err((method, error)),
+        }
     }
 }
 
@@ -161,47 +195,6 @@ impl Text<'_> {
     fn unicode(&self, field: &str) -> Result<&str, ApiError> {
         str::from_utf8(&self.0).map_err(|_| invalid(format!("{field} has invalid UTF-8 or an unpaired surrogate")))
     }
-}
-
-impl SentHeaders<'_> {
-    /// Replaces or removes each of these in `headers`.
-    fn apply(&self, mut headers: HeaderMap) -> Result<HeaderMap, ApiError> {
-        for (position, (Text(sent), value)) in self.0.iter().enumerate() {
-            let bad = |problem: &str| {
-                let name: String = String::from_utf8_lossy(sent).chars().take(64).collect();
-                ErrorCode::BadHeader.with_message(format!("header {name:?} {problem}"))
-            };
-            let name = HeaderName::from_bytes(sent).ok().filter(is_item_header).ok_or_else(|| {
-                bad("is not allowed in an item; only Content-Type, If-Match, If-None-Match, Stream-* and Producer-* are")
-            })?;
-            if self.0[..position]
-                .iter()
-                .any(|(earlier, _)| earlier.0.eq_ignore_ascii_case(sent))
-            {
-                return Err(bad("must not be repeated"));
-            }
-            match value {
-                None => headers.remove(name),
-                Some(Text(value)) if value.len() > VALUE_BYTES_MAX => {
-                    return Err(bad(&format!("is longer than {VALUE_BYTES_MAX} bytes")));
-                }
-                // HTTP strips the same whitespace, so a producer keeps its id if it falls back to single requests.
-                Some(Text(value)) => {
-                    let value = HeaderValue::from_bytes(value.trim_ascii());
-                    headers.insert(name, value.map_err(|_| bad("contains a control character"))?)
-                }
-            };
-        }
-        Ok(headers)
-    }
-}
-
-/// Credentials, the origin and the content coding belong to the whole request.
-fn is_item_header(name: &HeaderName) -> bool {
-    let name = name.as_str();
-    name.starts_with("producer-")
-        || name.starts_with("stream-")
-        || matches!(name, "content-type" | "if-match" | "if-none-match")
 }
 
 fn invalid(message: impl Into<Cow<'static, str>>) -> ApiError {
@@ -248,7 +241,8 @@ impl<'de> Visitor<'de> for HeadersVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut headers = Vec::new();
+        // Room for those of a producer's append.
+        let mut headers = Vec::with_capacity(8);
         while let Some(header) = map.next_entry()? {
             if headers.len() == HEADERS_MAX {
                 return Err(de::Error::custom(format_args!("more than {HEADERS_MAX} headers")));

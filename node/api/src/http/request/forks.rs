@@ -1,13 +1,13 @@
 //! Parser of PUT with `Stream-Forked-From`.
 
-use http::{HeaderMap, HeaderValue, Uri, header};
+use http::{HeaderValue, Uri, header};
 
-use super::write::closed;
+use super::write_headers::closed;
 use crate::{
     config,
     http::{
         errors::{ApiError, ErrorCode},
-        headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, condition, content_type, plain_integer, single},
+        headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, Headers, condition, content_type, plain_integer, single},
         lifetime,
         routes::{Route, route_with_roots, stream_at, stream_in},
     },
@@ -18,7 +18,7 @@ use crate::{
 ///
 /// # Errors
 /// 400 if a header is invalid, or lacks another one that it needs.
-pub(super) fn request(headers: &HeaderMap, http: &config::Http) -> Result<Option<ForkRequest>, ApiError> {
+pub(super) fn request(headers: &impl Headers, http: &config::Http) -> Result<Option<ForkRequest>, ApiError> {
     let source = single(headers, &FORKED_FROM)?;
     let offset = single(headers, &FORK_OFFSET)?;
     let sub = single(headers, &FORK_SUB_OFFSET)?;
@@ -63,7 +63,7 @@ fn source_name(value: &HeaderValue, http: &config::Http) -> Result<StreamName, A
 }
 
 /// The token in a qualified `Stream-Fork-Offset`, which the source must have.
-pub(in crate::http) fn source_incarnation(headers: &HeaderMap) -> Result<Option<IncarnationToken>, ApiError> {
+pub(super) fn source_incarnation(headers: &impl Headers) -> Result<Option<IncarnationToken>, ApiError> {
     let offset = single(headers, &FORK_OFFSET)?.map(fork_offset).transpose()?;
     Ok(offset.and_then(|(_, token)| token))
 }

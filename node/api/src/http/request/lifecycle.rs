@@ -2,16 +2,16 @@
 
 use std::num::NonZeroU32;
 
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderValue, header};
 
-use super::write::closed;
+use super::write_headers::closed;
 use crate::{
     http::{
         errors::{ApiError, ErrorCode},
         headers::{
-            PRODUCER_ID, PRODUCER_RETRY_AGE, PRODUCER_TRANSIENT, STREAM_CLAIM, STREAM_CLOSE_REASON, STREAM_CLOSED,
-            STREAM_CREATE, STREAM_DISCARD, STREAM_IDLE_TIMEOUT, STREAM_INCARNATION, STREAM_KEEP_ALIVE, STREAM_SEQ,
-            STREAM_SNAPSHOT_LOST, STREAM_START_OFFSET, flag, plain_integer, single,
+            Headers, PRODUCER_ID, PRODUCER_RETRY_AGE, PRODUCER_TRANSIENT, STREAM_CLAIM, STREAM_CLOSE_REASON,
+            STREAM_CLOSED, STREAM_CREATE, STREAM_DISCARD, STREAM_IDLE_TIMEOUT, STREAM_INCARNATION, STREAM_KEEP_ALIVE,
+            STREAM_SEQ, STREAM_SNAPSHOT_LOST, STREAM_START_OFFSET, flag, plain_integer, single,
         },
     },
     stream::{CloseReason, LifecycleOptions},
@@ -21,7 +21,7 @@ use crate::{
 const IDLE_TIMEOUT_MAX: u32 = 365 * 24 * 3600;
 
 /// The options of a PUT or POST. `may_create`: whether the request creates a missing stream.
-pub(in crate::http) fn lifecycle(headers: &HeaderMap, may_create: bool) -> Result<LifecycleOptions, ApiError> {
+pub(super) fn lifecycle(headers: &impl Headers, may_create: bool) -> Result<LifecycleOptions, ApiError> {
     let options = LifecycleOptions {
         idle_timeout_s: single(headers, &STREAM_IDLE_TIMEOUT)?.map(idle_timeout).transpose()?,
         close_reason: close_reason(headers)?,
@@ -36,11 +36,11 @@ pub(in crate::http) fn lifecycle(headers: &HeaderMap, may_create: bool) -> Resul
         "Stream-Keep-Alive requires POST"
     } else if may_create && is_claim(headers)? {
         "Stream-Claim requires an existing stream; send it with POST, and without Stream-Create"
-    } else if options.is_transient && !headers.contains_key(PRODUCER_ID) {
+    } else if options.is_transient && !headers.has(&PRODUCER_ID) {
         "Producer-Transient requires Producer-Id, Producer-Epoch and Producer-Seq"
     } else if options.retry_age_s.is_some() && !options.is_transient {
         "Producer-Retry-Age requires Producer-Transient: true"
-    } else if options.records_snapshot && !headers.contains_key(STREAM_START_OFFSET) {
+    } else if options.records_snapshot && !headers.has(&STREAM_START_OFFSET) {
         "Stream-Snapshot-Lost requires Stream-Start-Offset"
     } else {
         return Ok(options);
@@ -49,12 +49,12 @@ pub(in crate::http) fn lifecycle(headers: &HeaderMap, may_create: bool) -> Resul
 }
 
 /// Whether a request has `Stream-Keep-Alive: true`.
-pub(in crate::http) fn is_keep_alive(headers: &HeaderMap) -> Result<bool, ApiError> {
+pub(super) fn is_keep_alive(headers: &impl Headers) -> Result<bool, ApiError> {
     if !flag(headers, &STREAM_KEEP_ALIVE, "Stream-Keep-Alive")? {
         return Ok(false);
     }
     let excluded = [STREAM_CLOSED, STREAM_CREATE, STREAM_SEQ, PRODUCER_ID, header::IF_MATCH];
-    match excluded.iter().find(|name| headers.contains_key(*name)) {
+    match excluded.iter().find(|name| headers.has(name)) {
         Some(name) => {
             Err(ErrorCode::BadHeader.with_message(format!("Stream-Keep-Alive cannot be combined with {name}")))
         }
@@ -63,9 +63,9 @@ pub(in crate::http) fn is_keep_alive(headers: &HeaderMap) -> Result<bool, ApiErr
 }
 
 /// Whether a request has `Stream-Claim: true`.
-pub(in crate::http) fn is_claim(headers: &HeaderMap) -> Result<bool, ApiError> {
+pub(super) fn is_claim(headers: &impl Headers) -> Result<bool, ApiError> {
     let is_claim = flag(headers, &STREAM_CLAIM, "Stream-Claim")?;
-    if is_claim && (!headers.contains_key(STREAM_SEQ) || closed(headers)?) {
+    if is_claim && (!headers.has(&STREAM_SEQ) || closed(headers)?) {
         let message = "Stream-Claim requires Stream-Seq, and cannot be combined with Stream-Closed";
         return Err(ErrorCode::BadHeader.with_message(message));
     }
@@ -73,10 +73,10 @@ pub(in crate::http) fn is_claim(headers: &HeaderMap) -> Result<bool, ApiError> {
 }
 
 /// Whether a DELETE has `Stream-Discard: true`.
-pub(in crate::http) fn is_discard(headers: &HeaderMap) -> Result<bool, ApiError> {
+pub(super) fn is_discard(headers: &impl Headers) -> Result<bool, ApiError> {
     let is_discard = flag(headers, &STREAM_DISCARD, "Stream-Discard")?;
     // Without the incarnation, a delayed or repeated request would delete the output of the next attempt.
-    if is_discard && (!headers.contains_key(STREAM_INCARNATION) || headers.contains_key(header::IF_MATCH)) {
+    if is_discard && (!headers.has(&STREAM_INCARNATION) || headers.has(&header::IF_MATCH)) {
         let message = "Stream-Discard requires Stream-Incarnation, and cannot be combined with If-Match";
         return Err(ErrorCode::BadHeader.with_message(message));
     }
@@ -101,7 +101,7 @@ fn retry_age(value: &HeaderValue) -> Result<u32, ApiError> {
     seconds(value).ok_or_else(|| ErrorCode::BadHeader.with_message(message))
 }
 
-fn close_reason(headers: &HeaderMap) -> Result<Option<CloseReason>, ApiError> {
+fn close_reason(headers: &impl Headers) -> Result<Option<CloseReason>, ApiError> {
     let Some(sent) = single(headers, &STREAM_CLOSE_REASON)? else {
         return Ok(None);
     };

@@ -1,189 +1,204 @@
-//! Parser of PUT, POST, PATCH and DELETE of a stream.
+//! A write to a stream: PUT, POST or DELETE, as a request of its own or as an item of `POST /v1/append`.
+//!
+//! Both forms are parsed here. Authorization and the handlers see only the result, so they cannot treat the two differently.
 
-use http::{HeaderMap, HeaderValue, Method, header};
+use http::{Method, header};
 
+use super::{
+    forks, lifecycle,
+    write_headers::{self, UntypedAppend},
+};
 use crate::{
+    config,
     http::{
-        errors::{ApiError, ErrorCode},
-        headers::{
-            DEFAULT_CONTENT_TYPE, FORKED_FROM, JSON_MODE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED,
-            STREAM_CREATE, STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET, condition, content_type,
-            flag, integer, single, text,
-        },
-        lifetime,
+        errors::ApiError,
+        headers::{Headers, condition, incarnation},
     },
     stream::{
-        Append, Create, Delete, Offset, PRODUCER_ID_BYTES_MAX, ProducerTuple, ReadPosition, Retention,
-        STREAM_SEQ_BYTES_MAX, SequenceHeaders, has_json_suffix, is_json,
+        Append, Condition, Create, Delete, ForkRequest, IncarnationToken, LifecycleOptions, Offset, SequenceHeaders,
+        StreamName,
     },
 };
 
-pub(in crate::http) use crate::service::retention::RetentionRequest;
-
-/// Leaves a stream room to grow while its offsets remain exact as JSON numbers, which listings use.
-const START_OFFSET_MAX: Offset = Offset(1 << 52);
-
-/// `Stream-Start-Offset` of a write.
-pub(in crate::http) fn start_offset(method: &Method, headers: &HeaderMap) -> Result<Option<Offset>, ApiError> {
-    let Some(sent) = single(headers, &STREAM_START_OFFSET)? else {
-        return Ok(None);
-    };
-    let message = match sent.to_str().map(Offset::parse) {
-        _ if method != Method::PUT => "Stream-Start-Offset requires PUT",
-        _ if headers.contains_key(FORKED_FROM) => "Stream-Start-Offset cannot be combined with Stream-Forked-From",
-        Ok(Ok(ReadPosition::At(offset))) if offset <= START_OFFSET_MAX => return Ok(Some(offset)),
-        _ => "Stream-Start-Offset must be an offset from 0 to 2^52",
-    };
-    Err(ErrorCode::BadHeader.with_message(message))
+/// A write, without its body.
+#[derive(Debug)]
+pub(in crate::http) struct Write {
+    pub(in crate::http) stream: StreamName,
+    pub(in crate::http) action: WriteAction,
+    pub(in crate::http) options: SharedOptions,
 }
 
-/// PUT, without its body.
-pub(super) fn create(headers: &HeaderMap) -> Result<Create, ApiError> {
-    Ok(Create {
-        content_type: content_type(headers)?.unwrap_or_else(|| DEFAULT_CONTENT_TYPE.to_owned()),
-        closed: closed(headers)?,
-        if_match: condition(headers, &header::IF_MATCH)?,
-        lifetime: lifetime::lifetime(headers)?,
-        retention: lifetime::retention(headers)?,
-        retention_default: Retention::default(),
-        registry_index: 0,
+/// The headers that apply to several actions.
+#[derive(Debug, Default)]
+pub(in crate::http) struct SharedOptions {
+    /// `Stream-Incarnation`
+    pub(in crate::http) incarnation: Option<IncarnationToken>,
+    pub(in crate::http) if_none_match: Option<Condition>,
+    pub(in crate::http) lifecycle: LifecycleOptions,
+}
+
+/// What a write does. Large, rare variants are boxed, because the future of every append holds this.
+#[derive(Debug)]
+pub(in crate::http) enum WriteAction {
+    /// PUT.
+    Create(Box<Creation>),
+    /// PUT with `Stream-Forked-From`.
+    Fork(Box<ForkCreation>),
+    /// POST.
+    Append(UntypedAppend),
+    /// POST with `Stream-Create: true`, and the PUT that it implies.
+    AppendOrCreate(UntypedAppend, Box<Creation>),
+    /// POST with `Stream-Keep-Alive: true`.
+    KeepAlive,
+    /// POST with `Stream-Claim: true`.
+    Claim(Append),
+    /// DELETE.
+    Delete(Delete),
+    /// DELETE with `Stream-Discard: true`.
+    Discard,
+}
+
+/// A stream to create.
+#[derive(Debug)]
+pub(in crate::http) struct Creation {
+    pub(in crate::http) create: Create,
+    pub(in crate::http) sequence: SequenceHeaders,
+    pub(in crate::http) json_mode: bool,
+    /// `Stream-Start-Offset`
+    pub(in crate::http) start: Option<Offset>,
+}
+
+/// A fork to create.
+#[derive(Debug)]
+pub(in crate::http) struct ForkCreation {
+    pub(in crate::http) request: ForkRequest,
+    pub(in crate::http) sequence: SequenceHeaders,
+    /// The token that the source must have.
+    pub(in crate::http) source_token: Option<IncarnationToken>,
+    /// `Stream-Mode: json`
+    pub(in crate::http) needs_json: bool,
+}
+
+impl Write {
+    /// Parses the headers of a PUT, POST or DELETE. The result is boxed, because it is passed through several futures.
+    ///
+    /// # Errors
+    /// 400 for an invalid header, or headers that exclude each other.
+    pub(super) fn parse(
+        method: &Method,
+        stream: StreamName,
+        headers: &impl Headers,
+        http: &config::Http,
+    ) -> Result<Box<Self>, ApiError> {
+        let mut options = SharedOptions {
+            if_none_match: condition(headers, &header::IF_NONE_MATCH)?,
+            ..SharedOptions::default()
+        };
+        let start = write_headers::start_offset(method, headers)?;
+        let action = match *method {
+            Method::PUT => {
+                let action = put(headers, start, http)?;
+                options.lifecycle = lifecycle::lifecycle(headers, true)?;
+                action
+            }
+            Method::POST if write_headers::creates_missing(headers)? => {
+                let append = write_headers::append(headers)?;
+                options.lifecycle = lifecycle::lifecycle(headers, true)?;
+                WriteAction::AppendOrCreate(append, implied_creation(headers)?)
+            }
+            Method::POST => {
+                let action = post(headers)?;
+                options.lifecycle = lifecycle::lifecycle(headers, false)?;
+                action
+            }
+            _ => {
+                debug_assert_eq!(method, Method::DELETE, "the method is not that of a write");
+                delete(headers)?
+            }
+        };
+        options.incarnation = incarnation(headers)?;
+        Ok(Box::new(Self {
+            stream,
+            action,
+            options,
+        }))
+    }
+
+    /// Whether it closes its stream, at once or through an idle timeout.
+    pub(in crate::http) fn closes(&self) -> bool {
+        let closes_now = match &self.action {
+            WriteAction::Create(creation) => creation.create.closed,
+            WriteAction::Fork(fork) => fork.request.closed,
+            WriteAction::Append(append) | WriteAction::AppendOrCreate(append, _) => append.closes(),
+            WriteAction::KeepAlive | WriteAction::Claim(_) | WriteAction::Delete(_) | WriteAction::Discard => false,
+        };
+        closes_now || self.options.lifecycle.idle_timeout_s.is_some()
+    }
+
+    /// Whether it is a POST with producer headers.
+    pub(in crate::http) fn is_producer_append(&self) -> bool {
+        match &self.action {
+            WriteAction::Append(append) | WriteAction::AppendOrCreate(append, _) => append.has_producer(),
+            WriteAction::Claim(append) => append.producer.is_some(),
+            _ => false,
+        }
+    }
+
+    /// Whether it is a DELETE, whose body is ignored.
+    pub(in crate::http) fn is_deletion(&self) -> bool {
+        matches!(self.action, WriteAction::Delete(_) | WriteAction::Discard)
+    }
+}
+
+fn put(headers: &impl Headers, start: Option<Offset>, http: &config::Http) -> Result<WriteAction, ApiError> {
+    if let Some(request) = forks::request(headers, http)? {
+        return Ok(WriteAction::Fork(Box::new(ForkCreation {
+            request,
+            sequence: write_headers::sequence(headers)?,
+            source_token: forks::source_incarnation(headers)?,
+            needs_json: write_headers::asks_for_json(headers)?,
+        })));
+    }
+    let create = write_headers::create(headers)?;
+    Ok(WriteAction::Create(Box::new(Creation {
+        sequence: write_headers::sequence(headers)?,
+        json_mode: write_headers::json_mode(headers, &create.content_type)?,
+        create,
+        start,
+    })))
+}
+
+fn post(headers: &impl Headers) -> Result<WriteAction, ApiError> {
+    let append = write_headers::append(headers)?;
+    let is_keep_alive = lifecycle::is_keep_alive(headers)?;
+    let is_claim = lifecycle::is_claim(headers)?;
+    Ok(if is_keep_alive {
+        WriteAction::KeepAlive
+    } else if is_claim {
+        WriteAction::Claim(append.without_body())
+    } else {
+        WriteAction::Append(append)
     })
 }
 
-/// Whether a request has `Stream-Mode: json`.
-pub(in crate::http) fn asks_for_json(headers: &HeaderMap) -> Result<bool, ApiError> {
-    match single(headers, &STREAM_MODE)? {
-        None => Ok(false),
-        Some(mode) if mode.as_bytes().eq_ignore_ascii_case(JSON_MODE.as_bytes()) => Ok(true),
-        Some(_) => Err(ErrorCode::BadHeader.with_message("Stream-Mode must be json")),
-    }
-}
-
-/// The [JSON mode](crate::stream::StreamRow::json_mode) of a new stream of this type.
-pub(in crate::http) fn json_mode(headers: &HeaderMap, content_type: &str) -> Result<bool, ApiError> {
-    if !asks_for_json(headers)? || is_json(content_type) {
-        return Ok(false);
-    }
-    if !has_json_suffix(content_type) {
-        return Err(ErrorCode::BadHeader.with_message(
-            "Stream-Mode: json requires a Content-Type that ends in +json, such as application/ld+json",
-        ));
-    }
-    Ok(true)
-}
-
-/// Whether a POST has `Stream-Create: true`.
-pub(super) fn creates_missing(headers: &HeaderMap) -> Result<bool, ApiError> {
-    let creates = flag(headers, &STREAM_CREATE, "Stream-Create")?;
-    if creates && (headers.contains_key(header::IF_MATCH) || headers.contains_key(STREAM_INCARNATION)) {
-        return Err(ErrorCode::BadHeader.with_message(
-            "Stream-Create cannot be combined with If-Match or Stream-Incarnation, which require an existing stream",
-        ));
-    }
-    Ok(creates)
-}
-
-/// The PUT that a POST with `Stream-Create: true` implies. The stream is open, because the append is still to come.
-pub(in crate::http) fn implied_create(headers: &HeaderMap) -> Result<Create, ApiError> {
-    Ok(Create {
+/// The stream of a POST with `Stream-Create: true`. It is open and has no producer, because the append is still to come.
+fn implied_creation(headers: &impl Headers) -> Result<Box<Creation>, ApiError> {
+    let create = Create {
         closed: false,
-        ..create(headers)?
-    })
-}
-
-/// PATCH.
-pub(super) fn retention(headers: &HeaderMap) -> Result<RetentionRequest, ApiError> {
-    Ok(RetentionRequest {
-        change: lifetime::retention_change(headers)?,
-        if_match: condition(headers, &header::IF_MATCH)?,
-    })
-}
-
-/// The headers that number an append: a POST, or the first bytes of a PUT.
-pub(in crate::http) fn sequence(headers: &HeaderMap) -> Result<SequenceHeaders, ApiError> {
-    Ok(SequenceHeaders {
-        producer: producer(headers)?,
-        seq: text(headers, &STREAM_SEQ, ErrorCode::BadStreamSeq, STREAM_SEQ_BYTES_MAX)?.map(str::to_owned),
-    })
-}
-
-/// POST, without its body. [`typed`] adds the content type, which matters only if there is a body.
-pub(super) fn append(headers: &HeaderMap) -> Result<Append, ApiError> {
-    let SequenceHeaders { producer, seq } = sequence(headers)?;
-    Ok(Append {
-        content_type: None,
-        close: closed(headers)?,
-        producer,
-        seq,
-        if_match: condition(headers, &header::IF_MATCH)?,
-    })
-}
-
-/// Completes an append once its body is known: without a body it must close the stream, with one it has a content type.
-pub(in crate::http) fn typed(append: Append, headers: &HeaderMap, body_len: usize) -> Result<Append, ApiError> {
-    if body_len == 0 {
-        // The content type of a missing body is ignored.
-        if append.close {
-            return Ok(append);
-        }
-        let empty = "an append must have a body; to close the stream without data, send Stream-Closed: true";
-        return Err(ErrorCode::EmptyBody.with_message(empty));
-    }
-    let Some(content_type) = content_type(headers)? else {
-        let missing = "missing Content-Type; send the content type of the stream";
-        return Err(ErrorCode::MissingContentType.with_message(missing));
+        ..write_headers::create(headers)?
     };
-    Ok(Append {
-        content_type: Some(content_type),
-        ..append
-    })
-}
-
-/// An append of `[]`.
-pub(in crate::http) fn no_messages() -> ApiError {
-    ErrorCode::EmptyBody
-        .with_message("an append to a JSON stream must contain at least one message; the array is empty")
-}
-
-pub(super) fn delete(headers: &HeaderMap) -> Result<Delete, ApiError> {
-    Ok(Delete {
-        if_match: condition(headers, &header::IF_MATCH)?,
-    })
-}
-
-/// `Stream-Closed`: `true`, in either case. Any other value counts as absent (protocol, section 4.1).
-pub(super) fn closed(headers: &HeaderMap) -> Result<bool, ApiError> {
-    let value = single(headers, &STREAM_CLOSED)?;
-    Ok(value.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true")))
-}
-
-/// The three producer headers: all or none.
-fn producer(headers: &HeaderMap) -> Result<Option<ProducerTuple>, ApiError> {
-    let bad = |message: &'static str| ErrorCode::BadProducer.with_message(message);
-    let id = text(headers, &PRODUCER_ID, ErrorCode::BadProducer, PRODUCER_ID_BYTES_MAX)?;
-    let epoch = single(headers, &PRODUCER_EPOCH)?;
-    let seq = single(headers, &PRODUCER_SEQ)?;
-    let (id, epoch, seq) = match (id, epoch, seq) {
-        (None, None, None) => return Ok(None),
-        (Some(id), Some(epoch), Some(seq)) => (id, epoch, seq),
-        _ => {
-            return Err(bad(
-                "Producer-Id, Producer-Epoch and Producer-Seq must be sent together",
-            ));
-        }
-    };
-    if id.is_empty() {
-        return Err(bad("Producer-Id must not be empty"));
-    }
-    let number = |value: &HeaderValue| {
-        integer(value).ok_or_else(|| bad("Producer-Epoch and Producer-Seq must be decimal integers from 0 to 2^53-1"))
-    };
-    Ok(Some(ProducerTuple {
-        id: id.to_owned(),
-        epoch: number(epoch)?,
-        seq: number(seq)?,
+    Ok(Box::new(Creation {
+        json_mode: write_headers::json_mode(headers, &create.content_type)?,
+        create,
+        sequence: SequenceHeaders::default(),
+        start: None,
     }))
 }
 
-#[cfg(test)]
-mod tests;
+fn delete(headers: &impl Headers) -> Result<WriteAction, ApiError> {
+    let if_match = condition(headers, &header::IF_MATCH)?;
+    Ok(match lifecycle::is_discard(headers)? {
+        true => WriteAction::Discard,
+        false => WriteAction::Delete(Delete { if_match }),
+    })
+}

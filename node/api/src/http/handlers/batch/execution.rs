@@ -7,36 +7,27 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use http::Response;
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use http::Method;
 use net::rt::{self, Instant};
+use rustc_hash::{FxBuildHasher, FxHashMap};
 use tokio::sync::mpsc;
 
-use super::results::Results;
+use super::{item::Items, results::Results};
 use crate::http::{
-    errors::{ApiError, ErrorCode},
-    request::Item,
-    response_body::ResponseBody,
+    errors::ErrorCode,
+    request::{InvalidItem, Item},
 };
-
-/// The request pipeline, for the items of one request.
-pub(in crate::http) trait Pipeline: Send + Sync {
-    /// Executes an item as a single request.
-    fn execute(&self, item: Item) -> BoxFuture<'_, Response<ResponseBody>>;
-
-    /// The response to an item that the pipeline has not answered.
-    fn fail(&self, error: ApiError) -> Response<ResponseBody>;
-}
 
 /// Sends exactly one result for each item, at `deadline` at the latest.
 pub(super) async fn run(
-    pipeline: &dyn Pipeline,
-    items: Vec<Result<Item, ApiError>>,
+    shared: &Items,
+    items: Vec<Result<Item, InvalidItem>>,
     deadline: Instant,
     sender: &mpsc::Sender<Bytes>,
 ) {
     let mut results = Results::new(items.len(), sender);
-    if rt::timeout_at(deadline, execute(pipeline, items, &mut results))
+    if rt::timeout_at(deadline, execute(shared, items, &mut results))
         .await
         .is_err()
     {
@@ -46,26 +37,25 @@ pub(super) async fn run(
             .with_message(message)
             .with_field("pending", true);
         for index in results.missing() {
-            results.add(index, &pipeline.fail(pending.clone()));
+            shared.report(&mut results, index, &Method::POST, Err(pending.clone()));
         }
     }
     results.flush();
     debug_assert!(results.missing().is_empty(), "every item has a result");
 }
 
-async fn execute(pipeline: &dyn Pipeline, items: Vec<Result<Item, ApiError>>, results: &mut Results<'_>) {
-    let start = |(index, item): (usize, Item)| pipeline.execute(item).map(move |response| (index, response));
+async fn execute(shared: &Items, items: Vec<Result<Item, InvalidItem>>, results: &mut Results<'_>) {
+    let start =
+        |(index, Item { method, write, body })| shared.execute(write, body).map(move |result| (index, method, result));
     let mut running = FuturesUnordered::new();
     // By the index of an item: the next item of the same stream.
     let mut successors = BTreeMap::new();
-    let mut last_of_stream = BTreeMap::new();
+    let predecessors = predecessors(&items);
     for (index, item) in items.into_iter().enumerate() {
-        match item {
-            Err(error) => results.add(index, &pipeline.fail(error)),
-            Ok(item) => match last_of_stream.insert(item.stream.clone(), index) {
-                Some(previous) => drop(successors.insert(previous, (index, item))),
-                None => running.push(start((index, item))),
-            },
+        match (item, predecessors[index]) {
+            (Err((method, error)), _) => shared.report(results, index, &method, Err(error)),
+            (Ok(item), Some(previous)) => drop(successors.insert(previous, (index, item))),
+            (Ok(item), None) => running.push(start((index, item))),
         }
     }
     loop {
@@ -77,8 +67,18 @@ async fn execute(pipeline: &dyn Pipeline, items: Vec<Result<Item, ApiError>>, re
                 running.next().await
             }
         };
-        let Some((index, response)) = next else { return };
-        results.add(index, &response);
-        running.extend(successors.remove(&index).map(start));
+        let Some((index, method, result)) = next else { return };
+        shared.report(results, index, &method, result);
+        if let Some(successor) = successors.remove(&index) {
+            running.push(start(successor));
+        }
     }
+}
+
+/// For each item, the index of the previous valid item of its stream.
+fn predecessors(items: &[Result<Item, InvalidItem>]) -> Vec<Option<usize>> {
+    let mut last_of_stream = FxHashMap::with_capacity_and_hasher(items.len(), FxBuildHasher);
+    let items = items.iter().enumerate();
+    let previous = items.map(|(index, item)| last_of_stream.insert(&item.as_ref().ok()?.write.stream, index));
+    previous.collect()
 }

@@ -1,23 +1,25 @@
 //! `POST /v1/append`: writes to many streams in one request.
 //!
-//! Each item takes the pipeline of a single request, so it has the same semantics, permissions, quotas and limits.
+//! Each item is parsed into the same [`Write`](crate::http::request::Write) as a single request, so it has the same semantics, permissions, quotas and limits.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `execution` | runs the items, concurrently but in order within a stream |
+//! | `item` | authorizes, executes and counts one item |
 //! | `results` | the lines of the response |
 
 mod execution;
+mod item;
 mod results;
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
-use http::{HeaderValue, StatusCode, header, request::Parts};
+use http::{HeaderValue, StatusCode, request::Parts};
 use http_body::Body;
 use net::rt::{self, Instant};
 use tokio::sync::mpsc;
-
-pub(in crate::http) use execution::Pipeline;
 
 use super::{context::Context, memory};
 use crate::http::{
@@ -25,19 +27,24 @@ use crate::http::{
     charged_body::FREE_BYTES,
     errors::{ApiError, ErrorCode},
     refusal,
-    request::{Batch, BatchOptions},
+    request::{Batch, BatchOptions, ItemRules},
     response::{self, HttpResult},
     response_body::ResponseBody,
 };
+use item::Items;
 
 /// Parsing does not yield, so this also bounds how long it delays other requests.
 const BODY_BYTES_MAX: u64 = 2 << 20;
 
-/// Charged for an item in flight, besides its body: its headers, and the futures of its write.
+/// Charged for an item in flight, besides its body: the futures of its write, and its log entry.
 const ITEM_BYTES: usize = 8 * 1024;
 
 /// Charged for a result until the client has read it.
 const RESULT_BYTES: usize = 512;
+
+/// How long the first results wait for the others. A response that is sent whole costs both sides one system call, instead of one
+/// for its head, for each group, and for its end.
+const LINGER: Duration = Duration::from_millis(5);
 
 const REMEDY: &str = "send fewer items per request, and large bodies as single appends";
 
@@ -46,7 +53,6 @@ pub(super) async fn batch(
     head: &Parts,
     options: BatchOptions,
     body: impl Body<Data = Bytes>,
-    pipeline: Box<dyn Pipeline>,
 ) -> HttpResult {
     let config = &cx.node.config.http;
     let limits = Limits {
@@ -66,27 +72,39 @@ pub(super) async fn batch(
         let reserved = unread.resize(count * RESULT_BYTES).await;
         reserved.map_err(|_| refusal::no_read_memory())?;
     }
-    let mut items = batch.into_items(options)?;
-    if let Some(credentials) = head.headers.get(header::AUTHORIZATION) {
-        for item in items.iter_mut().flatten() {
-            item.headers.insert(header::AUTHORIZATION, credentials.clone());
-        }
-    }
+    let rules = ItemRules {
+        http: config,
+        // Read first: a member has learned of any restore before.
+        is_member: cx.node.membership.is_member(),
+        restore: cx.node.membership.last_restore(),
+    };
+    let items = batch.items(&body, rules)?;
+    // The reservation now covers the bodies of the items.
+    drop(batch);
+    drop(body);
+    let shared = Items::new(cx, head, options.qualified);
     let deadline = options.wait.map_or(cx.deadline(), |wait| {
         cx.deadline().min(Instant::now() + wait.min(config.request_deadline))
     });
 
-    // The response body must not drive the writes: a client that stops reading would suspend them while other requests
-    // wait for their quotas or lookups. Every message has at least one result, so the task never waits for the channel.
+    // Every message has at least one result, so the execution never waits for the channel.
     let (sender, mut receiver) = mpsc::channel(count);
-    drop(rt::spawn("write a batch", async move {
+    let mut running = Box::pin(async move {
         // As with a single request, a client that disconnects cancels its unfinished writes.
-        rt::race(sender.closed(), execution::run(&*pipeline, items, deadline, &sender)).await;
+        rt::race(sender.closed(), execution::run(&shared, items, deadline, &sender)).await;
         drop(held);
-    }));
-    let lines = stream::poll_fn(move |cx| receiver.poll_recv(cx).map(|lines| lines.map(Ok)));
+    });
     let mut response = response::full(StatusCode::OK, "application/x-ndjson", Bytes::new());
-    *response.body_mut() = ResponseBody::pieces(lines, None);
+    if rt::timeout(LINGER, &mut running).await.is_ok() {
+        let lines: Vec<Bytes> = std::iter::from_fn(|| receiver.try_recv().ok()).collect();
+        *response.body_mut() = Bytes::from(lines.concat()).into();
+    } else {
+        // The response body must not drive the writes: a client that stops reading would suspend them while other
+        // requests wait for their quotas or lookups.
+        drop(rt::spawn("write a batch", running));
+        let lines = stream::poll_fn(move |cx| receiver.poll_recv(cx).map(|lines| lines.map(Ok)));
+        *response.body_mut() = ResponseBody::pieces(lines, None);
+    }
     // nginx would hold back all results until the slowest.
     response
         .headers_mut()

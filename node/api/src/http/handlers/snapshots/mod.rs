@@ -18,17 +18,18 @@ use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
 
 use super::{
+    conditions,
     context::Context,
     memory,
     read::{catch_up, check_boundary, put_cursor},
-    write::write,
+    submit::submit,
 };
 use crate::{
     http::{
         errors::{ApiError, ErrorCode},
         headers::{
             NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET,
-            STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, closed_headers, in_ascii, value,
+            STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, closed_headers, condition, in_ascii, value,
         },
         lifetime,
         offsets::PrintedOffset,
@@ -200,7 +201,9 @@ async fn trim(cx: &Context, head: &Parts, target: Target, offset: Offset) -> Htt
     check_boundary(cx, &target.stream, &row, offset).await?;
     let mut command = Command::new(target.stream, Op::Snapshot(SnapshotOp::Trim { offset }), Bytes::new());
     command.options.incarnation = target.expected.token();
-    let outcome = write(cx, head, &[], command).await?;
+    let if_none_match = condition(&head.headers, &http::header::IF_NONE_MATCH)?;
+    conditions::check_command(cx, if_none_match.as_ref(), &command).await?;
+    let outcome = submit(cx, head, &[], &mut command).await?;
     let position = outcome.position().copied();
     let position = position.ok_or_else(|| refused(&outcome, before.token))?;
     let mut response = response::at_position(StatusCode::NO_CONTENT, &position);

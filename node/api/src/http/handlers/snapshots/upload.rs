@@ -210,7 +210,7 @@ impl Upload<'_> {
         let routing = self.cx.routing(self.head);
         let mut unknown = None;
         loop {
-            let because = match writer.write_routed(command.clone(), routing, deadline).await {
+            let because = match writer.write_routed(&mut command.clone(), routing, deadline).await {
                 Ok(Outcome::Snapshot(done)) => return Ok(done),
                 Err(WriteError::Unknown { because }) => because,
                 // It was done at first, perhaps, and something else since.

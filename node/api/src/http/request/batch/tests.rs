@@ -1,23 +1,87 @@
 //! Tests of the parser of `POST /v1/append`.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::http::routes::{Route, route};
+use crate::{
+    config::Config,
+    http::request::{ApiRequest, WriteAction, item_headers::VALUE_BYTES_MAX},
+    identity::UniqueId,
+    stream::{Condition, Lifetime},
+};
 
-fn parse(body: impl AsRef<[u8]>) -> Result<Vec<Result<Item, ApiError>>, ApiError> {
-    Batch::parse(body.as_ref())?.into_items(BatchOptions::default())
+fn parse_on(body: &[u8], is_member: bool, restore: Option<Restore>) -> Result<Vec<Result<Item, ApiError>>, ApiError> {
+    let (body, http) = (Bytes::copy_from_slice(body), &Config::default().http);
+    let rules = ItemRules {
+        http,
+        is_member,
+        restore,
+    };
+    let items = Batch::parse(&body)?.items(&body, rules)?;
+    Ok(items.into_iter().map(|item| item.map_err(|(_, error)| error)).collect())
 }
 
-/// The URI of an item must lead the pipeline to the item's stream, and to no other route.
-fn assert_routed(item: &Item) {
-    let Ok(Route::Stream(path)) = route(item.uri.path()) else {
-        panic!("{item:?}")
-    };
-    assert_eq!(stream_at(&path).unwrap(), item.stream);
-    assert_eq!(item.uri.query(), None);
-    assert!(item.headers.keys().all(is_item_header));
+fn parse(body: impl AsRef<[u8]>) -> Result<Vec<Result<Item, ApiError>>, ApiError> {
+    parse_on(body.as_ref(), true, None)
+}
+
+/// The write of a single request.
+fn single(method: &str, headers: &[(&str, &str)]) -> Result<Box<Write>, ApiError> {
+    let mut request = http::Request::builder().method(method).uri("/v1/stream/a/b");
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    let (head, ()) = request.body(()).unwrap().into_parts();
+    match super::super::parse(&head, &Config::default())? {
+        ApiRequest::Write(write) => Ok(write),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Every header of a write, with valid and invalid values.
+const HEADERS: &[(&str, &[&str])] = &[
+    ("Content-Type", &["text/plain", "application/x+json", "nonsense"]),
+    ("If-Match", &["*", "\"1:0:2\"", "bare"]),
+    ("If-None-Match", &["*", "W/\"1:0:2\"", "bare"]),
+    ("Producer-Epoch", &["0", "-1"]),
+    ("Producer-Id", &["p", "\"é\"", ""]),
+    ("Producer-Retry-Age", &["3", "x"]),
+    ("Producer-Seq", &["7"]),
+    ("Producer-Transient", &["true", "FALSE", "1"]),
+    ("Stream-Claim", &["true"]),
+    ("Stream-Close-Reason", &["failed", "x"]),
+    ("Stream-Closed", &["true", "no"]),
+    ("Stream-Create", &["true"]),
+    ("Stream-Discard", &["true"]),
+    ("Stream-Expires-At", &["2030-01-01T00:00:00Z"]),
+    ("Stream-Fork-Offset", &["5", "5~1234567890123456"]),
+    ("Stream-Fork-Sub-Offset", &["1"]),
+    ("Stream-Forked-From", &["/v1/stream/s", "elsewhere"]),
+    ("Stream-Idle-Timeout", &["30", "0"]),
+    ("Stream-Incarnation", &["1234567890123456", "1"]),
+    ("Stream-Keep-Alive", &["true"]),
+    ("Stream-Mode", &["json"]),
+    ("Stream-Retention-Bytes", &["100"]),
+    ("Stream-Seq", &["a"]),
+    ("Stream-Snapshot-Lost", &["true"]),
+    ("Stream-Start-Offset", &["9"]),
+    ("Stream-TTL", &["60", "060"]),
+];
+
+/// A few of [`HEADERS`], often beside those of a producer.
+fn headers() -> impl Strategy<Value = Vec<(&'static str, &'static str)>> {
+    let some = prop::sample::subsequence(HEADERS, 0..4);
+    (some, any::<bool>(), any::<[prop::sample::Index; 4]>()).prop_map(|(some, has_producer, choices)| {
+        let producer = [("Producer-Id", "p"), ("Producer-Epoch", "0"), ("Producer-Seq", "1")];
+        let mut headers: BTreeMap<_, _> = producer.into_iter().filter(|_| has_producer).collect();
+        for ((name, values), choice) in some.into_iter().zip(choices) {
+            headers.insert(name, *choice.get(values));
+        }
+        headers.into_iter().collect()
+    })
 }
 
 #[test]
@@ -78,21 +142,63 @@ fn an_item_overrides_the_defaults() {
     let [Ok(first), Ok(second)] = &items[..] else {
         panic!("{items:?}")
     };
-    assert_eq!(
-        format!("{:?}", first.headers),
-        r#"{"content-type": "a/b", "stream-seq": "2"}"#
-    );
+    let WriteAction::Create(creation) = &first.write.action else {
+        panic!("{first:?}")
+    };
+    assert_eq!(creation.create.content_type, "a/b");
+    assert_eq!(creation.create.lifetime, Lifetime::Forever);
+    assert_eq!(creation.sequence.seq.as_deref(), Some("2"));
     assert_eq!(first.body, "😀\n");
-    assert_eq!((second.headers.len(), &second.body[..]), (3, &[0, 255][..]));
+    let expected = single("POST", &[("content-type", "a/b"), ("stream-seq", "1")]).unwrap();
+    assert_eq!(format!("{:?}", second.write.action), format!("{:?}", expected.action));
+    assert_eq!(second.body, [0, 255][..]);
+}
+
+#[test]
+fn tags_are_those_of_the_last_restore_which_only_a_member_knows() {
+    let body = br#"{"headers":{"If-None-Match":"\"5:0:3@2-000000ab\""},"items":[
+        {"stream":"a"},{"stream":"a"},{"stream":"a","headers":{"if-none-match":"\"5:0:3\""}},
+        {"stream":"a","headers":{"if-none-match":"*"}}]}"#;
+    let restore = Restore {
+        count: 2,
+        origin: UniqueId(0xab),
+    };
+    let items = parse_on(body, true, Some(restore)).unwrap();
+    let conditions: Vec<_> = items
+        .into_iter()
+        .map(|item| item.unwrap().write.options.if_none_match)
+        .collect();
+    let expected = ["\"5:0:3\"", "\"5:0:3\"", "\"stale\"", "*"].map(|text| Condition::parse(text).ok());
+    assert_eq!(conditions, expected);
+    let items = parse_on(body, false, None).unwrap();
+    let codes: Vec<_> = items
+        .iter()
+        .map(|item| item.as_ref().err().map(|error| error.code))
+        .collect();
+    assert_eq!(codes, [Some("no_leader"), Some("no_leader"), Some("no_leader"), None]);
 }
 
 proptest! {
+    #[test]
+    fn an_item_is_the_same_write_as_its_single_request(
+        method in prop::sample::select(&["PUT", "POST", "DELETE"][..]),
+        headers in headers(),
+        defaults in 0..4usize,
+    ) {
+        let object = |headers: &[_]| json!(headers.iter().copied().collect::<BTreeMap<&str, &str>>());
+        let (outer, inner) = headers.split_at(defaults.min(headers.len()));
+        let item = json!({"stream": "a/b", "method": method, "headers": object(inner)});
+        let mut items = parse(json!({"headers": object(outer), "items": [item]}).to_string()).unwrap();
+        let write = items.remove(0).map(|item| item.write);
+        assert_eq!(format!("{write:?}"), format!("{:?}", single(method, &headers)));
+    }
+
     #[test]
     fn every_name_and_text_arrives_unchanged(name in r"([a%?#+ /.é]|\PC){1,12}", body in any::<String>()) {
         let items = parse(json!({"items": [{"stream": name, "body": body}]}).to_string()).unwrap();
         assert_eq!(items[0].is_ok(), StreamName::flat(&name).is_ok());
         if let Ok(item) = &items[0] {
-            assert_routed(item);
+            assert_eq!(Ok(&item.write.stream), StreamName::flat(&name).as_ref());
             assert_eq!(item.body, body);
         }
     }
@@ -106,7 +212,7 @@ proptest! {
             body.splice(at..at + removed, inserted);
         }
         match parse(body) {
-            Ok(items) => items.iter().flatten().for_each(assert_routed),
+            Ok(items) => assert!(items.iter().flatten().all(|item| !item.write.stream.is_reserved())),
             Err(error) => assert_eq!(error.status, 400),
         }
     }

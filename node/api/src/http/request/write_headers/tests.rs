@@ -1,6 +1,6 @@
 //! Tables of headers and what they mean.
 
-use http::HeaderName;
+use http::{HeaderMap, HeaderName};
 
 use super::*;
 use crate::stream::Condition;
@@ -63,7 +63,7 @@ fn producer_headers_come_all_or_none_and_in_plain_digits() {
     ];
     for (given, expected) in table {
         let found = append(&headers(&given))
-            .map(|append| append.producer)
+            .map(|untyped| untyped.append.producer)
             .map_err(|error| error.code);
         assert_eq!(found, expected, "{given:?}");
     }
@@ -117,10 +117,10 @@ fn stream_closed_is_true_or_counts_as_absent() {
         ("", false),
     ] {
         let given = headers(&[("stream-closed", value)]);
-        assert_eq!(append(&given).unwrap().close, expected, "{value}");
+        assert_eq!(append(&given).unwrap().closes(), expected, "{value}");
         assert_eq!(create(&given).unwrap().closed, expected, "{value}");
     }
-    assert!(!append(&HeaderMap::new()).unwrap().close);
+    assert!(!append(&HeaderMap::new()).unwrap().closes());
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn an_append_without_a_body_must_close() {
     ];
     for (given, len, expected) in table {
         let headers = headers(given);
-        let found = typed(append(&headers).unwrap(), &headers, len);
+        let found = append(&headers).unwrap().typed(len);
         let found = found.map(|append| append.content_type).map_err(|error| error.code);
         assert_eq!(found, expected, "{given:?} {len}");
     }
@@ -155,7 +155,7 @@ fn an_append_without_a_body_must_close() {
 fn repeated_conditions_are_one_list() {
     let given = headers(&[("if-match", "\"1:0:2\""), ("if-match", "\"1:0:3\"")]);
     let expected = Condition::parse("\"1:0:2\", \"1:0:3\"").unwrap();
-    assert_eq!(append(&given).unwrap().if_match, Some(expected));
+    assert_eq!(append(&given).unwrap().append.if_match, Some(expected));
     assert_eq!(
         append(&headers(&[("if-match", "no quotes")])).unwrap_err().code,
         "bad_condition"
