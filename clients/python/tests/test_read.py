@@ -51,6 +51,19 @@ def test_trimmed_data_is_reported_or_replaced_by_the_snapshot(reader, url, strea
     assert take(reader.history(stream.name, position=history.position), 1) == ["trimmed"]
 
 
+def test_read_returns_no_more_than_the_last_messages_of_a_growing_stream(proxy, proxied, stream):
+    for number in range(3):
+        stream.append(number)
+
+    def as_if_one_was_appended_after_the_start(request):
+        request.path = request.path.replace("tail=2", "tail=3")
+        request.forward()
+
+    proxy.script(as_if_one_was_appended_after_the_start, when=lambda request: request.is_follow)
+    assert proxied.stream(stream.name).read(last=2) == [1, 2]
+    assert any("tail=3" in request.path for request in proxy.requests)
+
+
 def test_snapshot_that_is_replaced_while_it_loads(proxy, proxied, url, stream):
     compact(url, stream.name, stream.append(1), ["old"])
     offset = stream.append(2)

@@ -171,4 +171,8 @@ async def read_all(reader: Reader, stream: str) -> list[Message]:
             if update.type == "snapshot":
                 messages.clear()
             messages += update.messages
+    # The server fixes the start first, so appends may follow before it reaches the tail. Only JSON messages have a
+    # time; a run of other data may be a part of an append.
+    if reader.last is not None and messages and messages[-1].time:
+        del messages[: max(len(messages) - reader.last, 0)]
     return messages

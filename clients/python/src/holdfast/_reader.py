@@ -71,6 +71,7 @@ class Reader:
         start = present({"tail": last, "since": since and since.astimezone(timezone.utc).isoformat()})
         start = {"offset": "snapshot"} if snapshot else {"offset": "now"} if last == 0 else start
         self.is_finished = False
+        self.last = last
         self._transport = transport
         self._positions = Positions(streams or (), prefix, saved, start)
         self._page_size, self._is_live, self._ends_at_close = last or 50, live, ends_at_close
