@@ -9,7 +9,10 @@ import socket
 import socketserver
 import ssl
 import struct
+import subprocess
+import sys
 import threading
+import warnings
 from contextlib import suppress
 from http.client import parse_headers
 
@@ -251,7 +254,7 @@ def test_tls_verifies_the_certificate_and_the_name(kind, server, tmp_path):
         context.verify_mode = ssl.CERT_REQUIRED
     port = server.server_address[1]
 
-    for host, tls in ("localhost", None), ("127.0.0.1", trusting):
+    for host, tls in ("localhost", None), ("localhost", True), ("127.0.0.1", trusting):
         with Holdfast(f"https://{host}:{port}", tls=tls) as client, pytest.raises(Unavailable, match="VERIFY_FAILED"):
             client.stream("a").delete()
     server.responses = [VALID["long"], [error(400, b"scripted")]]
@@ -260,3 +263,22 @@ def test_tls_verifies_the_certificate_and_the_name(kind, server, tmp_path):
         with pytest.raises(InvalidRequest, match="scripted"):
             client.stream("a").append("x" * 2_000_000)
     assert len(server.peers) == 1
+
+    server.tls.verify_mode, server.responses = ssl.CERT_NONE, [VALID["long"]]
+    with warnings.catch_warnings(), Holdfast(f"https://localhost:{port}", tls=str(path)) as client:
+        warnings.simplefilter("ignore", DeprecationWarning)
+        assert client.subscription("a").status() == {"a": 1}
+
+
+def test_event_loop_policy_of_the_application_is_not_used(url, stream):
+    stream.append(1)
+    program = f"""
+import asyncio, holdfast
+class Policy(asyncio.DefaultEventLoopPolicy):
+    def new_event_loop(self):
+        raise AssertionError("this loop might lack options, as uvloop does")
+asyncio.set_event_loop_policy(Policy())
+print(holdfast.Holdfast({url!r}).stream({stream.name!r}).read())
+"""
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stdout) == (0, "[1]\n"), result.stderr

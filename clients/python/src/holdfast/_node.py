@@ -78,6 +78,9 @@ class Node:
         try:
             # Loading the trust store is slow, and can fail. A context that trusts nobody suffices without TLS.
             self._tls = self._tls or (_default_tls() if self._is_secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+            # httpx also accepts `True` and the path of a CA, and programs rely on that.
+            if not isinstance(self._tls, ssl.SSLContext):
+                self._tls = httpx.create_ssl_context(verify=self._tls)
         except OSError as error:
             raise invalid(f"the trusted certificates cannot be loaded: {error}; check SSL_CERT_FILE") from error
         return self._tls

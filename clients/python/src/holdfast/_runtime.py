@@ -11,6 +11,7 @@ import inspect
 import logging
 import os
 import queue
+import sys
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -75,11 +76,18 @@ class Promise(Future[T]):
 _loops: dict[int, asyncio.AbstractEventLoop] = {}
 
 
+def _standard_loop() -> asyncio.AbstractEventLoop:
+    """Ignores the application's policy: other loops, such as uvloop, lack options that `Connection` uses."""
+    if sys.platform == "win32":
+        return asyncio.ProactorEventLoop()
+    return asyncio.SelectorEventLoop()
+
+
 def io_loop() -> asyncio.AbstractEventLoop:
     """Starts the I/O thread on first use, and again in a forked process."""
     if (pid := os.getpid()) not in _loops:
         green = _greenlets.new_loop()
-        loop = green or asyncio.new_event_loop()
+        loop = green or _standard_loop()
         loop.set_default_executor(_DaemonThreads())
         if _loops.setdefault(pid, loop) is loop:
             run = functools.partial(_greenlets.run_hidden, loop) if green else loop.run_forever
