@@ -1,14 +1,19 @@
 // One attempt of a response that belongs to a job. An attempt that fails leaves the stream open, and the job is retried.
 // The next claims the stream with a higher rank, which fences the first append and the close of all earlier attempts.
 // If one has appended, it discards the stream and creates it anew: that fences the rest, and tells readers to start over.
-import { cancel } from "./cancel.js";
+// The claim also has the number of the attempt, so the response counts its attempts however they end: see seq.ts.
+import { cancelOwn } from "./cancel.js";
 import { hasCode, HoldfastError, requirePositive, unsupported } from "./error.js";
 import { isStop, isTimeout } from "./interruption.js";
-import { type HandlerContext, Park, type Scope, scopeOf } from "./job.js";
+import { type HandlerContext, Park, scopeOf } from "./job.js";
 import { type Ending, endingOf, Lifecycle } from "./lifecycle.js";
-import { belongsToAttempt, claim, isOfSameWake } from "./ownership.js";
+import { claim, lastSeqOf, readLastSeq } from "./ownership.js";
+import { reschedule } from "./reschedule.js";
 import type { Responding } from "./respond.js";
-import { abortable, backoffMs, sleep, throwIfAborted } from "./waiting.js";
+import type { ResponseAttempt, Scope, Suspension } from "./scope.js";
+import { claimSeqOf, fenceOf, lastAttemptOf, STAGES } from "./seq.js";
+import type { Call } from "./transport.js";
+import { abortable, backoffMs, GRACE_MS, sleep, throwIfAborted, timer } from "./waiting.js";
 import { Writer } from "./writer.js";
 
 const MAX_ATTEMPTS = 5;
@@ -22,40 +27,89 @@ const REPLACED = ["stream_not_found", "incarnation_mismatch"];
 /** What a writer gets once another client has closed, claimed or discarded its stream. */
 const LOST = ["stream_closed", "stream_exists", ...REPLACED];
 
-export class JobResponse {
+export class JobResponse implements ResponseAttempt {
+  /**
+   * It rises once the count of the response is known. The job's own count is a lower bound, which covers the attempts
+   * of version 0.5.0, failures without a stream, and a death between a discard and the next claim.
+   */
+  number: number;
   readonly #responding: Responding;
   /** Follows the signals of the job and of the caller. */
   readonly #aborted: AbortSignal;
   readonly #scope: Scope;
-  /** 0 in the last attempt, and negative if that has crashed. */
-  readonly #attemptsLeft: number;
+  readonly #maxAttempts: number;
+  /** The job's own count has reached the subscription's `max_attempts`. */
+  readonly #isLastDelivery: boolean;
+  /** The latest claim that was sent. */
+  #claimed: { stream: Lifecycle; seq: string } | undefined;
+  /** The response has counted an earlier attempt, so its name is the same in each. */
+  #hasCount = false;
+  #isRunning = true;
 
   constructor(responding: Responding, job: HandlerContext, aborted: AbortSignal) {
     const { maxAttempts = MAX_ATTEMPTS } = responding.options;
-    requirePositive({ maxAttempts });
     this.#responding = responding;
     this.#aborted = aborted;
     this.#scope = scopeOf(job);
-    this.#attemptsLeft = Math.min(Math.ceil(maxAttempts), this.#scope.maxAttempts) - job.attempt;
+    this.number = job.attempt;
+    this.#maxAttempts = Math.min(Math.ceil(maxAttempts), this.#scope.origin.maxAttempts);
+    this.#isLastDelivery = job.attempt >= this.#scope.origin.maxAttempts;
+  }
+
+  get isLast(): boolean {
+    return this.number >= this.#maxAttempts || this.#scope.hasSucceeded;
   }
 
   async run(): Promise<Ending> {
     const { client, name, options, settings, call } = this.#responding;
-    const rank = this.#scope.nextRank();
+    requirePositive({ maxAttempts: options.maxAttempts ?? MAX_ATTEMPTS });
+    const { nextRank, address } = this.#scope.origin;
+    const rank = nextRank();
     if (!rank) throw unsupported("the option job", "0.5.0");
-    const isLast = this.#attemptsLeft <= 0;
-    if (isLast) this.#scope.lastAttempts++;
     try {
       const acquired = await this.#acquire(rank);
-      if (acquired instanceof Lifecycle) return await this.#write(acquired);
-      options.onCreated?.();
-      return acquired;
+      if (!(acquired instanceof Lifecycle)) {
+        options.onCreated?.();
+        return acquired;
+      }
+      // A death would now park the job, and no worker would close the response. Its own count already ends the attempts.
+      if (this.#isLastDelivery && this.#hasCount) await reschedule(client.transport, address, { signal: this.#aborted });
+      return await this.#write(acquired);
     } catch (error) {
       if (!isStop(options.signal)) throw error;
       // A stop ends the response, whichever attempt owns it.
-      return await cancel(client.send, name, { contentType: settings.contentType, ttlSeconds: options.ttlSeconds }, call);
+      return await cancelOwn(client.send, name, { contentType: settings.contentType, ttlSeconds: options.ttlSeconds }, call);
     } finally {
-      if (isLast) this.#scope.lastAttempts--;
+      this.#isRunning = false;
+    }
+  }
+
+  hasEnded(): Promise<boolean> {
+    const { client, name } = this.#responding;
+    // Unlike a read, a keep-alive needs no further permission.
+    return this.#findsClosed((call) => new Lifecycle(client.send, name).keepAlive(call));
+  }
+
+  async suspend(stage: Suspension): Promise<boolean> {
+    // A later stage would fence the close of an attempt that may still end the response.
+    const mayClose = this.#isRunning && (!this.#aborted.aborted || this.#hasFinalTimeout());
+    if (!this.#claimed || mayClose) return false;
+    const { stream, seq } = this.#claimed;
+    return this.#findsClosed((call) => claim(stream, seq + STAGES[stage], call));
+  }
+
+  /** Sends a request after `respond()` has returned, in bounded time. Other failures only cost a delay or an attempt. */
+  async #findsClosed(send: (call: Call) => Promise<unknown>): Promise<boolean> {
+    const expired = new AbortController();
+    const limit = timer(GRACE_MS);
+    void limit.promise.then(() => expired.abort());
+    try {
+      await send({ ...this.#responding.call, signal: expired.signal });
+      return false;
+    } catch (error) {
+      return hasCode(error, "stream_closed");
+    } finally {
+      limit.cancel();
     }
   }
 
@@ -68,10 +122,10 @@ export class JobResponse {
         if (acquired) return acquired;
       } catch (error) {
         if (hasCode(error, "stream_seq_conflict")) {
-          // A proxy may repeat a webhook whose receiver has crashed. Waiting renews the lease, so no wake would follow.
-          if (!isOfSameWake(error, rank)) return this.#awaitEnding(error);
-          const message = `${this.#responding.name} has another attempt of the same wake; a proxy may have repeated the webhook`;
-          throw new HoldfastError("stream_exists", message, { status: 409 });
+          // A repeated webhook has the same claim, whose owner must not be fenced by a later stage.
+          this.#claimed = undefined;
+          if (fenceOf(lastSeqOf(error)) === fenceOf(rank)) throw this.#repeatedWake();
+          return this.#awaitEnding(error);
         }
         if (!hasCode(error, ...REPLACED) || ++races > RACES_MAX) throw error;
         await sleep(backoffMs(0), this.#aborted);
@@ -80,11 +134,16 @@ export class JobResponse {
     }
   }
 
+  /** A proxy may repeat a webhook whose receiver has crashed. Waiting would renew the lease, so no wake would follow. */
+  #repeatedWake(): HoldfastError {
+    const message = `${this.#responding.name} has another attempt of the same wake; a proxy may have repeated the webhook`;
+    return new HoldfastError("stream_exists", message, { status: 409 });
+  }
+
   /** Returns nothing after it has discarded an earlier attempt. */
   async #claim(rank: string): Promise<Lifecycle | Ending | undefined> {
     const { client, name, settings, call } = this.#responding;
     const stream = new Lifecycle(client.send, name);
-    stream.closeSeq = `${rank}-`;
     try {
       const created = await this.#create(stream);
       if ("closeReason" in created) return created;
@@ -92,17 +151,29 @@ export class JobResponse {
       // Without its offset, the data that a fork inherits cannot be told from its own.
       const sent = new Headers(settings.create.headers);
       const isOpenEndedFork = isSuitable && sent.has("stream-forked-from") && !sent.has("stream-fork-offset");
+      const last = stream.isNew ? undefined : lastAttemptOf(await readLastSeq(stream, call));
       // A wrong name must not delete the application's data.
-      if (stream.hasData(tail) && !isOpenEndedFork && !(await belongsToAttempt(stream, call))) throw stream.taken();
+      if (stream.hasData(tail) && !isOpenEndedFork && !last) throw stream.taken();
+      // With its higher number, this claim would win.
+      if (last?.rank === rank) throw this.#repeatedWake();
+      // An attempt of higher rank rejects the claim, so its count does not matter.
+      const count = last && last.rank < rank ? last.count : 0;
+      this.number = Math.max(this.number, count + 1);
+      this.#hasCount ||= count > 0;
       // The job may have spent its attempts before this call, for example during an upgrade. The model then gets one.
-      const isExhausted = this.#attemptsLeft < 0 && (await belongsToAttempt(stream, call));
-      const headers = (await claim(stream, rank, call))?.headers;
+      const isExhausted = last && this.number > this.#maxAttempts;
+      const seq = claimSeqOf(rank, this.number, this.#scope.origin.address);
+      stream.closeSeq = seq + STAGES.close;
+      this.#claimed = { stream, seq };
+      const headers = (await claim(stream, seq, call))?.headers;
       if (!headers) throw unsupported("the option job", "0.5.0");
       if ("stream-closed" in headers) return endingOf(headers);
       if (isExhausted) {
         return await this.#fail(stream, new HoldfastError("response_incomplete", `the last attempt of ${name} has not finished`));
       }
       if (isSuitable && !stream.hasData(headers["stream-next-offset"]!)) return stream;
+      // Until the next claim, only the server can count this attempt.
+      await this.#scope.origin.confirmDelivery();
       return await stream.request("DELETE", { "stream-discard": "true" }, call).then(() => undefined, (error: unknown) => {
         if (!hasCode(error, "stream_has_forks", "forbidden") && !isAnonymousDenial(error)) throw error;
         return this.#fail(stream, error);
@@ -124,11 +195,11 @@ export class JobResponse {
         const { headers } = await stream.request("POST", { "stream-keep-alive": "true" }, call);
         return { tail: headers["stream-next-offset"]!, isSuitable: false };
       }
-      if (this.#attemptsLeft > 0 || !(error instanceof HoldfastError) || !INVALID_CREATION.includes(error.status)) throw error;
+      if (!this.isLast || !(error instanceof HoldfastError) || !INVALID_CREATION.includes(error.status)) throw error;
       // Readers need an ending, although the requested stream cannot exist.
       const fields = { "stream-closed": "true", "stream-close-reason": "failed", "stream-ttl": options.ttlSeconds?.toString() };
       const { headers } = await stream.request("PUT", { ...fields, "content-type": "text/plain" }, call);
-      this.#scope.onError(error);
+      this.#scope.origin.onError(error);
       return endingOf(headers);
     }
   }
@@ -147,7 +218,7 @@ export class JobResponse {
       const isOfWriter = isCopied || error === writer.signal.reason;
       const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
       if (isOfWriter && hasCode(cause, ...LOST)) return this.#awaitEnding(cause);
-      const isFinal = this.#aborted.aborted ? this.#hasFinalTimeout() : this.#attemptsLeft <= 0 || error instanceof Park;
+      const isFinal = this.#aborted.aborted ? this.#hasFinalTimeout() : this.isLast || error instanceof Park;
       // Readers keep the output of a response that ends here.
       if (isFinal || isStop(options.signal)) await writer.release().catch(() => {});
       if (!isFinal) throw error;
@@ -200,12 +271,12 @@ export class JobResponse {
     stream.firstSeq = undefined;
     const ending = await stream.close("failed", this.#responding.call);
     if (error instanceof Park) throw error;
-    this.#scope.onError(error);
+    this.#scope.origin.onError(error);
     return ending;
   }
 
   #hasFinalTimeout(): boolean {
-    return this.#attemptsLeft <= 0 && isTimeout(this.#aborted.reason);
+    return this.isLast && isTimeout(this.#aborted.reason);
   }
 }
 

@@ -92,7 +92,7 @@ export class Holdfast {
   /** Closes a stream as `cancelled`, unless it is closed already. */
   async cancel(stream: string, { create, signal }: CancelOptions = {}): Promise<Ending> {
     const { retryMs, session } = this.#transport;
-    return cancel(sendAlone(this.#transport), stream, create, { retryMs, session, signal });
+    return cancel(this.#transport, sendAlone(this.#transport), stream, create, { retryMs, session, signal });
   }
 
   /** Lists the streams of a bucket, such as `rooms`, or those with a prefix, such as `rooms/a`, by name. */

@@ -1,6 +1,7 @@
 // One call of a handler: its time limit, and what its exception means for the stream.
 import { HoldfastError, messageOf } from "./error.js";
 import { markInterruption } from "./interruption.js";
+import type { Scope } from "./scope.js";
 import { abortable, onAbort, timer, withGrace } from "./waiting.js";
 
 /** What a test must pass to a handler. */
@@ -18,16 +19,6 @@ export interface HandlerContext {
 export interface Job extends HandlerContext {
   /** 1 at first, and higher after each failure of this message that counts towards `max_attempts`. */
   attempt: number;
-}
-
-/** What `respond()` needs of a job beyond its public fields. */
-export interface Scope {
-  /** Returns a rank above those of all earlier responses of the subscription, or nothing with an older cluster. */
-  nextRank: () => string | undefined;
-  maxAttempts: number;
-  onError: (error: unknown) => void;
-  /** The responses in their last attempt, which turn a timeout into their ending. */
-  lastAttempts: number;
 }
 
 /** A symbol survives a copy of the context, and stays out of its JSON. */
@@ -93,7 +84,7 @@ export async function runJob(job: (signal: AbortSignal) => unknown, lease: Abort
     const running = Promise.resolve(job(controller.signal));
     const expired = limit.promise.then(async () => {
       const error = new HoldfastError("job_timeout", `the handler has not returned within ${ms} ms`);
-      if (scope.lastAttempts === 0) throw error;
+      if (!scope.hasLastAttempt) throw error;
       // The response now closes as failed, and the handler returns. A failure of the job could park its stream.
       controller.abort(error);
       return withGrace(controller.signal, (late) => abortable(running, late));

@@ -79,6 +79,13 @@ export class Lease {
     this.#progress.set(stream, offset);
   }
 
+  /** The server blames a lost webhook on its streams only if the receiver is known to work, which a renewal shows. */
+  async confirmDelivery(): Promise<void> {
+    if (!this.#isProvisional) return;
+    // The periodic renewals deal with a failure.
+    await this.#acknowledge([], {}, { signal: this.#renewing.signal, retryMs: this.#intervalMs }).catch(() => {});
+  }
+
   /** Acknowledges the progress, and ends the wake. Throws if the lease was lost, or the server does not confirm. */
   async end(failed: Failure[], signal?: AbortSignal): Promise<void> {
     this.#renewing.abort();

@@ -35,6 +35,8 @@ export class Lifecycle implements Target {
   isSlow = false;
   incarnation: string | undefined;
   idleTimeoutMs = Infinity;
+  /** `create()` is known to have created it. */
+  isNew = false;
   /**
    * The `Stream-Seq` of an exclusive writer's first append or close, while none of its data can be in the stream.
    * That header must increase, so the stream accepts this value from only one writer.
@@ -71,7 +73,8 @@ export class Lifecycle implements Target {
     if (idleTimeoutSeconds && !headers[IDLE_TIMEOUT]) throw unsupported("idleTimeoutSeconds");
     const tail = headers["stream-next-offset"]!;
     // A retry of this client's own request gets 200 too.
-    if (status === 201) this.#start = tail;
+    this.isNew = status === 201;
+    if (this.isNew) this.#start = tail;
     if (!exclusive) return tail;
     this.firstSeq = "0";
     if (this.#hasForeignData(tail)) throw this.taken();

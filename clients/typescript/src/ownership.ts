@@ -4,11 +4,14 @@
 import { hasCode, type HoldfastError } from "./error.js";
 import { type CreateOptions, type Ending, endingOf, type Lifecycle } from "./lifecycle.js";
 import { randomId } from "./producer.js";
+import { STAGES } from "./seq.js";
 import type { Call } from "./transport.js";
 import type { Reply } from "./write.js";
 
 /** Exclusive writers and the responses of 0.4.0 send this with their first append, so a claim excludes them too. */
 const PLAIN_RANK = "0";
+/** How a cluster without claims rejects one. */
+const UNSUPPORTED = ["empty_body", "upgrade_unfinished"];
 
 /** Returns nothing if the cluster does not support claims. */
 export async function claim(stream: Lifecycle, rank: string, call: Call): Promise<Reply | undefined> {
@@ -16,33 +19,26 @@ export async function claim(stream: Lifecycle, rank: string, call: Call): Promis
   const producer = { "producer-id": randomId(), "producer-epoch": "0", "producer-seq": "0", "producer-transient": "true" };
   try {
     const reply = await stream.request("POST", { ...producer, "stream-claim": "true", "stream-seq": rank }, call);
-    stream.firstSeq = `${rank}+`;
+    stream.firstSeq = rank + STAGES.firstAppend;
     return reply;
   } catch (error) {
-    if (hasCode(error, "empty_body", "upgrade_unfinished")) return undefined;
+    if (hasCode(error, ...UNSUPPORTED)) return undefined;
     throw error;
   }
 }
 
-/** The `Stream-Seq` of an attempt begins with the fence of its wake. */
-const OF_ATTEMPT = /^f[0-9a-f]{40}\./;
-
-/** Whether the last `Stream-Seq` is that of an attempt. Nothing is stored: the conflict that names it precedes `If-Match`, which always fails. */
-export async function belongsToAttempt(stream: Lifecycle, call: Call): Promise<boolean> {
+/** The last `Stream-Seq`, or an empty string. Nothing is stored: the conflict that names it precedes `If-Match`, which always fails. */
+export async function readLastSeq(stream: Lifecycle, call: Call): Promise<string> {
   const probe = { "stream-claim": "true", "stream-seq": PLAIN_RANK, "if-match": '"none"' };
-  return stream.request("POST", probe, call).then(() => false, (error: unknown) => {
+  return stream.request("POST", probe, call).then(() => "", (error: unknown) => {
     const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
-    if (!hasCode(cause, "stream_seq_conflict", "precondition_failed")) throw error;
-    return OF_ATTEMPT.test(lastSeqOf(cause));
+    if (!hasCode(cause, "stream_seq_conflict", "precondition_failed", ...UNSUPPORTED)) throw error;
+    return lastSeqOf(cause);
   });
 }
 
-/** Whether the claim of this rank has lost to an attempt with the same fence. */
-export function isOfSameWake(conflict: HoldfastError, rank: string): boolean {
-  return lastSeqOf(conflict).split(".")[0] === rank.split(".")[0];
-}
-
-function lastSeqOf({ json }: HoldfastError): string {
+/** The `Stream-Seq` that a conflict names. */
+export function lastSeqOf({ json }: HoldfastError): string {
   return (json as { error: { last?: string } }).error.last ?? "";
 }
 

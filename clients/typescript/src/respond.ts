@@ -2,7 +2,7 @@
 import { JobResponse } from "./answer.js";
 import { hasCode, unknownOutcome } from "./error.js";
 import { isStop } from "./interruption.js";
-import type { HandlerContext } from "./job.js";
+import { type HandlerContext, scopeOf } from "./job.js";
 import { requestTimeoutMs } from "./keepalive.js";
 import { type CreateOptions, type Ending, endingOf, Lifecycle } from "./lifecycle.js";
 import { isJson } from "./message.js";
@@ -23,7 +23,7 @@ export interface RespondOptions extends Omit<CreateOptions, "exclusive"> {
   onCreated?: () => void;
   /** The context of the handler. A failure then leaves the stream open, and the retry of the job replaces the output. */
   job?: HandlerContext;
-  /** With `job`: the attempt whose failure closes the stream. Default: 5. At most the subscription's `max_attempts`. */
+  /** With `job`: the most attempts of this response, after which it closes as `failed`. Default: 5. At most the subscription's `max_attempts`. */
   maxAttempts?: number;
 }
 
@@ -70,16 +70,18 @@ export async function respond(client: Writing, name: string, source: Source<unkn
   const timeoutMs = requestTimeoutMs(transport, (settings.create.idleTimeoutSeconds ?? Infinity) * 1000);
   const call = { interruptible: true, session: transport.session, signal: givenUp.signal, timeoutMs };
   const responding = { client, name, options, settings, pump, call };
-  const run = async () => (job ? new JobResponse(responding, job, aborted.signal).run() : respondOnce(responding));
+  let attempt: JobResponse | undefined;
+  const run = async () => (job ? (attempt = new JobResponse(responding, job, aborted.signal)).run() : respondOnce(responding));
   const ended = run().finally(() => {
     for (const unlink of unlinks) unlink();
     pump.stop();
     givenUp.abort();
   });
-  return withGrace(aborted.signal, (late) => abortable(ended, late).catch((error: unknown) => {
+  const result = withGrace(aborted.signal, (late) => abortable(ended, late).catch((error: unknown) => {
     // An interrupted attempt leaves its stream open, so it has no close whose outcome could be unknown.
     throw (late.aborted || isGivenUp) && (!job || isStop(options.signal)) ? unknownOutcome(`the close of ${name}`, error) : error;
   }));
+  return job && attempt ? scopeOf(job).track(name, attempt, result) : result;
 }
 
 async function respondOnce({ client, name, options, settings, pump, call }: Responding): Promise<Ending> {

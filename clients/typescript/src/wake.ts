@@ -1,9 +1,11 @@
 // Reads the pending messages of a wake, and passes them to a handler. Workers and webhook receivers share this.
 import { DELETED, hasCode, messageOf, requirePositive } from "./error.js";
+import { isTimeout } from "./interruption.js";
 import { type Failure, failureOf, type HandlerContext, type Job, runJob, SCOPE } from "./job.js";
 import type { Lease } from "./lease.js";
 import { AS_MESSAGES, type CloseReason, closeReasonOf, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
+import { Scope, type Suspension } from "./scope.js";
 import type { Transport } from "./transport.js";
 import { afterAbort, GRACE_MS, onAbort, sleep } from "./waiting.js";
 
@@ -49,6 +51,7 @@ export interface HandlingOptions {
 }
 
 interface Handling<T> extends HandlingOptions {
+  subscription: string;
   handler: JobHandler<T>;
   lease: Lease;
   /** Ends the wake after the current message. */
@@ -85,14 +88,21 @@ export function validateHandling(handler: unknown, { onClose, timeoutMs = Infini
 }
 
 /** A call of a generator function runs none of its code, so every message would be acknowledged unhandled. */
+const isGenerator = (value: unknown) => Object.prototype.toString.call(value).includes("Generator");
+
 function requireHandler(name: string, handler: unknown): void {
-  if (typeof handler === "function" && !Object.prototype.toString.call(handler).includes("Generator")) return;
-  throw new TypeError(`${name} must be a function that does not yield`);
+  if (typeof handler !== "function" || isGenerator(handler)) throw new TypeError(`${name} must be a function that does not yield`);
+}
+
+/** Resolves if the work of a job is done. */
+async function complete(result: unknown, scope: Scope): Promise<void> {
+  if (isGenerator(await result)) throw new TypeError("the handler has returned a generator, which nothing runs");
+  await scope.finish();
 }
 
 /** Gives each stream of a wake its share of the turn, and at least one message. Rejects only if `onError` throws. */
 export async function handleWake<T>(transport: Transport, wake: Wake, handling: Handling<T>): Promise<Handled> {
-  const { handler, lease, shutdown, onClose, onError = logError } = handling;
+  const { subscription, handler, lease, shutdown, onClose, onError = logError } = handling;
   const { timeoutMs = Infinity, turnMs = Math.min(lease.ttlMs, TURN_MAX_MS) } = handling;
   const { signal } = lease;
   const endAt = performance.now() + turnMs;
@@ -105,12 +115,24 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
   const unlinks = [onAbort(signal, (reason) => reads.abort(reason)), afterAbort(shutdown, GRACE_MS, () => reads.abort())];
   // Older nodes count a wake without progress as a failure, so a shutdown takes effect only after a message.
   const isStopped = () => reads.signal.aborted || (hasProgress && shutdown?.aborted);
+  const failedJobs = new Map<string, { scope: Scope; stage: Suspension }>();
 
   async function takeTurn(pending: WakeStream, shareMs: number): Promise<Failure | "finished" | "unfinished"> {
     const report = (error: unknown) => onError(error, pending.path);
-    const scope = { nextRank, maxAttempts: wake.max_attempts || Infinity, onError: report, lastAttempts: 0 };
-    const context = { stream: pending.path, generation: wake.generation, attempt: pending.attempt ?? 1, [SCOPE]: scope };
-    const run = (job: (context: Job) => unknown) => runJob((signal) => job({ ...context, signal }), signal, timeoutMs, scope);
+    const origin = {
+      address: { subscription, stream: pending.path },
+      nextRank,
+      maxAttempts: wake.max_attempts || Infinity,
+      confirmDelivery: () => lease.confirmDelivery(),
+      onError: report,
+    };
+    const context = { stream: pending.path, generation: wake.generation, attempt: pending.attempt ?? 1 };
+    let scope = new Scope(origin);
+    function run(handle: (job: Job) => unknown): Promise<unknown> {
+      const own = (scope = new Scope(origin));
+      const fields = { ...context, [SCOPE]: own };
+      return runJob((signal) => complete(handle({ ...fields, signal }), own), signal, timeoutMs, own);
+    }
     let shareEndAt: number | undefined;
     let isReading = true;
     try {
@@ -120,6 +142,10 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
         isReading = false;
         if (message) await run((job) => handler(message, job));
         if (closeReason) await run((job) => onClose!({ closeReason }, job));
+        // The handler may have returned early because of its signal.
+        if (signal.aborted) return "unfinished";
+        // Saves the progress now. Otherwise a death in the next job would add to the failures of this one, and park the stream.
+        if (scope.wasRetried && shareMs !== Infinity) shareEndAt = 0;
         isReading = hasProgress = true;
         context.attempt = 1;
         lease.advance(pending.path, next);
@@ -133,12 +159,23 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
     } catch (error) {
       if (signal.aborted || (isReading && reads.signal.aborted)) return "unfinished";
       // A deployment is not the fault of the message, and another worker can take it at once.
-      if (shutdown?.aborted && error === shutdown.reason) return interruptionOf(pending.path);
+      const isShutdown = shutdown?.aborted && error === shutdown.reason;
+      // A pool with a deadline would repeat a long response for ever.
+      failedJobs.set(pending.path, { scope, stage: isShutdown && !isTimeout(error) ? "refunded" : "delayed" });
+      if (isShutdown) return interruptionOf(pending.path);
       report(error);
       // `bad_query` means that the stream is not JSON.
       const isOutage = isReading && !hasCode(error, "bad_query", "forbidden");
       return { ...failureOf(pending.path, error), ...(isOutage && { interrupted: true }) };
     }
+  }
+
+  /** Runs last, because a response can be stopped while other streams have their turns. */
+  async function suspend(failure: Failure): Promise<void> {
+    const job = failedJobs.get(failure.stream);
+    if (!job || failure.park || signal.aborted) return;
+    const hasEnded = await job.scope.suspend(job.stage);
+    if (hasEnded) failure.delay_ms = 0;
   }
 
   const handled: Handled = { failed: [], unfinished: [] };
@@ -153,6 +190,7 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
       const isReported = lease.isUpgraded && isStopped() && (!hasProgress || pending.closed);
       (isReported ? handled.failed : handled.unfinished).push(lease.supported(interruptionOf(pending.path)));
     }
+    await Promise.all(handled.failed.map(suspend));
   } finally {
     for (const unlink of unlinks) unlink();
   }

@@ -79,7 +79,8 @@ export async function handleWebhook<T>(transport: Transport, webhook: Webhook, h
     // part of a backlog, so the wake is handled to its end.
     const isRepeated = takeRepeated(webhook.subscription_id, webhook.streams);
     const turnMs = isRepeated ? Infinity : (options.turnMs ?? (webhook.response_acks ? undefined : Infinity));
-    const { failed, unfinished } = await handleWake(transport, webhook, { ...options, turnMs, handler, lease });
+    const handling = { ...options, subscription: webhook.subscription_id, turnMs, handler, lease };
+    const { failed, unfinished } = await handleWake(transport, webhook, handling);
     throwIfAborted(signal);
     // If the wake is still in flight, the response acknowledges every stream that it does not list.
     const giveUp = (error: unknown) => {

@@ -38,7 +38,7 @@ export async function work<T>(transport: Transport, subscription: string, handle
 
   async function serve(claim: Claim): Promise<void> {
     const lease = new Lease(transport, path, "ack", claim);
-    const handling = { ...options, handler, lease, shutdown: stop.signal };
+    const handling = { ...options, subscription, handler, lease, shutdown: stop.signal };
     const { failed } = await handleWake(transport, claim, handling).catch((error: unknown) => {
       fail(error);
       // `done` acknowledges the close of any stream that has not failed.

@@ -3,7 +3,7 @@
 An attempt has a rank, which exceeds that of every earlier attempt. It takes these steps:
 
 1. Create the stream. If it is closed, the question has its ending, and the source is not touched.
-2. Claim it, with the rank as `Stream-Seq`.
+2. Claim it. The `Stream-Seq` has the rank, and the number of the attempt: one more than that of the previous claim.
 3. If it has data, discard it and start over. Readers get the update `deleted`.
 4. Copy the source, and close the stream.
 
@@ -13,24 +13,24 @@ closed stream cannot be discarded.
 """
 
 import asyncio
-import re
 import time
+from collections.abc import Callable
 from contextlib import suppress
 
 from ._call import FOREVER, Call, backoff, rejection_code
 from ._errors import DELETED, AccessDenied, Conflict, HoldfastError, NotFound, Park, StreamClosed, Unavailable, require
 from ._job import Job
+from ._reschedule import reschedule
 from ._respond import Response
-from ._runtime import Interrupted, log, until
+from ._runtime import Coro, Interrupted, log, until
+from ._seq import CLOSE, FIRST_APPEND, LastAttempt, claim_seq_of, fence_of, last_attempt_of
 from ._wire import QUALIFIED
-from ._writes import UNSUPPORTED, Ending, ending_of
+from ._writes import UNSUPPORTED, Ending, Target, ending_of
 
 DEFAULT_MAX_ATTEMPTS = 5
 # The codes with which a write fails once a later attempt has the stream. No attempt causes `stream_gone`.
 _SUPERSEDED = ("stream_seq_conflict", "stream_not_found", "incarnation_mismatch")
 _MAX_POLL_INTERVAL = 1
-# The Stream-Seq of an attempt begins with the fence of its wake.
-_OF_ATTEMPT = re.compile(r"f[0-9a-f]{40}\.")
 # The statuses for invalid options, or a fork of missing data.
 _INVALID_CREATION = (400, 404, 409, 410, 412)
 
@@ -42,18 +42,55 @@ def _unsupported() -> Unavailable:
 class JobAttempt:
     def __init__(self, response: Response, job: Job, max_attempts: int | None) -> None:
         require(isinstance(job, Job), f"job must be the second argument of the handler, not {type(job).__name__}")
-        limit = DEFAULT_MAX_ATTEMPTS if max_attempts is None else max_attempts
-        require(isinstance(limit, int) and limit > 0, f"max_attempts must be a positive integer, not {limit!r}")
-        if not job.fence:
-            raise _unsupported()
         self._response, self._target, self._job = response, response.target, job
-        self._max_attempts = min(limit, job.max_attempts or limit)
-        self._is_last = job.attempt >= self._max_attempts
+        self.number = job.attempt
+        """It rises once the count of the response is known. The job's own count is a lower bound, which covers the
+        attempts of version 0.5.0, failures without a stream, and a death between a discard and the next claim."""
+        self._max_attempts = DEFAULT_MAX_ATTEMPTS if max_attempts is None else max_attempts
         self._rank = f"{job.fence}.{next(job._state.responses):06}"
+        self._seq: str | None = None
+        """That of the latest claim that was sent to the current incarnation."""
+        self._has_count = False
+        """The response has counted an earlier attempt, so its name is the same in each."""
+
+    @property
+    def is_last(self) -> bool:
+        return self.number >= self._max_attempts or self._job._state.has_succeeded
 
     async def run(self) -> Ending:
+        with self._job._state.track(self._target.name, self):
+            limit = self._max_attempts
+            require(isinstance(limit, int) and limit > 0, f"max_attempts must be a positive integer, not {limit!r}")
+            if not self._job.fence:
+                raise _unsupported()
+            self._max_attempts = min(limit, self._job.max_attempts or limit)
+            return await self._run()
+
+    async def has_ended(self) -> bool:
+        # Unlike a read, a keep-alive needs no further permission.
+        current = Target(self._target.transport, self._target.name, self._target.content_type)
+        return await self._finds_closed(current.keep_alive)
+
+    async def suspend(self, stage: str) -> bool:
+        state, target = self._job._state, self._target
+        # A later stage would fence the close of an attempt that may still end the response.
+        is_ending = not state.interrupted.is_set() or (state.has_timed_out and self.is_last)
+        if not self._seq or (state.is_running(self) and is_ending):
+            return False
+        claim = target.claim(self._seq + stage)
+        # A client that is being closed has no shared requests any more.
+        return await self._finds_closed(lambda: target.transport.send(claim))
+
+    async def _finds_closed(self, send: Callable[[], Coro[object]]) -> bool:
+        """Sends a request after `respond()` has returned, in bounded time. A failure costs a delay or an attempt."""
+        try:
+            await until(send(), timeout=self._target.transport.timeout)
+        except Exception as error:  # noqa: BLE001
+            return isinstance(error, StreamClosed)
+        return False
+
+    async def _run(self) -> Ending:
         state = self._job._state
-        state.last_attempts += self._is_last
         try:
             return await until(self._attempt(), state.interrupted)
         except Interrupted:
@@ -65,16 +102,15 @@ class JobAttempt:
             if self._response.is_aborted_by_caller():
                 await self._abort("the handler has cancelled the response")
             raise
-        finally:
-            state.last_attempts -= self._is_last
 
     async def _attempt(self) -> Ending:
         failure: Exception | None = None
         try:
             if obstacle := await self._acquire():
                 return await self._give_up(obstacle)
+            await self._prevent_parking()
             try:
-                await self._response.copy(self._rank + "+")
+                await self._response.copy(f"{self._seq}{FIRST_APPEND}")
             except Exception as error:  # noqa: BLE001
                 failure = error
             else:
@@ -84,7 +120,7 @@ class JobAttempt:
                     raise failure
             if isinstance(failure, Park):
                 await self._close("failed")
-            elif self._is_last:
+            elif self.is_last:
                 return await self._give_up(failure)
         except StreamClosed as closed:
             return ending_of(closed.headers)
@@ -100,10 +136,12 @@ class JobAttempt:
         """Claims an empty stream. Returns the reason if it has claimed one in which there can be no further attempt."""
         while True:
             try:
-                is_usable = await self._create()
+                is_usable, last = await self._create()
+                self._count(last)
                 # The job may have spent its attempts before this call, as during an upgrade. The model then gets one.
-                is_exhausted = self._job.attempt > self._max_attempts and await self._belongs_to_attempt()
-                claimed = await self._target.transport.write(self._target.claim(self._rank, FOREVER))
+                is_exhausted = last is not None and self.number > self._max_attempts
+                self._seq = claim_seq_of(self._rank, self.number, self._job._state.address)
+                claimed = await self._target.transport.write(self._target.claim(self._seq, FOREVER))
                 if is_exhausted:
                     return HoldfastError("attempts_exhausted", f"all {self._max_attempts} attempts have failed")
                 if is_usable and not self._response.has_data(claimed.headers["stream-next-offset"]):
@@ -113,23 +151,47 @@ class JobAttempt:
             except HoldfastError as error:
                 if error.code in UNSUPPORTED:
                     raise _unsupported() from error
-                if error.code == "stream_seq_conflict" and self._is_of_same_wake(error):
-                    # A proxy may repeat a webhook whose receiver has crashed. Waiting would renew the lease, so no
-                    # wake would follow.
-                    problem = f"{self._target.path} has another attempt of the same wake"
-                    raise Conflict("stream_exists", f"{problem}; a proxy may have repeated the webhook") from error
+                if error.code == "stream_seq_conflict":
+                    # A repeated webhook has the same claim, whose owner must not be fenced by a later stage.
+                    self._seq = None
+                    if fence_of(str(error.details.get("last", ""))) == self._job.fence:
+                        raise self._repeated_wake() from error
                 # Another attempt has discarded the stream. The errors of a creation, which has no incarnation, last.
                 is_discarded = self._target.incarnation or error.code == "stream_not_found"
                 if rejection_code(error) not in DELETED or not is_discarded:
                     raise
 
-    def _is_of_same_wake(self, conflict: HoldfastError) -> bool:
-        return str(conflict.details.get("last", "")).startswith(f"{self._job.fence}.")
+    def _count(self, last: LastAttempt | None) -> None:
+        # With its higher number, this claim would win.
+        if last and last.rank == self._rank:
+            raise self._repeated_wake()
+        # An attempt of higher rank rejects the claim, so its count does not matter.
+        count = last.count if last and last.rank < self._rank else 0
+        self.number = max(self.number, count + 1)
+        self._has_count |= count > 0
 
-    async def _create(self) -> bool:
-        """Returns whether the stream has the requested configuration, which a deployment may have changed."""
+    def _repeated_wake(self) -> Conflict:
+        """A proxy may repeat a webhook whose receiver has crashed. Waiting would keep its lease for ever."""
+        problem = f"{self._target.path} has another attempt of the same wake"
+        return Conflict("stream_exists", f"{problem}; a proxy may have repeated the webhook")
+
+    async def _prevent_parking(self) -> None:
+        """A death in the job's last delivery would park it, and no worker would close the response."""
+        job = self._job
+        is_last_delivery = job.max_attempts is not None and job.attempt >= job.max_attempts
+        # The count of the response already ends the attempts.
+        if is_last_delivery and self._has_count and job._state.address:
+            await reschedule(self._target.transport, job._state.address)
+
+    async def _create(self) -> tuple[bool, LastAttempt | None]:
+        """Returns whether the stream has the requested configuration, which a deployment may have changed, and its last
+        attempt."""
+        self._seq = None
         try:
-            headers, is_usable = (await self._response.create(FOREVER)).headers, True
+            created = await self._response.create(FOREVER)
+            if created.status == 201:
+                return True, None
+            headers, is_usable = created.headers, True
         except HoldfastError as error:
             if error.code != "stream_exists" or not self._target.incarnation:
                 await self._create_as_failed(error)
@@ -141,23 +203,24 @@ class JobAttempt:
         has_data = self._response.has_data(headers["stream-next-offset"]) and not is_open_ended_fork
         # A wrong name must not delete the application's data. A stream that was replaced meanwhile is an attempt's.
         is_same = headers.get("stream-incarnation") == self._target.incarnation
-        if has_data and is_same and not await self._belongs_to_attempt():
+        last = last_attempt_of(await self._target.last_seq())
+        if has_data and is_same and not last:
             raise Conflict("stream_exists", f"{self._target.path} has data that no attempt has written")
-        return is_usable
-
-    async def _belongs_to_attempt(self) -> bool:
-        return bool(_OF_ATTEMPT.match(await self._target.last_seq()))
+        return is_usable, last
 
     async def _create_as_failed(self, cause: HoldfastError) -> None:
         """Readers need an ending, although the requested stream cannot exist. Raises `StreamClosed` with it."""
         is_invalid = cause.status in _INVALID_CREATION and cause.code not in ("stream_closed", *DELETED)
-        if self._is_last and is_invalid:
+        if self.is_last and is_invalid:
             fields = {"stream-closed": "true", "stream-close-reason": "failed"}
             await self._target.create(self._response.ttl, None, fields, FOREVER)
             log.error("the response %r cannot be created, and is not retried: %s", self._target.name, cause)
             await self._target.keep_alive(retry_time=FOREVER)
 
     async def _discard(self) -> HoldfastError | None:
+        # Until the next claim, only the server can count this attempt.
+        if confirm_delivery := self._job._state.confirm_delivery:
+            await confirm_delivery()
         try:
             await self._target.discard()
         except HoldfastError as error:
@@ -170,7 +233,7 @@ class JobAttempt:
 
     async def _close(self, reason: str) -> Ending:
         await self._response.flush()
-        return await self._target.close(reason, FOREVER, self._rank + "-")
+        return await self._target.close(reason, FOREVER, (self._seq or self._rank) + CLOSE)
 
     async def _give_up(self, cause: Exception) -> Ending:
         """Returns instead of raising, so that the job is acknowledged."""
@@ -180,7 +243,7 @@ class JobAttempt:
 
     async def _abort(self, cause: str) -> Ending | None:
         """Closes the stream of the last attempt, in bounded time. The rank protects that of a later attempt."""
-        if self._is_last and self._target.incarnation:
+        if self.is_last and self._target.incarnation:
             with suppress(HoldfastError, Interrupted):
                 failure = HoldfastError("job_timeout", cause)
                 return await until(self._give_up(failure), timeout=self._target.transport.timeout)

@@ -14,6 +14,7 @@ from typing_extensions import Self
 
 from ._attempts import JobAttempt
 from ._call import Call
+from ._cancel import cancel_existing, cancel_or_create
 from ._chunks import Chunks, Encode
 from ._errors import NotFound, require
 from ._job import Job, current_job
@@ -127,7 +128,7 @@ class AsyncHoldfast(Client):
         With `create`, a missing stream is created closed, so that a response that has not begun never does.
         """
         target = Target(self._transport, stream, content_type)
-        return await (target.cancel_or_create(ttl) if create else target.close("cancelled"))
+        return await (cancel_or_create(target, ttl) if create else cancel_existing(target))
 
     @operation
     async def read(

@@ -4,20 +4,96 @@ import asyncio
 import contextvars
 import itertools
 import threading
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
+from typing import Protocol
+
+from ._errors import HoldfastError
+from ._seq import JobAddress
+
+
+class ResponseAttempt(Protocol):
+    """A call of `respond()`, as its job sees it."""
+
+    number: int
+    """Its position among the attempts of the response."""
+
+    @property
+    def is_last(self) -> bool:
+        """Whether its failure ends the response."""
+
+    async def has_ended(self) -> bool:
+        """False if that is unknown."""
+
+    async def suspend(self, stage: str) -> bool:
+        """Records in the response why its job gives it up for now. Returns whether the response has ended instead."""
 
 
 @dataclass
 class JobState:
-    """What a wake shares with `respond()`. Only the I/O thread uses it."""
+    """What a wake shares with `respond()`. Only the I/O thread uses it.
+
+    The job succeeds only when all its responses have ended, whatever its handler does with their errors.
+    """
 
     responses: Iterator[int] = field(default_factory=itertools.count)
     """Numbers the calls of `respond()` within the wake."""
+    address: JobAddress | None = None
+    confirm_delivery: Callable[[], Awaitable[None]] | None = None
+    """Makes the server count a death of this process as a failure of the job."""
     interrupted: asyncio.Event = field(default_factory=asyncio.Event)
     has_timed_out: bool = False
-    last_attempts: int = 0
-    """The running responses that must still close their streams if the job times out."""
+    has_succeeded: bool = False
+    """The job will not retry a response that begins now."""
+    was_retried: bool = False
+    """A response or its job has needed more than one attempt."""
+    _running: dict[ResponseAttempt, asyncio.Event] = field(default_factory=dict)
+    _open: dict[str, ResponseAttempt] = field(default_factory=dict)
+    """The latest attempt of each response that is not known to have ended, by stream."""
+    _errors: dict[str, Exception] = field(default_factory=dict)
+
+    @property
+    def has_last_attempt(self) -> bool:
+        """Whether a running response must still close its stream if the job times out."""
+        return any(attempt.is_last for attempt in self._running)
+
+    def is_running(self, attempt: ResponseAttempt) -> bool:
+        return attempt in self._running
+
+    @contextmanager
+    def track(self, stream: str, attempt: ResponseAttempt) -> Iterator[None]:
+        """Surrounds an attempt, which returns only with an ending."""
+        self._open[stream], self._running[attempt] = attempt, asyncio.Event()
+        try:
+            yield
+        except BaseException as error:
+            cancellation = HoldfastError("job_interrupted", f"the handler has cancelled the response {stream!r}")
+            self._errors[stream] = error if isinstance(error, Exception) else cancellation
+            raise
+        else:
+            self._open.pop(stream, None)
+        finally:
+            self._running.pop(attempt).set()
+            self.was_retried |= attempt.number > 1
+
+    async def finish(self) -> None:
+        """Follows the return of the handler. Waits for its responses, and raises the error of one that is open."""
+        while self._running or self._open:
+            if self._running:
+                await next(iter(self._running.values())).wait()
+                continue
+            stream, attempt = next(iter(self._open.items()))
+            # The handler may have ended the response in another way.
+            if not await attempt.has_ended():
+                raise self._errors[stream]
+            if self._open.get(stream) is attempt:
+                del self._open[stream]
+        self.has_succeeded = True
+
+    async def suspend(self, stage: str) -> bool:
+        """Precedes the report that the job has failed. Returns whether a response was stopped since its failure."""
+        return any(await asyncio.gather(*(attempt.suspend(stage) for attempt in self._open.values())))
 
 
 @dataclass(frozen=True)

@@ -9,12 +9,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
+from urllib.parse import unquote
 
 from . import _json
 from ._call import FOREVER, Call
 from ._errors import DELETED, HoldfastError, InvalidRequest, Park, RetryLater, close_reason_of, require
 from ._job import Job, JobState, current_job
 from ._runtime import Interrupted, call_back, cancel, log, spawn, until
+from ._seq import DELAYED, REFUNDED, JobAddress
 from ._tokens import Token
 from ._transport import Transport
 from ._turns import record_unfinished, take_repeated
@@ -28,6 +30,8 @@ _ERROR_BYTES = 256
 _MAX_RESPONSE_BYTES = 56 << 10
 # Leaves time to try another node when one does not respond.
 _RENEWALS_PER_LEASE = 3
+# How long a cancelled wake waits for its responses to record that.
+_MAX_SUSPENSION_TIME = 5
 
 
 Handler = Callable[[Message, Job], object]
@@ -37,6 +41,18 @@ CloseHandler = Callable[[str, Job], object]
 def _is_handler(function: object) -> bool:
     """A call of a generator function runs none of its code, so every message would be acknowledged unhandled."""
     return callable(function) and not (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function))
+
+
+async def _complete(handler: Callable[[Any, Job], object], argument: object, job: Job) -> None:
+    """Returns if the work of a job is done."""
+    result = await call_back(handler, argument, job, on_cancel=job._interrupt)
+    is_generator = inspect.isgenerator(result) or inspect.isasyncgen(result)
+    require(not is_generator, "the handler has returned a generator, which nothing runs")
+    try:
+        await job._state.finish()
+    except asyncio.CancelledError:
+        job._interrupt()
+        raise
 
 
 @dataclass(frozen=True)
@@ -59,6 +75,7 @@ class Handling:
 class Wake:
     def __init__(self, transport: Transport, subscription_path: str, wake: dict[str, Any], handling: Handling) -> None:
         self._transport, self._wake, self._handling = transport, wake, handling
+        self._subscription = unquote(subscription_path.rpartition("/")[2])
         self._is_webhook = "callback_token" in wake
         self._path = f"{subscription_path}/{'callback' if self._is_webhook else 'ack'}"
         # The webhooks of 0.3.0 do not state their lease, so assume the shortest.
@@ -75,6 +92,8 @@ class Wake:
         self._progress: dict[str, str] = {}
         self._acknowledged: dict[str, str] = {}
         self._failures: dict[str, dict[str, Any]] = {}
+        self._jobs: dict[str, JobState] = {}
+        """The latest job of each stream."""
         self._lost = asyncio.Event()
         self._responses = itertools.count()
 
@@ -84,12 +103,15 @@ class Wake:
         try:
             with suppress(Interrupted):
                 await until(self._handle_streams(), self._lost)
+            await self._suspend_jobs()
             await cancel(renewal)
             if not self._handling.acknowledges:
                 interrupted = (stream for name, stream in self._unfinished.items() if name not in self._failures)
                 record_unfinished(self._path, interrupted)
             await self._end()
         except asyncio.CancelledError:
+            with suppress(Interrupted):
+                await until(self._suspend_jobs(), timeout=min(self._lease / _RENEWALS_PER_LEASE, _MAX_SUSPENSION_TIME))
             with suppress(Interrupted):
                 await until(self._end(), timeout=self._transport.timeout)
             raise
@@ -108,6 +130,20 @@ class Wake:
             for failure in self._failures.values():
                 failure.pop("error", None)
         return response
+
+    async def _suspend_jobs(self) -> None:
+        """Runs last, because a response can be stopped while other streams have their turns."""
+        if not self._lost.is_set():
+            await asyncio.gather(*(self._suspend_job(name, job) for name, job in self._jobs.items()))
+        self._jobs.clear()
+
+    async def _suspend_job(self, stream: str, job: JobState) -> None:
+        if failure := self._failures.get(stream):
+            if not failure.get("park") and await job.suspend(DELAYED):
+                failure["delay_ms"] = 0
+        elif not self._is_webhook:
+            # Only a shutdown ends a job without a failure. What cancels a webhook may be its platform's time limit.
+            await job.suspend(REFUNDED)
 
     def _has_had_its_turn(self, name: str) -> bool:
         # At the tail, only the close is left, which `done` would acknowledge.
@@ -155,6 +191,10 @@ class Wake:
                 if is_turn_over or not await self._call(self._handling.handler, message, name, attempt):
                     return False
                 self._progress[name], attempt = message.next, 1
+                # Saves the progress now. Otherwise a death in the next job would add to the failures of this one, and
+                # park the stream.
+                if self._jobs[name].was_retried and share != FOREVER:
+                    deadline = -FOREVER
             offset = page.headers["stream-next-offset"]
         if stream.get("closed") and self._handling.on_close:
             end = await self._transport.send(Call("GET", path, {"offset": "now", **QUALIFIED}, headers))
@@ -164,7 +204,9 @@ class Wake:
     async def _call(self, handler: Callable[[Any, Job], object], argument: object, stream: str, attempt: int) -> bool:
         if self._handling.is_stopping():
             return False
-        wake, timeout, state = self._wake, self._handling.timeout, JobState(self._responses)
+        wake, timeout = self._wake, self._handling.timeout
+        address = JobAddress(self._subscription, stream)
+        state = self._jobs[stream] = JobState(self._responses, address, self._confirm_delivery)
         job = Job(
             stream,
             wake["generation"],
@@ -188,11 +230,11 @@ class Wake:
     async def _run_job(self, handler: Callable[[Any, Job], object], argument: object, job: Job) -> None:
         """Raises `Interrupted` at the time limit."""
         current_job.set(job)
-        task = spawn(call_back(handler, argument, job, on_cancel=job._interrupt))
+        task = spawn(_complete(handler, argument, job))
         try:
             await asyncio.wait([task], timeout=self._handling.timeout)
             job._state.has_timed_out = not task.done()
-            if job._state.has_timed_out and job._state.last_attempts:
+            if job._state.has_timed_out and job._state.has_last_attempt:
                 # The response closes its stream as failed and returns, so the job can still be acknowledged.
                 job._interrupt()
                 await asyncio.wait([task], timeout=self._transport.timeout)
@@ -226,6 +268,13 @@ class Wake:
         except (HoldfastError, Interrupted) as error:
             log.warning("wake %d has lost its lease: %s", self._wake["generation"], str(error) or "it has expired")
             self._lost.set()
+
+    async def _confirm_delivery(self) -> None:
+        """The server blames a lost webhook on its streams only if the receiver is known to work, as a renewal shows."""
+        if self._is_webhook:
+            # The periodic renewals deal with a failure.
+            with suppress(HoldfastError):
+                await self._transport.send(self._acknowledgement({}, self._lease / _RENEWALS_PER_LEASE))
 
     async def _end(self) -> None:
         # Only its response acknowledges a webhook, because the receiver may still roll back. The exception is an old

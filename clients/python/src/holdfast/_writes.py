@@ -9,8 +9,8 @@ from typing import Any
 from urllib.parse import quote
 
 from ._batch import is_item_header
-from ._call import FOREVER, Call, Reply, rejection_code, unknown_outcome
-from ._errors import DELETED, HoldfastError, StreamClosed, Unavailable, close_reason_of, require
+from ._call import FOREVER, Call, Reply, unknown_outcome
+from ._errors import HoldfastError, StreamClosed, Unavailable, close_reason_of, require
 from ._tokens import Token
 from ._transport import Transport
 from ._wire import JSON, QUALIFIED, encode, is_json, media_type, stream_path
@@ -105,13 +105,13 @@ class Target:
         fields = {"stream-claim": "true", "stream-seq": rank, "content-type": self.content_type, **producer}
         return self._call("POST", fields, author=self.author, retry_time=retry_time, timeout=self.timeout)
 
-    async def last_seq(self) -> str:
+    async def last_seq(self, retry_time: float | None = FOREVER) -> str:
         """The last `Stream-Seq`. Nothing is stored: the conflict that names it precedes `If-Match`, which fails."""
         fields = {"stream-claim": "true", "stream-seq": "0", "if-match": '"none"'}
         try:
-            await self.transport.write(self._call("POST", fields, retry_time=FOREVER))
+            await self.transport.write(self._call("POST", fields, retry_time=retry_time))
         except HoldfastError as error:
-            if error.code not in ("stream_seq_conflict", "precondition_failed"):
+            if error.code not in ("stream_seq_conflict", "precondition_failed", *UNSUPPORTED):
                 raise
             return str(error.details.get("last", ""))
         raise AssertionError("the condition matches no stream")
@@ -142,22 +142,6 @@ class Target:
             return ending_of((await self.transport.write(call)).headers)
         except StreamClosed as error:
             return ending_of(error.headers)
-
-    async def cancel_or_create(self, ttl: int | None) -> Ending:
-        """Leaves a closed stream under this name, although attempts may create and discard it meanwhile."""
-        while True:
-            try:
-                return await self.close("cancelled")
-            except HoldfastError as error:
-                if rejection_code(error) not in DELETED:
-                    raise
-            self.incarnation = None
-            try:
-                reply = await self.create(ttl, None, {"stream-closed": "true", "stream-close-reason": "cancelled"})
-                return ending_of(reply.headers)
-            except HoldfastError as error:
-                if error.code != "stream_exists":
-                    raise
 
 
 class Append:
