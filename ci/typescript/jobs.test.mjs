@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { json } from "node:stream/consumers";
 import { describe, it } from "node:test";
 
-import { Holdfast, RetryLater } from "@holdfast/client";
+import { FailResponse, Holdfast, RetryLater } from "@holdfast/client";
 
 import { create, during, ending, gate, status, subscribe, subscription, TOGETHER, until, urls } from "./cluster.mjs";
 import { patient } from "./patience.mjs";
@@ -162,6 +162,49 @@ describe("jobs", TOGETHER, patient(() => {
       await chat(test, "doubtful", handle, { client, settings: { lease_ttl_ms: 2000 } });
       await ending(answerOf("doubtful", "second"));
       assert(calls > 1);
+    });
+  });
+
+  describe("FailResponse", () => {
+    for (const [id, contentType, chunks, message, expected] of [
+      ["refused", "text/plain", [], "No credit.", "No credit."],
+      ["cut", "text/plain", ["Becau"], "No credit.", "Becau\n\nNo credit."],
+      ["unexplained", "text/plain", ["Becau"], undefined, "Becau"],
+      ["typed", "application/json", ["Becau"], { error: "credit" }, '["Becau",{"error":"credit"}]'],
+    ]) {
+      function* source() {
+        yield* chunks;
+        throw new FailResponse(message);
+      }
+
+      it(`ends the response at once, with and without a job (${id})`, async (test) => {
+        const endings = [await holdfast.respond(answerOf(id, "plain"), source, { contentType })];
+        const errors = [];
+        const handle = async (answer, job) => endings.push(await holdfast.respond(answer, source, { job, contentType }));
+        await chat(test, id, handle, { work: { onError: (error) => errors.push(error) } });
+        await ending(answerOf(id, "second"));
+        assert.deepEqual([endings.map(({ closeReason }) => closeReason), errors], [["failed", "failed"], []]);
+        for (const question of ["plain", "first"]) assert.deepEqual(await ending(answerOf(id, question)), [expected, "failed"]);
+      });
+    }
+
+    it("ends the response although its message cannot be stored", async (test) => {
+      const errors = [];
+      const source = () => Promise.reject(new FailResponse({ error: "not text" }));
+      await chat(test, "unstorable", (answer, job) => holdfast.respond(answer, source, { job }), { work: { onError: (error) => errors.push(error.name) } });
+      await ending(answerOf("unstorable", "second"));
+      await assert.rejects(holdfast.respond(answerOf("unstorable", "plain"), source), TypeError);
+      for (const question of ["plain", "first"]) assert.deepEqual(await ending(answerOf("unstorable", question)), ["", "failed"]);
+      assert.deepEqual(errors, ["TypeError"]);
+    });
+
+    it("yields to an earlier stop", async (test) => {
+      const stopFirst = (answer) => () => holdfast.cancel(answer).then(() => Promise.reject(new FailResponse("late")));
+      const plain = answerOf("preceded", "plain");
+      const endings = [await holdfast.respond(plain, stopFirst(plain))];
+      await chat(test, "preceded", async (answer, job) => endings.push(await holdfast.respond(answer, stopFirst(answer), { job })));
+      await ending(answerOf("preceded", "second"));
+      assert.deepEqual(endings.map(({ closeReason }) => closeReason), ["cancelled", "cancelled"]);
     });
   });
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 import pytest
 from support import eventually, state, subscribe, until
 
-from holdfast import Holdfast, Job, RetryLater
+from holdfast import FailResponse, Holdfast, InvalidRequest, Job, RetryLater
 
 DAY = 86_400
 
@@ -180,6 +180,44 @@ def test_response_that_begins_after_its_job_has_one_attempt(client, name):
     with chat(client, name, jobs.append):
         pass
     assert client.respond(name, failing, job=jobs[0]).close_reason == "failed"
+
+
+@pytest.mark.parametrize("job", [None, uncounted(1)])
+@pytest.mark.parametrize(
+    ("content_type", "chunks", "message", "expected"),
+    [
+        ("text/plain", [], "No credit.", ["No credit."]),
+        ("text/plain", ["Becau"], "No credit.", ["Becau\n\nNo credit."]),
+        ("text/plain", ["Becau"], None, ["Becau"]),
+        ("application/json", ["Becau"], {"error": "credit"}, ["Becau", {"error": "credit"}]),
+    ],
+)
+def test_application_fails_a_response_at_once(client, name, job, content_type, chunks, message, expected):
+    def source():
+        yield from chunks
+        raise FailResponse(message)
+
+    assert client.respond(name, source, job=job, content_type=content_type).close_reason == "failed"
+    assert client.stream(name).read() == expected
+
+
+def test_response_fails_although_its_message_cannot_be_stored(client, name, caplog):
+    def source():
+        raise FailResponse({"error": "not text"})
+
+    pytest.raises(InvalidRequest, client.respond, f"{name}/plain", source)
+    assert state(client, f"{name}/plain") == ("", "failed")
+    assert client.respond(f"{name}/job", source, job=uncounted(1)).close_reason == "failed"
+    assert "must be str or bytes" in caplog.text
+
+
+@pytest.mark.parametrize("job", [None, uncounted(1)])
+def test_failure_yields_to_an_earlier_stop(client, name, job):
+    def source():
+        client.cancel(name)
+        raise FailResponse("late")
+
+    assert client.respond(name, source, job=job).close_reason == "cancelled"
 
 
 @pytest.mark.parametrize("create", [False, True])

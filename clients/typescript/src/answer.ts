@@ -4,6 +4,7 @@
 // The claim also has the number of the attempt, so the response counts its attempts however they end: see seq.ts.
 import { cancelOwn } from "./cancel.js";
 import { hasCode, HoldfastError, requirePositive, unsupported } from "./error.js";
+import { appendMessage, FailResponse } from "./failure.js";
 import { isStop, isTimeout } from "./interruption.js";
 import { type HandlerContext, Park, scopeOf } from "./job.js";
 import { type Ending, endingOf, Lifecycle } from "./lifecycle.js";
@@ -208,17 +209,22 @@ export class JobResponse implements ResponseAttempt {
     const { client, options, settings, pump, call } = this.#responding;
     const writer = new Writer(client, stream, { ...settings, create: false, signal: call.signal }, call.session);
     let isCopied = false;
+    let failure: FailResponse | undefined;
     try {
       options.onCreated?.();
-      await pump.copyTo(writer);
+      await pump.copyTo(writer).catch((error: unknown) => {
+        if (!(error instanceof FailResponse)) throw error;
+        failure = error;
+      });
       isCopied = true;
-      return await abortable(writer.close(), this.#aborted);
+      if (failure) await abortable(appendMessage(failure, writer, stream, settings.contentType), this.#aborted);
+      return await abortable(writer.close(failure ? "failed" : "complete"), this.#aborted);
     } catch (error) {
       // A source may throw the same codes for streams of its own.
       const isOfWriter = isCopied || error === writer.signal.reason;
       const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
       if (isOfWriter && hasCode(cause, ...LOST)) return this.#awaitEnding(cause);
-      const isFinal = this.#aborted.aborted ? this.#hasFinalTimeout() : this.isLast || error instanceof Park;
+      const isFinal = this.#aborted.aborted ? this.#hasFinalTimeout() : this.isLast || failure || error instanceof Park;
       // Readers keep the output of a response that ends here.
       if (isFinal || isStop(options.signal)) await writer.release().catch(() => {});
       if (!isFinal) throw error;

@@ -1,6 +1,7 @@
 // The public names of the package.
 export type { CancelOptions } from "./cancel.js";
 export { HoldfastError } from "./error.js";
+export { FailResponse } from "./failure.js";
 export type { Follow, FollowOptions, Position, Positions, ReadOptions, Update } from "./follow.js";
 export type { ForkOptions } from "./fork.js";
 export type { History, HistoryOptions } from "./history.js";

@@ -1,6 +1,7 @@
 // Writes the output of a source, such as a language model, to a stream that always ends.
 import { JobResponse } from "./answer.js";
 import { hasCode, unknownOutcome } from "./error.js";
+import { appendMessage, FailResponse } from "./failure.js";
 import { isStop } from "./interruption.js";
 import { type HandlerContext, scopeOf } from "./job.js";
 import { requestTimeoutMs } from "./keepalive.js";
@@ -92,14 +93,25 @@ async function respondOnce({ client, name, options, settings, pump, call }: Resp
     return stopped;
   }
   const writer = new Writer(client, stream, { ...settings, create: false, signal: call.signal }, call.session);
-  return deliver(pump, writer, options);
+  return deliver(pump, writer, options, (failure) => appendMessage(failure, writer, stream, settings.contentType));
 }
 
 /** Copies the source to a stream that exists, and closes it with the reason for which the copy has ended. */
-export async function deliver(pump: Pump, writer: Writer, { signal, onCreated }: RespondOptions): Promise<Ending> {
+export async function deliver(
+  pump: Pump,
+  writer: Writer,
+  { signal, onCreated }: RespondOptions,
+  explain?: (failure: FailResponse) => Promise<void>,
+): Promise<Ending> {
   try {
     onCreated?.();
-    await pump.copyTo(writer);
+    try {
+      await pump.copyTo(writer);
+    } catch (error) {
+      if (!explain || !(error instanceof FailResponse)) throw error;
+      await explain(error);
+      return await writer.close("failed");
+    }
     return await writer.close();
   } catch (error) {
     if (signal?.aborted && !writer.signal.aborted) return writer.close(isStop(signal) ? "cancelled" : "abandoned");

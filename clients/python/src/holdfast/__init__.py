@@ -5,6 +5,7 @@ from ._client import AsyncHoldfast
 from ._errors import (
     AccessDenied,
     Conflict,
+    FailResponse,
     HoldfastError,
     InvalidRequest,
     InvalidWebhook,
@@ -35,6 +36,7 @@ __all__ = [
     "AsyncWriter",
     "Conflict",
     "Ending",
+    "FailResponse",
     "Follow",
     "History",
     "Holdfast",

@@ -18,7 +18,18 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from ._call import FOREVER, Call, backoff, rejection_code
-from ._errors import DELETED, AccessDenied, Conflict, HoldfastError, NotFound, Park, StreamClosed, Unavailable, require
+from ._errors import (
+    DELETED,
+    AccessDenied,
+    Conflict,
+    FailResponse,
+    HoldfastError,
+    NotFound,
+    Park,
+    StreamClosed,
+    Unavailable,
+    require,
+)
 from ._job import Job
 from ._reschedule import reschedule
 from ._respond import Response
@@ -111,6 +122,8 @@ class JobAttempt:
             await self._prevent_parking()
             try:
                 await self._response.copy(f"{self._seq}{FIRST_APPEND}")
+            except FailResponse as error:
+                return await self._fail_with_message(error)
             except Exception as error:  # noqa: BLE001
                 failure = error
             else:
@@ -234,6 +247,15 @@ class JobAttempt:
     async def _close(self, reason: str) -> Ending:
         await self._response.flush()
         return await self._target.close(reason, FOREVER, (self._seq or self._rank) + CLOSE)
+
+    async def _fail_with_message(self, failure: FailResponse) -> Ending:
+        try:
+            await self._response.append_message(failure)
+        except HoldfastError as error:
+            return await self._give_up(error)
+        if error_of_writer := await self._response.flush():
+            return await self._give_up(error_of_writer)
+        return await self._close("failed")
 
     async def _give_up(self, cause: Exception) -> Ending:
         """Returns instead of raising, so that the job is acknowledged."""

@@ -82,6 +82,18 @@ class Park(HoldfastError):
         self.args = (message,)
 
 
+class FailResponse(HoldfastError):
+    """A source raises this to end its response with a message, and close it as `failed` without further attempts.
+
+    The message is for the readers: text, or any value in a JSON stream.
+    """
+
+    def __init__(self, message: object = None) -> None:
+        super().__init__("response_failed", message if isinstance(message, str) else "requested by the application")
+        self.args = (message,)
+        self.output = message
+
+
 # The codes with which a request reports that its incarnation of a stream no longer exists.
 DELETED = ("stream_not_found", "stream_gone", "incarnation_mismatch")
 UNEXPECTED_RESPONSE = "unexpected_response"

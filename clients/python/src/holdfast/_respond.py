@@ -6,10 +6,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from ._call import FOREVER, Call, Reply
-from ._errors import Conflict, HoldfastError, OutcomeUnknown, StreamClosed
+from ._errors import Conflict, FailResponse, HoldfastError, OutcomeUnknown, StreamClosed
 from ._runtime import Interrupted, application_loop, call_back, log, until
 from ._source import Copier
-from ._wire import byte_offset
+from ._wire import byte_offset, encode, is_json
 from ._writer import Pipeline
 from ._writes import UNSUPPORTED, Ending, Target, ending_of
 
@@ -72,6 +72,20 @@ class Response:
         except Exception as error:
             if error is not pipeline.error and not isinstance(error, Interrupted):
                 raise
+
+    async def append_message(self, failure: FailResponse) -> None:
+        """Appends the message after the output so far. `flush` reports an error of the writer."""
+        pipeline, message, as_json = self.pipeline, failure.output, is_json(self.target.content_type)
+        if not pipeline or message is None or message == "":
+            return
+        with suppress(HoldfastError):
+            await pipeline.flush()
+        # The text may end within a word.
+        if isinstance(message, str) and pipeline.has_stored and not as_json:
+            message = f"\n\n{message}"
+        data = encode(message, as_json)
+        with suppress(HoldfastError):
+            await pipeline.put(data)
 
     async def flush(self) -> Exception | None:
         """Returns the error of the writer."""
@@ -147,13 +161,18 @@ class SingleAttempt:
         except OutcomeUnknown:
             await self._abort(claim, "failed")
             raise
+        reason = "complete"
         try:
-            await self._response.copy(seq)
+            try:
+                await self._response.copy(seq)
+            except FailResponse as failure:
+                await self._response.append_message(failure)
+                reason = "failed"
         except Exception:
             # The exception may be the caller's deadline, such as Celery's time limit.
             await self._abort(claim, "failed", self._target.transport.retry_time)
             raise
-        return await self._end("complete")
+        return await self._end(reason)
 
     async def _claim(self, claim: Call) -> str:
         try:
