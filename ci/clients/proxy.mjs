@@ -28,6 +28,8 @@ export class FaultProxy {
   #firstWrites;
   #rejection;
   #servers = [];
+  #death;
+  #isDead = false;
   #agent = new Agent({ keepAlive: true });
 
   /** `headers` are added to requests that lack them. Each request is delayed by up to `latencyMs`. */
@@ -56,6 +58,26 @@ export class FaultProxy {
     if (fault) for (const response of this.#eventStreams) response.destroy();
   }
 
+  /**
+   * Ends the client as far as the cluster can tell: at once, or at the last of so many further requests. If `isExecuted`,
+   * that request still reaches its node. All others get a permanent error, so that the client's calls return.
+   */
+  scheduleDeath({ requests, isExecuted }, onDeath) {
+    this.#death ??= { requests, isExecuted, onDeath };
+    if (requests === 0) this.#die();
+  }
+
+  #die() {
+    if (this.#isDead) return;
+    this.#isDead = true;
+    this.#death.onDeath();
+  }
+
+  #rejectAsDead(response) {
+    response.writeHead(400, { "content-type": "application/json" });
+    response.end(JSON.stringify({ error: { code: "client_dead", message: "the suite has ended this client" } }));
+  }
+
   close() {
     for (const server of this.#servers) server.close().closeAllConnections();
     this.#agent.destroy();
@@ -79,6 +101,10 @@ export class FaultProxy {
     const isBatch = request.url.split("?")[0] === "/v1/append";
     if (this.#latencyMs) await sleep(this.#random.below(this.#latencyMs));
     if (response.destroyed) return;
+    // If a fault takes the fatal request, the next is fatal.
+    const isFatal = this.#death && --this.#death.requests <= 0;
+    if (isFatal && !this.#death.isExecuted) this.#die();
+    if (this.#isDead) return this.#rejectAsDead(response);
     // A partition either resets a connection or leaves it silent.
     if (this.#strikes("partition", 1)) return this.#random.chance(0.8) && response.destroy();
     if (isBatch && this.#strikes("rejected-batches", 1)) return this.#errorPage(response, [this.#rejection]);
@@ -101,6 +127,15 @@ export class FaultProxy {
       if (!response.writableFinished) outgoing.destroy();
     });
     const [incoming] = await once(outgoing.on("error", ignore).end(body), "response");
+    if (isFatal) {
+      // The items of a batch are executed only while the connection lasts, and a live read may never end.
+      if (isBatch) await buffer(incoming);
+      this.#die();
+    }
+    if (this.#isDead) {
+      outgoing.destroy();
+      return this.#rejectAsDead(response);
+    }
 
     // From here on, the node has executed the request, or is executing the items of a batch.
     if (this.#firstWrites?.addRequest(request, incoming.statusCode) || this.#strikes("lost-responses", 0.3)) {

@@ -206,7 +206,8 @@ class Command:
                 yield report
             except BaseException as error:
                 report["error"] = describe(error)
-                if "maxAttempts" in response or not isinstance(error, Exception):
+                rethrows = "maxAttempts" in response and not response.get("catchesErrors")
+                if rethrows or not isinstance(error, Exception):
                     raise
             finally:
                 self.send("responded", report)

@@ -96,7 +96,7 @@ const COMMANDS = {
         void call("responded", { label, result: await respond({ ...response, holdfast, job, signal: job.signal }, call) });
       } catch (error) {
         void call("responded", { label, error: describe(error) });
-        if (response.maxAttempts) throw error;
+        if (response.maxAttempts && !response.catchesErrors) throw error;
       }
     }
     return holdfast.work(subscription, handler, { concurrency, timeoutMs, signal: shutdown.signal, onError() {} });

@@ -70,7 +70,28 @@ function resetDuringWrite(h, client) {
   h.calls.writer.error = { code: "user_changed" };
 }
 
+/** Two attempts with a limit of one, of which the server has counted neither. */
+function exceedLimit(h) {
+  h.program.questions[1].maxAttempts = 1;
+  h.calls.second.attempt = 1;
+}
+
 const LEGITIMATE = {
+  "an error of a dead worker": (h) => Object.assign(h.calls.writer, { hasDied: true, error: { code: "client_dead" } }),
+  "an attempt after a shutdown": (h) => {
+    exceedLimit(h);
+    h.calls.pool = call("work", undefined, 1, { abortedAt: 12 });
+    h.calls.first.pool = "pool";
+  },
+  "an attempt after a death that may have followed a discard": (h) => {
+    exceedLimit(h);
+    h.calls.dead = attempt(1, { beganAt: 16, endedAt: 18, hasDied: true, error: {} });
+  },
+  "a failure after attempts that the server has not counted": (h) => {
+    h.program.questions[1].maxAttempts = 2;
+    h.calls.second.attempt = 1;
+    h.streams.retried.outcome = h.calls.second.result = h.readers.answer.updates[2].outcome = "failed";
+  },
   "the correct history": () => {},
   "a start after a concurrent append": (h) => h.readers.tail.updates[0].values.shift(),
   "a read with a concurrent append": (h) => h.calls.read.result.push({ id: "key" }),
@@ -155,6 +176,14 @@ const DEFECTS = {
   "no-needless-model-call": {
     "a call after a stop": (h) => (h.calls.queued.model = model("")),
     "a call beyond the last attempt": (h) => ([h.calls.first.attempt, h.calls.second.attempt] = [3, 4]),
+  },
+  "attempt-limit": {
+    "an attempt that only the server would count": exceedLimit,
+    "a count that a death loses without a discard": (h) => {
+      exceedLimit(h);
+      h.calls.first.model.text = "";
+      h.calls.dead = attempt(1, { beganAt: 16, endedAt: 18, hasDied: true, error: {} });
+    },
   },
   "answer-reads": {
     "output that is not discarded": (h) => h.readers.answer.updates.splice(1, 1),

@@ -14,6 +14,9 @@ export class Client {
   #user = 0;
   /** The faults that have begun and not ended. The proxy injects the latest. */
   #faults = [];
+  /** The clients that share its faults. */
+  #workers = [];
+  isDead = false;
 
   constructor(execution, name) {
     this.#execution = execution;
@@ -29,6 +32,24 @@ export class Client {
     // A client that has never reached the cluster takes a fault for a wrong URL, and gives up.
     await this.repeat("create", { stream: "wakes" });
     if (program.proxy.rejectsBatches) this.beginFault("rejected-batches");
+  }
+
+  /** Connects a client with a proxy of its own, which can die without affecting this one. */
+  async spawn() {
+    const worker = new Client(this.#execution, `${this.name}${this.#workers.length}`);
+    this.#workers.push(worker);
+    this.#execution.clients[worker.name] = worker;
+    await worker.connect();
+    return worker;
+  }
+
+  /** Lets the client die as `death` says. The calls that it has not finished by then have no further effect. */
+  scheduleDeath(death, onDeath) {
+    this.proxy.scheduleDeath(death, () => {
+      this.isDead = true;
+      for (const call of this.#execution.history.calls) if (call.client === this.name && !call.endedAt) call.hasDied = true;
+      onDeath();
+    });
   }
 
   /** Runs a command, and returns its record. Streams have their names within the program. */
@@ -74,7 +95,9 @@ export class Client {
   beginFault(fault) {
     this.#faults.push(fault);
     this.proxy.inject(fault);
+    const repairs = this.#workers.filter(({ proxy }) => proxy).map((worker) => worker.beginFault(fault));
     return () => {
+      for (const repair of repairs) repair();
       this.#faults.splice(this.#faults.lastIndexOf(fault), 1);
       this.proxy.inject(this.#faults.at(-1));
     };

@@ -12,6 +12,8 @@ export function coverageOf({ program, calls, readers, streams }, proxies) {
     readers: readers.length,
     "discarded outputs": readers.flatMap(({ updates }) => updates).filter(({ type }) => type === "deleted").length,
     "later attempts": responses.filter(({ attempt, model }) => attempt > 1 && model).length,
+    "caught errors": responses.filter(({ error, stream }) => error && program.questions.some((plan) => plan.stream === stream && plan.catchesErrors)).length,
+    deaths: calls.filter(({ op, hasDied }) => op === "work" && hasDied).length,
     "rejected duplicates": responses.filter(({ error }) => error?.code === "stream_exists").length,
     "stops before the model": responses.filter(({ result, model }) => result === "cancelled" && !model).length,
     ...Object.fromEntries(["complete", "failed", "cancelled", "abandoned"].map((outcome) => [outcome, answers(outcome)])),

@@ -70,7 +70,8 @@ export class Execution {
       await Promise.all([all(questions, (question) => question.finish()), all(program.rooms, (room) => cluster.close(this.path(room)))]);
     };
     await Promise.all([runSteps(true), runSteps(false).then(closeStreams)]);
-    await all(clients, (client) => client.call("disconnect", {}));
+    // These include the workers that were spawned.
+    await all(Object.values(this.clients), (client) => client.call("disconnect", {}));
     await all([...program.rooms, ...Object.keys(this.questions)], async (stream) => {
       history.streams[stream] = await cluster.read(this.path(stream));
     });

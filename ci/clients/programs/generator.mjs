@@ -20,6 +20,19 @@ export function parseSeeds(text) {
   return times(last - first + 1, (index) => Number(first) + index);
 }
 
+/** Decides which handlers catch errors, and in which deliveries of a question its worker dies. Returns whether one does. */
+function addMishaps(seed, questions) {
+  const { below, chance, pick } = seeded(seed, "mishaps");
+  // Ten requests reach from the creation of a response, through a discard, to the acknowledgement and the next wake.
+  const death = () => ({ ...pick([{ after: "job", requests: below(11) }, { after: "model", requests: below(3) }]), isExecuted: chance(0.5) });
+  const isMortal = chance(0.5);
+  for (const question of questions.filter(({ mode }) => mode !== "request")) {
+    question.catchesErrors = question.mode === "attempts" && chance(0.5);
+    question.deaths = isMortal ? times(3, () => (chance(0.5) ? death() : null)) : [];
+  }
+  return questions.some(({ deaths }) => deaths?.some(Boolean));
+}
+
 export function generate(seed) {
   const { below, chance, pick, shuffled } = seeded(seed, "program");
   const between = (least, most) => least + below(most - least + 1);
@@ -98,6 +111,8 @@ export function generate(seed) {
   if (hasJobs) times(between(1, 3), () => add("deploy", { atMs: below(pick([1, SPAN_MS, 2 * SPAN_MS])), isAbrupt: chance(0.5) }));
   if (isFaulty) times(between(1, 4), () => add("fault", { fault: pick(PROXY_FAULTS), durationMs: pick([500, 2000, 5000]) }));
 
+  const hasDeaths = hasJobs && addMishaps(seed, questions);
+
   const proxy = { latencyMs: pick([0, 20, 100]), losesFirstWrites: isFaulty && chance(0.4), rejectsBatches: isFaulty && chance(0.25) };
-  return { seed, faults, proxy, hasJobs, jobTimeoutMs, rooms, questions, steps: steps.sort((a, b) => a.atMs - b.atMs) };
+  return { seed, faults, proxy, hasJobs, hasDeaths, jobTimeoutMs, rooms, questions, steps: steps.sort((a, b) => a.atMs - b.atMs) };
 }

@@ -32,3 +32,10 @@ test("every fault occurs, but none in a program without faults", () => {
   assert.deepEqual(faultsAt("proxy"), new Set(PROXY_FAULTS));
   assert.deepEqual(faultsAt("none"), new Set());
 });
+
+test("handlers catch errors, and workers die before and after the call of the model", () => {
+  const questions = programs.flatMap((program) => program.questions);
+  const deaths = questions.flatMap(({ deaths = [] }) => deaths.filter(Boolean));
+  assert(questions.some(({ catchesErrors }) => catchesErrors));
+  assert.equal(new Set(deaths.map(({ after, isExecuted }) => `${after} ${isExecuted}`)).size, 4);
+});

@@ -1,6 +1,8 @@
 // The subscription of a program, and the worker pools that answer its queued questions.
+import { setTimeout as sleep } from "node:timers/promises";
+
 import { latch } from "../wait.mjs";
-import { QUEUES } from "./generator.mjs";
+import { CLIENTS, QUEUES } from "./generator.mjs";
 import { IDLE_MS } from "./question.mjs";
 
 /** Shorter than the longest partition, which is then a crash as far as the cluster can tell. */
@@ -8,6 +10,7 @@ const LEASE_MS = 4000;
 /** When a program has run for this long, its lease and its job timeout grow by this factor. */
 const SLOW_MS = 30_000;
 const SLOW_FACTOR = 4;
+const STATUS_INTERVAL_MS = 300;
 
 export class Pools {
   #execution;
@@ -17,6 +20,7 @@ export class Pools {
   #timeoutMs;
   /** For each job, a promise that resolves when it needs no further delivery. */
   #handled = [];
+  #isFinished = false;
 
   constructor(execution) {
     this.#execution = execution;
@@ -41,16 +45,25 @@ export class Pools {
   }
 
   /** Starts a pool, and shuts down the previous one of this client. */
-  async deploy(client, { isAbrupt }) {
-    const { name: subscription } = this.#execution;
-    const previous = this.#pools.findLast(({ call }) => call.client === client.name);
-    const pool = { stopped: latch() };
-    const fields = { subscription, concurrency: QUEUES.length, timeoutMs: this.#timeoutMs };
-    const callbacks = { ...this.#handler(client), stopped: () => pool.stopped };
-    pool.returned = client.call("work", fields, callbacks, (call) => { pool.call = call; });
+  async deploy(owner, { isAbrupt }) {
+    if (this.#isFinished) return;
+    const previous = this.#pools.findLast((pool) => pool.owner === owner);
+    const pool = { owner, started: latch(), stopped: latch() };
     this.#pools.push(pool);
-    if (previous && isAbrupt) await client.abort(previous.call);
+    pool.returned = this.#run(pool);
+    await Promise.all([pool.started, previous?.started]);
+    if (previous && isAbrupt) await previous.client.abort(previous.call);
     previous?.stopped.resolve();
+  }
+
+  async #run(pool) {
+    const { name: subscription, program } = this.#execution;
+    pool.client = program.hasDeaths ? await pool.owner.spawn() : pool.owner;
+    const fields = { subscription, concurrency: QUEUES.length, timeoutMs: this.#timeoutMs };
+    await pool.client.call("work", fields, { ...this.#handler(pool), stopped: () => pool.stopped }, (call) => {
+      pool.call = call;
+      pool.started.resolve();
+    });
   }
 
   /** Ends a wake, if it is still in flight. Its worker continues until its next renewal, beside the next attempt. */
@@ -59,6 +72,7 @@ export class Pools {
   }
 
   async finish() {
+    this.#isFinished = true;
     clearTimeout(this.#slowTimer);
     for (const { stopped } of this.#pools) stopped.resolve();
     await Promise.all(this.#pools.map(({ returned }) => returned));
@@ -70,29 +84,53 @@ export class Pools {
     const { cluster, clients } = this.#execution;
     if (this.#timeoutMs) {
       this.#timeoutMs *= SLOW_FACTOR;
-      await Promise.all(Object.values(clients).map((client) => this.deploy(client, { isAbrupt: false })));
+      await Promise.all(CLIENTS.map((name) => this.deploy(clients[name], { isAbrupt: false })));
     }
     await cluster.request("PATCH", this.#subscription, { lease_ttl_ms: SLOW_FACTOR * LEASE_MS });
   }
 
-  #handler(client) {
+  /** A handler that catches an error may succeed, so no further delivery need follow. The checker decides whether that was legitimate. */
+  async #watchAcknowledgement(job) {
+    const { cluster } = this.#execution;
+    let isHandled = false;
+    void this.#handled[job].then(() => { isHandled = true; });
+    // It has no deadline of its own, because the program has one.
+    while (!isHandled) {
+      const { ok, text } = await cluster.request("GET", `${this.#subscription}/status`);
+      if (!ok || JSON.parse(text).pending_streams === 0) this.#handled[job].resolve();
+      await sleep(STATUS_INTERVAL_MS);
+    }
+  }
+
+  #handler(pool) {
     const execution = this.#execution;
+    const { client } = pool;
+    /** A supervisor restarts the worker. */
+    const die = (death) => client.scheduleDeath(death, () => void this.deploy(pool.owner, { isAbrupt: false }));
     const callOf = (label) => execution.history.calls.find((call) => call.label === label);
     const questionOf = (label) => execution.questions[callOf(label).stream];
     return {
       job({ value: { job, question: stream }, generation, attempt }) {
-        const { maxAttempts } = execution.questions[stream].plan;
-        const call = execution.begin({ op: "respond", client: client.name, stream, job, generation, attempt, maxAttempts });
-        execution.questions[stream].register(call);
-        return { label: call.label, stream: execution.path(stream), idleMs: IDLE_MS, maxAttempts };
+        if (client.isDead) return null;
+        const { maxAttempts, catchesErrors } = execution.questions[stream].plan;
+        const call = execution.begin({ op: "respond", client: client.name, pool: pool.call.label, stream, job, generation, attempt, maxAttempts });
+        call.death = execution.questions[stream].register(call);
+        if (call.death?.after === "job") die(call.death);
+        return { label: call.label, stream: execution.path(stream), idleMs: IDLE_MS, maxAttempts, catchesErrors };
       },
-      next: (label) => questionOf(label).next(label),
+      next(label) {
+        const { model, death } = callOf(label);
+        const chunk = questionOf(label).next(label);
+        if (!model && death?.after === "model") die(death);
+        return chunk;
+      },
       released: (label) => questionOf(label).release(label),
       responded: ({ label, ...end }) => {
         const call = callOf(label);
         execution.end(call, end);
         // `stream_exists` would recur in every attempt. The checker reports it, which is quicker than a hang.
         if (!end.error || !call.maxAttempts || end.error.code === "stream_exists") this.#handled[call.job].resolve();
+        else if (questionOf(label).plan.catchesErrors) void this.#watchAcknowledgement(call.job);
       },
     };
   }

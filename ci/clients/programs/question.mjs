@@ -43,14 +43,17 @@ export class Question {
     if (error) await client.repeat("cancel", { stream, create: true });
   }
 
+  /** Returns how the caller's worker dies, if it does. */
   register(call) {
     this.#responses.set(call.label, call);
+    return this.plan.deaths?.[this.#responses.size - 1];
   }
 
   /** The model's next chunk. Each names its response, so that the checker can tell who has written a text. */
   async next(label) {
     const execution = this.#execution;
     const call = this.#responses.get(label);
+    if (call.hasDied) throw new ScriptedError("the worker has died");
     const model = (call.model ??= this.#startModel(call));
     const { silenceMs, chunks, pauseMs, ending } = model.script;
     const isExhausted = model.chunks >= chunks;
@@ -68,7 +71,9 @@ export class Question {
   }
 
   release(label) {
-    this.#responses.get(label).model.isReleased = true;
+    const { model } = this.#responses.get(label);
+    // A worker may have died before its first chunk.
+    if (model) model.isReleased = true;
   }
 
   /** Stands in for the idle timeout, so that the readers end. The checker decides whether that was legitimate. */

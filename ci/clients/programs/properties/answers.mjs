@@ -24,11 +24,36 @@ const successorOf = ({ authors }, earlier) =>
 
 const hasWritten = ({ authors, text }, ending) => authors.some(({ model }) => model.ending === ending && model.text === text);
 
+/** The attempts that may have been the last: each earlier call may have claimed the response, and the job has a count too. */
+function lastAttemptsOf({ responses, maxAttempts }) {
+  let number = 0;
+  const byRank = responses.toSorted((a, b) => a.generation - b.generation);
+  return byRank.filter(({ attempt }) => (number = Math.max(number + 1, attempt)) >= maxAttempts);
+}
+
+/** By this time, an attempt has claimed its stream or given up. */
+const claimedAt = ({ model, endedAt }) => model?.startedAt ?? endedAt;
+
+/** Whether the response may have lost its count in this attempt: it raced another, or ended between a discard and its claim. */
+function mayLoseCount({ responses, authors }, call) {
+  const hasRaced = responses.some((other) => other !== call && other.beganAt < claimedAt(call) && call.beganAt < claimedAt(other));
+  const mayHaveDiscarded = authors.some(({ model }) => model.text !== "" && model.startedAt < claimedAt(call));
+  return hasRaced || (!call.model && call.error && mayHaveDiscarded);
+}
+
+/** The earlier calls of the model that the response must have counted when this attempt began. A shutdown costs none. */
+function countedBefore(history, question, author) {
+  const losses = question.responses.filter((call) => call.beganAt < claimedAt(author) && mayLoseCount(question, call));
+  const since = Math.max(-Infinity, ...losses.map(claimedAt));
+  const isShutDown = (call) => history.calls.some(({ label, abortedAt }) => label === call.pool && abortedAt < call.endedAt);
+  return question.authors.filter((call) => call.beganAt > since && claimedAt(call) < author.beganAt && !isShutDown(call));
+}
+
 /** Whether the program has given a question a cause for each ending. */
 const CAUSES = {
   complete: (question) => hasWritten(question, "complete"),
   failed: (question, history) => (question.maxAttempts
-    ? question.responses.some((call) => call.attempt >= question.maxAttempts && !successorOf(question, call))
+    ? lastAttemptsOf(question).some((call) => call.result !== "complete" && !successorOf(question, call))
     : hasWritten(question, "error") || ownersOf(question).some((call) => call.error && overlapsReset(history, call))),
   cancelled: (question) => question.stops.length > 0 || ownersOf(question).some(({ abortedAt }) => abortedAt),
   abandoned: (question, history) =>
@@ -90,6 +115,15 @@ export const ANSWER_PROPERTIES = {
         // A job whose last attempt has not reached the model may call it once more.
         const hasHadLast = authors.some(({ job, attempt }) => job === author.job && attempt >= maxAttempts && attempt < author.attempt);
         if (hasHadLast) yield `${describe(author)} has called the model in attempt ${author.attempt} of ${maxAttempts}`;
+      }
+    }
+  },
+
+  *"attempt-limit"(history) {
+    for (const question of questionsOf(history).filter(({ maxAttempts }) => maxAttempts)) {
+      for (const author of question.authors) {
+        const { length } = countedBefore(history, question, author);
+        if (length >= question.maxAttempts) yield `${describe(author)} has called the model after ${length} of ${question.maxAttempts} attempts`;
       }
     }
   },

@@ -23,7 +23,7 @@ export const overlapsReset = ({ calls }, { client, beganAt, endedAt = Infinity }
 
 function mayFail(history, call, { code }) {
   const { op, model } = call;
-  if (isInterrupted(call)) return true;
+  if (isInterrupted(call) || call.hasDied) return true;
   if (["user_changed", "outcome_unknown"].includes(code) && WRITES.includes(op) && overlapsReset(history, call)) return true;
   if (op === "cancel" && ["stream_not_found", "incarnation_mismatch"].includes(code)) return !call.create;
   if (op !== "respond") return SINGLE_CALLS.includes(op) && history.program.faults !== "none";
