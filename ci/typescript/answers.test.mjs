@@ -220,6 +220,7 @@ describe("answers", TOGETHER, patient(() => {
         const respond = (stream, last) => holdfast.respond(stream, () => sourceOf(generate(last)), { contentType });
         assert.equal((await respond(`sdk/${name}`, finish("stop"))).closeReason, "complete");
         await assert.rejects(respond(`sdk/truncated ${name}`, finish("other")), { code: "response_incomplete" });
+        await assert.rejects(respond(`sdk/interrupted ${name}`, finish("interrupted")), { code: "response_incomplete" });
         await assert.rejects(respond(`sdk/failed ${name}`, failure));
         const [text, closeReason] = await ending(`sdk/failed ${name}`);
         assert.deepEqual([text.includes("word"), closeReason], [true, "failed"]);

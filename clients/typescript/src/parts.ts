@@ -31,7 +31,9 @@ function failureOf(part: Part): unknown {
   // The provider has named no reason: its response has ended before the last event.
   // A UI message stream never has the raw reason, so there every `other` counts.
   const isTruncated = part.finishReason === "other" && part.rawFinishReason === undefined;
-  return part.finishReason === "error" || isTruncated ? incomplete("the model has not finished") : undefined;
+  // Since version 7, some providers report that as `interrupted`.
+  const hasFailed = part.finishReason === "error" || part.finishReason === "interrupted";
+  return hasFailed || isTruncated ? incomplete("the model has not finished") : undefined;
 }
 
 export async function* textOf({ fullStream }: TextResult): AsyncGenerator<string | undefined, void> {
