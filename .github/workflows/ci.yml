@@ -45,6 +45,9 @@ jobs:
         run: .ci/run
       - if: env.FULL == 'true'
         run: .ci/run --full --keep-going
+      # Not part of the gate, whose result must depend only on the commit.
+      - if: env.FULL == 'true' && !cancelled()
+        run: ci/recipes/run latest
       # Not left to the gate, which skips it if the database of advisories is unreachable.
       - if: env.FULL == 'true' && !cancelled()
         run: cargo install --locked cargo-deny@0.22.3 && cargo deny check advisories sources

@@ -26,6 +26,8 @@ assert RECIPES, "the page has no recipes"
 ENDINGS = {Behaviour.SUCCESS: "complete", Behaviour.TOKEN_LIMIT: "complete", Behaviour.SILENCE: "cancelled"}
 ANSWER = "".join(WORDS)
 GIVEN = {"prompt": "Why?", "MODEL": "mock"}
+# The newest AI SDK needs a newer Node.js than the client does.
+NODE = os.environ["SDK_NODE"]
 # Only ends a test that hangs.
 TIMEOUT = 300
 
@@ -81,7 +83,7 @@ async def run_javascript(recipe, url, stream, resources):
           console.log("failed:", error.message);
         }}"""
     process = await asyncio.create_subprocess_exec(
-        "node", "--input-type=module", "-e", program, stdin=PIPE, stdout=PIPE
+        NODE, "--input-type=module", "-e", program, stdin=PIPE, stdout=PIPE
     )
 
     @resources.push_async_callback
