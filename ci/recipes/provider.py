@@ -14,6 +14,9 @@ ERROR = {"type": "overloaded_error", "message": "scripted failure"}
 class Behaviour(Enum):
     SUCCESS = auto()
     TOKEN_LIMIT = auto()
+    COMPATIBLE_SERVER = auto()
+    """Finishes with a reason of its own, after a choice without a delta."""
+    FAILING_REASON = auto()
     RATE_LIMIT = auto()
     ERROR_EVENT = auto()
     BROKEN_CONNECTION = auto()
@@ -30,7 +33,10 @@ class Events:
     error: str
 
 
-def openai_events(is_at_limit: bool) -> Events:
+OTHER_REASONS = {Behaviour.COMPATIBLE_SERVER: "eos", Behaviour.FAILING_REASON: "abort"}
+
+
+def openai_events(behaviour: Behaviour) -> Events:
     def chunk(**fields: object) -> str:
         data = {"id": "c", "object": "chat.completion.chunk", "created": 1, "model": "mock", **fields}
         return f"data: {json.dumps(data)}\n\n"
@@ -39,17 +45,22 @@ def openai_events(is_at_limit: bool) -> Events:
         return chunk(choices=[{"index": 0, "delta": fields, "finish_reason": finish_reason}])
 
     usage = chunk(choices=[], usage={"prompt_tokens": 1, "completion_tokens": 3, "total_tokens": 4})
+    reason = (OTHER_REASONS | {Behaviour.TOKEN_LIMIT: "length"}).get(behaviour, "stop")
+    # Azure's asynchronous content filter sends such choices.
+    annotation = chunk(choices=[{"index": 0, "finish_reason": None, "content_filter_results": {}}])
+    annotations = [annotation] if behaviour is Behaviour.COMPATIBLE_SERVER else []
     return Events(
         words=[delta(role="assistant", content=""), *(delta(content=word) for word in WORDS)],
-        final=[delta("length" if is_at_limit else "stop"), usage, "data: [DONE]\n\n"],
+        final=[*annotations, delta(reason), usage, "data: [DONE]\n\n"],
         error=f"data: {json.dumps({'error': ERROR})}\n\n",
     )
 
 
-def anthropic_events(is_at_limit: bool) -> Events:
+def anthropic_events(behaviour: Behaviour) -> Events:
     def event(kind: str, **fields: object) -> str:
         return f"event: {kind}\ndata: {json.dumps({'type': kind, **fields})}\n\n"
 
+    reason = (OTHER_REASONS | {Behaviour.TOKEN_LIMIT: "max_tokens"}).get(behaviour, "end_turn")
     usage = {"input_tokens": 1, "output_tokens": 3}
     message = {"id": "m", "type": "message", "role": "assistant", "model": "m", "content": [], "usage": usage}
     return Events(
@@ -61,7 +72,7 @@ def anthropic_events(is_at_limit: bool) -> Events:
         ],
         final=[
             event("content_block_stop", index=0),
-            event("message_delta", delta={"stop_reason": "max_tokens" if is_at_limit else "end_turn"}, usage=usage),
+            event("message_delta", delta={"stop_reason": reason}, usage=usage),
             event("message_stop"),
         ],
         error=event("error", error=ERROR),
@@ -92,7 +103,7 @@ class Provider:
         with closing(writer), suppress(asyncio.IncompleteReadError):
             head = (await reader.readuntil(b"\r\n\r\n")).decode().lower()
             await reader.readexactly(int(re.findall(r"content-length: (\d+)", head)[0]))
-            events = ROUTES[head.split()[1]](self.behaviour is Behaviour.TOKEN_LIMIT)
+            events = ROUTES[head.split()[1]](self.behaviour)
             self.requests += 1
             if self.behaviour is Behaviour.RATE_LIMIT:
                 begin("429 Too Many Requests", "content-type: application/json", "retry-after-ms: 1")
@@ -102,7 +113,7 @@ class Provider:
             send(*events.words)
             await self.words_were_read.wait()
             match self.behaviour:
-                case Behaviour.SUCCESS | Behaviour.TOKEN_LIMIT:
+                case Behaviour.SUCCESS | Behaviour.TOKEN_LIMIT | Behaviour.COMPATIBLE_SERVER | Behaviour.FAILING_REASON:
                     send(*events.final, "")
                 case Behaviour.ERROR_EVENT:
                     send(events.error, "")

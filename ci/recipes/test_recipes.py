@@ -8,14 +8,14 @@ import os
 import re
 from contextlib import AsyncExitStack
 from pathlib import Path
-from subprocess import PIPE
+from subprocess import PIPE, check_call, check_output
 from uuid import uuid4
 
 import pytest
 from holdfast_server import start_server
 from provider import ERROR, WORDS, Behaviour, Provider
 
-from holdfast import AsyncHoldfast
+from holdfast import AsyncHoldfast, _finish_reasons
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```", re.DOTALL | re.MULTILINE)
 INTRODUCTION, *SECTIONS = Path(os.environ["DOCS"], "model-sdks.md").read_text().split("\n## ")
@@ -23,7 +23,12 @@ CALLS = dict(BLOCK.findall(INTRODUCTION))
 RECIPES = {section.splitlines()[0]: block for section in SECTIONS for block in BLOCK.findall(section)}
 assert RECIPES, "the page has no recipes"
 
-ENDINGS = {Behaviour.SUCCESS: "complete", Behaviour.TOKEN_LIMIT: "complete", Behaviour.SILENCE: "cancelled"}
+ENDINGS = {
+    Behaviour.SUCCESS: "complete",
+    Behaviour.TOKEN_LIMIT: "complete",
+    Behaviour.COMPATIBLE_SERVER: "complete",
+    Behaviour.SILENCE: "cancelled",
+}
 ANSWER = "".join(WORDS)
 GIVEN = {"prompt": "Why?", "MODEL": "mock"}
 # The newest AI SDK needs a newer Node.js than the client does.
@@ -134,3 +139,17 @@ def test_recipe(sdk, behaviour, url, monkeypatch):
         assert (text, provider.requests) == (ANSWER, 1), outcome
     if behaviour in (Behaviour.RATE_LIMIT, Behaviour.ERROR_EVENT):
         assert ERROR["message"] in outcome, "the caller gets the provider's own error"
+    if behaviour is Behaviour.FAILING_REASON:
+        assert "its finish reason is abort" in outcome
+
+
+def test_both_clients_have_the_documented_finish_reasons():
+    [section] = [section for section in SECTIONS if section.startswith("Finish reasons")]
+    rows = [line for line in section.splitlines() if line.startswith("|")]
+    program = 'import { FAILURES } from "./client/dist/finish-reasons.js"; console.log(...FAILURES)'
+    in_typescript = check_output([NODE, "--input-type=module", "-e", program], text=True).split()
+    assert set(re.findall(r"`(\w+)`", "".join(rows))) == _finish_reasons.FAILURES == set(in_typescript)
+
+
+def test_adapter_with_each_version_of_the_ai_sdk(url):
+    check_call([NODE, "--test-reporter=spec", "ai-sdk.test.mjs"], env=os.environ | {"URL": url}, timeout=TIMEOUT)

@@ -1,9 +1,10 @@
 // Compiled, but not run: the declarations of the packed package accept correct programs, and reject these mistakes.
 import { IdempotentProducer } from "@durable-streams/client";
 import { Holdfast, HoldfastError, type Handler, type Message, type Position, type Positions } from "@holdfast/client";
+import { textOf, uiMessagesOf } from "@holdfast/client/ai-sdk";
 import { useHistory } from "@holdfast/client/react";
 import { createResumableStreamContext } from "@holdfast/client/resumable-stream";
-import { streamText } from "ai";
+import { createUIMessageStreamResponse, streamText } from "ai";
 import type { ResumableStreamContext } from "resumable-stream";
 
 interface Chat {
@@ -38,6 +39,13 @@ await holdfast.work<Chat>("id", ({ value }, job) =>
   holdfast.respond("a", (abortSignal) => streamText({ model: "model", prompt: value.text, abortSignal }), { job }));
 await (await holdfast.stream("a").create()).append("1", { key: "1" });
 export const texts: string[] = useHistory<Chat>(holdfast, "a").messages.map(({ value }) => value.text);
+
+const result = streamText({ model: "model", prompt: "why?" });
+await holdfast.respond("a", () => textOf(result, { acceptUnknownFinishReason: true }));
+await holdfast.respond("a", () => uiMessagesOf(result.toUIMessageStream(), { acceptUnknownFinishReason: true }));
+createUIMessageStreamResponse({ stream: uiMessagesOf(result, { sendSources: true, messageMetadata: ({ part }) => part.type }) });
+// @ts-expect-error The options are those of the SDK.
+uiMessagesOf(result, { sendSources: "yes" });
 
 // A handler of 0.4.0 uses `attempt`, and a test of 0.3.0 omits it.
 const handler: Handler<number> = (_, { attempt }) => attempt + 1;

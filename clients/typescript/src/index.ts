@@ -2,6 +2,7 @@
 export type { CancelOptions } from "./cancel.js";
 export { HoldfastError } from "./error.js";
 export { FailResponse } from "./failure.js";
+export { requireFinished } from "./finish-reasons.js";
 export type { Follow, FollowOptions, Position, Positions, ReadOptions, Update } from "./follow.js";
 export type { ForkOptions } from "./fork.js";
 export type { History, HistoryOptions } from "./history.js";

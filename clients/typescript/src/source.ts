@@ -1,5 +1,6 @@
 // Copies the output of a source, such as a language model, to a writer.
-import { PartWatcher, textOf, type TextResult } from "./parts.js";
+import { PartWatcher } from "./parts.js";
+import { textOf, type TextResult } from "./result-text.js";
 import { abortable, onAbort, throwIfAborted } from "./waiting.js";
 import type { Writer } from "./writer.js";
 
@@ -73,7 +74,7 @@ export class Pump {
       await writer.ready;
     }
     if (half) void writer.append(half);
-    if (parts.failure) throw parts.failure;
+    parts.requireFinished();
   }
 }
 
@@ -87,6 +88,7 @@ function open(chunks: Output<unknown>, signal: AbortSignal): () => Step | Promis
     onAbort(signal, (reason) => void cancel(reason).catch(() => {}));
   };
   if (typeof chunks === "string") return open([chunks], signal);
+  if (typeof chunks !== "object" || chunks === null) throw notIterable(chunks);
   if ("fullStream" in chunks) return open(textOf(chunks), signal);
   // Unlike its iterator, the reader of a stream can be cancelled during a read.
   if ("getReader" in chunks) {
@@ -94,7 +96,13 @@ function open(chunks: Output<unknown>, signal: AbortSignal): () => Step | Promis
     cancelWith((reason) => reader.cancel(reason));
     return () => reader.read();
   }
+  if (!(Symbol.asyncIterator in chunks || Symbol.iterator in chunks)) throw notIterable(chunks);
   const iterator = Symbol.asyncIterator in chunks ? chunks[Symbol.asyncIterator]() : chunks[Symbol.iterator]();
   cancelWith(async () => iterator.return?.());
   return () => iterator.next();
+}
+
+function notIterable(output: unknown): TypeError {
+  const kind = output?.constructor?.name ?? (output === null ? "null" : typeof output);
+  return new TypeError(`the source must be an iterable, a ReadableStream or a result of streamText(), not ${kind}`);
 }

@@ -16,6 +16,7 @@ from ._errors import (
     StreamClosed,
     Unavailable,
 )
+from ._finish_reasons import require_finished
 from ._job import Job
 from ._loops import AsyncFollow, AsyncHistory, Follow, History
 from ._positions import Position, Update
@@ -59,4 +60,5 @@ __all__ = [
     "Update",
     "Webhook",
     "Writer",
+    "require_finished",
 ]

@@ -1,33 +1,13 @@
 """Converts the chunks of a source to the data of a stream. No I/O."""
 
-import re
 from collections.abc import Callable
 from typing import Any
 
 from ._errors import HoldfastError, InvalidRequest, invalid
+from ._parts import PartWatcher
 from ._wire import encode
 
 Encode = Callable[[Any], object]
-
-# The events with which SDKs report a failure instead of raising it, by type. One of the fields must be present, which
-# distinguishes them from an application's own events. They are those of OpenAI's Responses API, of the AI SDK's
-# protocol, and of AG-UI.
-_FAILURES = {
-    "response.failed": ("response",),
-    "error": ("sequence_number", "errorText", "error_text"),
-    "RUN_ERROR": ("message",),
-}
-_FAILURE_AS_SSE = re.compile(r'data: ?\{"type": ?"(error", ?"errorText"|RUN_ERROR")')
-
-
-def _is_failure(chunk: object) -> bool:
-    if isinstance(chunk, str):
-        return chunk.startswith("data:") and bool(_FAILURE_AS_SSE.match(chunk))
-    if isinstance(chunk, bytes | bytearray):
-        return _is_failure(chunk[:64].decode(errors="replace"))
-    fields = chunk if isinstance(chunk, dict) else getattr(chunk, "__dict__", {})
-    kind = fields.get("type")
-    return isinstance(kind, str) and any(name in fields for name in _FAILURES.get(getattr(kind, "value", kind), ()))
 
 
 class Chunks:
@@ -36,10 +16,11 @@ class Chunks:
         """The first failure that a chunk has reported."""
         self._as_json, self._convert = as_json, convert
         self._high_surrogate = ""
+        self._parts = PartWatcher()
 
     def data_of(self, chunk: object) -> bytes:
         """The result is empty if there is nothing to store."""
-        if not self.failure and _is_failure(chunk):
+        if not self.failure and self._parts.reports_failure(chunk):
             self.failure = HoldfastError("source_failed", f"the source has reported an error: {chunk!r:.500}")
         if self._convert and chunk is not None and (chunk := self._convert(chunk)) is None:
             return b""

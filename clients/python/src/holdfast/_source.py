@@ -2,7 +2,7 @@
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack
 
 from ._chunks import Chunks
@@ -20,6 +20,12 @@ _CHUNKS_PER_YIELD = 256
 
 def _is_iterable(source: object) -> bool:
     return isinstance(source, Iterable | AsyncIterable)
+
+
+def _require_chunks(source: object) -> None:
+    """A whole result of a model, such as that of LangGraph's `invoke()`, is iterable too, but yields only its keys."""
+    kind = type(source).__name__
+    require(not isinstance(source, Mapping), f"the source must yield chunks, but is a {kind}; pass its text instead")
 
 
 def _close(source: object) -> object:
@@ -103,6 +109,7 @@ class Copier:
             if not isinstance(source, Iterable):
                 raise invalid(f"the source function must return an iterable, not {type(source).__name__}")
             stack.callback(_close, source)
+            _require_chunks(source)
             for chunk in [source] if isinstance(source, str | bytes | bytearray) else source:
                 if data := self._chunks.data_of(chunk):
                     pipeline.put_blocking(data)

@@ -1,0 +1,84 @@
+// A response is complete only if its source is understood, and has finished. ci/recipes tests the real SDKs.
+import assert from "node:assert/strict";
+import { describe, it } from "node:test";
+
+import { Holdfast, requireFinished } from "@holdfast/client";
+import { textOf, uiMessagesOf } from "@holdfast/client/ai-sdk";
+
+import { ending, TOGETHER, urls } from "./cluster.mjs";
+
+const holdfast = new Holdfast({ urls });
+const INCOMPLETE = { code: "response_incomplete" };
+const STOP = { type: "finish", finishReason: "stop" };
+const delta = (text) => ({ type: "text-delta", text });
+const resultOf = (...parts) => ({ fullStream: ReadableStream.from(parts) });
+const eventsOf = (...parts) => parts.map((part) => `data: ${JSON.stringify(part)}\n\n`).join("");
+
+describe("sources", TOGETHER, () => {
+  it("tells a normal end from a failure by the finish reason", () => {
+    for (const reason of ["stop", "length", "eos", "end_turn", "COMPLETE"]) requireFinished(reason);
+    for (const reason of [undefined, null, "", "abort", "ERROR"]) assert.throws(() => requireFinished(reason), INCOMPLETE);
+  });
+
+  for (const [name, output, expected] of [
+    ["text in another field", resultOf({ type: "text-delta", payload: { text: "a" } }, STOP), /text-delta part has no text/],
+    ["a reason in another field", resultOf({ type: "finish", payload: { reason: "stop" } }), /finish part has no finishReason/],
+    ["unknown parts", resultOf({ event: "token", data: "a" }), INCOMPLETE],
+    ["no parts", resultOf(), INCOMPLETE],
+    ["an object", { text: "a" }, /must be an iterable.* not Object/],
+    ["a response", new Response("a"), /not Response/],
+    ["nothing", undefined, /not undefined/],
+  ]) {
+    it(`fails instead of storing an empty answer for ${name}`, async () => {
+      await assert.rejects(holdfast.respond(`sources/${name}`, () => output), expected);
+      assert.deepEqual(await ending(`sources/${name}`), ["", "failed"]);
+    });
+  }
+
+  it("rejects arguments of the adapter that are not results", async () => {
+    await assert.rejects(textOf(Promise.resolve(resultOf(STOP))).next(), /no fullStream/);
+    assert.throws(() => uiMessagesOf(resultOf(STOP)), /no toUIMessageStream/);
+    assert.throws(() => uiMessagesOf(new ReadableStream()), /pass the result/);
+  });
+
+  it("does not write the text of a step again after its reset", async () => {
+    const reset = { type: "reset-step" };
+    const result = resultOf({ type: "start-step" }, reset, delta("a"), reset, delta("a"), STOP);
+    await assert.rejects(holdfast.respond("sources/reset", result), /retried a step/);
+    assert.deepEqual(await ending("sources/reset"), ["a", "failed"]);
+  });
+
+  it("yields a further text part as soon as it differs from the step", async () => {
+    async function* parts() {
+      yield* [delta("ab"), { type: "text-start" }, delta("a"), delta("c")];
+      assert.fail("the text was withheld");
+    }
+    const text = textOf({ fullStream: parts() });
+    assert.deepEqual([(await text.next()).value, (await text.next()).value], ["ab", "ac"]);
+  });
+
+  it("cancels the stream of the SDK when UI messages are cancelled", async () => {
+    let reason;
+    await uiMessagesOf({ toUIMessageStream: () => new ReadableStream({ cancel: (given) => void (reason = given) }) }).cancel("stop");
+    assert.equal(reason, "stop");
+  });
+
+  it("judges server-sent events wherever they are split", async () => {
+    const begun = `: open\n\n${eventsOf({ type: "start" }, { type: "start-step" }, { type: "text-delta", delta: "é" })}`;
+    for (const size of [1, 7, 1000]) {
+      const respond = (name, text) => {
+        const bytes = new TextEncoder().encode(text);
+        const chunks = Array.from({ length: Math.ceil(bytes.length / size) }, (_, index) => bytes.slice(index * size, (index + 1) * size));
+        return holdfast.respond(`sources/${name}-${size}`, chunks);
+      };
+      assert.equal((await respond("whole", begun + eventsOf(STOP))).closeReason, "complete");
+      await assert.rejects(respond("interrupted", begun + eventsOf({ ...STOP, finishReason: "interrupted" })), /reason is interrupted/);
+      await assert.rejects(respond("cut", begun), /within a step/);
+    }
+  });
+
+  it("lets an answer in prose quote an event", async () => {
+    const quoting = ["An error looks like this:\n", eventsOf({ type: "error", errorText: "busy" })];
+    assert.equal((await holdfast.respond("sources/quote", quoting)).closeReason, "complete");
+  });
+});

@@ -1,0 +1,53 @@
+"""A response is complete only if its source is understood, and the provider has finished."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from support import state
+
+from holdfast import HoldfastError, InvalidRequest, require_finished
+
+STEP = {"type": "start-step"}
+
+
+def as_events(parts):
+    return [f"data: {json.dumps(part)}\n\n" for part in parts]
+
+
+FORMS = {
+    "dicts": lambda parts: parts,
+    "objects": lambda parts: [SimpleNamespace(**part) for part in parts],
+    "events": as_events,
+    "one chunk of bytes": lambda parts: ["".join(as_events(parts)).encode()],
+}
+
+
+def test_finish_reason_tells_a_normal_end_from_a_failure():
+    for reason in ("stop", "length", "eos", "end_turn", "COMPLETE"):
+        require_finished(reason)
+    for reason in (None, "", "abort", "ERROR"):
+        with pytest.raises(HoldfastError, match="source_failed"):
+            require_finished(reason)
+
+
+@pytest.mark.parametrize("form", FORMS.values(), ids=FORMS)
+def test_last_part_of_a_ui_message_stream_decides_the_ending(client, name, form):
+    failures = [
+        {"type": "finish", "finishReason": "interrupted"},
+        {"type": "finish", "finish_reason": "error"},
+        {"type": "abort"},
+    ]
+    for index, last in enumerate(failures):
+        with pytest.raises(HoldfastError, match="source_failed"):
+            client.respond(f"{name}/{index}", form([STEP, last]), encode=repr)
+    # Without a step, they are the application's own events.
+    assert client.respond(f"{name}/own", form(failures), encode=repr).close_reason == "complete"
+    finished = [STEP, {"type": "finish", "finishReason": "length"}]
+    assert client.respond(f"{name}/finished", form(finished), encode=repr).close_reason == "complete"
+
+
+def test_keys_of_a_whole_result_are_not_stored_as_the_answer(client, name):
+    with pytest.raises(InvalidRequest, match="must yield chunks, but is a dict"):
+        client.respond(name, lambda: {"messages": ["Hello"]})
+    assert state(client, name) == ("", "failed")
