@@ -25,6 +25,10 @@ async def model(question: str = "") -> AsyncIterator[str]:
         yield word
 
 
+async def generate(messages: list[dict[str, str]]) -> AsyncIterator[str]:
+    yield f"You asked: {messages[-1]['content']}"
+
+
 def blocking_model() -> Iterator[str]:
     for word in WORDS:
         time.sleep(0.2)
@@ -58,11 +62,12 @@ async def main() -> None:
 
     given = {"saved": None, "show": show, "send_mail": send_mail, "shutdown": shutdown}
     pages = await asyncio.gather(
-        run("clients/python/README.md", call_model=model, **given),
+        run("clients/python/README.md", call_model=model, generate=generate, **given),
         asyncio.to_thread(asyncio.run, run("README.md", model_output=blocking_model())),
     )
     assert shown == {"rooms/lobby": [{"text": "hello"}], "orders/1": orders[-20:]}, shown
     assert pages[0]["text"] == "Hello, world"
+    assert pages[0]["reply"] == "You asked: Why?"
     assert list(mails.values()) == orders
     async with AsyncHoldfast(URLS, wait_for_cluster=True) as client:
         for stream in map(client.stream, ["answers/7", "answers/43"]):

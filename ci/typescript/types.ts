@@ -47,6 +47,11 @@ createUIMessageStreamResponse({ stream: uiMessagesOf(result, { sendSources: true
 // @ts-expect-error The options are those of the SDK.
 uiMessagesOf(result, { sendSources: "yes" });
 
+await holdfast.answer("chats/*", (messages, abortSignal) => streamText({ model: "model", messages, abortSignal }));
+export const POST: (request: Request) => Promise<Response> = await holdfast.answer("chats/*", async () => ["text"], { webhook: "url" });
+// @ts-expect-error A worker has no receiver.
+(await holdfast.answer("chats/*", () => ["text"]))(new Request("url"));
+
 // A handler of 0.4.0 uses `attempt`, and a test of 0.3.0 omits it.
 const handler: Handler<number> = (_, { attempt }) => attempt + 1;
 handler({ value: 1, offset: "0", next: "2", time: null }, { stream: "a", generation: 1, signal: AbortSignal.abort() });

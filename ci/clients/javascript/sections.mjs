@@ -92,6 +92,21 @@ export const SECTIONS = {
       assert.deepEqual(logged, stored.map(({ text }) => text));
     },
 
+    async Chat(context, block) {
+      let model;
+      function generate(messages) {
+        assert.deepEqual(messages, [{ role: "user", content: "Why?" }]);
+        model = scriptedModel(context, context.ready);
+        return model.output;
+      }
+      const scope = { holdfast: context.holdfast, generate, questionId: "1", shutdown: new AbortController() };
+      const shown = await block(scope, "text");
+      const { values, outcome } = await context.cluster.read("support-answers/ann/1");
+      assert.equal(shown, values.join(""));
+      // The faults can use up the attempts.
+      if (outcome !== "failed") assert.deepEqual([shown, outcome], [model.text, "complete"]);
+    },
+
     async Respond(context, block) {
       const model = scriptedModel(context, context.ready);
       const scope = { holdfast: context.holdfast, prompt: "", generate: () => model.output };

@@ -1,5 +1,7 @@
 // The entry point: a client of one cluster.
 import { cancel, type CancelOptions } from "./cancel.js";
+import { Chat, type ChatOptions } from "./chat.js";
+import { answer, type AnswerOptions, type AnswerWebhookOptions, type Generate, type Receiver } from "./chat-worker.js";
 import { HttpFeed, type Feed } from "./feed.js";
 import { Follow, type FollowOptions } from "./follow.js";
 import { fork, type ForkOptions } from "./fork.js";
@@ -93,6 +95,19 @@ export class Holdfast {
   async cancel(stream: string, { create, signal }: CancelOptions = {}): Promise<Ending> {
     const { retryMs, session } = this.#transport;
     return cancel(this.#transport, sendAlone(this.#transport), stream, create, { retryMs, session, signal });
+  }
+
+  /** The handle of a chat, which need not exist yet. Its name is that of the stream of its questions. */
+  chat(name: string, options: ChatOptions = {}): Chat {
+    return new Chat(this, this.#transport, name, options);
+  }
+
+  /** Subscribes a webhook to the chats that match a pattern, and resolves with its receiver, which answers their questions. */
+  answer(pattern: string, generate: Generate, options: AnswerWebhookOptions): Promise<Receiver>;
+  /** Subscribes to the chats that match a pattern, and answers their questions until `signal` aborts. */
+  answer(pattern: string, generate: Generate, options?: AnswerOptions): Promise<void>;
+  answer(pattern: string, generate: Generate, options: AnswerOptions = {}): Promise<Receiver | void> {
+    return answer(this, this.#transport, pattern, generate, options);
   }
 
   /** Lists the streams of a bucket, such as `rooms`, or those with a prefix, such as `rooms/a`, by name. */

@@ -1,6 +1,9 @@
 """Client for Holdfast: `AsyncHoldfast` for asyncio, and `Holdfast` for blocking code."""
 
-from ._blocking import Holdfast, Stream, Subscription, Writer
+from ._blocking import Chat, Holdfast, Stream, Subscription, Writer
+from ._chat import AsyncChat, ChatEvent
+from ._chat_turns import Turn
+from ._chat_worker import QuestionContext
 from ._client import AsyncHoldfast
 from ._errors import (
     AccessDenied,
@@ -29,12 +32,15 @@ from ._writes import Ending
 
 __all__ = [
     "AccessDenied",
+    "AsyncChat",
     "AsyncFollow",
     "AsyncHistory",
     "AsyncHoldfast",
     "AsyncStream",
     "AsyncSubscription",
     "AsyncWriter",
+    "Chat",
+    "ChatEvent",
     "Conflict",
     "Ending",
     "FailResponse",
@@ -50,12 +56,14 @@ __all__ = [
     "OutcomeUnknown",
     "Park",
     "Position",
+    "QuestionContext",
     "Receipt",
     "RetryLater",
     "Stream",
     "StreamClosed",
     "StreamInfo",
     "Subscription",
+    "Turn",
     "Unavailable",
     "Update",
     "Webhook",

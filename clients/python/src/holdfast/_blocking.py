@@ -1,14 +1,16 @@
 """The blocking API. Its methods take their signatures, documentation and behaviour from the asyncio API."""
 
 import functools
-from collections.abc import Callable, Iterator
-from typing import Any, Concatenate, TypeVar
+from collections.abc import Callable, Generator, Iterator
+from typing import Any, Concatenate, TypeVar, overload
 
-from typing_extensions import Self
+from typing_extensions import Self, Unpack
 
+from ._chat import LAST, AsyncChat, ChatEvent
+from ._chat_worker import Answerer, AnswerOptions, Generate, PoolOptions, Receiver
 from ._client import AsyncHoldfast, Client
 from ._loops import Follow, History
-from ._runtime import Coro, T, run_blocking
+from ._runtime import Coro, Remote, T, io_loop, run_blocking
 from ._stream import AsyncStream, StreamInfo
 from ._subscription import AsyncSubscription
 from ._transport import P, Transport
@@ -91,6 +93,39 @@ class Subscription:
     delete = _blocking(AsyncSubscription.delete)
 
 
+class Chat:
+    def __init__(self, chat: AsyncChat) -> None:
+        self.name = chat.name
+        self._async = chat
+
+    answer_stream = _converted(AsyncChat.answer_stream, str)
+    ask = _blocking(AsyncChat.ask)
+    stop = _blocking(AsyncChat.stop)
+    read = _blocking(AsyncChat.read)
+
+    def follow(
+        self, *, last: int = LAST, after: str | None = None, heartbeat: float | None = None
+    ) -> Generator[ChatEvent, None, None]:
+        """Yields the last questions and then new ones, each followed by the updates of its answer.
+
+        `after` is the `next` of a turn, and overrides `last`. An empty event follows `heartbeat` seconds of silence.
+        """
+        events = self._async.follow(last=last, after=after, heartbeat=heartbeat)
+
+        async def advance() -> ChatEvent | None:
+            return await anext(events, None)
+
+        async def close() -> None:
+            await events.aclose()
+
+        try:
+            while (event := run_blocking(self._async._transport.operate(advance))) is not None:
+                yield event
+        finally:
+            # It must not wait, because the garbage collector may run it on the I/O thread.
+            Remote(io_loop(), close(), None)
+
+
 class Holdfast(Client):
     """A blocking client of one cluster. All durations are in seconds. It may be shared by threads."""
 
@@ -102,6 +137,7 @@ class Holdfast(Client):
 
     stream = _converted(AsyncHoldfast.stream, Stream)
     subscription = _converted(AsyncHoldfast.subscription, Subscription)
+    chat = _converted(AsyncHoldfast.chat, Chat)
     history = _converted(
         AsyncHoldfast.history, lambda history: History(history._reader, history.stream, history._heartbeat)
     )
@@ -116,6 +152,33 @@ class Holdfast(Client):
     verify_webhook = _blocking(AsyncHoldfast.verify_webhook)
     handle_webhook = _blocking(AsyncHoldfast.handle_webhook)
     reset_token = _blocking(AsyncHoldfast.reset_token)
+
+    @overload
+    def answer(
+        self, pattern: str, generate: Generate, *, webhook: str, **options: Unpack[AnswerOptions]
+    ) -> Receiver: ...
+
+    @overload
+    def answer(self, pattern: str, generate: Generate, **options: Unpack[PoolOptions]) -> None: ...
+
+    def answer(self, pattern: str, generate: Generate, **options: Any) -> Receiver | None:
+        """Subscribes to the chats that match a pattern, and answers their questions until `stop` is set.
+
+        With the URL `webhook`, it returns a receiver instead: a function from the header `Webhook-Signature` and the
+        raw body to the JSON body for the response.
+        """
+        answerer = Answerer(self._transport, pattern, generate, options)
+        handler = answerer.blocking_handler(self.respond)
+        run_blocking(self._transport.operate(answerer.subscribe))
+
+        def receive(signature: str | None, body: bytes | str) -> dict[str, Any]:
+            webhook = self.verify_webhook(answerer.subscription, signature, body)
+            return self.handle_webhook(webhook, handler, timeout=answerer.timeout)
+
+        if answerer.webhook:
+            return receive
+        self.work(answerer.subscription, handler, timeout=answerer.timeout, **answerer.pool)
+        return None
 
     def list_streams(self, prefix: str) -> Iterator[StreamInfo]:
         """Yields the streams of a bucket, or those with a prefix such as `rooms/team-`, sorted by name."""

@@ -7,14 +7,16 @@ import uuid
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from types import EllipsisType
-from typing import Any
+from typing import Any, overload
 
 import httpx
-from typing_extensions import Self
+from typing_extensions import Self, Unpack
 
 from ._attempts import JobAttempt
 from ._call import Call
 from ._cancel import cancel_existing, cancel_or_create
+from ._chat import AsyncChat
+from ._chat_worker import Answerer, AnswerOptions, AsyncReceiver, Generate, PoolOptions
 from ._chunks import Chunks, Encode
 from ._errors import NotFound, require
 from ._job import Job, current_job
@@ -72,6 +74,37 @@ class AsyncHoldfast(Client):
     def subscription(self, name: str) -> AsyncSubscription:
         """A handle for a subscription, which need not exist."""
         return AsyncSubscription(self._transport, name)
+
+    def chat(self, name: str, *, subscription: str | None = None) -> AsyncChat:
+        """A handle for a chat, which need not exist. Its name is that of the stream of its questions."""
+        return AsyncChat(self._transport, self.history, name, subscription)
+
+    @overload
+    async def answer(
+        self, pattern: str, generate: Generate, *, webhook: str, **options: Unpack[AnswerOptions]
+    ) -> AsyncReceiver: ...
+
+    @overload
+    async def answer(self, pattern: str, generate: Generate, **options: Unpack[PoolOptions]) -> None: ...
+
+    async def answer(self, pattern: str, generate: Generate, **options: Any) -> AsyncReceiver | None:
+        """Subscribes to the chats that match a pattern, and answers their questions until `stop` is set.
+
+        With the URL `webhook`, it returns a receiver instead: a function from the header `Webhook-Signature` and the
+        raw body to the JSON body for the response.
+        """
+        answerer = Answerer(self._transport, pattern, generate, options)
+        handler = answerer.async_handler(self.respond)
+        await answerer.subscribe()
+
+        async def receive(signature: str | None, body: bytes | str) -> dict[str, Any]:
+            webhook = await self.verify_webhook(answerer.subscription, signature, body)
+            return await self.handle_webhook(webhook, handler, timeout=answerer.timeout)
+
+        if answerer.webhook:
+            return receive
+        await self.work(answerer.subscription, handler, timeout=answerer.timeout, **answerer.pool)
+        return None
 
     async def respond(
         self,

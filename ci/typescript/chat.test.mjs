@@ -1,0 +1,194 @@
+// `answer()` and `chat()`.
+import assert from "node:assert/strict";
+import { buffer } from "node:stream/consumers";
+import { describe, it } from "node:test";
+
+import { FailResponse, Holdfast, RetryLater } from "@holdfast/client";
+
+import { append, create, during, gate, range, remove, status, subscription, TOGETHER, until, urls } from "./cluster.mjs";
+import { patient } from "./patience.mjs";
+import { cutInside, proxy, serve } from "./servers.mjs";
+
+const holdfast = new Holdfast({ urls });
+
+const echo = (messages) => [messages.map(({ role, content }) => `${role[0]}:${content}`).join(" ")];
+const summary = (turns) => turns.map(({ id, text, closeReason }) => [id, text, closeReason]);
+const ended = (chat) => until(async () => {
+  const turns = await chat.read();
+  return turns.every(({ closeReason }) => closeReason) && summary(turns);
+});
+
+async function take(events, isLast) {
+  const taken = [];
+  for await (const event of events) {
+    taken.push(event);
+    if (isLast(event)) break;
+  }
+  return taken;
+}
+
+/** A client that calls `before` with the URL of each request. */
+function watched(before) {
+  async function send(url, init) {
+    await before(String(url));
+    return fetch(url, init);
+  }
+  return new Holdfast({ urls, fetch: send });
+}
+
+describe("chats", TOGETHER, patient(() => {
+  it("answers each question once and in order, with the usable turns before it", async (test) => {
+    const chat = holdfast.chat("talk/ann ü/1");
+    for (const id of ["a", "a", "unpaid", "stopped", "b"]) await chat.ask(id, id);
+    await append(chat.name, [null, { id: "../x", prompt: "" }]);
+    await chat.stop("stopped");
+    const errors = [];
+    function generate(messages, _, { id, chat: name }) {
+      if (id === "unpaid") throw new FailResponse(`no credit in ${name}`);
+      return echo(messages);
+    }
+    void holdfast.answer("talk/*/*", generate, { signal: during(test), turns: 4, onError: (error) => errors.push(error.message) });
+    assert.deepEqual(await ended(chat), [
+      ["a", "u:a", "complete"],
+      ["unpaid", "no credit in talk/ann ü/1", "failed"],
+      ["stopped", "", "cancelled"],
+      ["b", "u:a a:u:a u:b", "complete"],
+    ]);
+    await chat.ask("c", "c");
+    assert.deepEqual((await ended(chat)).at(-1), ["c", "u:b a:u:a a:u:a u:b u:c", "complete"]);
+    assert.deepEqual(errors.map((message) => message.includes("not a question")), [true, true]);
+    assert.equal((await chat.stop("c")).closeReason, "complete");
+  });
+
+  it("follows a turn through its attempts, and resumes after it", async (test) => {
+    const chat = holdfast.chat("retried/1");
+    const shown = gate();
+    async function* generate(_, __, { job }) {
+      yield `attempt ${job.attempt}`;
+      await shown.opened;
+      if (job.attempt === 1) throw new Error("overloaded");
+    }
+    void holdfast.answer("retried/*", generate, { signal: during(test), onError() {} });
+    await chat.ask("a", "Why?");
+    let [text, after] = ["", undefined];
+    for await (const { answer } of chat.follow()) {
+      if (!answer) continue;
+      text = (answer.discard ? "" : text) + answer.text;
+      if (text) shown.open();
+      after = answer.next;
+      if (answer.closeReason) break;
+    }
+    assert.equal(text, "attempt 2");
+    const resumed = chat.follow({ after, heartbeatMs: 10 });
+    assert.deepEqual((await resumed.next()).value, {});
+    await chat.ask("b", "And?");
+    assert.deepEqual((await take(resumed, ({ question }) => question)).at(-1), { question: { id: "b", prompt: "And?" } });
+    // Leaving the loop during a silence must not wait for the next event.
+    assert.deepEqual(await take(holdfast.chat("retried/2").follow({ heartbeatMs: 10 }), () => true), [{}]);
+  });
+
+  it("loads 50 turns in a few requests", async () => {
+    const ids = range(0, 52).map(String);
+    await create("long/1", ids.map((id) => ({ id, prompt: id })));
+    await Promise.all(ids.map((id) => holdfast.respond(`long-answers/1/${id}`, [`${id}\n\u2028`])));
+    let requests = 0;
+    const chat = watched(() => requests++).chat("long/1");
+    const expected = ids.slice(2).map((id) => [id, `${id}\n\u2028`, "complete"]);
+    assert.deepEqual(summary(await chat.read()), expected);
+    const events = await take(chat.follow(), ({ answer }) => answer?.id === "51");
+    assert.deepEqual(summary(events.flatMap(({ answer }) => answer ?? [])), expected);
+    assert(requests <= 12, `${requests} requests`);
+    assert.deepEqual(await holdfast.chat("long/missing").read(), []);
+  });
+
+  it("does not mix two attempts of an answer that takes several requests", async () => {
+    const stream = "large-answers/1/a";
+    await holdfast.chat("large/1").ask("a", "");
+    await holdfast.respond(stream, ["1".repeat(3 << 20)]);
+    let polls = 0;
+    const client = watched(async (url) => {
+      if (!url.includes("/v1/follow") || ++polls !== 2) return;
+      await remove(stream);
+      await holdfast.respond(stream, ["2".repeat(3 << 20)]);
+    });
+    const [{ text }] = await client.chat("large/1").read();
+    assert(text === "2".repeat(3 << 20));
+  });
+
+  it("repeats a read of answers that is cut off", async (test) => {
+    await holdfast.chat("broken/1").ask("a", "");
+    await holdfast.respond("broken-answers/1/a", ["the whole answer"]);
+    const cutter = cutInside(["the whole answer"]);
+    const { url } = await proxy(test, urls[0], cutter.cut);
+    const turns = await new Holdfast({ urls: [url], onRetry() {} }).chat("broken/1").read();
+    assert.deepEqual([summary(turns), cutter.remaining.size], [[["a", "the whole answer", "complete"]], 0]);
+  });
+
+  it("passes the text of JSON answers to the model", async (test) => {
+    const chat = holdfast.chat("parts/1");
+    const partsOf = (delta) => [{ type: "data-note", data: 1 }, { type: "text-delta", id: "0", delta }];
+    void holdfast.answer("parts/*", (messages) => partsOf(echo(messages)[0]), { signal: during(test), contentType: "application/json" });
+    for (const id of ["a", "b"]) await chat.ask(id, id);
+    await ended(chat);
+    assert.deepEqual((await chat.read({ last: 1 })).map(({ parts }) => parts), [partsOf("u:a a:u:a u:b")]);
+  });
+
+  it("ends a delay at a stop, also one that the response does not record", async (test) => {
+    // The name does not fit into the claim.
+    const chat = holdfast.chat(`delayed/${"x".repeat(200)}`);
+    function generate(messages, _, { id }) {
+      if (id === "a") throw new RetryLater(86_400_000);
+      return echo(messages);
+    }
+    void holdfast.answer("delayed/*", generate, { signal: during(test), onError() {} });
+    for (const id of ["a", "b"]) await chat.ask(id, id);
+    await until(async () => (await holdfast.subscription("delayed").status().catch(() => null))?.deferred_streams.length);
+    await chat.stop("a");
+    assert.deepEqual(await ended(chat), [["a", "", "cancelled"], ["b", "u:b", "complete"]]);
+  });
+
+  it("serves a webhook, and rejects a request without a signature", async (test) => {
+    const ready = gate();
+    const url = await serve(test, async (request, response) => {
+      const receive = await ready.opened;
+      const result = await receive(new Request(url, { method: "POST", headers: request.headers, body: await buffer(request) }));
+      response.writeHead(result.status, Object.fromEntries(result.headers)).end(await result.text());
+    });
+    ready.open(await holdfast.answer("hooked/*", echo, { webhook: url }));
+    const chat = holdfast.chat("hooked/1");
+    for (const id of ["a", "b"]) await chat.ask(id, id);
+    assert.deepEqual(await ended(chat), [["a", "u:a", "complete"], ["b", "u:a a:u:a u:b", "complete"]]);
+    assert.equal((await fetch(url, { method: "POST", body: "{}" })).status, 401);
+    await assert.rejects(holdfast.answer("hooked/*", echo), /has webhook.url "http.*" instead of null/);
+    await subscription("PATCH", "hooked", { concurrency: 2 });
+    await holdfast.answer("hooked/*", echo, { webhook: url });
+  });
+
+  it("keeps the tuning of an existing subscription, and names a setting that does not fit", async (test) => {
+    const config = { pattern: "tuned/*", wake_stream: "wake/own", lease_ttl_ms: 60_000 };
+    await holdfast.subscription("tuned").create({ ...config, fork_start: "fork_offset" });
+    await holdfast.subscription("forking").create(config);
+    const conflict = (message) => ({ code: "SUBSCRIPTION_ALREADY_EXISTS", message });
+    await assert.rejects(holdfast.answer("tuned/*/*", echo), conflict(/has pattern "tuned\/\*" instead of "tuned\/\*\/\*"/));
+    await assert.rejects(holdfast.answer("tuned/*", echo, { subscription: "forking" }), conflict(/has fork_start "earliest"/));
+    void holdfast.answer("tuned/*", echo, { signal: during(test) });
+    await holdfast.chat("tuned/1").ask("a", "a");
+    assert.deepEqual(await ended(holdfast.chat("tuned/1")), [["a", "u:a", "complete"]]);
+    assert.equal((await status("tuned")).lease_ttl_ms, 60_000);
+  });
+
+  it("rejects invalid arguments before any request", async () => {
+    const client = watched(assert.fail);
+    for (const id of ["", "a/b", "..", "a\n", undefined]) {
+      await assert.rejects(client.chat("bad/1").ask(id, ""), /the id of a question/);
+      await assert.rejects(client.chat("bad/1").stop(id), /the id of a question/);
+    }
+    await assert.rejects(client.chat("bad/1").ask("a", {}), /prompt must be a string/);
+    assert.throws(() => client.chat("bad/bob/../ann"), TypeError);
+    for (const pattern of ["bad", "*/*", "**"]) await assert.rejects(client.answer(pattern, echo), /name of a bucket/);
+    await assert.rejects(client.answer("bad/*"), /generate must be/);
+    for (const options of [{ turns: -1 }, { maxAttempts: 0 }, { timeoutMs: 0 }, { webhook: undefined }]) {
+      await assert.rejects(client.answer("bad/*", echo, options), new RegExp(`${Object.keys(options)} must be`));
+    }
+  });
+}));

@@ -1,0 +1,118 @@
+"""The web server's side of a chat: it asks, stops and reads. See `_chat_worker` for the side that answers."""
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Any
+
+from ._cancel import cancel_or_create
+from ._chat_layout import answer_stream_of, bucket_of
+from ._chat_turns import LoadedTurn, Turn, content_of, load_turns
+from ._errors import Conflict, NotFound, require
+from ._loops import AsyncHistory, read_all
+from ._positions import Position
+from ._reader import Reader
+from ._reschedule import reschedule
+from ._seq import JobAddress
+from ._stream import AsyncStream
+from ._transport import Transport, operation
+from ._wire import JSON, Message, present
+from ._writes import Ending, Target
+
+ChatEvent = dict[str, Any]
+"""Has `question`, `answer`, or neither in a heartbeat. It is meant for a page, so its JSON is that of TypeScript."""
+
+LAST = 50
+
+
+class AsyncChat:
+    def __init__(
+        self, transport: Transport, history: Callable[..., AsyncHistory], name: str, subscription: str | None
+    ) -> None:
+        bucket = bucket_of(name)
+        self.name = name
+        self._transport, self._history = transport, history
+        self._job = JobAddress(subscription or bucket, name)
+
+    def answer_stream(self, id: str) -> str:
+        """The name of the response that answers a question."""
+        return answer_stream_of(self.name, id)
+
+    @operation
+    async def ask(self, id: str, prompt: str) -> None:
+        """Stores a question, and creates the chat if necessary. Of several calls with one id, the first counts."""
+        # Rejects an id that could get no answer.
+        self.answer_stream(id)
+        require(isinstance(prompt, str), f"prompt must be a str, not {type(prompt).__name__}")
+        questions = AsyncStream(self._transport, self.name, JSON)
+        try:
+            await questions.create()
+        except Conflict as error:
+            # The application may have created it with options of its own.
+            if error.code != "stream_exists":
+                raise
+        await questions.append({"id": id, "prompt": prompt}, key=id)
+
+    @operation
+    async def stop(self, id: str) -> Ending:
+        """Ends an answer as `cancelled`, whether it is queued, running or between attempts. An earlier ending stays."""
+        ending = await cancel_or_create(Target(self._transport, self.answer_stream(id), "text/plain"), None)
+        # The cancellation cannot find a job that has failed before it claimed the response.
+        if ending.close_reason == "cancelled":
+            await reschedule(self._transport, self._job)
+        return ending
+
+    @operation
+    async def read(self, *, last: int = LAST) -> list[Turn]:
+        """The last turns as they are now. A chat that does not exist has none."""
+        try:
+            messages = await read_all(Reader(self._transport, [self.name], None, None, last, live=False), self.name)
+        except NotFound as error:
+            if error.code != "stream_not_found":
+                raise
+            return []
+        return [loaded.turn for loaded in await self._load(messages)]
+
+    async def follow(
+        self, *, last: int = LAST, after: str | None = None, heartbeat: float | None = None
+    ) -> AsyncGenerator[ChatEvent, None]:
+        """Yields the last questions and then new ones, each followed by the updates of its answer.
+
+        `after` is the `next` of a turn, and overrides `last`. An empty event follows `heartbeat` seconds of silence.
+        """
+        async with self._history(self.name, last=last, position=_position_at(after), heartbeat=heartbeat) as questions:
+            async for update in questions:
+                if update.type == "heartbeat":
+                    yield {}
+                for loaded in await self._load(update.messages):
+                    async with aclosing(self._follow_turn(loaded, heartbeat)) as events:
+                        async for event in events:
+                            yield event
+
+    async def _follow_turn(self, loaded: LoadedTurn, heartbeat: float | None) -> AsyncGenerator[ChatEvent, None]:
+        turn = loaded.turn
+        yield {"question": {"id": turn.id, "prompt": turn.prompt}}
+        if loaded.offset:
+            yield _answer_event(turn, turn.text, turn.parts, turn.close_reason, discard=False)
+        if turn.close_reason:
+            return
+        stream = self.answer_stream(turn.id)
+        async with self._history(stream, position=_position_at(loaded.offset), heartbeat=heartbeat) as answer:
+            async for update in answer:
+                discard = update.type == "deleted"
+                if update.type == "heartbeat":
+                    yield {}
+                elif update.messages or discard or update.closed:
+                    yield _answer_event(turn, *content_of(update.values), update.close_reason, discard=discard)
+
+    @operation
+    async def _load(self, messages: list[Message]) -> list[LoadedTurn]:
+        return await load_turns(self._transport, self.name, messages)
+
+
+def _position_at(offset: str | None) -> Position | None:
+    return {"next": offset} if offset else None
+
+
+def _answer_event(turn: Turn, text: str, parts: list[Any], close_reason: str | None, *, discard: bool) -> ChatEvent:
+    optional = present({"parts": parts or None, "closeReason": close_reason})
+    return {"answer": {"id": turn.id, "text": text, "discard": discard, "next": turn.next, **optional}}

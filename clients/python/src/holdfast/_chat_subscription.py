@@ -1,0 +1,37 @@
+"""Sets up the subscription that hands the questions of chats to workers or to a webhook."""
+
+from ._call import Call
+from ._errors import Conflict
+from ._subscription import AsyncSubscription
+from ._transport import Transport
+from ._wire import subscription_path
+
+
+async def subscribe_to_chats(transport: Transport, name: str, pattern: str, url: str | None) -> None:
+    """Creates the subscription, or checks that the existing one is suitable. It never changes one."""
+    try:
+        # There is no `max_attempts`. A response counts its own, and a parked chat would leave its answers open.
+        await AsyncSubscription(transport, name).create(
+            pattern=pattern,
+            wake_stream=None if url else f"wake/{name}",
+            webhook=url,
+            start="earliest",
+            fork_start="fork_offset",
+            concurrency=256,
+            lease=10,
+        )
+    except Conflict as error:
+        if error.code != "SUBSCRIPTION_ALREADY_EXISTS":
+            raise
+        existing = (await transport.send(Call("GET", subscription_path(name)))).json()
+        # These decide which questions arrive, and where. An operator may tune everything else.
+        for field, actual, expected in (
+            ("pattern", existing.get("pattern"), pattern),
+            ("webhook.url", (existing.get("webhook") or {}).get("url"), url),
+            ("fork_start", existing.get("fork_start", "earliest"), "fork_offset"),
+        ):
+            if actual != expected:
+                problem = f"the subscription {name} has {field} {actual!r} instead of {expected!r}"
+                conflict = Conflict(error.code, f"{problem}; update or delete it, or pass another subscription")
+                conflict.status = error.status
+                raise conflict from None

@@ -1,0 +1,131 @@
+"""Answers the questions of chats, in a pool of workers or in the receiver of a webhook."""
+
+import asyncio
+import inspect
+import threading
+from collections.abc import AsyncIterable, Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, TypedDict
+
+from ._chat_conversation import Conversation, conversation_of
+from ._chat_layout import answer_stream_of, bucket_of, is_question
+from ._chat_subscription import subscribe_to_chats
+from ._errors import invalid, require
+from ._job import Job
+from ._runtime import log, run_blocking
+from ._transport import Transport, operation
+from ._wake import Handler
+from ._wire import Message
+
+
+@dataclass(frozen=True)
+class QuestionContext:
+    """The question that `generate` answers."""
+
+    id: str
+    prompt: str
+    chat: str
+    job: Job
+
+
+Generate = Callable[[Conversation], object] | Callable[[Conversation, QuestionContext], object]
+AsyncReceiver = Callable[[str | None, bytes | str], Awaitable[dict[str, Any]]]
+Receiver = Callable[[str | None, bytes | str], dict[str, Any]]
+
+
+class AnswerOptions(TypedDict, total=False):
+    subscription: str
+    turns: int
+    timeout: float | None
+    max_attempts: int
+    content_type: str
+
+
+class PoolOptions(AnswerOptions, total=False):
+    concurrency: int
+    stop: asyncio.Event | threading.Event | None
+    worker: str | None
+
+
+class Answerer:
+    """One call of `answer()`, for both APIs. It rejects invalid arguments, whose errors would recur in every job."""
+
+    def __init__(self, transport: Transport, pattern: str, generate: Generate, options: dict[str, Any]) -> None:
+        is_webhook = "webhook" in options
+        known = {"webhook", *(AnswerOptions if is_webhook else PoolOptions).__optional_keys__}
+        require(options.keys() <= known, f"answer() takes none of {sorted(options.keys() - known)} here")
+        self._transport, self._pattern = transport, pattern
+        self._generate: Callable[..., Any] = generate
+        self._takes_question = _takes_question(generate)
+        self.subscription: str = options.get("subscription", bucket_of(pattern))
+        self.webhook: str | None = options.get("webhook")
+        self.timeout: float | None = options.get("timeout", 300)
+        self.pool: dict[str, Any] = {"concurrency": 16} | _pick(options, "concurrency", "stop", "worker")
+        self._turns: int = options.get("turns", 10)
+        self._response = _pick(options, "content_type", "max_attempts")
+        # An unset variable must not turn a receiver into a worker, which would never return.
+        require(not is_webhook or bool(self.webhook), f"webhook must be a URL, not {self.webhook!r}")
+        require(isinstance(self._turns, int) and self._turns >= 0, f"turns must be at least 0, not {self._turns!r}")
+        for name, value in _pick(options, "concurrency", "timeout", "max_attempts").items():
+            require(value is None or value > 0, f"{name} must be positive, not {value}")
+
+    @operation
+    async def subscribe(self) -> None:
+        await subscribe_to_chats(self._transport, self.subscription, self._pattern, self.webhook)
+
+    def async_handler(self, respond: Callable[..., Awaitable[object]]) -> Handler:
+        async def handle(message: Message, job: Job) -> None:
+            async def source() -> object:
+                arguments = await self._arguments(message, job)
+                # A plain function may block. Any other only creates its coroutine or generator in the thread.
+                output = await asyncio.to_thread(self._generate, *arguments)
+                is_deferred = inspect.isawaitable(output) and not isinstance(output, AsyncIterable)
+                return await output if is_deferred else output
+
+            if stream := _answer_stream(message, job):
+                await respond(stream, source, job=job, **self._response)
+
+        return handle
+
+    def blocking_handler(self, respond: Callable[..., object]) -> Handler:
+        def handle(message: Message, job: Job) -> None:
+            def source() -> object:
+                arguments = run_blocking(self._transport.operate(lambda: self._arguments(message, job)))
+                return self._generate(*arguments)
+
+            if stream := _answer_stream(message, job):
+                respond(stream, source, job=job, **self._response)
+
+        return handle
+
+    @operation
+    async def _arguments(self, message: Message, job: Job) -> list[object]:
+        """It is part of the source, so that its errors count as attempts and finally end the answer."""
+        messages = await conversation_of(self._transport, job.stream, message, self._turns)
+        question = QuestionContext(message.value["id"], message.value["prompt"], job.stream, job)
+        return [messages, question] if self._takes_question else [messages]
+
+
+def _pick(options: dict[str, Any], *names: str) -> dict[str, Any]:
+    return {name: options[name] for name in names if name in options}
+
+
+def _takes_question(generate: Generate) -> bool:
+    """A second parameter with a default is the function's own."""
+    require(callable(generate), f"generate must be a function, not {type(generate).__name__}")
+    signature = inspect.signature(generate)
+    for arguments in (["messages"], ["messages", "question"]):
+        try:
+            signature.bind(*arguments)
+        except TypeError:
+            continue
+        return "question" in arguments
+    raise invalid(f"generate must take (messages) or (messages, question), not {signature}")
+
+
+def _answer_stream(message: Message, job: Job) -> str | None:
+    if is_question(message.value):
+        return answer_stream_of(job.stream, message.value["id"])
+    # No retry could answer it, and the later questions must not wait.
+    log.error("skipped the message of %r at %s, which is not a question", job.stream, message.offset)
+    return None

@@ -1,0 +1,223 @@
+"""`answer()` and `chat()`."""
+
+import asyncio
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing, closing, contextmanager
+
+import pytest
+from support import Proxy, eventually, until
+
+from holdfast import Conflict, FailResponse, InvalidRequest, InvalidWebhook, RetryLater
+
+TWO_TURNS = [("a", "u:a", "complete"), ("b", "u:a a:u:a u:b", "complete")]
+
+
+def echo(messages):
+    return [" ".join(f"{message['role'][0]}:{message['content']}" for message in messages)]
+
+
+def ended(chat):
+    until(lambda: all(turn.close_reason for turn in chat.read()))
+    return [(turn.id, turn.text, turn.close_reason) for turn in chat.read()]
+
+
+def asked(client, name, *ids):
+    chat = client.chat(name)
+    for id in ids:
+        chat.ask(id, id)
+    return chat
+
+
+@contextmanager
+def answering(client, pattern, generate, **options):
+    stop = threading.Event()
+    with ThreadPoolExecutor() as threads:
+        worker = threads.submit(client.answer, pattern, generate, stop=stop, **options)
+        try:
+            yield
+        finally:
+            stop.set()
+            worker.result()
+
+
+def test_each_question_is_answered_once_with_the_usable_turns_before_it(client, name, caplog):
+    def generate(messages, question):
+        if question.id == "unpaid":
+            raise FailResponse(f"no credit in {question.chat}")
+        yield from echo(messages)
+
+    chat = asked(client, f"{name}/ann ü/1", "a", "a", "unpaid", "stopped", "b")
+    for value in (None, {"id": "../x", "prompt": ""}):
+        client.stream(chat.name).append(value)
+    chat.ask("c", "c")
+    chat.stop("stopped")
+    with answering(client, f"{name}/*/*", generate, turns=4):
+        assert ended(chat) == [
+            ("a", "u:a", "complete"),
+            ("unpaid", f"no credit in {chat.name}", "failed"),
+            ("stopped", "", "cancelled"),
+            ("b", "u:a a:u:a u:b", "complete"),
+            ("c", "u:b a:u:a a:u:a u:b u:c", "complete"),
+        ]
+    assert caplog.text.count("not a question") == 2
+    assert chat.stop("c").close_reason == "complete"
+
+
+async def coroutine(messages):
+    return echo(messages)
+
+
+async def async_generator(messages, model="default"):
+    assert model == "default"
+    yield echo(messages)[0]
+
+
+@pytest.mark.parametrize("generate", [echo, coroutine, async_generator])
+async def test_both_apis_accept_each_kind_of_function(client, aclient, name, generate):
+    chat, stop = asked(client, f"{name}/1", "a"), asyncio.Event()
+    worker = asyncio.create_task(aclient.answer(f"{name}/*", generate, stop=stop))
+    await eventually(lambda: ended(chat))
+    stop.set()
+    await worker
+    chat.ask("b", "b")
+    with answering(client, f"{name}/*", generate):
+        assert ended(chat) == TWO_TURNS
+
+
+async def test_a_turn_is_followed_through_its_attempts_and_resumed(client, aclient, name):
+    chat, shown, stop = aclient.chat(f"{name}/1"), asyncio.Event(), asyncio.Event()
+
+    async def generate(_, question):
+        yield f"attempt {question.job.attempt}"
+        await shown.wait()
+        if question.job.attempt == 1:
+            raise RuntimeError("overloaded")
+
+    worker = asyncio.create_task(aclient.answer(f"{name}/*", generate, stop=stop))
+    await chat.ask("a", "Why?")
+    text = ""
+    async with aclosing(chat.follow()) as events:
+        assert await anext(events) == {"question": {"id": "a", "prompt": "Why?"}}
+        while True:
+            answer = (await anext(events))["answer"]
+            if text := ("" if answer["discard"] else text) + answer["text"]:
+                shown.set()
+            if "closeReason" in answer:
+                break
+    stop.set()
+    await worker
+    assert text == "attempt 2"
+    with closing(client.chat(chat.name).follow(after=answer["next"], heartbeat=0.01)) as resumed:
+        assert next(resumed) == {}
+        await chat.ask("b", "And?")
+        assert next(filter(None, resumed)) == {"question": {"id": "b", "prompt": "And?"}}
+        assert next(resumed) == {}
+
+
+def test_50_turns_take_a_few_requests(client, proxy, proxied, name):
+    ids = [str(number) for number in range(52)]
+    chat = proxied.chat(f"{name}/1")
+    client.respond(chat.name, [{"id": id, "prompt": id} for id in ids], content_type="application/json")
+    with ThreadPoolExecutor(16) as threads:
+        list(threads.map(lambda id: client.respond(f"{name}-answers/1/{id}", [f"{id}\n\u2028"]), ids))
+    expected = [f"{id}\n\u2028" for id in ids[2:]]
+    assert [turn.text for turn in chat.read()] == expected
+    assert [event["answer"]["text"] for event in chat.follow() if "answer" in event] == expected
+    assert len(proxy.requests) <= 12
+    assert client.chat(f"{name}/missing").read() == []
+
+
+def test_two_attempts_of_an_answer_that_takes_several_requests_are_not_mixed(client, proxy, proxied, name):
+    stream = asked(client, f"{name}/1", "a").answer_stream("a")
+    client.respond(stream, ["1" * (3 << 20)])
+
+    def replace(request):
+        client.stream(stream).delete()
+        client.respond(stream, ["2" * (3 << 20)])
+        request.forward()
+
+    proxy.script(lambda request: request.forward(), replace, when=lambda request: stream.encode() in request.body)
+    [turn] = proxied.chat(f"{name}/1").read()
+    assert (set(turn.text), len(turn.text)) == ({"2"}, 3 << 20)
+
+
+def test_the_model_gets_the_text_of_json_answers(client, name):
+    def parts(text):
+        return [{"type": "data-note", "data": 1}, {"type": "text-delta", "id": "0", "delta": text}]
+
+    chat = asked(client, f"{name}/1", "a", "b")
+    with answering(client, f"{name}/*", lambda messages: parts(*echo(messages)), content_type="application/json"):
+        assert ended(chat) == TWO_TURNS
+    assert [turn.parts for turn in chat.read(last=1)] == [parts("u:a a:u:a u:b")]
+
+
+def test_a_stop_ends_a_delay_that_the_response_does_not_record(client, name):
+    def generate(messages, question):
+        if question.id == "a":
+            raise RetryLater(86_400)
+        return echo(messages)
+
+    # The name does not fit into the claim.
+    chat = asked(client, f"{name}/{'x' * 200}", "a", "b")
+    client.subscription(name).create(
+        pattern=f"{name}/*", wake_stream=f"wake/{name}", start="earliest", fork_start="fork_offset"
+    )
+    with answering(client, f"{name}/*", generate):
+        until(lambda: client.subscription(name).status()["deferred_streams"])
+        chat.stop("a")
+        assert ended(chat) == [("a", "", "cancelled"), ("b", "u:b", "complete")]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_webhook_is_served(url, client, aclient, name, is_async):
+    def result_of(call):
+        return asyncio.run(call) if is_async else call
+
+    def handle(request):
+        result = result_of(receive(request.headers["webhook-signature"], request.body))
+        request.reply(200, json.dumps(result).encode(), [("content-type", "application/json")])
+
+    with Proxy(url) as receiver:
+        receive = result_of((aclient if is_async else client).answer(f"{name}/*", echo, webhook=receiver.url))
+        receiver.handle = handle
+        assert ended(asked(client, f"{name}/1", "a", "b")) == TWO_TURNS
+    with pytest.raises(InvalidWebhook):
+        result_of(receive(None, b"{}"))
+    with pytest.raises(Conflict, match=r"has webhook.url 'http.*' instead of None"):
+        client.answer(f"{name}/*", echo)
+
+
+def test_an_existing_subscription_keeps_its_tuning_or_is_rejected_with_the_cause(client, name):
+    config = {"pattern": f"{name}/*", "wake_stream": f"wake/own-{name}", "lease": 60}
+    client.subscription(name).create(**config, fork_start="fork_offset")
+    client.subscription(f"forking-{name}").create(**config)
+    with pytest.raises(Conflict, match="has pattern"):
+        client.answer(f"{name}/*/*", echo)
+    with pytest.raises(Conflict, match="has fork_start 'earliest'"):
+        client.answer(f"{name}/*", echo, subscription=f"forking-{name}")
+    with answering(client, f"{name}/*", echo):
+        assert ended(asked(client, f"{name}/1", "a", "b")) == TWO_TURNS
+    assert client.subscription(name).status()["lease_ttl_ms"] == 60_000
+
+
+def test_invalid_arguments_are_rejected_before_any_request(proxy, proxied):
+    chat = proxied.chat("bad/1")
+    for id in ("", "a/b", "..", "a\n", None):
+        with pytest.raises(InvalidRequest, match="the id of a question"):
+            chat.ask(id, "")
+        with pytest.raises(InvalidRequest, match="the id of a question"):
+            chat.stop(id)
+    with pytest.raises(InvalidRequest, match="prompt must be"):
+        chat.ask("a", {})
+    for pattern in ("bad", "*/*", "bad/../*"):
+        with pytest.raises(InvalidRequest, match="name"):
+            proxied.answer(pattern, echo)
+    for generate in (None, lambda: ["text"]):
+        with pytest.raises(InvalidRequest, match="generate must"):
+            proxied.answer("bad/*", generate)
+    for option, value in {"turns": -1, "max_attempts": 0, "timeout": 0, "webhook": None, "unknown": 1}.items():
+        with pytest.raises(InvalidRequest, match=option):
+            proxied.answer("bad/*", echo, **{option: value})
+    assert proxy.requests == []

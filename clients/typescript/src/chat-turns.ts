@@ -1,0 +1,119 @@
+// Loads the answers to many questions in few requests, without waiting for those that are missing or open.
+import { answerStreamOf, isQuestion, type Question } from "./chat-layout.js";
+import { HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
+import type { CloseReason, Message } from "./message.js";
+import { query } from "./paths.js";
+import type { Transport } from "./transport.js";
+import { backoffMs, sleep, throwIfAborted } from "./waiting.js";
+
+/** An answer, or a piece of one. */
+export interface AnswerContent {
+  /** Of a JSON answer: its strings, and the deltas of the AI SDK's text parts. */
+  text: string;
+  /** The values of a JSON answer other than strings. Absent if there are none. */
+  parts?: unknown[];
+}
+
+/** A question, and its answer so far. */
+export interface Turn extends Question, AnswerContent {
+  /** Absent while the answer is queued or running. */
+  closeReason?: CloseReason;
+  /** The offset after the question, for `after`. */
+  next: string;
+}
+
+export interface LoadedTurn {
+  turn: Turn;
+  /** The offset at which the answer continues, unless its stream is missing. */
+  offset?: string;
+}
+
+interface Answer {
+  chunks: unknown[][];
+  offset?: string;
+  closeReason?: CloseReason;
+}
+
+/** An item of `POST /v1/follow`, without envelopes. */
+interface PlainItem {
+  stream: string;
+  streamNextOffset: string;
+  data?: string | unknown[];
+  upToDate?: boolean;
+  streamClosed?: boolean;
+  closeReason?: CloseReason;
+  error?: string;
+  message?: string;
+}
+
+/** Below the default of `http.follow_streams`. */
+const STREAMS_MAX = 100;
+
+export function contentOf(chunks: unknown[]): AnswerContent {
+  const text = chunks.map(textOfChunk).join("");
+  const parts = chunks.filter((chunk) => typeof chunk !== "string");
+  return parts.length > 0 ? { text, parts } : { text };
+}
+
+function textOfChunk(chunk: unknown): string {
+  if (typeof chunk === "string") return chunk;
+  const { type, delta } = (chunk ?? {}) as { type?: unknown; delta?: unknown };
+  return type === "text-delta" && typeof delta === "string" ? delta : "";
+}
+
+/** Yields a turn for each question among the messages, in their order. */
+export async function* loadTurns(transport: Transport, chat: string, messages: Message[], signal?: AbortSignal): AsyncGenerator<LoadedTurn, void> {
+  const questions = messages.filter((message): message is Message<Question> => isQuestion(message.value));
+  for (let start = 0; start < questions.length; start += STREAMS_MAX) {
+    const page = questions.slice(start, start + STREAMS_MAX);
+    const answers = await loadAnswers(transport, page.map(({ value }) => answerStreamOf(chat, value.id)), signal);
+    for (const { value: { id, prompt }, next } of page) {
+      const { chunks, offset, closeReason } = answers.get(answerStreamOf(chat, id))!;
+      yield { turn: { id, prompt, ...contentOf(chunks.flat()), closeReason, next }, offset };
+    }
+  }
+}
+
+async function loadAnswers(transport: Transport, streams: string[], signal?: AbortSignal): Promise<Map<string, Answer>> {
+  const answers = new Map<string, Answer>(streams.map((stream) => [stream, { chunks: [] }]));
+  for (let unread = streams; unread.length > 0;) {
+    const offsets = Object.fromEntries(unread.map((stream) => [stream, answers.get(stream)!.offset ?? null]));
+    // A stream without an item does not exist, so it is not requested again.
+    const behind = new Set<string>();
+    for (const item of await poll(transport, offsets, signal)) {
+      const { stream, error, data = [] } = item;
+      if (error === "stream_unavailable") throw new HoldfastError(error, `${stream}: ${item.message}`, { status: 503 });
+      if (item.upToDate || item.streamClosed) behind.delete(stream);
+      else behind.add(stream);
+      if (error === "stream_deleted") {
+        // Another attempt has begun since the previous request.
+        answers.set(stream, { chunks: [] });
+        continue;
+      }
+      const answer = answers.get(stream)!;
+      answer.chunks.push(typeof data === "string" ? [data] : data);
+      answer.offset = item.streamNextOffset;
+      if (item.streamClosed) answer.closeReason = item.closeReason ?? "complete";
+    }
+    unread = [...behind];
+  }
+  return answers;
+}
+
+/** Reads one event. Unlike `follow()`, this fails once the cluster has been unreachable for `retryMs`. */
+async function poll(transport: Transport, streams: Record<string, string | null>, signal?: AbortSignal): Promise<PlainItem[]> {
+  const path = `/v1/follow${query({ live: "false", offsets: "qualified", errors: "inline" })}`;
+  const { retryMs } = transport;
+  const deadline = performance.now() + retryMs;
+  for (let failures = 0; ; failures++) {
+    const response = await transport.request(path, { json: { streams }, idempotent: true, persistent: true, retryMs, signal });
+    // The transport does not repeat a request whose events are cut off.
+    const text = await response.text().catch(() => "");
+    throwIfAborted(signal);
+    // The text after the last line break is incomplete.
+    const data = text.split("\n").slice(0, -1).find((line) => line.startsWith("data:"));
+    if (data) return JSON.parse(data.slice("data:".length)) as PlainItem[];
+    if (performance.now() >= deadline) throw new HoldfastError(UNEXPECTED_RESPONSE, "the responses of /v1/follow end before their event");
+    await sleep(backoffMs(failures), signal);
+  }
+}

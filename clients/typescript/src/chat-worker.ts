@@ -1,0 +1,115 @@
+// Answers the questions of chats, in a pool of workers or in the receiver of a webhook.
+import { type ChatMessage, conversationOf } from "./chat-conversation.js";
+import { answerStreamOf, bucketOf, isQuestion, type Question } from "./chat-layout.js";
+import { subscribeToChats } from "./chat-subscription.js";
+import { hasCode, requirePositive } from "./error.js";
+import type { Job } from "./job.js";
+import type { Ending } from "./lifecycle.js";
+import type { RespondOptions } from "./respond.js";
+import type { Source } from "./source.js";
+import type { Transport } from "./transport.js";
+import { abortable } from "./waiting.js";
+import { type JobHandler, logError } from "./wake.js";
+import type { Webhook, WebhookOptions, WebhookRequest, WebhookResult } from "./webhook.js";
+import type { WorkOptions } from "./work.js";
+
+/** The question that `generate` answers. */
+export interface QuestionContext extends Question {
+  /** The name of its chat. */
+  chat: string;
+  job: Job;
+}
+
+type Output = ReturnType<Extract<Source<unknown>, (signal: AbortSignal) => unknown>>;
+
+/** Calls the model. `messages` ends with the question. The result is that of a source of `respond()`. */
+export type Generate = (messages: ChatMessage[], signal: AbortSignal, question: QuestionContext) => Output;
+
+export interface AnswerOptions extends Pick<WorkOptions, "worker" | "signal" | "onError">, Pick<RespondOptions, "contentType" | "maxAttempts"> {
+  /** The id of the subscription. Default: the name of the pattern's bucket. */
+  subscription?: string;
+  /** The most earlier turns in the conversation. Default: 10. */
+  turns?: number;
+  /** The most answers that this worker generates at once. Default: 16. */
+  concurrency?: number;
+  /** The time limit of an attempt. Default: 300,000. */
+  timeoutMs?: number;
+}
+
+export interface AnswerWebhookOptions extends Omit<AnswerOptions, "concurrency" | "worker"> {
+  /** The URL at which the application serves the receiver. */
+  webhook: string;
+}
+
+/** Verifies a webhook, and responds when its questions are answered. */
+export type Receiver = (request: Request) => Promise<Response>;
+
+/** The calls of the client on which this is built. */
+interface Client {
+  respond(stream: string, source: Source<unknown>, options: RespondOptions): Promise<Ending>;
+  work(subscription: string, handler: JobHandler<unknown>, options: WorkOptions): Promise<void>;
+  verifyWebhook(request: WebhookRequest): Promise<Webhook>;
+  handleWebhook(webhook: Webhook, handler: JobHandler<unknown>, options: WebhookOptions): Promise<WebhookResult>;
+}
+
+export async function answer(
+  client: Client,
+  transport: Transport,
+  pattern: string,
+  generate: Generate,
+  options: AnswerOptions & { webhook?: string },
+): Promise<Receiver | undefined> {
+  const bucket = bucketOf(pattern);
+  const { subscription = bucket, webhook, concurrency = 16, timeoutMs = 300_000, worker, signal, onError } = options;
+  // An unset variable must not turn a receiver into a worker, which would never resolve.
+  if ("webhook" in options && !webhook) throw new TypeError(`webhook must be a URL, not ${JSON.stringify(webhook)}`);
+  requirePositive({ concurrency, timeoutMs });
+  const handler = handlerOf(client, transport, generate, options);
+  try {
+    await abortable(subscribeToChats(transport, subscription, pattern, webhook), signal);
+  } catch (error) {
+    // A shutdown of a worker is no error.
+    if (webhook || !signal?.aborted) throw error;
+  }
+  const handling = { timeoutMs, signal, onError };
+  if (webhook) return receiverOf(client, subscription, handler, handling);
+  await client.work(subscription, handler, { ...handling, concurrency, worker });
+  return undefined;
+}
+
+function handlerOf(client: Client, transport: Transport, generate: Generate, options: AnswerOptions): JobHandler<unknown> {
+  const { turns = 10, contentType, maxAttempts, onError = logError } = options;
+  // In a job, these errors would recur for ever.
+  if (typeof generate !== "function") throw new TypeError(`generate must be a function, not ${typeof generate}`);
+  if (!Number.isInteger(turns) || turns < 0) throw new RangeError(`turns must be an integer of at least 0, not ${turns}`);
+  if (maxAttempts !== undefined) requirePositive({ maxAttempts });
+  return async (message, job) => {
+    const { value, offset } = message;
+    const chat = job.stream;
+    // No retry could answer it, and the later questions must not wait.
+    if (!isQuestion(value)) return onError(new TypeError(`skipped the message at ${offset}, which is not a question`), chat);
+    // The reads are part of the source, so that their errors count as attempts and finally end the answer.
+    const source = async (signal: AbortSignal) => {
+      const messages = await conversationOf(transport, chat, { ...message, value }, turns, signal);
+      return generate(messages, signal, { id: value.id, prompt: value.prompt, chat, job });
+    };
+    await client.respond(answerStreamOf(chat, value.id), source, { job, contentType, maxAttempts });
+  };
+}
+
+function receiverOf(client: Client, subscription: string, handler: JobHandler<unknown>, options: WebhookOptions): Receiver {
+  return async (request) => {
+    const signature = request.headers.get("webhook-signature");
+    let webhook: Webhook;
+    try {
+      webhook = await client.verifyWebhook({ subscription, signature, body: await request.arrayBuffer() });
+    } catch (error) {
+      // Unlike a 500, neither status counts as a failure of the chat.
+      if (hasCode(error, "invalid_webhook")) return new Response(null, { status: 401 });
+      (options.onError ?? logError)(error);
+      return new Response(null, { status: 503 });
+    }
+    const result = await client.handleWebhook(webhook, handler, options);
+    return new Response(JSON.stringify(result), { headers: { "content-type": "application/json" } });
+  };
+}

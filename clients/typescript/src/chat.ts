@@ -1,0 +1,151 @@
+// The web server's side of a chat: it asks, stops and reads. See chat-worker.ts for the side that answers.
+import type { CancelOptions } from "./cancel.js";
+import { answerStreamOf, bucketOf, type Question } from "./chat-layout.js";
+import { type AnswerContent, contentOf, type LoadedTurn, loadTurns, type Turn } from "./chat-turns.js";
+import { hasCode, requirePositive } from "./error.js";
+import { withHeartbeat } from "./heartbeat.js";
+import type { History, HistoryOptions } from "./history.js";
+import { type Ending, Lifecycle } from "./lifecycle.js";
+import type { CloseReason } from "./message.js";
+import { read } from "./read.js";
+import { reschedule } from "./reschedule.js";
+import type { Stream } from "./stream.js";
+import type { Transport } from "./transport.js";
+import { sendAlone } from "./write.js";
+
+export interface ChatOptions {
+  /** That of `answer()`. Default: the name of the chat's bucket. */
+  subscription?: string;
+}
+
+export interface ChatReadOptions {
+  /** The number of turns. Default: 50. */
+  last?: number;
+  signal?: AbortSignal;
+}
+
+export interface ChatFollowOptions extends ChatReadOptions {
+  /** The `next` of a turn or an event: only later questions are delivered. It overrides `last`. */
+  after?: string | null;
+  /** An empty event follows each silence of this length. Default: none. */
+  heartbeatMs?: number;
+}
+
+export interface AnswerUpdate extends AnswerContent {
+  /** That of the question. */
+  id: string;
+  /** Another attempt has begun: discard the answer so far. */
+  discard: boolean;
+  /** Present in the last update of an answer. */
+  closeReason?: CloseReason;
+  /** The offset after the question. Once the answer has ended, pass it as `after` to resume. */
+  next: string;
+}
+
+/** A question, an update of its answer, or neither in a heartbeat. Its JSON is the same in the Python package. */
+export interface ChatEvent {
+  question?: Question;
+  answer?: AnswerUpdate;
+}
+
+/** The calls of the client on which a chat is built. */
+interface Client {
+  stream(stream: string): Stream;
+  cancel(stream: string, options: CancelOptions): Promise<Ending>;
+  history(stream: string, options: HistoryOptions): History;
+}
+
+const LAST_DEFAULT = 50;
+
+export class Chat {
+  /** The stream of the questions. */
+  readonly name: string;
+  readonly #client: Client;
+  readonly #transport: Transport;
+  readonly #subscription: string;
+
+  constructor(client: Client, transport: Transport, name: string, { subscription }: ChatOptions) {
+    const bucket = bucketOf(name);
+    this.name = name;
+    this.#client = client;
+    this.#transport = transport;
+    this.#subscription = subscription ?? bucket;
+  }
+
+  /** The name of the response that answers a question. */
+  answerStream(id: string): string {
+    return answerStreamOf(this.name, id);
+  }
+
+  /** Stores a question, and creates the chat if necessary. Of several calls with one id, only the first has an effect. */
+  async ask(id: string, prompt: string, { signal }: { signal?: AbortSignal } = {}): Promise<void> {
+    // Rejects an id that could get no answer.
+    this.answerStream(id);
+    if (typeof prompt !== "string") throw new TypeError(`prompt must be a string, not ${typeof prompt}`);
+    const { retryMs, session } = this.#transport;
+    const questions = new Lifecycle(sendAlone(this.#transport), this.name);
+    await questions.create("application/json", {}, { retryMs, session, signal }).catch((error: unknown) => {
+      // The application may have created it with options of its own.
+      if (!hasCode(error, "stream_exists")) throw error;
+    });
+    await this.#client.stream(this.name).append(JSON.stringify({ id, prompt }), { key: id, signal });
+  }
+
+  /** Ends the answer to a question as `cancelled`, whether it is queued, running or between attempts. An earlier ending stays. */
+  async stop(id: string, { signal }: { signal?: AbortSignal } = {}): Promise<Ending> {
+    const ending = await this.#client.cancel(this.answerStream(id), { create: true, signal });
+    // `cancel()` cannot find a job that has failed before it claimed the response.
+    const job = { subscription: this.#subscription, stream: this.name };
+    if (ending.closeReason === "cancelled") await reschedule(this.#transport, job, { signal });
+    return ending;
+  }
+
+  /** The last turns as they are now. A chat that does not exist has none. */
+  async read({ last = LAST_DEFAULT, signal }: ChatReadOptions = {}): Promise<Turn[]> {
+    const messages = await read(this.#transport, this.name, { last, signal }).catch((error: unknown) => {
+      if (!hasCode(error, "stream_not_found")) throw error;
+      return [];
+    });
+    const turns: Turn[] = [];
+    for await (const { turn } of loadTurns(this.#transport, this.name, messages, signal)) turns.push(turn);
+    return turns;
+  }
+
+  /** Yields the last questions and then new ones, each followed by the updates of its answer. `signal` ends it without an error. */
+  follow(options: ChatFollowOptions = {}): AsyncGenerator<ChatEvent, void> {
+    const { heartbeatMs, signal } = options;
+    if (heartbeatMs === undefined) return this.#events(options);
+    requirePositive({ heartbeatMs });
+    return withHeartbeat((ended) => this.#events({ ...options, signal: ended }), {}, heartbeatMs, signal);
+  }
+
+  async *#events({ last = LAST_DEFAULT, after, signal }: ChatFollowOptions): AsyncGenerator<ChatEvent, void> {
+    try {
+      for await (const { messages } of this.#client.history(this.name, { last, from: positionAt(after), signal })) {
+        for await (const loaded of loadTurns(this.#transport, this.name, messages, signal)) {
+          if (signal?.aborted) return;
+          yield* this.#eventsOfTurn(loaded, signal);
+        }
+      }
+    } catch (error) {
+      if (!signal?.aborted) throw error;
+    }
+  }
+
+  async *#eventsOfTurn({ turn, offset }: LoadedTurn, signal: AbortSignal | undefined): AsyncGenerator<ChatEvent, void> {
+    const { prompt, ...answer } = turn;
+    const { id, next } = answer;
+    yield { question: { id, prompt } };
+    if (offset) yield { answer: { ...answer, discard: false } };
+    if (answer.closeReason) return;
+    for await (const { type, messages, closeReason } of this.#client.history(this.answerStream(id), { from: positionAt(offset), signal })) {
+      const discard = type === "deleted";
+      const content = contentOf(messages.map(({ value }) => value));
+      if (messages.length > 0 || discard || closeReason) yield { answer: { id, ...content, discard, closeReason, next } };
+    }
+  }
+}
+
+function positionAt(offset: string | null | undefined): HistoryOptions["from"] {
+  return offset ? { next: offset } : undefined;
+}
