@@ -9,9 +9,12 @@ import re
 import select
 import shutil
 import socket
+import socketserver
 import subprocess
+import threading
 import time
-from contextlib import ExitStack, closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from uuid import uuid4
 
@@ -21,14 +24,14 @@ from holdfast_server import start_server
 from holdfast_server._ports import reserve_port
 from playwright.sync_api import expect, sync_playwright
 
-from holdfast import Holdfast
+from holdfast import Holdfast, NotFound
 
 HERE = Path(__file__).parent
 GUIDE = Path(os.environ["DOCS"], "chat.md").read_text()
 BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
 # The first line of a file is a comment with its name.
 FILES = {code.split()[1]: code for language, code in BLOCKS if language not in ("sh", "text")}
-NODE, SUBSCRIPTION, NPM, PIP, RUN_TYPESCRIPT, RUN_PYTHON = (
+NODE, USERS, NPM, PIP, RUN_TYPESCRIPT, RUN_PYTHON = (
     code.replace("\\\n", "").splitlines() for language, code in BLOCKS if language == "sh"
 )
 LANGUAGES = {
@@ -44,6 +47,29 @@ def until(condition):
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.02)
+
+
+@contextmanager
+def recording_relay(url):
+    """Yields the URL of a TCP relay to a node, and the bytes that clients have sent through it."""
+    sent, target = bytearray(), httpx.URL(url)
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            with suppress(OSError), socket.create_connection((target.host, target.port)) as node:
+                peers = {self.request: node, node: self.request}
+                while data := (source := select.select(list(peers), [], [])[0][0]).recv(65536):
+                    if source is self.request:
+                        sent.extend(data)
+                    peers[source].sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+        relay.daemon_threads = True
+        threading.Thread(target=relay.serve_forever, args=[0.01], daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{relay.server_address[1]}", sent
+        finally:
+            relay.shutdown()
 
 
 class ModelCall:
@@ -92,6 +118,17 @@ class Application:
             self.start(role)
             resources.callback(self.kill, role)
         self.wait_for_server()
+        until(self.extend_lease)
+
+    def extend_lease(self):
+        """On a busy machine a lease must not expire by itself, because the tests count the attempts."""
+        assert self.processes["worker"].poll() is None
+        try:
+            self.subscription.update(lease=600)
+        except NotFound:
+            # The worker has not created the subscription yet.
+            return False
+        return True
 
     def with_port(self, code):
         return re.sub(r"\b8000\b", str(self.port), code)
@@ -102,24 +139,24 @@ class Application:
     def start_node(self):
         *preparation, serve = NODE
         self.run(*preparation)
-        rules = re.fullmatch(r"HOLDFAST_ACCESS_RULES=(\S+) holdfast serve", serve)[1]
+        rules = re.fullmatch(r"HOLDFAST_ACCESS_RULES=(\S+) HOLDFAST_ACCESS_REQUIRED=true holdfast serve", serve)[1]
         [self.node] = self.resources.enter_context(
             start_server(settings={"access.rules": f"{self.directory}/{rules}"})
         ).nodes
         self.env["HOLDFAST_URL"] = self.node.url
-        self.run(*SUBSCRIPTION)
+        self.relay_url, self.sent_by_server = self.resources.enter_context(recording_relay(self.node.url))
+        self.run(*USERS)
         token = self.env["HOLDFAST_TOKEN"] = (self.directory / "backend.token").read_text().strip()
         self.holdfast = self.resources.enter_context(Holdfast(self.node.url, token=token))
-        self.subscription = self.holdfast.subscription("chat")
-        # On a busy machine a lease must not expire by itself, because the tests count the attempts.
-        self.subscription.update(lease=600)
+        self.subscription = self.holdfast.subscription("chats")
         passwords = self.directory / "passwords.json"
         self.passwords = json.loads(passwords.read_text()) | {"bob/../ann": "secret"}
         passwords.write_text(json.dumps(self.passwords))
 
     def start(self, role):
+        env = {"HOLDFAST_URL": self.relay_url} if role == "server" else {}
         command = f"exec {self.with_port(self.commands[role]).removesuffix('&')}"
-        self.processes[role] = subprocess.Popen(["bash", "-c", command], cwd=self.directory, env=self.env)
+        self.processes[role] = subprocess.Popen(["bash", "-c", command], cwd=self.directory, env=self.env | env)
 
     def kill(self, role):
         self.processes[role].kill()
@@ -138,7 +175,7 @@ class Application:
 
     def expire_lease(self):
         [wake] = self.subscription.status()["wakes"]
-        self.holdfast.request("DELETE", f"/v1/stream/__ds/subscriptions/chat/wakes/{wake['generation']}")
+        self.holdfast.request("DELETE", f"/v1/stream/__ds/subscriptions/chats/wakes/{wake['generation']}")
 
     def assert_no_further_model_call(self):
         until(lambda: self.subscription.status()["pending_streams"] == 0)
@@ -151,7 +188,7 @@ class Application:
 
 
 class Window:
-    """Ann's page, with a new chat."""
+    """Ann's page, with a new chat unless its URL names one."""
 
     def __init__(self, page, url):
         self.page = page
@@ -201,6 +238,37 @@ def test_the_guide_installs_the_tested_versions():
     dependencies = json.loads((HERE / "package.json").read_text())["dependencies"]
     assert set(NPM[-1].split()[3:]) <= {f"{name}@{version}" for name, version in dependencies.items()}
     assert set(PIP[-1].split()[3:]) <= set((HERE / "requirements.txt").read_text().split())
+
+
+@pytest.mark.parametrize("extension", ["ts", "py"])
+def test_the_backend_has_at_most_35_lines_besides_the_sign_in_and_the_model(extension):
+    files = [code for name, code in FILES.items() if re.fullmatch(rf"(?!sign.in|model).*\.{extension}", name)]
+    assert len(files) == 3
+    assert sum(bool(line) for code in files for line in code.splitlines()[1:]) <= 35
+
+
+def test_the_node_does_not_restart_without_its_access_rules(tmp_path):
+    (tmp_path / "holdfast").symlink_to(os.environ["HOLDFAST"])
+    *preparation, serve = NODE
+    with reserve_port() as port:
+        env = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "HOLDFAST_SERVER_LISTEN": f"127.0.0.1:{port}"}
+        script = "\n".join([*preparation, f"exec env {serve}"])
+
+        def is_serving():
+            assert node.poll() is None
+            with suppress(httpx.TransportError):
+                return httpx.get(f"http://127.0.0.1:{port}/readyz", trust_env=False, verify=False).is_success
+
+        with subprocess.Popen(["bash", "-ec", script], cwd=tmp_path, env=env) as node:
+            try:
+                until(is_serving)
+            finally:
+                node.kill()
+        restart = subprocess.run(
+            ["holdfast", "serve"], cwd=tmp_path, env=env, capture_output=True, text=True, timeout=TIMEOUT, check=False
+        )
+    assert restart.returncode != 0
+    assert "access.required" in restart.stderr
 
 
 def test_an_answer_resumes_after_a_reload_and_after_restarts(app, window):
@@ -276,6 +344,25 @@ def test_stop_aborts_a_running_answer_and_prevents_a_queued_one(app, window):
     expect(window.page.locator("article").last).to_contain_text("You asked: Next 1")
     # Unlike `press`, this does not wait for the button, which is disabled if the mock has already finished.
     window.page.evaluate("document.forms[0].stop.click()")
+
+
+def test_the_page_loads_50_turns_in_a_few_requests(app, page):
+    chat_id = uuid4()
+    chat = app.holdfast.chat(f"chats/ann/{chat_id}")
+    ids = [str(uuid4()) for _ in range(51)]
+    page.goto("about:blank")
+    # The answers come first, so the worker does not call the model.
+    with ThreadPoolExecutor(16) as threads:
+        list(threads.map(lambda id: app.holdfast.respond(chat.answer_stream(id), [f"Answer {id}"]), ids))
+    app.holdfast.stream(chat.name).create()
+    with app.holdfast.stream(chat.name).writer() as writer:
+        for id in ids:
+            writer.append({"id": id, "prompt": id})
+
+    app.sent_by_server.clear()
+    Window(page, f"{app.url}/#{chat_id}").shows(*[(id, f"Answer {id}", "complete") for id in ids[1:]])
+    assert 0 < app.sent_by_server.count(b" HTTP/1.1\r\n") <= 6
+    app.assert_no_further_model_call()
 
 
 @pytest.mark.parametrize("user", ["bob", "bob/../ann"])
