@@ -74,11 +74,14 @@ class Answerer:
         await subscribe_to_chats(self._transport, self.subscription, self._pattern, self.webhook)
 
     def async_handler(self, respond: Callable[..., Awaitable[object]]) -> Handler:
+        generate = self._generate
+        is_async = inspect.iscoroutinefunction(generate) or inspect.isasyncgenfunction(generate)
+
         async def handle(message: Message, job: Job) -> None:
             async def source() -> object:
                 arguments = await self._arguments(message, job)
-                # A plain function may block. Any other only creates its coroutine or generator in the thread.
-                output = await asyncio.to_thread(self._generate, *arguments)
+                # A plain function may block.
+                output = generate(*arguments) if is_async else await asyncio.to_thread(generate, *arguments)
                 is_deferred = inspect.isawaitable(output) and not isinstance(output, AsyncIterable)
                 return await output if is_deferred else output
 
