@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack, contextmanager
 from functools import partial
 from typing import Any
 
-from holdfast import AsyncHoldfast, Holdfast, HoldfastError, Job, Message, Receipt
+from holdfast import AsyncHoldfast, Holdfast, HoldfastError, Job, Message, QuestionContext, Receipt
 
 IS_BLOCKING = "--blocking" in sys.argv
 # Reentrant, because the garbage collector may finalize a source, which reports that.
@@ -243,6 +243,42 @@ class Command:
             timeout=fields["timeoutMs"] / 1000 if "timeoutMs" in fields else None,
             stop=stop,
         )
+
+    @property
+    def chat(self) -> Any:
+        return self.client.chat(self.fields["stream"], subscription=self.fields["subscription"])
+
+    async def answer(self, fields: dict[str, Any]) -> None:
+        def blocking(messages: object, question: QuestionContext) -> Iterator[str]:
+            number = self.send("generate", {"question": question.id, "messages": messages}).result()
+            while (chunk := self.send("next", number).result()) is not None:
+                yield chunk
+
+        async def asynchronous(messages: object, question: QuestionContext) -> AsyncIterator[str]:
+            number = await self.ask("generate", {"question": question.id, "messages": messages})
+            while (chunk := await self.ask("next", number)) is not None:
+                yield chunk
+
+        stop = threading.Event()
+        self.send("stopped").add_done_callback(lambda _: stop.set())
+        generate = blocking if IS_BLOCKING else asynchronous
+        await invoke(self.client.answer, fields["stream"], generate, subscription=fields["subscription"], stop=stop)
+
+    async def question(self, fields: dict[str, Any]) -> None:
+        await invoke(self.chat.ask, fields["question"], fields["question"])
+
+    async def stop(self, fields: dict[str, Any]) -> object:
+        return (await invoke(self.chat.stop, fields["question"])).close_reason
+
+    async def turns(self, _: dict[str, Any]) -> object:
+        turns = await invoke(self.chat.read)
+        return [{"id": turn.id, "text": turn.text, "outcome": turn.close_reason} for turn in turns]
+
+    async def events(self, fields: dict[str, Any]) -> None:
+        events = self.chat.follow(after=fields.get("after"))
+        while not await self.ask("event", await invoke(next if IS_BLOCKING else anext, events)):
+            pass
+        await invoke(events.close if IS_BLOCKING else events.aclose)
 
 
 def main() -> None:

@@ -40,6 +40,8 @@ async function read(updates, position, call) {
   }
 }
 
+const chatOf = ({ holdfast, stream, subscription }) => holdfast.chat(stream, { subscription });
+
 const COMMANDS = {
   connect({ client, urls, timeoutMs, liveTimeoutMs, retryMs }, call) {
     clients.set(client, new Holdfast({ urls, timeoutMs, liveTimeoutMs, retryMs, token: () => call("token"), onRetry() {} }));
@@ -100,6 +102,18 @@ const COMMANDS = {
       }
     }
     return holdfast.work(subscription, handler, { concurrency, timeoutMs, signal: shutdown.signal, onError() {} });
+  },
+  answer({ holdfast, stream, subscription }, call) {
+    const shutdown = new AbortController();
+    void call("stopped").then(() => shutdown.abort());
+    const generate = async (messages, _, { id }) => pull(call, await call("generate", { question: id, messages }));
+    return holdfast.answer(stream, generate, { subscription, signal: shutdown.signal, onError() {} });
+  },
+  question: (fields) => chatOf(fields).ask(fields.question, fields.question),
+  stop: async (fields) => (await chatOf(fields).stop(fields.question)).closeReason,
+  turns: async (fields) => (await chatOf(fields).read()).map(({ id, text, closeReason = null }) => ({ id, text, outcome: closeReason })),
+  async events(fields, call) {
+    for await (const event of chatOf(fields).follow({ after: fields.after })) if (await call("event", event)) break;
   },
 };
 

@@ -53,6 +53,22 @@ function checkAfter(change) {
   return check({ ...history, calls, readers: Object.values(history.readers) });
 }
 
+/** Adds a correct chat with two turns, and returns its record. */
+function addChat(h) {
+  const turns = () => [{ id: "q0", text: "ab", outcome: "complete" }, { id: "q1", text: "c", outcome: "cancelled" }];
+  const user = (content) => ({ role: "user", content });
+  const models = [
+    { question: "q0", messages: [user("q0")], text: "ab", isComplete: true },
+    { question: "q1", messages: [user("q0"), { role: "assistant", content: "ab" }, user("q1")], text: "cd" },
+  ];
+  h.program.chat = { questions: [{ id: "q0" }, { id: "q1" }] };
+  h.calls.ask = call("question", "chat", 1, { question: "q1" });
+  h.calls.turns = call("turns", "chat", 10, { result: [turns()[0], { id: "q1", text: "", outcome: null }] });
+  h.calls.chatStop = call("stop", "chat", 20, { question: "q1" });
+  h.chat = { models, followed: [turns()], turns: turns() };
+  return h.chat;
+}
+
 /** Ends the plain response in another way. */
 function endPlain(h, outcome, fields) {
   h.streams.plain.outcome = outcome;
@@ -77,6 +93,7 @@ function exceedLimit(h) {
 }
 
 const LEGITIMATE = {
+  "a chat": addChat,
   "an error of a dead worker": (h) => Object.assign(h.calls.writer, { hasDied: true, error: { code: "client_dead" } }),
   "an attempt after a shutdown": (h) => {
     exceedLimit(h);
@@ -190,6 +207,21 @@ const DEFECTS = {
     "an incomplete answer": (h) => (h.readers.answer.updates[2].values = ["x"]),
     "a gap in discarded output": (h) => (h.readers.answer.updates[0].values = ["v"]),
     "a discard without attempts": (h) => (h.readers.plain = reader("plain", [{ type: "deleted" }, update(["ab"], "complete")])),
+  },
+  "chat-turns": {
+    "a question that is stored twice": (h) => addChat(h).turns.push(h.chat.turns[0]),
+    "a truncated answer": (h) => (addChat(h).turns[0].text = "a"),
+    "a stop of the wrong question": (h) => (addChat(h).turns[0].outcome = "cancelled"),
+    "a failure without faults": (h) => (addChat(h).turns[0].outcome = "failed"),
+    "text of no model": (h) => (addChat(h).turns[1].text = "d"),
+  },
+  "chat-conversation": {
+    "a missing turn": (h) => addChat(h).models[1].messages.splice(0, 2),
+  },
+  "chat-reads": {
+    "a reader that skips a turn": (h) => addChat(h).followed[0].shift(),
+    "a read that misses a question": (h) => addChat(h) && h.calls.turns.result.pop(),
+    "a read of an incomplete answer": (h) => addChat(h) && (h.calls.turns.result[0].text = "a"),
   },
 };
 

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { seeded } from "../random.mjs";
+import { Chat } from "./chat.mjs";
 import { Client } from "./client.mjs";
 import { CLIENTS } from "./generator.mjs";
 import { runLoop } from "./loop.mjs";
@@ -69,7 +70,8 @@ export class Execution {
       if (program.hasJobs) await pools.finish();
       await Promise.all([all(questions, (question) => question.finish()), all(program.rooms, (room) => cluster.close(this.path(room)))]);
     };
-    await Promise.all([runSteps(true), runSteps(false).then(closeStreams)]);
+    const chat = program.chat && new Chat(this, program.chat);
+    await Promise.all([runSteps(true), runSteps(false).then(closeStreams), chat?.run()]);
     // These include the workers that were spawned.
     await all(Object.values(this.clients), (client) => client.call("disconnect", {}));
     await all([...program.rooms, ...Object.keys(this.questions)], async (stream) => {

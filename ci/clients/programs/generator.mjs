@@ -33,6 +33,21 @@ function addMishaps(seed, questions) {
   return questions.some(({ deaths }) => deaths?.some(Boolean));
 }
 
+/** A chat of `answer()` and `chat()`, for some seeds. It has a random stream of its own, so each seed keeps its other steps. */
+function drawChat(seed) {
+  const { below, chance, pick } = seeded(seed, "chat");
+  if (chance(0.5)) return undefined;
+  const questions = times(2 + below(3), (index) => ({ id: `q${index}`, chunks: below(5), failsOnce: chance(0.3) }));
+  const draw = (count, op, question) => times(count, () => ({ op, question, atMs: below(SPAN_MS), client: pick(CLIENTS) }));
+  const steps = [
+    ...questions.flatMap(({ id }) => [...draw(1 + below(2), "question", id), ...draw(pick([0, 0, 1]), "stop", id)]),
+    ...draw(1 + below(2), "answer"),
+    ...draw(1 + below(2), "events"),
+    ...draw(below(3), "turns"),
+  ];
+  return { questions, steps };
+}
+
 export function generate(seed) {
   const { below, chance, pick, shuffled } = seeded(seed, "program");
   const between = (least, most) => least + below(most - least + 1);
@@ -114,5 +129,5 @@ export function generate(seed) {
   const hasDeaths = hasJobs && addMishaps(seed, questions);
 
   const proxy = { latencyMs: pick([0, 20, 100]), losesFirstWrites: isFaulty && chance(0.4), rejectsBatches: isFaulty && chance(0.25) };
-  return { seed, faults, proxy, hasJobs, hasDeaths, jobTimeoutMs, rooms, questions, steps: steps.sort((a, b) => a.atMs - b.atMs) };
+  return { seed, faults, proxy, hasJobs, hasDeaths, jobTimeoutMs, rooms, questions, chat: drawChat(seed), steps: steps.sort((a, b) => a.atMs - b.atMs) };
 }

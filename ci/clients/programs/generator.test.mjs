@@ -33,6 +33,12 @@ test("every fault occurs, but none in a program without faults", () => {
   assert.deepEqual(faultsAt("none"), new Set());
 });
 
+test("chats have every kind of call, and each has a worker and a reader", () => {
+  const kinds = programs.flatMap(({ chat }) => (chat ? [new Set(chat.steps.map(({ op }) => op))] : []));
+  assert(kinds.some((ops) => ops.size === 5));
+  assert(kinds.every((ops) => ops.has("answer") && ops.has("events")));
+});
+
 test("handlers catch errors, and workers die before and after the call of the model", () => {
   const questions = programs.flatMap((program) => program.questions);
   const deaths = questions.flatMap(({ deaths = [] }) => deaths.filter(Boolean));

@@ -1,9 +1,9 @@
 // Each call returns, and fails only for a reason that the program has given it.
 
-/** Unlike loops, writers and responses, these may give up at the error page of a proxy. */
-const SINGLE_CALLS = ["create", "append", "read", "cancel"];
-const LOOPS = ["history", "follow", "work"];
-const WRITES = ["append", "write", "respond", "cancel"];
+/** Unlike loops, writers and responses, these may give up at the error page of a proxy. `answer` and `events` include such calls. */
+const SINGLE_CALLS = ["create", "append", "read", "cancel", "question", "stop", "turns", "answer", "events"];
+const LOOPS = ["history", "follow", "work", "answer", "events"];
+const WRITES = ["append", "write", "respond", "cancel", "question", "stop", "answer"];
 /** A timer of the driver may fire early by the suite's clock, because an event loop caches the time. */
 const TIMER_SLACK_MS = 100;
 
