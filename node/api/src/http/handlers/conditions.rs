@@ -38,8 +38,9 @@ pub(super) async fn require_attempts(cx: &Context) -> Result<(), ApiError> {
     negotiated.map_err(refusal::attempts_unsupported)
 }
 
-/// Fails unless the cluster supports the options of a write.
+/// Fails unless the options of an authorized write are valid, and the cluster supports them.
 pub(super) async fn require_support(cx: &Context, write: &Write) -> Result<(), ApiError> {
+    write.require_valid()?;
     if matches!(write.action, WriteAction::Discard) {
         require_attempts(cx).await?;
     }

@@ -56,10 +56,12 @@ pub(super) async fn execute(
     body: Bytes,
     held: &mut Reservation,
 ) -> WriteResult {
+    debug_assert!(write.require_valid().is_ok(), "the write has an invalid header");
     let Write {
         stream,
         action,
         options,
+        ..
     } = *write;
     let scope = &Scope {
         cx,

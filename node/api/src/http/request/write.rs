@@ -2,7 +2,7 @@
 //!
 //! Both forms are parsed here. Authorization and the handlers see only the result, so they cannot treat the two differently.
 
-use http::{Method, header};
+use http::{HeaderMap, Method, header};
 
 use super::{
     forks, lifecycle,
@@ -12,7 +12,7 @@ use crate::{
     config,
     http::{
         errors::ApiError,
-        headers::{Headers, condition, incarnation},
+        headers::{Headers, STREAM_IDLE_TIMEOUT, condition, incarnation},
     },
     stream::{
         Append, Condition, Create, Delete, ForkRequest, IncarnationToken, LifecycleOptions, Offset, SequenceHeaders,
@@ -26,6 +26,23 @@ pub(in crate::http) struct Write {
     pub(in crate::http) stream: StreamName,
     pub(in crate::http) action: WriteAction,
     pub(in crate::http) options: SharedOptions,
+    /// Whether it has `Stream-Idle-Timeout`, valid or not.
+    has_idle_timeout: bool,
+    deferred: DeferredError,
+}
+
+/// The first error among the headers that are judged only after authorization, so that a client without the right gets 401 or 403.
+#[derive(Debug, Default)]
+struct DeferredError(Option<Box<ApiError>>);
+
+impl DeferredError {
+    /// A default replaces an invalid value. Such a write is authorized, but never executed.
+    fn or_default<T: Default>(&mut self, parsed: Result<T, ApiError>) -> T {
+        parsed.unwrap_or_else(|error| {
+            self.0.get_or_insert_with(|| Box::new(error));
+            T::default()
+        })
+    }
 }
 
 /// The headers that apply to several actions.
@@ -83,7 +100,7 @@ impl Write {
     /// Parses the headers of a PUT, POST or DELETE. The result is boxed, because it is passed through several futures.
     ///
     /// # Errors
-    /// 400 for an invalid header, or headers that exclude each other.
+    /// 400 for an invalid header, or headers that exclude each other. [`Write::require_valid`] reports the remaining ones.
     pub(super) fn parse(
         method: &Method,
         stream: StreamName,
@@ -95,33 +112,46 @@ impl Write {
             ..SharedOptions::default()
         };
         let start = write_headers::start_offset(method, headers)?;
+        let mut deferred = DeferredError::default();
         let action = match *method {
             Method::PUT => {
-                let action = put(headers, start, http)?;
-                options.lifecycle = lifecycle::lifecycle(headers, true)?;
+                let action = put(headers, start, http, &mut deferred)?;
+                options.lifecycle = deferred.or_default(lifecycle::lifecycle(headers, true));
                 action
             }
             Method::POST if write_headers::creates_missing(headers)? => {
                 let append = write_headers::append(headers)?;
-                options.lifecycle = lifecycle::lifecycle(headers, true)?;
-                WriteAction::AppendOrCreate(append, implied_creation(headers)?)
+                options.lifecycle = deferred.or_default(lifecycle::lifecycle(headers, true));
+                let creation = deferred.or_default(implied_creation(headers).map(Some));
+                let creation = creation.map_or_else(|| implied_creation(&HeaderMap::new()), Ok)?;
+                WriteAction::AppendOrCreate(append, creation)
             }
             Method::POST => {
-                let action = post(headers)?;
-                options.lifecycle = lifecycle::lifecycle(headers, false)?;
+                let action = post(headers, &mut deferred)?;
+                options.lifecycle = deferred.or_default(lifecycle::lifecycle(headers, false));
                 action
             }
             _ => {
                 debug_assert_eq!(method, Method::DELETE, "the method is not that of a write");
-                delete(headers)?
+                delete(headers, &mut deferred)?
             }
         };
-        options.incarnation = incarnation(headers)?;
+        options.incarnation = deferred.or_default(incarnation(headers));
         Ok(Box::new(Self {
             stream,
             action,
             options,
+            has_idle_timeout: headers.has(&STREAM_IDLE_TIMEOUT),
+            deferred,
         }))
+    }
+
+    /// Must succeed between the authorization and the execution.
+    ///
+    /// # Errors
+    /// 400 for an invalid header whose error [`Write::parse`] has deferred.
+    pub(in crate::http) fn require_valid(&self) -> Result<(), ApiError> {
+        self.deferred.0.as_deref().cloned().map_or(Ok(()), Err)
     }
 
     /// Whether it closes its stream, at once or through an idle timeout.
@@ -132,7 +162,7 @@ impl Write {
             WriteAction::Append(append) | WriteAction::AppendOrCreate(append, _) => append.closes(),
             WriteAction::KeepAlive | WriteAction::Claim(_) | WriteAction::Delete(_) | WriteAction::Discard => false,
         };
-        closes_now || self.options.lifecycle.idle_timeout_s.is_some()
+        closes_now || self.has_idle_timeout
     }
 
     /// Whether it is a POST with producer headers.
@@ -150,28 +180,33 @@ impl Write {
     }
 }
 
-fn put(headers: &impl Headers, start: Option<Offset>, http: &config::Http) -> Result<WriteAction, ApiError> {
+fn put(
+    headers: &impl Headers,
+    start: Option<Offset>,
+    http: &config::Http,
+    deferred: &mut DeferredError,
+) -> Result<WriteAction, ApiError> {
     if let Some(request) = forks::request(headers, http)? {
         return Ok(WriteAction::Fork(Box::new(ForkCreation {
             request,
-            sequence: write_headers::sequence(headers)?,
-            source_token: forks::source_incarnation(headers)?,
-            needs_json: write_headers::asks_for_json(headers)?,
+            sequence: deferred.or_default(write_headers::sequence(headers)),
+            source_token: deferred.or_default(forks::source_incarnation(headers)),
+            needs_json: deferred.or_default(write_headers::asks_for_json(headers)),
         })));
     }
     let create = write_headers::create(headers)?;
     Ok(WriteAction::Create(Box::new(Creation {
-        sequence: write_headers::sequence(headers)?,
-        json_mode: write_headers::json_mode(headers, &create.content_type)?,
+        sequence: deferred.or_default(write_headers::sequence(headers)),
+        json_mode: deferred.or_default(write_headers::json_mode(headers, &create.content_type)),
         create,
         start,
     })))
 }
 
-fn post(headers: &impl Headers) -> Result<WriteAction, ApiError> {
+fn post(headers: &impl Headers, deferred: &mut DeferredError) -> Result<WriteAction, ApiError> {
     let append = write_headers::append(headers)?;
-    let is_keep_alive = lifecycle::is_keep_alive(headers)?;
-    let is_claim = lifecycle::is_claim(headers)?;
+    let is_keep_alive = deferred.or_default(lifecycle::is_keep_alive(headers));
+    let is_claim = deferred.or_default(lifecycle::is_claim(headers));
     Ok(if is_keep_alive {
         WriteAction::KeepAlive
     } else if is_claim {
@@ -195,9 +230,9 @@ fn implied_creation(headers: &impl Headers) -> Result<Box<Creation>, ApiError> {
     }))
 }
 
-fn delete(headers: &impl Headers) -> Result<WriteAction, ApiError> {
+fn delete(headers: &impl Headers, deferred: &mut DeferredError) -> Result<WriteAction, ApiError> {
     let if_match = condition(headers, &header::IF_MATCH)?;
-    Ok(match lifecycle::is_discard(headers)? {
+    Ok(match deferred.or_default(lifecycle::is_discard(headers)) {
         true => WriteAction::Discard,
         false => WriteAction::Delete(Delete { if_match }),
     })

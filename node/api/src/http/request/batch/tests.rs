@@ -217,3 +217,20 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_invalid_option_is_reported_only_after_the_authorization() {
+    let table = [
+        ("POST", "stream-idle-timeout", "1"),
+        ("POST", "stream-claim", "true"),
+        ("PUT", "producer-id", "p"),
+        ("PUT", "stream-mode", "xml"),
+        ("DELETE", "stream-discard", "true"),
+        ("DELETE", "stream-incarnation", "?"),
+    ];
+    for (method, name, value) in table {
+        let write = single(method, &[(name, value)]).unwrap();
+        assert_eq!(write.require_valid().unwrap_err().status, 400, "{name}");
+        assert_eq!(write.closes(), name == "stream-idle-timeout");
+    }
+}
