@@ -240,11 +240,15 @@ impl ColdStore for FaultyStore {
     }
 }
 
-/// When a scan waits: before it reads its rows, or before it returns them.
+/// When a read of the index waits.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Moment {
+    /// Before a scan reads its rows.
     Before,
+    /// Before a scan returns them.
     After,
+    /// Before a lookup by key.
+    Lookup,
 }
 
 /// A scan that waits until this is dropped.
@@ -283,6 +287,11 @@ impl FaultyIndex {
         let selects =
             move |key: Key| matches!(key, Key::Chunk { incarnation, end, .. } if (incarnation, end.0) == wanted);
         self.pause_at(Box::new(selects), moment)
+    }
+
+    /// The same for the next lookup of the chunk that ends at `end`. A read of few whole chunks has no scan.
+    pub(crate) fn pause_lookup(&self, incarnation: u64, end: u64) -> impl Future<Output = PausedScan> + use<> {
+        self.pause(incarnation, end - 1, Moment::Lookup)
     }
 
     /// The same for the next scan whose first key is selected.
@@ -325,6 +334,7 @@ impl Index for FaultyIndex {
 
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
         self.unreadable.check(key)?;
+        self.pass(key, Moment::Lookup);
         self.rows.get(key)
     }
 

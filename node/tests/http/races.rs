@@ -151,7 +151,7 @@ fn a_snapshot_whose_offset_is_trimmed_during_its_check_is_rejected() {
 fn a_long_poll_whose_new_data_is_trimmed_reports_that() {
     with_index(async |server, index| {
         let incarnation = create(server, "a", &JSON).await;
-        let paused = index.pause(incarnation, 8, Moment::Before);
+        let paused = index.pause_lookup(incarnation, 12);
         let target = format!("a?offset={}&live=long-poll&max_bytes=1", Offset(8));
         let (response, ()) = join(server.call("GET", &target, &[], b""), async {
             until("it waits", async || server.node.service().waiters.count() == 1).await;

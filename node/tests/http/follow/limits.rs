@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     access::{WRITER, ask, jwt, ruled, rules, with_rules},
-    doubles::{FaultyIndex, Moment},
+    doubles::FaultyIndex,
     server::{Server, TEXT, code, in_real_time, read_until_silence, serve, with_config},
 };
 
@@ -275,7 +275,7 @@ fn an_event_is_not_sent_if_its_token_is_removed_while_it_is_read() {
             rt::Instant::now() + Duration::from_secs(20),
         );
         let row = server.node.look(&name, false, deadline).await.unwrap();
-        let paused = index.pause(row.incarnation, 3, Moment::Before);
+        let paused = index.pause_lookup(row.incarnation, 6);
         let (appended, ()) = join(ask(server, WRITER, "POST", "/v1/stream/chat/a", b"two"), async {
             let _paused = paused.await;
             server.node.access().set_rules(rules(""));
