@@ -107,6 +107,12 @@ describe("the pacing of shared requests", () => {
     assert(requests <= 51 && tokens >= 196 && longestWaitMs <= 2, `${requests} requests, ${tokens} tokens, ${longestWaitMs} ms`);
   });
 
+  it("works with the stub of fake timers, which has no utilization", async (test) => {
+    const simulation = await warmedUp(test, { writers: 10 });
+    performance.eventLoopUtilization = () => undefined;
+    assert.equal((await simulation.run(100)).tokens, 40);
+  });
+
   it("pauses longer as the rate grows, and recovers", async (test) => {
     const simulation = await warmedUp(test, { writers: 1000 });
     const { requests, longestWaitMs } = await simulation.run(200);

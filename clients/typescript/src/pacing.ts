@@ -105,7 +105,8 @@ export class LoadPacing implements Pacing {
 
   recordRequest(items: number): void {
     const now = performance.now();
-    const elapsed = (now - this.#recordedAt) / SMOOTHING_MS;
+    // Fake timers of a test framework set the clock back.
+    const elapsed = Math.max(0, now - this.#recordedAt) / SMOOTHING_MS;
     const decay = Math.exp(-elapsed);
     // What has happened since the last request counts as evenly spread over that time.
     const weight = elapsed > 0 ? (1 - decay) / elapsed : 1;

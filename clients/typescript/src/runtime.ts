@@ -41,5 +41,6 @@ export function undiciVersion(): number | undefined {
 /** In Node.js, the milliseconds for which the event loop has not been idle. Elsewhere, zero. */
 export function eventLoopActiveMs(): number {
   if (!nodeVersions?.undici) return 0;
-  return (performance as { eventLoopUtilization?: () => { active: number } }).eventLoopUtilization?.().active ?? 0;
+  // The stub of a test framework's fake timers returns nothing.
+  return (performance as { eventLoopUtilization?: () => { active: number } | undefined }).eventLoopUtilization?.()?.active ?? 0;
 }
