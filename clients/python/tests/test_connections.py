@@ -124,6 +124,14 @@ def test_requests_are_the_same_and_only_an_instrumented_httpx_sees_them(server, 
     assert requests() == direct and len(seen) == 4
 
 
+def test_cookie_of_a_load_balancer_is_returned(server):
+    server.responses = [[b"HTTP/1.1 204 No Content\r\nSet-Cookie: route=1; Path=/\r\n\r\n"] for _ in range(2)]
+    with Holdfast(server.url) as client:
+        for _ in range(3):
+            client.stream("a").delete()
+    assert server.requests[-1][1].get("cookie") == "route=1"
+
+
 VALID = {
     "length": [OK + b"content-length: 7\r\n\r\n" + STATUS],
     "chunks and trailer": [CHUNKED + b'3;x=y\r\n{"a\r\n4\r\n":1}\r\n0\r\nx: y\r\n\r\n'],

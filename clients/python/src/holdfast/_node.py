@@ -45,6 +45,7 @@ class Node:
         self._proxy_variable, self._proxy = _proxy_for(parsed)
         self._host, self._port = parsed.raw_host.decode(), parsed.port or (443 if self._is_secure else 80)
         self._authority, self._base_path = parsed.netloc.decode(), parsed.raw_path.decode().rstrip("/")
+        self._sets_cookies = False
         self._idle_connections: list[Connection] = []
         self._idle_clients: list[httpx.AsyncClient] = []
         self._interruptible: set[Callable[[], None]] = set()
@@ -61,7 +62,7 @@ class Node:
     async def send(self, request: Request, handle: Callable[[Response], Coro[T]], is_interruptible: bool) -> T:
         """Passes the response to `handle`. An interruptible request fails as soon as `interrupt` is called."""
         is_own = request.url.startswith(f"{self.url}/")
-        if self._proxy or request.is_raw or not is_own or _is_httpx_instrumented():
+        if self._proxy or self._sets_cookies or request.is_raw or not is_own or _is_httpx_instrumented():
             return await self._run(self._send_with_httpx(request, handle), is_interruptible)
         return await self._send_directly(request, handle, is_interruptible)
 
@@ -108,6 +109,8 @@ class Node:
                 request.method, target, headers, request.body, request.timeout, request.read_timeout
             )
             response = DirectResponse(request, head, connection)
+            # A load balancer may route by a cookie. It sets that again for httpx, which keeps cookies.
+            self._sets_cookies |= "set-cookie" in response.headers
             # httpx has the decoders.
             return await handle(response.to_httpx() if "content-encoding" in response.headers else response)
         finally:
