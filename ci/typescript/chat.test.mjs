@@ -61,14 +61,14 @@ describe("chats", TOGETHER, patient(() => {
   });
 
   it("follows a turn through its attempts, and resumes after it", async (test) => {
-    const chat = holdfast.chat("retried/1");
+    const chat = holdfast.chat("regenerated/1");
     const shown = gate();
     async function* generate(_, __, { job }) {
       yield `attempt ${job.attempt}`;
       await shown.opened;
       if (job.attempt === 1) throw new Error("overloaded");
     }
-    void holdfast.answer("retried/*", generate, { signal: during(test), onError() {} });
+    void holdfast.answer("regenerated/*", generate, { signal: during(test), onError() {} });
     await chat.ask("a", "Why?");
     let [text, after] = ["", undefined];
     for await (const { answer } of chat.follow()) {
@@ -84,7 +84,7 @@ describe("chats", TOGETHER, patient(() => {
     await chat.ask("b", "And?");
     assert.deepEqual((await take(resumed, ({ question }) => question)).at(-1), { question: { id: "b", prompt: "And?" } });
     // Leaving the loop during a silence must not wait for the next event.
-    assert.deepEqual(await take(holdfast.chat("retried/2").follow({ heartbeatMs: 10 }), () => true), [{}]);
+    assert.deepEqual(await take(holdfast.chat("regenerated/2").follow({ heartbeatMs: 10 }), () => true), [{}]);
   });
 
   it("loads 50 turns in a few requests", async () => {
@@ -116,18 +116,18 @@ describe("chats", TOGETHER, patient(() => {
   });
 
   it("repeats a read of answers that is cut off", async (test) => {
-    await holdfast.chat("broken/1").ask("a", "");
-    await holdfast.respond("broken-answers/1/a", ["the whole answer"]);
+    await holdfast.chat("severed/1").ask("a", "");
+    await holdfast.respond("severed-answers/1/a", ["the whole answer"]);
     const cutter = cutInside(["the whole answer"]);
     const { url } = await proxy(test, urls[0], cutter.cut);
-    const turns = await new Holdfast({ urls: [url], onRetry() {} }).chat("broken/1").read();
+    const turns = await new Holdfast({ urls: [url], onRetry() {} }).chat("severed/1").read();
     assert.deepEqual([summary(turns), cutter.remaining.size], [[["a", "the whole answer", "complete"]], 0]);
   });
 
   it("passes the text of JSON answers to the model", async (test) => {
-    const chat = holdfast.chat("parts/1");
+    const chat = holdfast.chat("structured/1");
     const partsOf = (delta) => [{ type: "data-note", data: 1 }, { type: "text-delta", id: "0", delta }];
-    void holdfast.answer("parts/*", (messages) => partsOf(echo(messages)[0]), { signal: during(test), contentType: "application/json" });
+    void holdfast.answer("structured/*", (messages) => partsOf(echo(messages)[0]), { signal: during(test), contentType: "application/json" });
     for (const id of ["a", "b"]) await chat.ask(id, id);
     await ended(chat);
     assert.deepEqual((await chat.read({ last: 1 })).map(({ parts }) => parts), [partsOf("u:a a:u:a u:b")]);
@@ -135,14 +135,14 @@ describe("chats", TOGETHER, patient(() => {
 
   it("ends a delay at a stop, also one that the response does not record", async (test) => {
     // The name does not fit into the claim.
-    const chat = holdfast.chat(`delayed/${"x".repeat(200)}`);
+    const chat = holdfast.chat(`postponed/${"x".repeat(200)}`);
     function generate(messages, _, { id }) {
       if (id === "a") throw new RetryLater(86_400_000);
       return echo(messages);
     }
-    void holdfast.answer("delayed/*", generate, { signal: during(test), onError() {} });
+    void holdfast.answer("postponed/*", generate, { signal: during(test), onError() {} });
     for (const id of ["a", "b"]) await chat.ask(id, id);
-    await until(async () => (await holdfast.subscription("delayed").status().catch(() => null))?.deferred_streams.length);
+    await until(async () => (await holdfast.subscription("postponed").status().catch(() => null))?.deferred_streams.length);
     await chat.stop("a");
     assert.deepEqual(await ended(chat), [["a", "", "cancelled"], ["b", "u:b", "complete"]]);
   });
