@@ -146,7 +146,7 @@ def test_recipe(sdk, behaviour, url, monkeypatch):
 def test_both_clients_have_the_documented_finish_reasons():
     [section] = [section for section in SECTIONS if section.startswith("Finish reasons")]
     rows = [line for line in section.splitlines() if line.startswith("|")]
-    program = 'import { FAILURES } from "./client/dist/finish-reasons.js"; console.log(...FAILURES)'
+    program = 'import { FAILURES } from "./client/dist/finish_reasons.js"; console.log(...FAILURES)'
     in_typescript = check_output([NODE, "--input-type=module", "-e", program], text=True).split()
     assert set(re.findall(r"`(\w+)`", "".join(rows))) == _finish_reasons.FAILURES == set(in_typescript)
 

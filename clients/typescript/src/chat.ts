@@ -1,7 +1,7 @@
-// The web server's side of a chat: it asks, stops and reads. See chat-worker.ts for the side that answers.
+// The web server's side of a chat: it asks, stops and reads. See chat_worker.ts for the side that answers.
 import type { CancelOptions } from "./cancel.js";
-import { answerStreamOf, bucketOf, type Question } from "./chat-layout.js";
-import { type AnswerContent, contentOf, type LoadedTurn, loadTurns, type Turn } from "./chat-turns.js";
+import { answerStreamOf, bucketOf, type Question } from "./chat_layout.js";
+import { type AnswerContent, contentOf, type LoadedTurn, loadTurns, type Turn } from "./chat_turns.js";
 import { hasCode, requirePositive } from "./error.js";
 import { withHeartbeat } from "./heartbeat.js";
 import type { History, HistoryOptions } from "./history.js";

@@ -1,6 +1,6 @@
 // Follows the parts of one result of the AI SDK, and decides whether its output is the model's whole answer.
 import type { HoldfastError } from "./error.js";
-import { incomplete } from "./finish-reasons.js";
+import { incomplete } from "./finish_reasons.js";
 import { failureOf, hasUnknownReason, type Part } from "./parts.js";
 
 export interface FinishOptions {

@@ -1,7 +1,7 @@
 // The entry point: a client of one cluster.
 import { cancel, type CancelOptions } from "./cancel.js";
 import { Chat, type ChatOptions } from "./chat.js";
-import { answer, type AnswerOptions, type AnswerWebhookOptions, type Generate, type Receiver } from "./chat-worker.js";
+import { answer, type AnswerOptions, type AnswerWebhookOptions, type Generate, type Receiver } from "./chat_worker.js";
 import { HttpFeed, type Feed } from "./feed.js";
 import { Follow, type FollowOptions } from "./follow.js";
 import { fork, type ForkOptions } from "./fork.js";

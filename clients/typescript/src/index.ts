@@ -1,13 +1,13 @@
 // The public names of the package.
 export type { CancelOptions } from "./cancel.js";
 export type { AnswerUpdate, Chat, ChatEvent, ChatFollowOptions, ChatOptions, ChatReadOptions } from "./chat.js";
-export type { ChatMessage } from "./chat-conversation.js";
-export type { Question } from "./chat-layout.js";
-export type { AnswerContent, Turn } from "./chat-turns.js";
-export type { AnswerOptions, AnswerWebhookOptions, Generate, QuestionContext, Receiver } from "./chat-worker.js";
+export type { ChatMessage } from "./chat_conversation.js";
+export type { Question } from "./chat_layout.js";
+export type { AnswerContent, Turn } from "./chat_turns.js";
+export type { AnswerOptions, AnswerWebhookOptions, Generate, QuestionContext, Receiver } from "./chat_worker.js";
 export { HoldfastError } from "./error.js";
 export { FailResponse } from "./failure.js";
-export { requireFinished } from "./finish-reasons.js";
+export { requireFinished } from "./finish_reasons.js";
 export type { Follow, FollowOptions, Position, Positions, ReadOptions, Update } from "./follow.js";
 export type { ForkOptions } from "./fork.js";
 export type { History, HistoryOptions } from "./history.js";

@@ -1,6 +1,6 @@
 // The AI SDK does not throw when its provider fails. It emits a part that says so, and then ends normally.
-import { failureOfReason, incomplete } from "./finish-reasons.js";
-import { PartDecoder } from "./part-decoder.js";
+import { failureOfReason, incomplete } from "./finish_reasons.js";
+import { PartDecoder } from "./part_decoder.js";
 
 /** A part of `fullStream`, or a chunk of a UI message stream. */
 export interface Part {

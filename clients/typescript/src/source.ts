@@ -1,6 +1,6 @@
 // Copies the output of a source, such as a language model, to a writer.
 import { PartWatcher } from "./parts.js";
-import { textOf, type TextResult } from "./result-text.js";
+import { textOf, type TextResult } from "./result_text.js";
 import { abortable, onAbort, throwIfAborted } from "./waiting.js";
 import type { Writer } from "./writer.js";
 

@@ -1,6 +1,6 @@
 // The conversation that a model gets with a question.
-import type { Question } from "./chat-layout.js";
-import { loadTurns } from "./chat-turns.js";
+import type { Question } from "./chat_layout.js";
+import { loadTurns } from "./chat_turns.js";
 import { AS_MESSAGES, isBeginning, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
 import type { Transport } from "./transport.js";

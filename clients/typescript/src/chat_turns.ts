@@ -1,5 +1,5 @@
 // Loads the answers to many questions in few requests, without waiting for those that are missing or open.
-import { answerStreamOf, isQuestion, type Question } from "./chat-layout.js";
+import { answerStreamOf, isQuestion, type Question } from "./chat_layout.js";
 import { HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import type { CloseReason, Message } from "./message.js";
 import { query } from "./paths.js";

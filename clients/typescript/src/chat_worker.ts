@@ -1,7 +1,7 @@
 // Answers the questions of chats, in a pool of workers or in the receiver of a webhook.
-import { type ChatMessage, conversationOf } from "./chat-conversation.js";
-import { answerStreamOf, bucketOf, isQuestion, type Question } from "./chat-layout.js";
-import { subscribeToChats } from "./chat-subscription.js";
+import { type ChatMessage, conversationOf } from "./chat_conversation.js";
+import { answerStreamOf, bucketOf, isQuestion, type Question } from "./chat_layout.js";
+import { subscribeToChats } from "./chat_subscription.js";
 import { hasCode, requirePositive } from "./error.js";
 import type { Job } from "./job.js";
 import type { Ending } from "./lifecycle.js";
