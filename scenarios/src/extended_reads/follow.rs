@@ -185,8 +185,8 @@ impl Client {
                 cluster.shape().is_spread() && !cluster.is_healed(),
                 Exemption::MirrorDelay,
             ) || cluster.exempt_if(
-                // A node with another object store cannot read tiered data.
-                cluster.has_node_with_other_store() || has_slow_reads(),
+                // In the first two cases, tiered data cannot be read at all.
+                cluster.has_node_with_other_store() || cluster.has_vanished_cold_data() || has_slow_reads(),
                 Exemption::FollowedReadDelay,
             )
         };

@@ -26,6 +26,13 @@ const KINDS: [&str; 3] = ["/record/", "/owner/", "/group-"];
 const CUT_BYTES_MAX: usize = 4000;
 
 impl Cluster {
+    /// Whether tiered data is unreadable now. Procedures are queued, so that may be long after the fault was injected.
+    #[must_use]
+    pub fn has_vanished_cold_data(&self) -> bool {
+        let vanished = &self.state().lifecycle.vanished;
+        vanished.iter().any(|key| named(key).is_some())
+    }
+
     /// The cluster must rewrite its backup. The operator returns the cold data from a copy.
     pub(crate) async fn lose_objects(self, defect: Defect) -> Outcome {
         let cold = &self.0.shape.config.cold;
