@@ -1,4 +1,5 @@
-// The adapter with each supported version of the AI SDK and its OpenAI provider, judged by what a reader of the response gets.
+// The adapter with each supported version of the AI SDK and its OpenAI provider, judged by what a reader of the
+// response gets.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 

@@ -17,7 +17,8 @@ const NDJSON = { "content-type": "application/x-ndjson" };
 const TEXT = { contentType: "text/plain" };
 const WITH_FETCH = { fetch: (url, init) => fetch(url, init) };
 
-// Whether writes share a request depends on the time since the last overlap. With a clock that stands still, they always do.
+// Whether writes share a request depends on the time since the last overlap. With a clock that stands still, they
+// always do.
 performance.now = () => 0;
 
 const linesFor = (body, result) => JSON.parse(body).items.map((_, index) => `${JSON.stringify({ index, ...result })}\n`).join("");

@@ -45,7 +45,8 @@ pub trait ColdStore: Send + Sync + 'static {
     /// [`ColdError::NotFound`] if the object doesn't exist.
     fn get_range(&self, key: &str, range: Range<u64>) -> Fut<'_, Result<Bytes, ColdError>>;
 
-    /// Reads a whole range of an object, if that needs no waiting for a device or the network. `None` says nothing about the object.
+    /// Reads a whole range of an object, if that needs no waiting for a device or the network. `None` says nothing
+    /// about the object.
     fn get_cached(&self, _key: &str, _range: Range<u64>) -> Option<Bytes> {
         None
     }

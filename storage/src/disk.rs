@@ -71,7 +71,8 @@ pub trait File: Send + Sync + 'static {
     /// Reads up to `len` bytes at `offset`; fewer only at the end of the file.
     fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>>;
 
-    /// Reads exactly `len` bytes at `offset`, if that needs no waiting for the device. `None` says nothing about the file.
+    /// Reads exactly `len` bytes at `offset`, if that needs no waiting for the device. `None` says nothing about the
+    /// file.
     fn read_cached(&self, _offset: u64, _len: usize) -> Option<Bytes> {
         None
     }

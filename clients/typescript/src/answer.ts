@@ -73,7 +73,8 @@ export class JobResponse implements ResponseAttempt {
         options.onCreated?.();
         return acquired;
       }
-      // A death would now park the job, and no worker would close the response. Its own count already ends the attempts.
+      // A death would now park the job, and no worker would close the response. Its own count already ends the
+      // attempts.
       if (this.#isLastDelivery && this.#hasCount) await reschedule(client.transport, address, { signal: this.#aborted });
       return await this.#write(acquired);
     } catch (error) {

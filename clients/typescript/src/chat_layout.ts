@@ -1,4 +1,5 @@
-// Where a chat keeps its questions and answers, and which subscription serves it. The Python package has the same layout.
+// Where a chat keeps its questions and answers, and which subscription serves it. The Python package has the same
+// layout.
 import { streamPath } from "./paths.js";
 
 /** A message of a chat's stream. */

@@ -139,7 +139,8 @@ export class Outbox {
       this.#isDispatchQueued = false;
       this.#dispatch();
     };
-    // Without an interval to gather them, the first write of a turn would leave alone, and the others would wait for it.
+    // Without an interval to gather them, the first write of a turn would leave alone, and the others would wait for
+    // it.
     if (lane.pacing === this.#load) afterThisTurn(dispatch);
     else queueMicrotask(dispatch);
   }

@@ -1,4 +1,5 @@
-// Requests and responses as plain objects, because `Headers` and `Response` would cost more than all other work for a token.
+// Requests and responses as plain objects, because `Headers` and `Response` would cost more than all other work for a
+// token.
 
 /** Headers, with names in lower case. */
 export type Fields = Record<string, string | undefined>;

@@ -1,5 +1,6 @@
 // The UI messages of a result of the AI SDK, as the source of a response.
-// Their chunks lack the provider's finish reason and its error, so the ending is decided from the parts that they are made of.
+// Their chunks lack the provider's finish reason and its error, so the ending is decided from the parts that they are
+// made of.
 import { type FinishOptions, Generation, notUnderstood, retried } from "./generation.js";
 import { hasUnknownReason, type Part } from "./parts.js";
 
@@ -35,7 +36,8 @@ function messagesOfResult(result: MessageResult<StreamOptions, Part>, options: S
   let [shown, shownBeforeStep] = [0, 0];
   const chunks = result.toUIMessageStream({
     ...sdkOptions,
-    // The SDK calls this for each part before it converts it. A second stream would not work with a single-consumer result.
+    // The SDK calls this for each part before it converts it. A second stream would not work with a single-consumer
+    // result.
     messageMetadata({ part }) {
       generation.observe(part);
       if (part.type === "start-step") shownBeforeStep = shown;

@@ -1,4 +1,5 @@
-// The responses of one job. The job succeeds only when all of them have ended, whatever its handler does with their errors.
+// The responses of one job. The job succeeds only when all of them have ended, whatever its handler does with their
+// errors.
 import type { JobAddress } from "./seq.js";
 
 /** What the jobs of one stream in a wake share. */

@@ -1,4 +1,5 @@
-// Makes one attempt at a request: to the current node, with the current access token, through `fetch` or its dispatcher.
+// Makes one attempt at a request: to the current node, with the current access token, through `fetch` or its
+// dispatcher.
 import { Attempt } from "./attempt.js";
 import type { Call, Result } from "./call.js";
 import { reasonOf, redirectError, unreachable } from "./diagnosis.js";

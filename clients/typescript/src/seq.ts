@@ -3,7 +3,8 @@
 //     FENCE.INDEX.NUMBER.SUBSCRIPTION:STREAM;STAGE
 //
 // `FENCE.INDEX` is the rank, which orders the attempts. `NUMBER` counts them, and the names identify the job.
-// Version 0.5.0 writes and reads only the rank, so its attempts and these fence each other. The Python package has the same format.
+// Version 0.5.0 writes and reads only the rank, so its attempts and these fence each other. The Python package has the
+// same format.
 
 /** Where a job comes from. */
 export interface JobAddress {

@@ -144,7 +144,8 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
         if (closeReason) await run((job) => onClose!({ closeReason }, job));
         // The handler may have returned early because of its signal.
         if (signal.aborted) return "unfinished";
-        // Saves the progress now. Otherwise a death in the next job would add to the failures of this one, and park the stream.
+        // Saves the progress now. Otherwise a death in the next job would add to the failures of this one, and park the
+        // stream.
         if (scope.wasRetried && shareMs !== Infinity) shareEndAt = 0;
         isReading = hasProgress = true;
         context.attempt = 1;

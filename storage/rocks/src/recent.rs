@@ -15,8 +15,8 @@ use bytes::Bytes;
 use rocksdb::WriteBatch;
 use storage::index::{Change, Page};
 
-/// The most rows before they are written. An append changes three, so this lets a thousand streams get two appends each meanwhile. More
-/// would save little, and lengthen the write, for which the appends of its group wait.
+/// The most rows before they are written. An append changes three, so this lets a thousand streams get two appends each
+/// meanwhile. More would save little, and lengthen the write, for which the appends of its group wait.
 const ROWS_MAX: usize = 4096;
 
 /// The most bytes before they are written, approximately.

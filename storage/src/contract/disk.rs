@@ -50,7 +50,7 @@ pub async fn written_bytes_are_read(disk: &dyn Disk) {
     assert_eq!(file.len().await.expect("len"), 11);
 }
 
-/// A read that does not wait may give up, but returns neither old bytes nor fewer than it was asked for.
+/// A read that does not wait may give up, but returns neither stale bytes nor fewer than it was asked for.
 pub async fn a_cached_read_is_whole_and_current_or_absent(disk: &dyn Disk) {
     let file = create(disk, "cached/a", b"hello world").await;
     write(&*file, 6, b"there").await;

@@ -39,7 +39,8 @@ impl Journal {
         }
     }
 
-    /// As [`Journal::read`], if the bytes are in memory or in the page cache, so it may run on any thread. `None` after any error.
+    /// As [`Journal::read`], if the bytes are in memory or in the page cache, so it may run on any thread. `None` after
+    /// any error.
     #[must_use]
     pub fn read_cached(&self, position: Position, len: usize) -> Option<Bytes> {
         if let Some(bytes) = self.shared().queued(position, len as u64).ok()? {

@@ -187,7 +187,7 @@ def _close_all(connections: list[Connection]) -> None:
 
 
 def _close_abandoned(connections: list[Connection], pid: int) -> None:
-    """The event loop refers to the idle connections of a client that nobody has closed. Runs in any thread."""
+    """The event loop refers to the idle connections of a client that was not closed. Runs in any thread."""
     if connections and pid == os.getpid():
         io_loop().call_soon_threadsafe(_close_all, connections)
 

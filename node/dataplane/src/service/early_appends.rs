@@ -36,7 +36,8 @@ const BYTES_MAX: u64 = 16 << 20;
 /// Producers whose last append is remembered, which saves a look at the index with each append.
 const PRODUCERS: NonZeroUsize = NonZeroUsize::new(16 * 1024).expect("not zero");
 
-/// A producer of a stream, as a hash, which spares every append two copies of both names. A collision changes only how long an append waits.
+/// A producer of a stream, as a hash, which spares every append two copies of both names. A collision changes only how
+/// long an append waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Producer(u64);
 

@@ -144,7 +144,8 @@ impl Writer {
         self.carry(group, &mut command, routing, deadline).await
     }
 
-    /// The command is borrowed from here on, because each `async fn` that took it would hold two copies in the future of every append.
+    /// The command is borrowed from here on, because each `async fn` that took it would hold two copies in the future
+    /// of every append.
     fn carry(
         &self,
         group: GroupId,

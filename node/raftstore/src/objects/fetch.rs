@@ -77,8 +77,8 @@ impl Store {
         try_join_all(sources.map(|(run, source)| self.wait_for(run, source))).await
     }
 
-    /// Reads and verifies an uncompressed run, if the store has it without waiting. It is not cached, since the store's own cache has the
-    /// same bytes. Any failure is left to [`Store::read_runs`].
+    /// Reads and verifies an uncompressed run, if the store has it without waiting. It is not cached, since the store's
+    /// own cache has the same bytes. Any failure is left to [`Store::read_runs`].
     pub(crate) fn read_at_hand(&self, run: &StoredRun) -> Option<Bytes> {
         if run.location.frame_len.is_some() {
             return None;

@@ -54,7 +54,8 @@ struct Session {
     lease: Option<Lease>,
     heartbeats: Heartbeats,
     pacer: Pacer,
-    /// When the last event was built, until it is charged. An event of a backlog is free: a pause would not merge it with another.
+    /// When the last event was built, until it is charged. An event of a backlog is free: a pause would not merge it
+    /// with another.
     uncharged: Option<Instant>,
 }
 

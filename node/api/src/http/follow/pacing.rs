@@ -1,7 +1,8 @@
 //! Pacing of the events of one response: changes are batched by load, not by the clock.
 //!
-//! Each event has a cost, expressed as the time that it must last. A response pauses only when its events have cost more than the time
-//! that has passed, and whatever changes meanwhile shares its next event. This is a token bucket in the form of GCRA.
+//! Each event has a cost, expressed as the time that it must last. A response pauses only when its events have cost
+//! more than the time that has passed, and whatever changes meanwhile shares its next event. This is a token bucket in
+//! the form of GCRA.
 
 use std::time::Duration;
 
@@ -27,7 +28,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 pub(super) struct EventCost {
     /// The length of its id; 0 without one.
     pub(super) id_bytes: usize,
-    /// The time that its task then waited for a thread. Unlike a rate of events, it reflects the size of the machine and all other load.
+    /// The time that its task then waited for a thread. Unlike a rate of events, it reflects the size of the machine
+    /// and all other load.
     pub(super) queued: Duration,
 }
 

@@ -90,8 +90,8 @@ pub(super) async fn claim(
     attempt(scope, &mut command(scope.options, stream, append, Bytes::new()), held).await
 }
 
-/// Appends a body that the caller keeps. A `+json` type is framed for the stream's mode as the local replica has it, which saves a
-/// linearizable read. The state machine rejects the wrong framing; the append is then repeated.
+/// Appends a body that the caller keeps. A `+json` type is framed for the stream's mode as the local replica has it,
+/// which saves a linearizable read. The state machine rejects the wrong framing; the append is then repeated.
 async fn append_in_any_mode(scope: &Scope<'_>, command: &Command) -> WriteResult {
     let (cx, stream) = (scope.cx, &command.stream);
     let attempt = |json_mode| async move {
@@ -139,7 +139,8 @@ async fn attempt(scope: &Scope<'_>, command: &mut Command, held: &mut Reservatio
     Ok(written)
 }
 
-/// The error for an invalid JSON body, unless the stream is missing, recreated, closed, or of another type: those errors come first.
+/// The error for an invalid JSON body, unless the stream is missing, recreated, closed, or of another type: those
+/// errors come first.
 async fn invalid_body(scope: &Scope<'_>, command: &Command, error: ApiError) -> ApiError {
     match conditions::row(scope.cx, &command.stream, command.options.incarnation).await {
         Ok((row, position)) => conditions::objection(&row, &position, content_type(command)).unwrap_or(error),

@@ -1,6 +1,7 @@
 //! The headers of an item of `POST /v1/append`.
 //!
-//! They are a short list, whose values share the memory of the request body. A `HeaderMap` would hash and copy each name.
+//! They are a short list, whose values share the memory of the request body. A `HeaderMap` would hash and copy each
+//! name.
 
 use std::borrow::Cow;
 

@@ -1,6 +1,7 @@
 //! A write to a stream: PUT, POST or DELETE, as a request of its own or as an item of `POST /v1/append`.
 //!
-//! Both forms are parsed here. Authorization and the handlers see only the result, so they cannot treat the two differently.
+//! Both forms are parsed here. Authorization and the handlers see only the result, so they cannot treat the two
+//! differently.
 
 use http::{HeaderMap, Method, header};
 
@@ -31,7 +32,8 @@ pub(in crate::http) struct Write {
     deferred: DeferredError,
 }
 
-/// The first error among the headers that are judged only after authorization, so that a client without the right gets 401 or 403.
+/// The first error among the headers that are judged only after authorization, so that a client without the right gets
+/// 401 or 403.
 #[derive(Debug, Default)]
 struct DeferredError(Option<Box<ApiError>>);
 
@@ -216,7 +218,8 @@ fn post(headers: &impl Headers, deferred: &mut DeferredError) -> Result<WriteAct
     })
 }
 
-/// The stream of a POST with `Stream-Create: true`. It is open and has no producer, because the append is still to come.
+/// The stream of a POST with `Stream-Create: true`. It is open and has no producer, because the append is still to
+/// come.
 fn implied_creation(headers: &impl Headers) -> Result<Box<Creation>, ApiError> {
     let create = Create {
         closed: false,

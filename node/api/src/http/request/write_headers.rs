@@ -143,7 +143,8 @@ impl UntypedAppend {
         }
     }
 
-    /// Completes the append once its body is known: without a body it must close the stream, with one it has a content type.
+    /// Completes the append once its body is known: without a body it must close the stream, with one it has a content
+    /// type.
     pub(in crate::http) fn typed(self, body_len: usize) -> Result<Append, ApiError> {
         if body_len == 0 {
             if self.append.close {

@@ -16,8 +16,8 @@ const GROWTH: u64 = 4;
 /// The most readers of a node that have large pieces. Every client seems fast until the buffers of its connection are full.
 const LARGE_READERS: Quantum = Quantum::new(1..=16);
 
-/// Shorter pieces are joined: one write of 1 MiB to a socket costs 40% less than sixteen of 64 KiB. For longer ones, the copy costs more
-/// than it saves.
+/// Shorter pieces are joined: one write of 1 MiB to a socket costs 40% less than sixteen of 64 KiB. For longer ones,
+/// the copy costs more than it saves.
 const JOIN_BELOW_BYTES: usize = 128 << 10;
 
 /// A client keeps up if it takes the bytes of one fetch within this time.

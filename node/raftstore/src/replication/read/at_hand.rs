@@ -1,7 +1,8 @@
 //! Reads of chunks that the operating system has in its page cache, on the thread of the request.
 //!
-//! The hand-off to a blocking thread and back costs more than such a read, and the bytes then are in the cache of another core. This
-//! path only ever returns verified bytes. It gives up on anything else, and leaves errors, retries and repairs to [`super::chunks`].
+//! The hand-off to a blocking thread and back costs more than such a read, and the bytes then are in the cache of
+//! another core. This path only ever returns verified bytes. It gives up on anything else, and leaves errors, retries
+//! and repairs to [`super::chunks`].
 
 use bytes::Bytes;
 use net::rt::Quantum;

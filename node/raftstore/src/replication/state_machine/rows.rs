@@ -182,8 +182,9 @@ impl<'a> Rows<'a> {
         batch.put(key(last), chunk.encode());
     }
 
-    /// The ends and encoded rows of the chunks of the bytes `from..to`, in order, if a chunk ends at `to` and they are few, as in a
-    /// finished response. Each row then gives the key of the previous one, and a lookup by key costs a fraction of a scan.
+    /// The ends and encoded rows of the chunks of the bytes `from..to`, in order, if a chunk ends at `to` and they are
+    /// few, as in a finished response. Each row then gives the key of the previous one, and a lookup by key costs a
+    /// fraction of a scan.
     pub(crate) fn few_chunks(
         self,
         incarnation: u64,

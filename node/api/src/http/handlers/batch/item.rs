@@ -94,8 +94,8 @@ impl Items {
         result
     }
 
-    /// Each item is authorized when it starts, because it may have waited for its predecessors. Its body is complete by then, so it needs
-    /// no second check.
+    /// Each item is authorized when it starts, because it may have waited for its predecessors. Its body is complete by
+    /// then, so it needs no second check.
     async fn authorize(&self, request: &mut ApiRequest) -> Result<RequestContext, ApiError> {
         let is_producer_append = matches!(request, ApiRequest::Write(write) if write.is_producer_append());
         let credentials = Credentials::of(&self.head);

@@ -1,6 +1,7 @@
 //! `POST /v1/append`: writes to many streams in one request.
 //!
-//! Each item is parsed into the same [`Write`](crate::http::request::Write) as a single request, so it has the same semantics, permissions, quotas and limits.
+//! Each item is parsed into the same [`Write`](crate::http::request::Write) as a single request, so it has the same
+//! semantics, permissions, quotas and limits.
 //!
 //! | file | contents |
 //! |---|---|
@@ -42,8 +43,8 @@ const ITEM_BYTES: usize = 8 * 1024;
 /// Charged for a result until the client has read it.
 const RESULT_BYTES: usize = 512;
 
-/// How long the first results wait for the others. A response that is sent whole costs both sides one system call, instead of one
-/// for its head, for each group, and for its end.
+/// How long the first results wait for the others. A response that is sent whole costs both sides one system call,
+/// instead of one for its head, for each group, and for its end.
 const LINGER: Duration = Duration::from_millis(5);
 
 const REMEDY: &str = "send fewer items per request, and large bodies as single appends";
