@@ -6,15 +6,13 @@
 
 pub mod server;
 
-pub use admin::{ProcessFigures, credential_warnings, duties::reports as duty_reports};
 pub use node_api::traces;
-use node_api::{http, listener};
-use node_controlplane::{admin, control_tasks};
+pub use node_controlplane::admin::{ProcessFigures, credential_warnings, duties::reports as duty_reports};
 pub use node_controlplane::{backup, operations, recovery};
+pub use node_dataplane::service::NodeStatus;
 pub use node_dataplane::{admin_api, copy_api, service};
 pub use node_membership::{cluster, identity, peer};
 pub use node_model::{ids, lock_labels, stream, timestamp};
 pub use node_policy::{access, config, decision_row, webhook};
 pub use node_raftstore::{keys, objects, replication};
 pub use server::{Ending, Environment, FatalError, Node, RestartReason, StartError};
-pub use service::NodeStatus;

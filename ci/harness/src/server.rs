@@ -9,7 +9,9 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::{Builder, Error, Process, Settings, Signal, TIMEOUT};
+use rustix::process::Signal;
+
+use crate::{Builder, Error, Process, Settings, TIMEOUT};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -7,6 +7,7 @@
     reason = "this test reads the sources, and belongs to no node"
 )]
 
+mod imports;
 mod layers;
 
 use std::{

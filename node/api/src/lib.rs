@@ -11,10 +11,3 @@
 pub mod http;
 pub mod listener;
 pub mod traces;
-
-use node_controlplane::{admin, backup, operations};
-use node_dataplane::{admin_api, copy_api, service};
-use node_membership::{identity, peer};
-use node_model::{stream, timestamp};
-use node_policy::{access, budget, config};
-use node_raftstore::replication;

@@ -1,18 +1,13 @@
-//! The background tasks that manage a cluster and its data, boxed as those of [`crate::service::tasks`].
+//! The background tasks that manage a cluster and its data, boxed as those of [`node_dataplane::service::tasks`].
 
 use std::{sync::Arc, time::Duration};
 
 use net::rng::{RngSource, RngStream};
 use net::rt;
+use node_dataplane::service::{Service, tasks::Task};
+use node_raftstore::objects::Store;
 
-use crate::{
-    admin::events,
-    backup,
-    objects::Store,
-    operations::Operations,
-    service::{Service, tasks::Task},
-    tiering,
-};
+use crate::{admin::events, backup, operations::Operations, tiering};
 
 pub fn run_operations(operations: &Arc<Operations>) -> Task {
     Box::pin(operations.clone().run())

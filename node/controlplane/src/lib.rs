@@ -17,9 +17,3 @@ pub mod control_tasks;
 pub mod operations;
 pub mod recovery;
 pub mod tiering;
-
-use node_dataplane::{admin_api, service};
-use node_membership::{cluster, identity, peer};
-use node_model::{ids, stream, timestamp};
-use node_policy::{access, config, decision_row};
-use node_raftstore::{keys, objects, replication, subscription_repair};

@@ -23,21 +23,22 @@ mod erasure;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use node_membership::cluster::roster;
+use node_membership::identity::UniqueId;
+use node_model::ids::{GroupId, MemberId, NodeId};
 use serde::{Deserialize, Serialize};
 
-pub use crate::cluster::roster::{AdminRequest, MoveReason, OperationState, Role, Turn};
+pub use node_membership::cluster::roster::{AdminRequest, MoveReason, OperationState, Role, Turn};
 
 // Former name.
 #[doc(hidden)]
-pub use crate::cluster::roster::AdminRequest as Order;
+pub use node_membership::cluster::roster::AdminRequest as Order;
 
 pub use self::duties::DutyReport;
 pub use self::erasure::{Erasure, ErasurePhase, NameList, Remains, RetainingFork};
-pub use crate::config::NodeRole;
-use crate::ids::{GroupId, MemberId, NodeId};
-pub use crate::replication::{Duty, ScrubReport};
-pub use crate::webhook::Rotation;
-use crate::{cluster::roster, identity::UniqueId};
+pub use node_policy::config::NodeRole;
+pub use node_policy::webhook::Rotation;
+pub use node_raftstore::replication::{Duty, ScrubReport};
 
 /// A value of an enum that later versions may extend.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

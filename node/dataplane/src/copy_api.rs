@@ -3,14 +3,14 @@
 //! A body with data is a *frame*: one line of JSON, and then bytes as a stream stores them.
 
 use bytes::Bytes;
+use node_model::stream::{Lifetime, StreamName, StreamRow};
 use node_model::timestamp;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-pub use crate::stream::copy::{
+pub use node_model::stream::copy::{
     AppendInfo, CopyOrigin, CopySource, CopyStatus, Import, PAGE_APPENDS_MAX, PAGE_PRODUCERS_MAX, ProducerInfo,
     ProducerPage, Version, WriterState,
 };
-use crate::stream::{Lifetime, StreamName, StreamRow};
 
 /// The longest first line of a frame. The most appends and producers fit, with the longest ids and numbers.
 pub const HEAD_BYTES_MAX: usize = 3 << 19;
@@ -150,10 +150,10 @@ pub fn decode<T: DeserializeOwned>(body: &Bytes) -> Result<(T, Bytes), BadFrame>
 
 #[cfg(test)]
 mod tests {
+    use node_model::stream::{Offset, PRODUCER_ID_BYTES_MAX};
     use proptest::{collection::vec, prelude::*, sample::Index};
 
     use super::*;
-    use crate::stream::{Offset, PRODUCER_ID_BYTES_MAX};
 
     fn page(appends: &[Vec<u8>]) -> Page {
         let row = StreamRow {

@@ -11,8 +11,3 @@
 pub mod admin_api;
 pub mod copy_api;
 pub mod service;
-
-use node_membership::{cluster, identity, peer};
-use node_model::{ids, lock_labels, stream};
-use node_policy::{access, budget, config, webhook};
-use node_raftstore::{objects, replication};

@@ -1,18 +1,17 @@
 //! Identity of nodes and clusters: their unique ids, the bootstrap record, and what a node tells of itself in a
 //! handshake.
 
-use crate::config::NodeRole;
-use crate::ids::{MemberId, NodeId};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use net::rt;
+use node_model::ids::{MemberId, NodeId};
+use node_policy::config::NodeRole;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 /// For `serialize_with`: people are shown the number of a node, not its id as a member.
 pub mod numbers {
+    use node_model::ids::MemberId;
     use serde::Serializer;
-
-    use crate::ids::MemberId;
 
     pub fn one<S: Serializer>(member: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_u64(member.node().0)

@@ -11,6 +11,3 @@
 pub mod cluster;
 pub mod identity;
 pub mod peer;
-
-use node_model::{ids, stream};
-use node_policy::{access, config, decision_row};

@@ -15,5 +15,3 @@ pub mod budget;
 pub mod config;
 pub mod decision_row;
 pub mod webhook;
-
-use node_model::{ids, stream, timestamp};

@@ -17,7 +17,3 @@ pub mod objects;
 pub mod replication;
 pub mod subscription_repair;
 mod ticks;
-
-use node_membership::{cluster, identity, peer};
-use node_model::{ids, lock_labels, stream};
-use node_policy::{config, decision_row};

@@ -5,18 +5,16 @@
 use std::{io, sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
+use node_controlplane::backup::restore::backup_states;
+use node_dataplane::service::Service;
+use node_membership::cluster::quarantine::{self, Denied, QuarantineError};
+use node_raftstore::replication::{self, RebuildError};
 use storage::disk::Disk;
 
 use super::{
     error::{RestartReason, StartError},
     lifecycle::Lifecycle,
     preflight::Preflight,
-};
-use crate::{
-    backup::restore::backup_states,
-    cluster::quarantine::{self, Denied, QuarantineError},
-    replication::{self, RebuildError},
-    service::Service,
 };
 
 const RETRY_PAUSE: Duration = Duration::from_secs(2);

@@ -1,14 +1,15 @@
 //! The environment of a node: its disk, index, object store, clock, random numbers, and route to webhook receivers.
 //!
-//! Settings are in the [`Config`](crate::config::Config). Sockets, tasks and timers come from [`net::rt`], which asks
+//! Settings are in the [`Config`](node_policy::config::Config). Sockets, tasks and timers come from [`net::rt`], which asks
 //! the thread it runs on for its engine. Nothing here tells a node whether its environment is simulated.
 
 use std::sync::Arc;
 
 use net::{clock::Clock, encryption::Encryption, entropy::Entropy, rng::RngSource};
+use node_api::traces::Traces;
+use node_policy::access::Access;
+use node_policy::webhook::Webhooks;
 use storage::{cold::ColdStore, disk::Disk, index::Index};
-
-use crate::{access::Access, traces::Traces, webhook::Webhooks};
 
 /// The environment of one node. Clones are the same.
 #[derive(Clone)]

@@ -2,11 +2,9 @@
 
 use std::{io, sync::Arc};
 
-use crate::{
-    cluster::{BootstrapError, Excluded, IdentityError, quarantine::Denied},
-    config::ConfigProblem,
-    replication,
-};
+use node_membership::cluster::{BootstrapError, Excluded, IdentityError, quarantine::Denied};
+use node_policy::config::ConfigProblem;
+use node_raftstore::replication;
 
 /// Why a node does not start. The message says what to do.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +64,7 @@ impl StartError {
         Self::Listen { address, error }
     }
 
-    /// Whether the data is damaged, so that only other nodes have all of it. See [`quarantine`](crate::cluster::quarantine).
+    /// Whether the data is damaged, so that only other nodes have all of it. See [`quarantine`](node_membership::cluster::quarantine).
     #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::IndexUnusable { .. }) || matches!(self, Self::Data(error) if error.is_damage())

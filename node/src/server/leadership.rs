@@ -3,13 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
+use node_dataplane::service::Service;
+use node_raftstore::replication::{DiskStallDetector, DiskState, Leader};
 use rand::RngExt;
 
 use super::{lifecycle::Lifecycle, notices};
-use crate::{
-    replication::{DiskStallDetector, DiskState, Leader},
-    service::Service,
-};
 
 /// The pause between two attempts to balance leadership.
 const BALANCE_EVERY: Duration = Duration::from_secs(2);

@@ -4,22 +4,22 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use net::rt::Instant;
+use node_api::listener::Listener;
+use node_controlplane::admin::{ProcessFigures, ProcessSource, unready_reasons};
+use node_controlplane::operations::{
+    AdminRequestRefused, ClusterHealth, OpenOperation, Operations, RestartCheck, RosterError,
+};
+use node_dataplane::admin_api::{Accepted, AdminRequest};
+use node_dataplane::service::{NodeStatus, Query, ReadError, Service, WriteError, buckets::Missing, read::Reading};
+use node_model::ids::MemberId;
+use node_model::stream::{Command, Outcome, StreamName, StreamRow};
+use node_policy::access::Access;
+use node_raftstore::replication::Groups;
 
 use super::{
     error::Ending,
     lifecycle::Lifecycle,
     shutdown::{fatal, shutdown},
-};
-use crate::ids::MemberId;
-use crate::{
-    access::Access,
-    admin::{ProcessFigures, ProcessSource, unready_reasons},
-    admin_api::{Accepted, AdminRequest},
-    listener::Listener,
-    operations::{AdminRequestRefused, ClusterHealth, OpenOperation, Operations, RestartCheck, RosterError},
-    replication::Groups,
-    service::{NodeStatus, Query, ReadError, Service, WriteError, buckets::Missing, read::Reading},
-    stream::{Command, Outcome, StreamName, StreamRow},
 };
 
 /// A running node. Clones are the same node.

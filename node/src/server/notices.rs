@@ -13,10 +13,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{Instant, Mutex, MutexGuard};
-
-use crate::ids::{GroupId, MemberId};
-use crate::peer::{Message, NotExecuted, PeerState, Peers};
-use crate::replication::{DiskState, Unavailable};
+use node_membership::peer::{Message, NotExecuted, PeerState, Peers};
+use node_model::ids::{GroupId, MemberId};
+use node_raftstore::replication::{DiskState, Unavailable};
 
 const VERSION: u8 = 1;
 

@@ -4,18 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::Mutex;
+use node_controlplane::admin::{answer_reach, clocks::encode_clock};
+use node_controlplane::backup::{answer_back_up, answer_backup_status};
+use node_controlplane::operations::{Operations, answer_health};
+use node_dataplane::service::Service;
+use node_membership::peer::{Handler, Message, NotExecuted, Reply};
+use node_model::ids::{GroupId, MemberId};
+use node_raftstore::replication::RepairSource;
 use tokio::sync::OnceCell;
 
 use super::{lifecycle::Lifecycle, usage_exchange};
-use crate::{
-    admin::{answer_reach, clocks::encode_clock},
-    backup::{answer_back_up, answer_backup_status},
-    ids::{GroupId, MemberId},
-    operations::{Operations, answer_health},
-    peer::{Handler, Message, NotExecuted, Reply},
-    replication::RepairSource,
-    service::Service,
-};
 
 /// Hands the requests of other nodes to the part they are for.
 pub(super) struct PeerRequests {

@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use net::{encryption::Encryption, rng::RngSource};
+use node_api::listener::Listener;
+use node_membership::cluster::{ClusterMembership, IdentityError, MembershipSettings, quarantine::QuarantineError};
+use node_membership::peer::{PeerOptions, Peers};
+use node_policy::config::{BODY_MAX, Config};
 use storage::disk::Disk;
 
 use super::{error::StartError, required_access::check_required_access};
-use crate::{
-    cluster::{ClusterMembership, IdentityError, MembershipSettings, quarantine::QuarantineError},
-    config::{BODY_MAX, Config},
-    listener::Listener,
-    peer::{PeerOptions, Peers},
-};
 
 /// Reads the identity of a data directory, and checks it against the configuration and the nodes that are running. Writes nothing.
 async fn open_membership(

@@ -4,10 +4,10 @@
 use std::{io, sync::Arc};
 
 use net::rt;
+use node_policy::config::Access;
 use storage::disk::Disk;
 
 use super::error::StartError;
-use crate::config::Access;
 
 /// An empty file. It is not a field of the identity, which earlier versions would then reject.
 const MARKER: &str = "access.required";

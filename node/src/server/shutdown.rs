@@ -3,13 +3,16 @@
 use std::{sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
+use node_api::listener::Listener;
+use node_controlplane::control_tasks;
+use node_controlplane::operations::Operations;
+use node_dataplane::service::Service;
 
 use super::{
     error::{Ending, FatalError, RestartReason},
     lifecycle::Lifecycle,
     notices,
 };
-use crate::{control_tasks, listener::Listener, operations::Operations, service::Service};
 
 /// The pause between two checks whether this node leads a group again.
 const CHECK_EVERY: Duration = Duration::from_millis(200);

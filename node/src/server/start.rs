@@ -3,6 +3,20 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use node_api::http::Http;
+use node_api::listener::Listener;
+use node_controlplane::admin::{ProcessSource, connections::ConnectionCounts, warnings};
+use node_controlplane::backup::restore::backup_states;
+use node_controlplane::operations::Operations;
+use node_dataplane::service::{Resources, Service, waiters::Waiters};
+use node_membership::cluster::{
+    ClusterMembership,
+    quarantine::{self, Denied},
+};
+use node_membership::identity::BootstrapRecord;
+use node_policy::config::{ColdBackend, Config};
+use node_raftstore::objects::{self, Store};
+use node_raftstore::replication::{self, Groups, OpenedGroups, RebuildError, WithoutCopy};
 
 use super::{
     corrupt_index,
@@ -14,22 +28,6 @@ use super::{
     preflight::{Preflight, preflight},
     required_access::record_required_access,
     tasks,
-};
-use crate::{
-    admin::{ProcessSource, connections::ConnectionCounts, warnings},
-    backup::restore::backup_states,
-    cluster::{
-        ClusterMembership,
-        quarantine::{self, Denied},
-    },
-    config::{ColdBackend, Config},
-    http::Http,
-    identity::BootstrapRecord,
-    listener::Listener,
-    objects::{self, Store},
-    operations::Operations,
-    replication::{self, Groups, OpenedGroups, RebuildError, WithoutCopy},
-    service::{Resources, Service, waiters::Waiters},
 };
 
 impl Node {

@@ -3,6 +3,14 @@
 use std::sync::Arc;
 
 use net::{entropy::Entropy, rng::RngSource, rt};
+use node_controlplane::backup::restore::RestoringBootstrap;
+use node_controlplane::control_tasks;
+use node_controlplane::operations::Operations;
+use node_controlplane::recovery::RecoveringBootstrap;
+use node_dataplane::service::{Service, tasks};
+use node_membership::cluster::{GroupBootstrap, Joined};
+use node_policy::config::ColdBackend;
+use node_raftstore::objects::{self, Store};
 
 use super::{
     corrupt_index::restart_when_corrupt,
@@ -10,16 +18,6 @@ use super::{
     leadership::{balance, repeat_notice, watch_disk},
     lifecycle::Lifecycle,
     usage_exchange,
-};
-use crate::{
-    backup::restore::RestoringBootstrap,
-    cluster::{GroupBootstrap, Joined},
-    config::ColdBackend,
-    control_tasks,
-    objects::{self, Store},
-    operations::Operations,
-    recovery::RecoveringBootstrap,
-    service::{Service, tasks},
 };
 
 /// Spawns all tasks. Their order and the names of their random streams determine every simulated run.

@@ -10,13 +10,10 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
-
-use crate::ids::{GroupId, MemberId};
-use crate::{
-    access::{Account, Usage},
-    peer::{Message, NotExecuted},
-    service::Service,
-};
+use node_dataplane::service::Service;
+use node_membership::peer::{Message, NotExecuted};
+use node_model::ids::{GroupId, MemberId};
+use node_policy::access::{Account, Usage};
 
 const VERSION: u8 = 1;
 

@@ -37,7 +37,7 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// What the code of one file names, except for its tests.
 #[derive(Default)]
-struct Module {
+pub(super) struct Module {
     /// Paths as they are written.
     imports: Vec<ItemPath>,
     /// The path behind each re-exported name.
@@ -45,10 +45,15 @@ struct Module {
 }
 
 impl Module {
-    fn parse(source: &str) -> Self {
+    pub(super) fn parse(source: &str) -> Self {
         let mut module = Self::default();
         module.visit_file(&syn::parse_file(source).expect("valid Rust"));
         module
+    }
+
+    /// All that it imports or re-exports.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &ItemPath> {
+        self.imports.iter().chain(self.exports.values())
     }
 
     fn add_use(&mut self, tree: &syn::UseTree, mut path: ItemPath, is_export: bool) {
@@ -230,17 +235,22 @@ impl Crate {
     }
 }
 
+/// Each file of a crate by its path below `src`, with its text.
+pub(super) fn sources(package: &str) -> Vec<(String, String)> {
+    let source = root().join(package).join("src");
+    let read = |path: std::path::PathBuf| {
+        let name = path.strip_prefix(&source).expect("a file of the crate").display();
+        (name.to_string(), fs::read_to_string(&path).expect("a readable file"))
+    };
+    rust_files(&source).into_iter().map(read).collect()
+}
+
 #[test]
 fn modules_import_each_other_without_cycles() {
     let mut broken = Vec::new();
     let mut unseen = BTreeSet::from_iter(LAYERED.iter().copied());
     for package in dependency_rules().into_keys() {
-        let source = root().join(package).join("src");
-        let read = |path: std::path::PathBuf| {
-            let name = path.strip_prefix(&source).expect("a file of the crate").display();
-            (name.to_string(), fs::read_to_string(&path).expect("a readable file"))
-        };
-        let files: Vec<(String, String)> = rust_files(&source).into_iter().map(read).collect();
+        let files = sources(package);
         let modules = Crate::parse(files.iter().map(|(name, text)| (name.as_str(), text.as_str())));
         broken.extend(modules.cycle(&[]).map(|cycle| format!("{package}/src: {cycle}")));
         for parent in modules.0.keys() {

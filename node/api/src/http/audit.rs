@@ -3,13 +3,15 @@
 use std::net::IpAddr;
 
 use http::{StatusCode, request::Parts};
+use node_model::stream::RetentionChange;
+use node_policy::access::Account;
+use node_policy::config::OnSnapshot;
 use tokio::sync::OnceCell;
 
 use super::{
     request::{ApiRequest, BucketRequest, SnapshotRequest, SubscriptionRequest, WriteAction},
     routes::ClusterPath,
 };
-use crate::{access::Account, config::OnSnapshot, stream::RetentionChange};
 
 /// A line of the audit log. It is written on drop, because a request may take effect although its client disconnects.
 pub(super) struct AuditRecord {

@@ -30,9 +30,11 @@ use net::{
     rt::{self, Either, Instant},
     serve::AbortSignal,
 };
+use node_model::stream::UPLOADS_MAX;
+use node_policy::budget::Holder;
+use node_policy::config;
 
 use super::errors::{ApiError, ErrorCode};
-use crate::{budget::Holder, config, stream::UPLOADS_MAX};
 pub(super) use budget::{Budget, Reservation, Share};
 use coding::{Coding, Decoder};
 
@@ -40,7 +42,7 @@ use coding::{Coding, Decoder};
 pub(super) struct Bodies {
     pub(super) budget: Arc<Budget>,
     /// By group: the snapshot uploads through this node.
-    pub(super) uploads: Vec<Arc<crate::budget::Budget>>,
+    pub(super) uploads: Vec<Arc<node_policy::budget::Budget>>,
     max_bytes: u64,
     stall_timeout: Duration,
 }
@@ -50,7 +52,7 @@ impl Bodies {
         Self {
             budget: Budget::new(config.max_inflight),
             uploads: (0..groups)
-                .map(|_| crate::budget::Budget::new(UPLOADS_MAX as u64, budget::IDLE_AFTER))
+                .map(|_| node_policy::budget::Budget::new(UPLOADS_MAX as u64, budget::IDLE_AFTER))
                 .collect(),
             max_bytes: config.max_body,
             stall_timeout: config.stall_timeout,

@@ -13,12 +13,10 @@ use futures_util::future::BoxFuture;
 use http::Response;
 use http_body::{Body, Frame, SizeHint};
 use net::{rt::Instant, serve::Abort};
+use node_dataplane::service::ReadFailure;
+use node_policy::budget::{Budget, Claim, ClientId, Exhausted, Holder};
 
 use super::response_body::ResponseBody;
-use crate::{
-    budget::{Budget, Claim, ClientId, Exhausted, Holder},
-    service::ReadFailure,
-};
 
 /// Up to this size, a response or an event costs no more than the buffers of its connection, and is not charged.
 pub(super) const FREE_BYTES: usize = 16 * 1024;

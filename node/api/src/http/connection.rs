@@ -3,8 +3,7 @@
 use std::net::IpAddr;
 
 use http::request::Parts;
-
-use crate::budget::ClientId;
+use node_policy::budget::ClientId;
 
 /// Attributes a request and its connection to a client.
 #[derive(Clone, Copy)]

@@ -11,14 +11,12 @@ use std::{
 
 use http::{Method, StatusCode, Uri};
 use net::rt::Mutex;
+use node_controlplane::admin::exposition::{self, Metric, Samples, metric_table};
+use node_policy::budget;
 
 use super::{
     body::Budget,
     routes::{BATCH_PATH, FOLLOW_PATH},
-};
-use crate::{
-    admin::exposition::{self, Metric, Samples, metric_table},
-    budget,
 };
 
 const METRICS: &[Metric<Counts>] = metric_table! {

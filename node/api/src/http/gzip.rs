@@ -16,12 +16,13 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body::Body;
 use http_body_util::BodyExt as _;
 use net::rt::{self, Quantum};
+use node_dataplane::service::ReadFailure;
+use node_model::stream::is_json;
 
 use super::{
     headers::{STREAM_MODE, vary},
     response_body::ResponseBody,
 };
-use crate::{service::ReadFailure, stream::is_json};
 
 /// Shorter responses are not compressed: they fit in one packet anyhow.
 const COMPRESS_FROM_BYTES: u64 = 1024;

@@ -7,10 +7,10 @@ use std::{
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
+use node_model::stream::{CONTENT_TYPE_BYTES_MAX, CloseReason, Condition, IncarnationToken, PRODUCER_NUMBER_MAX};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::errors::{ApiError, ErrorCode};
-use crate::stream::{CONTENT_TYPE_BYTES_MAX, CloseReason, Condition, IncarnationToken, PRODUCER_NUMBER_MAX};
 
 pub(super) const STREAM_CLOSED: HeaderName = HeaderName::from_static("stream-closed");
 pub(super) const STREAM_CLOSE_REASON: HeaderName = HeaderName::from_static("stream-close-reason");

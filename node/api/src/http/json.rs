@@ -9,13 +9,14 @@
 
 use bytes::{Bytes, BytesMut};
 use net::rt::{self, Quantum};
+use node_dataplane::service::read::MESSAGE_END;
+use node_policy::config;
 use serde::de::IgnoredAny;
 
 use super::{
     body::Reservation,
     errors::{ApiError, ErrorCode},
 };
-use crate::{config, service::read::MESSAGE_END};
 
 /// Ends every stored message.
 pub(super) const END: u8 = MESSAGE_END;
@@ -363,7 +364,7 @@ mod tests {
     #[test]
     fn the_copy_counts_on_the_budget() {
         let budget = super::super::body::Budget::new(100);
-        let budget = budget.of(crate::budget::ClientId::default());
+        let budget = budget.of(node_policy::budget::ClientId::default());
         let read = |body: Bytes, held: &mut Reservation| net_testkit::run(read(body, WIDE, held));
         let mut first = budget.reserve();
         net_testkit::run(first.grow(40)).unwrap();

@@ -1,14 +1,12 @@
 //! Headers for the expiry and retention of a stream: sent with PUT and PATCH, returned by those, GET and HEAD.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use node_model::stream::{Lifetime, Retention, RetentionChange};
+use node_model::timestamp;
 
 use super::{
     errors::{ApiError, ErrorCode},
     headers::{Headers, plain_integer, single, value},
-};
-use crate::{
-    stream::{Lifetime, Retention, RetentionChange},
-    timestamp,
 };
 
 pub(super) const STREAM_TTL: HeaderName = HeaderName::from_static("stream-ttl");

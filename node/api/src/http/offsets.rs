@@ -6,6 +6,7 @@
 use std::fmt;
 
 use http::{HeaderName, HeaderValue, Response};
+use node_model::stream::{IncarnationToken, Offset};
 use serde_json::Value;
 
 use super::{
@@ -14,7 +15,6 @@ use super::{
         STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET, STREAM_SNAPSHOT_OFFSET, value,
     },
 };
-use crate::stream::{IncarnationToken, Offset};
 
 /// The response headers that hold an offset.
 const HEADERS: [HeaderName; 4] = [

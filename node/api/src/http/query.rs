@@ -5,13 +5,11 @@ pub(super) mod cursor;
 use std::borrow::Cow;
 
 use http::Uri;
+use node_model::stream::{IncarnationToken, Offset, ReadPosition};
+use node_model::timestamp;
 use percent_encoding::percent_decode_str;
 
 use super::errors::{ApiError, ErrorCode};
-use crate::{
-    stream::{IncarnationToken, Offset, ReadPosition},
-    timestamp,
-};
 
 /// The largest value of `tail`.
 const TAIL_MAX: u64 = 100_000;

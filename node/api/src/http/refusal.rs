@@ -1,6 +1,11 @@
 //! Errors for refusals of the state machine, and for writes and reads that failed.
 
 use http::{HeaderValue, header, request::Parts};
+use node_dataplane::service::{ReadError, WriteError, error::Bound, log_format::UpgradeUnfinished};
+use node_model::stream::{
+    BucketRefusal, FORK_DEPTH_MAX, FORKS_MAX, Field, ForkRefusal, IncarnationToken, Offset, ReadRefusal, Refusal,
+    SnapshotRefusal, StreamPosition,
+};
 
 use super::{
     connection::ConnectionInfo,
@@ -8,13 +13,6 @@ use super::{
     headers::{
         PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ, PRODUCER_RECEIVED_SEQ, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION,
         STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET, closed_headers, value,
-    },
-};
-use crate::{
-    service::{ReadError, WriteError, error::Bound, log_format::UpgradeUnfinished},
-    stream::{
-        BucketRefusal, FORK_DEPTH_MAX, FORKS_MAX, Field, ForkRefusal, IncarnationToken, Offset, ReadRefusal, Refusal,
-        SnapshotRefusal, StreamPosition,
     },
 };
 

@@ -20,6 +20,9 @@ mod write;
 mod write_headers;
 
 use http::{HeaderValue, Method, Uri, request::Parts};
+use node_dataplane::service::{copy::PageRequest, listing::Listing};
+use node_model::stream::{StreamName, subscription::SubscriptionId};
+use node_policy::config::Config;
 
 pub(super) use batch::{Batch, BatchOptions, InvalidItem, Item, ItemRules};
 pub(super) use buckets::{BucketRequest, not_a_stream};
@@ -35,11 +38,6 @@ use super::{
     errors::{ApiError, not_allowed},
     query,
     routes::{AdminEndpoint, ClusterPath, ReservedPath, Route, route_with_roots, stream_at, stream_in},
-};
-use crate::{
-    config::Config,
-    service::{copy::PageRequest, listing::Listing},
-    stream::{StreamName, subscription::SubscriptionId},
 };
 use listing::listing;
 

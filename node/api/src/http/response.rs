@@ -4,6 +4,8 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
+use node_dataplane::service::read::Reading;
+use node_model::stream::{ETag, IncarnationToken, Offset, Outcome, StreamPosition, StreamRow};
 
 use super::{
     cors,
@@ -15,10 +17,6 @@ use super::{
     },
     refusal,
     response_body::ResponseBody,
-};
-use crate::{
-    service::read::Reading,
-    stream::{ETag, IncarnationToken, Offset, Outcome, StreamPosition, StreamRow},
 };
 
 /// The result of a handler.

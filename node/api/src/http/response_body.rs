@@ -14,14 +14,14 @@ use std::{
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
 use http_body::{Body, Frame, SizeHint};
+use node_dataplane::service::{
+    ReadFailure,
+    read::{PipelinedReading, Reading},
+};
 
 use super::{
     json,
     rewrite::{Encoder, Form},
-};
-use crate::service::{
-    ReadFailure,
-    read::{PipelinedReading, Reading},
 };
 
 /// What is sent after the head of a response.

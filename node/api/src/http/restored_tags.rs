@@ -5,12 +5,12 @@
 //! sees plain tags. A tag without it is from before the restore, and matches nothing. Clusters that were never restored have no suffix.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
+use node_membership::identity::Restore;
 
 use super::{
     errors::{ApiError, ErrorCode},
     headers::Headers,
 };
-use crate::identity::Restore;
 
 pub(super) const CONDITIONS: [HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
 
@@ -75,7 +75,7 @@ pub(super) fn resolve_value(value: &mut HeaderValue, restore: Restore) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::UniqueId;
+    use node_membership::identity::UniqueId;
 
     const RESTORE: Restore = Restore {
         count: 2,

@@ -10,6 +10,11 @@ mod subscriptions;
 use std::borrow::Cow;
 
 use http::{Uri, request::Parts};
+use node_model::stream::StreamName;
+use node_policy::config::{
+    self, Config,
+    roots::{self, BUCKET_QUERY, SERVER_SEGMENTS, is_bucket_name},
+};
 use percent_encoding::percent_decode_str;
 
 pub(super) use cluster::ClusterPath;
@@ -18,13 +23,6 @@ pub(super) use subscriptions::{ReservedPath, SubscriptionResource};
 use super::{
     console::ConsoleFile,
     errors::{ApiError, ErrorCode},
-};
-use crate::{
-    config::{
-        self, Config,
-        roots::{self, BUCKET_QUERY, SERVER_SEGMENTS, is_bucket_name},
-    },
-    stream::StreamName,
 };
 
 /// The route of a request.

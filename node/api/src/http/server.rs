@@ -6,6 +6,11 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Response, header, request::Parts};
 use http_body::Body;
 use net::{clock::Clock, rng::RngSource, rt};
+use node_controlplane::admin;
+use node_controlplane::operations::Operations;
+use node_dataplane::service::Service;
+use node_policy::budget::ClientId;
+use node_policy::config::ReadConsistency;
 
 use super::{
     admission::NotAdmitted,
@@ -29,14 +34,7 @@ use super::{
     restored_tags,
     usage::{Consumer, CountedRequest},
 };
-use crate::{
-    admin,
-    budget::ClientId,
-    config::ReadConsistency,
-    operations::Operations,
-    service::Service,
-    traces::{Recorder, RequestTrace, Traces},
-};
+use crate::traces::{Recorder, RequestTrace, Traces};
 
 /// What the response to a request depends on, whether the request succeeds or fails.
 #[derive(Default)]

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use http::{Method, Response, header, request::Parts};
+use node_controlplane::admin;
+use node_policy::config::Config;
 use serde_json::json;
 
 use super::{
@@ -12,7 +14,6 @@ use super::{
     response_body::ResponseBody,
     routes::{AdminEndpoint, Route, route},
 };
-use crate::{admin, config::Config};
 
 const REASON: &str = "this node is starting and still recovering its data";
 

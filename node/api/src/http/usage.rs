@@ -15,16 +15,14 @@ use bytes::Bytes;
 use http::header;
 use http_body::{Body, Frame, SizeHint};
 use net::rt::{self, Instant, Sleep};
+use node_dataplane::service::{ReadFailure, follow::Selection};
+use node_policy::access::{Access, Account, Grant, LimitReached, Limits};
 
 use super::{
     errors::{ApiError, ErrorCode},
     headers::retry_after,
     request::ApiRequest,
     response_body::ResponseBody,
-};
-use crate::{
-    access::{Access, Account, Grant, LimitReached, Limits},
-    service::{ReadFailure, follow::Selection},
 };
 
 /// The token and the bucket that pay for a request, until its response has ended.

@@ -1,6 +1,7 @@
 //! The result of a successful write to a stream. It becomes a response, or a line of the response to `POST /v1/append`.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use node_model::stream::{LastAccepted, Outcome, StreamPosition};
 
 use super::{
     errors::ApiError,
@@ -8,7 +9,6 @@ use super::{
     response::{self, Field},
     response_body::ResponseBody,
 };
-use crate::stream::{LastAccepted, Outcome, StreamPosition};
 
 /// The result of a handler of writes.
 pub(super) type WriteResult = Result<Written, ApiError>;

@@ -21,6 +21,10 @@ use net::{
     rt::{self, Either, TcpStream},
     serve::{self, BudgetedBody, Limits, Protocol, RequestBody, ServeError, Shutdown, Sniffed, UnreadBudget, Windows},
 };
+use node_controlplane::admin::connections::{ConnectionCounts, Rejection};
+use node_membership::peer::{Handler, Peers};
+use node_policy::budget::{Budget, ClientId};
+use node_policy::config::{ClientCaExempt, Config};
 use tokio::{io::AsyncWriteExt, sync::OnceCell};
 
 use super::{
@@ -28,13 +32,7 @@ use super::{
     slot::{InFlight, InFlightBody, Slot},
     startup::StartingHttp,
 };
-use crate::{
-    admin::connections::{ConnectionCounts, Rejection},
-    budget::{Budget, ClientId},
-    config::{ClientCaExempt, Config},
-    http::{ConnectionInfo, Http, NotAdmitted, Origin, RequestClass},
-    peer::{Handler, Peers},
-};
+use crate::http::{ConnectionInfo, Http, NotAdmitted, Origin, RequestClass};
 
 /// The response to a plain request on a TLS port. It ends with the connection.
 const NOT_ENCRYPTED: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\

@@ -22,13 +22,11 @@ use net::{
     encryption::Encryption,
     rt::{self, Either, TcpListener},
 };
+use node_controlplane::admin::connections::ConnectionCounts;
+use node_membership::peer::{self, Handler};
+use node_policy::config;
 
-use crate::{
-    admin::connections::ConnectionCounts,
-    config,
-    http::Http,
-    peer::{self, Handler},
-};
+use crate::http::Http;
 use connection::Connections;
 use pending::PendingConnections;
 

@@ -17,9 +17,8 @@ use net::{
     rt::{self, Mutex, MutexGuard},
     serve::Shutdown,
 };
+use node_controlplane::admin::connections::ConnectionCounts;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::admin::connections::ConnectionCounts;
 
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
@@ -186,9 +185,9 @@ impl Drop for PendingConnection {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use node_policy::config::Config;
 
     use super::*;
-    use crate::config::Config;
 
     /// Two listeners, each with three slots of its own and one for an evicted connection.
     fn with_free_permits(permits: u64) -> Arc<PendingConnections> {

@@ -10,13 +10,11 @@ use std::{
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use net::rt::{Instant, Mutex};
+use node_dataplane::service::ReadFailure;
+use node_policy::budget::{Claim, ClientId, Holder};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use crate::{
-    budget::{Claim, ClientId, Holder},
-    http::ResponseBody,
-    service::ReadFailure,
-};
+use crate::http::ResponseBody;
 
 #[derive(Default)]
 pub(super) struct Slot {

@@ -7,9 +7,9 @@ use net::{
     rt::{self, Either, Instant},
     serve::Shutdown,
 };
+use node_policy::config::Config;
 use tokio::sync::SetOnce;
 
-use crate::config::Config;
 use crate::http::{Http, ResponseBody, StartingResponses};
 
 /// For so long after the port opens, requests wait for the node. That hides an ordinary start from a client that has seen `/healthz`

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::ids::{GroupId, MemberId};
-use crate::{peer::Message, service::Service};
+use node_dataplane::service::Service;
+use node_membership::peer::Message;
+use node_model::ids::{GroupId, MemberId};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 

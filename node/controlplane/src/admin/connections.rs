@@ -3,10 +3,10 @@
 use std::{fmt::Display, net::SocketAddr, sync::Arc, time::Duration};
 
 use net::rt::{Instant, Mutex, MutexGuard};
+use node_policy::config;
 use tokio::sync::Semaphore;
 
 use super::exposition::{self, Metric, Samples, metric_table};
-use crate::config;
 
 /// The shortest interval between two log lines for one reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

@@ -7,15 +7,13 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use net::rt::Instant;
+use node_dataplane::admin_api::DutyReport;
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_model::stream::{LOG_FORMAT_STORAGE, StreamName, group_of};
+use node_raftstore::replication::Duty;
 
 use super::exposition::{self, Metric, Samples, metric_table};
-use crate::{
-    admin_api::DutyReport,
-    ids::GroupId,
-    replication::Duty,
-    service::Service,
-    stream::{LOG_FORMAT_STORAGE, StreamName, group_of},
-};
 
 /// How often the responsibilities are updated.
 const INTERVAL: Duration = Duration::from_secs(1);

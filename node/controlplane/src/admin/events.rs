@@ -21,9 +21,9 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join5;
 use net::rt;
+use node_dataplane::service::Service;
 
 use super::{duties, warnings::watch_expiry};
-use crate::service::Service;
 
 /// The pause between two events about slow syncs.
 const SLOW_SYNC_INTERVAL: Duration = Duration::from_secs(10);

@@ -4,17 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt::Display, sync::Arc};
 
+use node_dataplane::service::{Service, subscriptions::figures::Figures};
+use node_membership::cluster::roster::quorum::tolerated_failures;
+use node_membership::peer::{PeerState, PeerStatus};
+use node_model::ids::{GroupId, NodeId};
+use node_raftstore::objects::TrafficNow;
+use node_raftstore::replication::{EntryId, GroupStatus, IntegrityStatus, Leader, TierSizes};
 use storage::journal::{Journal, SYNC_BOUNDS_US};
 
 use super::exposition::{self, Metric, Samples, metric_table};
-use crate::{
-    cluster::roster::quorum::tolerated_failures,
-    ids::{GroupId, NodeId},
-    objects::TrafficNow,
-    peer::{PeerState, PeerStatus},
-    replication::{EntryId, GroupStatus, IntegrityStatus, Leader, TierSizes},
-    service::{Service, subscriptions::figures::Figures},
-};
 
 const METRICS: &[Metric<Node>] = metric_table! {
     Gauge "holdfast_build_info" "Always 1; the version is a label."

@@ -21,6 +21,10 @@ mod ready;
 mod serving;
 mod warnings;
 
+use node_dataplane::service::Service;
+use node_model::ids::{GroupId, NodeId};
+use node_model::stream::REGISTRY_GROUP;
+use node_raftstore::replication::{Leader, TierSizes};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -28,13 +32,6 @@ pub use process::{ProcessFigures, ProcessSource};
 pub use ready::{answer_reach, ready_cluster, ready_local, ready_serving, unready_reasons};
 pub(crate) use warnings::expiry_warnings;
 pub use warnings::{credential_warnings, warnings};
-
-use crate::{
-    ids::{GroupId, NodeId},
-    replication::{Leader, TierSizes},
-    service::Service,
-    stream::REGISTRY_GROUP,
-};
 
 /// The answer of an endpoint: whether all is well, and the body.
 pub struct Report {
@@ -61,10 +58,10 @@ struct Status {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     revoked_tokens: Vec<String>,
     #[serde(flatten)]
-    node: crate::service::NodeStatus,
+    node: node_dataplane::service::NodeStatus,
     journal: Journal,
     tail_cache_bytes: usize,
-    duties: Vec<crate::admin_api::DutyReport>,
+    duties: Vec<node_dataplane::admin_api::DutyReport>,
 }
 
 #[derive(Serialize)]

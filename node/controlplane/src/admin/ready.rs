@@ -6,18 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::Instant;
+use node_dataplane::service::{Service, peer_reports::Reach};
+use node_membership::cluster::roster::{AdminRequest, Roster};
+use node_membership::peer::NotExecuted;
+use node_model::ids::{GroupId, NodeId};
+use node_model::stream::{StreamName, group_of};
 use serde_json::json;
 
 use super::{
     Report,
     serving::{self, Facts, GroupFacts, Joining},
-};
-use crate::{
-    cluster::roster::{AdminRequest, Roster},
-    ids::{GroupId, NodeId},
-    peer::NotExecuted,
-    service::{Service, peer_reports::Reach},
-    stream::{StreamName, group_of},
 };
 
 /// How long the leaders have to confirm their leadership.
@@ -129,7 +127,7 @@ fn joining(roster: &Roster, node: NodeId) -> Option<Joining> {
     })
 }
 
-/// Responds to [`Message::Reach`](crate::peer::Message::Reach).
+/// Responds to [`Message::Reach`](node_membership::peer::Message::Reach).
 ///
 /// # Errors
 /// If the request is malformed.

@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::roster::quorum::has_quorum;
-use crate::decision_row::DecisionRow;
-use crate::ids::{GroupId, MemberId};
-use crate::service::{
+use node_dataplane::service::{
     catch_up::Currency,
     peer_reports::{PeerReach, Reach},
     quorum_loss::may_have_quorum,
     reachability::Contact,
 };
+use node_membership::cluster::roster::quorum::has_quorum;
+use node_model::ids::{GroupId, MemberId};
+use node_policy::decision_row::DecisionRow;
 
 /// What a node knows without asking another.
 #[derive(Debug, Clone)]
@@ -155,8 +155,9 @@ impl GroupFacts {
 mod tests {
     use std::time::Duration;
 
+    use node_model::ids::NodeId;
+
     use super::*;
-    use crate::ids::NodeId;
 
     /// The member that this node, number 1, has replaced.
     const PREDECESSOR: MemberId = MemberId(1);

@@ -3,8 +3,10 @@
 use std::{net::SocketAddr, time::Duration};
 
 use net::{encryption::Encryption, rt};
-
-use crate::{access::Access, config::Config, service::Service, timestamp};
+use node_dataplane::service::Service;
+use node_model::timestamp;
+use node_policy::access::Access;
+use node_policy::config::Config;
 
 /// The warning begins when this share of a certificate's lifetime is left. Renewal tools act when a third is left.
 const EXPIRY_SHARE: u64 = 6;

@@ -11,6 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Either, Instant};
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_raftstore::objects::{Purge, RestorablePeriod, Store, StoreError};
+use node_raftstore::replication::Duty;
 
 use super::exchange::{Exchange, Finding, Led, poll_interval};
 use super::findings::record_file_audit;
@@ -18,10 +22,6 @@ use super::listing::{Listing, compute};
 use super::ownership::check_owner;
 use super::restore::{BackupReader, Heads, RestoreError};
 use super::{period, retained_from_now};
-use crate::ids::GroupId;
-use crate::objects::{Purge, RestorablePeriod, Store, StoreError};
-use crate::replication::Duty;
-use crate::service::Service;
 use deletion::Obsolete;
 
 /// A group that changes gets at least so many states per period, which bounds how long expired data stays.

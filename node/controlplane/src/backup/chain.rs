@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use node_membership::identity::BackupPosition;
+use node_model::ids::GroupId;
 use storage::cold::ObjectInfo;
 
 use super::format::{SectionContent, StateName, sections_in};
-use crate::identity::BackupPosition;
-use crate::ids::GroupId;
 
 /// The backup files of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

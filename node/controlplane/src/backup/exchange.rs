@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use net::rt::{Mutex, MutexGuard};
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
 use tokio::sync::Notify;
 
 use super::format::StateName;
 use super::listing::ChainSummary;
 use super::period;
-use crate::ids::GroupId;
-use crate::service::Service;
 
 /// The longest pause between two checks whether work is due.
 const POLL: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ pub(super) struct Exchange {
 pub(super) struct Shared {
     /// The groups that the worker backs up.
     pub(super) led: BTreeMap<GroupId, Led>,
-    /// See [`Store::generation`](crate::objects::Store::generation); none before it was read.
+    /// See [`Store::generation`](node_raftstore::objects::Store::generation); none before it was read.
     pub(super) generation: Option<u64>,
     /// The longest restorable period of any group at the last audit; `None` if the periods must be read again.
     pub(super) stored_retention: Option<Duration>,

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::GroupId;
-use crate::objects::{BackupState, Defect, ObjectAudit, Store, key_of};
-use crate::replication::Duty;
-use crate::service::Service;
-use crate::stream::ObjectId;
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
+use node_raftstore::objects::{BackupState, Defect, ObjectAudit, Store, key_of};
+use node_raftstore::replication::Duty;
 
 /// The finding that follows from the defects of referenced objects. Logs them.
 pub(crate) fn object_audit(cluster: u128, group: GroupId, defects: &BTreeMap<ObjectId, Defect>) -> ObjectAudit {

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use net::rt::{self, Either, Instant};
+use node_dataplane::service::Service;
+use node_model::ids::{GroupId, MemberId};
+use node_raftstore::objects::Store;
+use node_raftstore::replication::Leader;
 
 use super::exchange::{Exchange, poll_interval};
 use super::status::{Question, Verdict, ask, ask_earlier_version};
-use crate::ids::{GroupId, MemberId};
-use crate::objects::Store;
-use crate::replication::Leader;
-use crate::service::Service;
 
 /// Whether this node has a replica that it could back up. One that has not applied its own membership may be amid the
 /// entries of a restore.

@@ -17,12 +17,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_model::ids::GroupId;
+use node_raftstore::objects::{ColdReadError, Kind, Packed, Store, frame::Encoder};
 use serde::{Deserialize, Serialize};
 use storage::cold::KEY_LEN_MAX;
 
 use super::section;
-use crate::ids::GroupId;
-use crate::objects::{ColdReadError, Kind, Packed, Store, frame::Encoder};
 
 /// A file of sections.
 pub(super) const BACKUP: Kind = Kind {
@@ -289,7 +289,7 @@ pub async fn backup_frames(store: &Store, key: &Arc<str>, section: Range<u64>) -
 mod tests {
     use super::section::decode as frames;
     use super::*;
-    use crate::objects::BadObject;
+    use node_raftstore::objects::BadObject;
 
     const STATE: StateName = StateName {
         index: 300,

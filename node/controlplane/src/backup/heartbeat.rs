@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Instant};
-
-use crate::ids::GroupId;
-use crate::objects::{HEARTBEAT, Heartbeat, Store, StoreError, heartbeat_every, heartbeat_prefix, packed};
-use crate::service::Service;
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_raftstore::objects::{HEARTBEAT, Heartbeat, Store, StoreError, heartbeat_every, heartbeat_prefix, packed};
 
 /// The shortest upload timeout; mostly it ends when the next heartbeat is due.
 const UPLOAD_TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -80,10 +79,10 @@ impl HeartbeatSender {
 
 #[cfg(test)]
 mod tests {
+    use node_raftstore::objects::Options;
     use storage::memory::MemoryColdStore;
 
     use super::*;
-    use crate::objects::Options;
 
     #[test]
     fn each_heartbeat_follows_the_last_one_and_replaces_it() {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join};
 use net::rt;
+use node_model::ids::GroupId;
+use node_raftstore::objects::{ColdReadError, Defect, PAGE, Store, StoreError};
 use storage::cold::ObjectInfo;
 
 use super::chain::{BackupFiles, Piece};
 use super::format::{StateName, backup_head, file_prefix, nonce_in, sections_in};
 use super::nonce::{STATES, contradicts_len};
-use crate::ids::GroupId;
-use crate::objects::{ColdReadError, Defect, PAGE, Store, StoreError};
 
 /// A search ends after so many files. That exceeds the longest chains of three nodes.
 pub(super) const SEARCHED_MAX: usize = 32_000;

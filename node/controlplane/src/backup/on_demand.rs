@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use net::rt::{self, Instant};
+use node_dataplane::service::Service;
+use node_model::ids::{GroupId, MemberId, NodeId};
+use node_raftstore::objects::{ObjectAudit, Store, StoreError};
 
 use super::exchange::Exchange;
 use super::findings::object_audit;
 use super::status::{Question, Verdict, answer, ask, ask_earlier_version};
-use crate::ids::{GroupId, MemberId, NodeId};
-use crate::objects::{ObjectAudit, Store, StoreError};
-use crate::service::Service;
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,9 +1,10 @@
 //! Checks that the objects still belong to this cluster, before its backup is continued or any of it is deleted.
 
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_raftstore::objects::{Owner, Store, StoreError, is_taken_over};
+
 use super::BackupFiles;
-use crate::ids::GroupId;
-use crate::objects::{Owner, Store, StoreError, is_taken_over};
-use crate::service::Service;
 
 /// Returns the generation of this cluster, and rewrites its ownership record if that is missing. `known` is the
 /// generation of the last check.

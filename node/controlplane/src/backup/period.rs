@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use crate::config::{BACKUP_RETENTION_MAX, shared_duration};
-use crate::ids::GroupId;
-use crate::service::Service;
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_policy::config::{BACKUP_RETENTION_MAX, shared_duration};
 
 /// A member's `cold.backup_retention`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

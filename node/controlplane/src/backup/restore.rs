@@ -47,16 +47,13 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_membership::cluster::{Carried, ClusterMembership, IdentityError, MembershipSettings, Mismatch};
+use node_membership::identity::{RestorePlan, RestoredCluster, UniqueId};
+use node_policy::config::Config;
+use node_policy::config::GROUPS_DEFAULT;
+use node_raftstore::objects::{Owner, Store};
 use storage::cold::ColdStore;
 use storage::disk::Disk;
-
-use crate::config::Config;
-use crate::objects::{Owner, Store};
-use crate::{
-    cluster::{Carried, ClusterMembership, IdentityError, MembershipSettings, Mismatch},
-    config::GROUPS_DEFAULT,
-    identity::{RestorePlan, RestoredCluster, UniqueId},
-};
 
 pub use clone::prepare_clone;
 pub use deletions::Deletions;

@@ -16,16 +16,16 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt::Instant;
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
+use node_raftstore::objects::{
+    ColdReadError, Kind, Purged, Put, Store, StoreError, object_of, packed, prefix_of, upload_timeout,
+};
 use serde::{Deserialize, Serialize};
 
 use super::period;
 use crate::admin::clocks::clock_ahead_of;
-use crate::ids::GroupId;
-use crate::objects::{
-    ColdReadError, Kind, Purged, Put, Store, StoreError, object_of, packed, prefix_of, upload_timeout,
-};
-use crate::service::Service;
-use crate::stream::ObjectId;
 
 const RETENTION: Kind = Kind {
     magic: b"HFRT",

@@ -9,11 +9,10 @@
 
 use bytes::Bytes;
 use net::rt::Quantum;
+use node_model::stream::FrameLen;
+use node_raftstore::objects::frame::{self, Encoder};
+use node_raftstore::objects::{BadObject, Kind};
 use serde::{Deserialize, Serialize};
-
-use crate::objects::frame::{self, Encoder};
-use crate::objects::{BadObject, Kind};
-use crate::stream::FrameLen;
 
 const PLAIN: Kind = Kind {
     magic: b"HFRS",

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::Instant;
+use node_dataplane::service::Service;
+use node_membership::peer::{Message, NotExecuted, PeerError};
+use node_model::ids::{GroupId, MemberId};
+use node_raftstore::objects::{ObjectAudit, Store};
+use node_raftstore::replication::Duty;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use crate::ids::{GroupId, MemberId};
-use crate::objects::{ObjectAudit, Store};
-use crate::peer::{Message, NotExecuted, PeerError};
-use crate::replication::Duty;
-use crate::service::Service;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 

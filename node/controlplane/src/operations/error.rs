@@ -1,7 +1,7 @@
 //! Why an operation is rejected.
 
-use crate::cluster::roster::{AdminRequestError, list};
-use crate::ids::{GroupId, NodeId};
+use node_membership::cluster::roster::{AdminRequestError, list};
+use node_model::ids::{GroupId, NodeId};
 
 /// Why an operation is not started or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

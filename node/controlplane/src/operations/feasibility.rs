@@ -5,15 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use super::error::{Duty, Infeasible};
-use crate::ids::{MemberId, NodeId};
-use crate::{
-    cluster::roster::{
-        AdminRequest, Roster,
-        quorum::{has_quorum, tolerated_failures},
-    },
-    replication::WantedMembers,
+use node_membership::cluster::roster::{
+    AdminRequest, Roster,
+    quorum::{has_quorum, tolerated_failures},
 };
+use node_model::ids::{MemberId, NodeId};
+use node_raftstore::replication::WantedMembers;
+
+use super::error::{Duty, Infeasible};
 
 /// The state of the cluster when an order arrives.
 #[derive(Debug, Clone)]
@@ -152,8 +151,8 @@ fn nodes_of(members: &BTreeSet<MemberId>) -> Vec<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::roster::{Role, testing::roster};
-    use crate::ids::GroupId;
+    use node_membership::cluster::roster::{Role, testing::roster};
+    use node_model::ids::GroupId;
 
     /// Assesses an order to a cluster with one letter a node: `v` voter, `l` learner, `d` drained; followed by `-` if it is
     /// unreachable, or by `!` if its disk is full.

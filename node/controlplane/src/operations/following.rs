@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::Instant;
+use node_membership::cluster::roster::Roster;
+use node_raftstore::replication::Leader;
 
 use super::{Operations, Progress, error::RosterError};
-use crate::cluster::roster::Roster;
-use crate::replication::Leader;
 
 /// How often a node without a replica of the roster's group asks for a new version, unless replicas are moving.
 const POLL_EVERY: Duration = Duration::from_secs(1);

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt;
-
-use super::{AdminRequest, OperationState, Operations};
-use crate::cluster::{
+use node_dataplane::service::store_check::Unfit;
+use node_membership::cluster::{
     not_admitted,
     roster::{JoiningNode, Roster},
 };
-use crate::ids::NodeId;
-use crate::service::store_check::Unfit;
-use crate::stream::LOG_FORMAT_PLACEMENT;
+use node_model::ids::NodeId;
+use node_model::stream::LOG_FORMAT_PLACEMENT;
+
+use super::{AdminRequest, OperationState, Operations};
 
 /// The pause before a rejected request is checked again. Each check calls the object store.
 const RECHECK_AFTER: Duration = Duration::from_secs(2);

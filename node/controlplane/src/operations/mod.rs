@@ -42,11 +42,16 @@ use futures_util::future::join_all;
 use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
 use net::serve::Shutdown;
+use node_dataplane::service::Service;
+use node_membership::cluster::roster::Roster;
+use node_model::ids::{GroupId, MemberId, NodeId};
+use node_model::stream::LOG_FORMAT_PLACEMENT;
+use node_raftstore::replication::{Leader, MembersStatus, WantedMembers};
 
-pub use crate::cluster::roster::{AdminRequest, AdminRequestError, MoveReason, OperationState};
 pub use erasure::{ErasureError, Erasures};
 pub use error::{AdminRequestRefused, Duty, Infeasible, RosterError};
 pub use health::{ClusterHealth, answer_health};
+pub use node_membership::cluster::roster::{AdminRequest, AdminRequestError, MoveReason, OperationState};
 pub use restarts::{RestartCheck, RestartCheckError};
 
 // Former names.
@@ -56,14 +61,6 @@ pub use self::{AdminRequest as Order, AdminRequestError as OrderError, AdminRequ
 use store::RosterStore;
 pub(crate) use store::replacement_of;
 use wanted::{placed_members, wanted_members};
-
-use crate::ids::{GroupId, MemberId, NodeId};
-use crate::{
-    cluster::roster::Roster,
-    replication::{Leader, MembersStatus, WantedMembers},
-    service::Service,
-    stream::LOG_FORMAT_PLACEMENT,
-};
 
 /// How long a step of the background task may take.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);

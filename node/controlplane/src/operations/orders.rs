@@ -5,6 +5,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
+use node_dataplane::admin_api::{Accepted, Operation, OperationList};
+use node_dataplane::service::store_check::Unfit;
+use node_membership::cluster::{
+    JoinRequest, not_admitted,
+    roster::{AdminRequest, AdminRequestError, JoiningNode, OperationState, Role, Roster},
+};
+use node_model::ids::{MemberId, NodeId};
+use node_model::stream::LOG_FORMAT_PLACEMENT;
 
 use super::{
     Operations,
@@ -12,16 +20,6 @@ use super::{
     feasibility::{Conditions, assess},
     planner,
     wanted::wanted_members,
-};
-use crate::ids::{MemberId, NodeId};
-use crate::{
-    admin_api::{Accepted, Operation, OperationList},
-    cluster::{
-        JoinRequest, not_admitted,
-        roster::{AdminRequest, AdminRequestError, JoiningNode, OperationState, Role, Roster},
-    },
-    service::store_check::Unfit,
-    stream::LOG_FORMAT_PLACEMENT,
 };
 
 /// How long an order waits for this node to learn the current voters. After that it is judged by the last known ones.

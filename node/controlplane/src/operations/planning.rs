@@ -6,6 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::Instant;
+use node_membership::cluster::roster::{Move, MoveReason, Roster, quorum::has_quorum};
+use node_membership::peer::Message;
+use node_model::ids::{GroupId, MemberId};
+use node_raftstore::replication::Leader;
 use serde::{Deserialize, Serialize};
 use storage::disk::Space;
 
@@ -13,10 +17,6 @@ use super::{
     Operations,
     planner::{Facts, GroupFacts, is_at_rest, plan},
 };
-use crate::cluster::roster::{Move, MoveReason, Roster, quorum::has_quorum};
-use crate::ids::{GroupId, MemberId};
-use crate::peer::Message;
-use crate::replication::Leader;
 
 /// How long a node has to report its capacity.
 const CAPACITY_TIMEOUT: Duration = Duration::from_secs(1);

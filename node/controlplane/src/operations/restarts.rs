@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use node_membership::cluster::roster::{AdminRequest, AdminRequestError, Operation, Roster, Turn};
+use node_membership::peer::PeerState;
 
 use super::{AdminRequestRefused, Operations};
-use crate::{
-    cluster::roster::{AdminRequest, AdminRequestError, Operation, Roster, Turn},
-    peer::PeerState,
-};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

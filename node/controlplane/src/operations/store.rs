@@ -4,19 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::Instant;
+use node_dataplane::service::{
+    ReadError, Service, WriteError,
+    buckets::Missing,
+    expect_outcome,
+    register::{Register, Update},
+};
+use node_membership::cluster::roster::Roster;
+use node_model::ids::GroupId;
+use node_model::stream::{Command, Outcome, StreamName, StreamRow, group_of};
 
 use super::error::RosterError;
-use crate::ids::GroupId;
-use crate::{
-    cluster::roster::Roster,
-    service::{
-        ReadError, Service, WriteError,
-        buckets::Missing,
-        expect_outcome,
-        register::{Register, Update},
-    },
-    stream::{Command, Outcome, StreamName, StreamRow, group_of},
-};
 
 /// Reads and changes the roster.
 pub(super) struct RosterStore {

@@ -1,8 +1,8 @@
 //! Why a member does not respond, for reports to operators.
 
-use crate::ids::MemberId;
-use crate::peer::{PeerError, PeerErrorKind};
-use crate::service::Service;
+use node_dataplane::service::Service;
+use node_membership::peer::{PeerError, PeerErrorKind};
+use node_model::ids::MemberId;
 
 /// Why a request to a member has failed.
 pub(super) fn unreachable_reason(service: &Service, member: MemberId, error: PeerError) -> String {

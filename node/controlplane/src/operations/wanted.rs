@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::roster::{GroupPlacement, OperationState, Roster};
-use crate::ids::MemberId;
-use crate::replication::WantedMembers;
+use node_membership::cluster::roster::{GroupPlacement, OperationState, Roster};
+use node_model::ids::MemberId;
+use node_raftstore::replication::WantedMembers;
 
 /// The members of a group while every node has every group. `has_roster`: it is the group that stores the roster.
 pub(super) fn wanted_members(roster: &Roster, has_roster: bool, reachable: &BTreeSet<MemberId>) -> WantedMembers {

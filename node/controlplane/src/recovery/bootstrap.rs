@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use net::entropy::Entropy;
+use node_membership::cluster::{ClusterMembership, GroupBootstrap, GroupError, PendingRecovery, roster::Roster};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{StreamName, group_of};
+use node_policy::decision_row::DecisionRow;
+use node_raftstore::objects::{Store, is_taken_over};
+use node_raftstore::replication::{Groups, Restoration};
 use tokio::sync::Mutex;
 
 use super::{bucket::backup_of, error::RecoveryError, report::is_ahead};
-use crate::ids::{GroupId, MemberId};
 use crate::{
     backup::restore::{BackupReader, FilledGroups, add_members, last_object_term, make_ready, replay_as_leader},
-    cluster::{ClusterMembership, GroupBootstrap, GroupError, PendingRecovery, roster::Roster},
-    decision_row::DecisionRow,
-    objects::{Store, is_taken_over},
     operations::replacement_of,
-    replication::{Groups, Restoration},
-    stream::{StreamName, group_of},
 };
 
 /// Makes the survivor the only member of its groups.

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use node_membership::cluster::ClusterMembership;
+use node_membership::identity::UniqueId;
+use node_model::ids::GroupId;
+use node_policy::decision_row::DecisionRow;
+use node_raftstore::objects::{Owner, Store, is_taken_over};
+
 use super::error::RecoveryError;
 use crate::backup::restore::{BackupReader, GroupFound, RestoreError};
-use crate::cluster::ClusterMembership;
-use crate::decision_row::DecisionRow;
-use crate::identity::UniqueId;
-use crate::ids::GroupId;
-use crate::objects::{Owner, Store, is_taken_over};
 
 /// The S3 bucket of the cluster.
 pub(super) struct Bucket {

@@ -2,11 +2,12 @@
 
 use std::io;
 
+use node_membership::cluster::IdentityError;
+use node_membership::identity::UniqueId;
+use node_model::ids::{GroupId, NodeId};
+use node_raftstore::replication::{CopyError, StartError};
+
 use crate::backup::restore::RestoreError;
-use crate::cluster::IdentityError;
-use crate::identity::UniqueId;
-use crate::ids::{GroupId, NodeId};
-use crate::replication::{CopyError, StartError};
 
 /// Why a cluster is not recovered. The message says what to do.
 #[derive(Debug, thiserror::Error)]

@@ -6,17 +6,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use node_membership::identity::UniqueId;
+use node_model::ids::GroupId;
+use node_policy::decision_row::DecisionRow;
+use node_raftstore::objects::Store;
+use node_raftstore::replication::{Copies, CopyError, EntryId, Groups, StoppedReplica};
+
 use super::{
     error::{DirectoryError, RecoveryError},
     report::{GroupReport, Source},
     survivors::Survivor,
 };
 use crate::backup::restore::{BackupReader, Progress, RestoreError, replay_backup};
-use crate::decision_row::DecisionRow;
-use crate::identity::UniqueId;
-use crate::ids::GroupId;
-use crate::objects::Store;
-use crate::replication::{Copies, CopyError, EntryId, Groups, StoppedReplica};
 
 /// What must happen to the survivor's replicas before its node starts.
 pub(super) struct Import<'a> {

@@ -24,18 +24,18 @@ mod survivors;
 use std::{collections::BTreeSet, io, sync::Arc};
 
 use net::{clock::Clock, encryption::Encryption, rng::RngSource, rt};
+use node_membership::cluster::{
+    Carried, ClusterMembership, FormerMember, IdentityError, MembershipSettings, revocations_in,
+};
+use node_membership::identity::{Restore, UniqueId};
+use node_model::ids::{GroupId, NodeId};
+use node_policy::config::{Config, NodeRole};
+use node_policy::decision_row::DecisionRow;
+use node_raftstore::objects::{Options, Owner, Store};
+use node_raftstore::replication::{Copies, StartError, StoppedNode, discard_replicas};
 use storage::{cold::ColdStore, disk::Disk, index::Index};
 
-use crate::ids::{GroupId, NodeId};
-use crate::{
-    backup::restore::{BackupReader, GroupFound, Progress, RestoreError, Silence, offline, retention_warning},
-    cluster::{Carried, ClusterMembership, FormerMember, IdentityError, MembershipSettings, revocations_in},
-    config::{Config, NodeRole},
-    decision_row::DecisionRow,
-    identity::{Restore, UniqueId},
-    objects::{Options, Owner, Store},
-    replication::{Copies, StartError, StoppedNode, discard_replicas},
-};
+use crate::backup::restore::{BackupReader, GroupFound, Progress, RestoreError, Silence, offline, retention_warning};
 pub use bootstrap::RecoveringBootstrap;
 use bucket::{Bucket, own_generation};
 pub use error::{DirectoryError, RecoveryError};

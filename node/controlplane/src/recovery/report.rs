@@ -2,16 +2,14 @@
 
 use std::{cmp::Reverse, fmt};
 
+use node_membership::identity::UniqueId;
+use node_model::ids::{GroupId, NodeId};
+use node_policy::decision_row::DecisionRow;
+use node_raftstore::replication::{EntryId, LogEnd};
 use serde::Serialize;
 
 use super::error::list;
-use crate::ids::{GroupId, NodeId};
-use crate::{
-    backup::restore::{GroupFound, timestamp},
-    decision_row::DecisionRow,
-    identity::UniqueId,
-    replication::{EntryId, LogEnd},
-};
+use crate::backup::restore::{GroupFound, timestamp};
 
 /// The report on a forced recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -10,12 +10,12 @@ use net::encryption::{Encryption, Remote, is_encrypted};
 use net::rng::RngSource;
 use net::rt::{self, TcpListener, TcpStream};
 use net::serve::{Sniffed, sniff};
+use node_membership::cluster::ClusterMembership;
+use node_membership::peer::{PeerOptions, Peers};
+use node_model::ids::NodeId;
+use node_policy::config::Config;
 
 use super::error::RecoveryError;
-use crate::cluster::ClusterMembership;
-use crate::config::Config;
-use crate::ids::NodeId;
-use crate::peer::{PeerOptions, Peers};
 
 /// Connections that are examined at once. Clients keep connecting, too.
 const CONNECTIONS_MAX: usize = 256;
@@ -102,11 +102,11 @@ async fn greet(io: TcpStream, peers: &Peers, encryption: Option<&dyn Encryption>
 mod tests {
     use futures_util::future::{BoxFuture, ready};
     use net::conn::Replayed;
+    use node_membership::cluster::MembershipSettings;
     use storage::memory::MemoryDisk;
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::cluster::MembershipSettings;
 
     /// Its handshakes fail.
     #[derive(Debug)]
@@ -147,7 +147,7 @@ mod tests {
             let table: [(&[u8], _); 3] = [
                 (b"\x16\x03 and the rest of a client hello", Some("handshake")),
                 (b"GET / HTTP/1.1\r\nhost: a\r\n\r\n", None),
-                (crate::peer::MAGIC, None),
+                (node_membership::peer::MAGIC, None),
             ];
             for (first, expected) in table {
                 let mut client = TcpStream::connect(&address).await.unwrap();

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use node_membership::cluster::{ClusterMembership, FormerMember};
+use node_raftstore::replication::StoppedNode;
 use storage::{disk::Disk, index::Index};
 
 use super::error::{DirectoryError, RecoveryError};
-use crate::cluster::{ClusterMembership, FormerMember};
-use crate::replication::StoppedNode;
 
 /// The data directory of another member, whose node is stopped.
 pub struct Directory {

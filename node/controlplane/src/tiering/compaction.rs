@@ -9,17 +9,15 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
+use node_model::stream::{NEW_INCARNATION, ObjectId};
+use node_raftstore::keys::ObjectRow;
+use node_raftstore::objects::{Directory, ObjectBuilder, StoredRun, StreamChunk, ToRewrite, first_listed, key_of};
+use node_raftstore::replication::{Duty, GroupView};
 
 use super::error::TieringError;
 use super::setbacks::Setbacks;
 use super::worker::{GroupRound, TURN};
-use crate::ids::GroupId;
-use crate::objects::{Directory, ObjectBuilder, StoredRun, StreamChunk, ToRewrite, first_listed, key_of};
-use crate::replication::{Duty, GroupView};
-use crate::{
-    keys::ObjectRow,
-    stream::{NEW_INCARNATION, ObjectId},
-};
 
 /// Objects that are rewritten in a round, by size: appends and moves come first.
 const OBJECTS_AT_ONCE: u64 = 4;

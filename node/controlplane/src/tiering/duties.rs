@@ -9,17 +9,17 @@ use std::sync::Arc;
 use futures_util::future::join;
 use net::rng::{RngSource, RngStream};
 use net::rt;
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
+use node_raftstore::objects::{Store, StoreError};
+use node_raftstore::replication::Duty;
 use rand::RngExt;
 
 use super::error::TieringError;
 use super::garbage_collector::GarbageCollector;
 use super::setbacks::Setbacks;
 use super::worker::{GroupRound, TURN};
-use crate::ids::GroupId;
-use crate::objects::{Store, StoreError};
-use crate::replication::Duty;
-use crate::service::Service;
-use crate::stream::ObjectId;
 
 /// Moves old bytes, compacts objects and collects garbage, until it is dropped.
 pub(crate) async fn run_worker(service: Arc<Service>, store: Arc<Store>, mut rng: RngStream) {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use node_raftstore::objects::ObjectBuilder;
+use node_raftstore::replication::{ErasureWait, ErasureWaiter, MixedChunk, paced};
+
 use super::error::TieringError;
 use super::setbacks::Setbacks;
 use super::worker::GroupRound;
-use crate::objects::ObjectBuilder;
-use crate::replication::{ErasureWait, ErasureWaiter, MixedChunk, paced};
 
 impl GroupRound<'_> {
     /// Returns when the group refers to no object with bytes that are dead by now. Objects that cannot be read are

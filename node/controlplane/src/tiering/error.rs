@@ -3,11 +3,10 @@
 use std::io;
 
 use net::rt::JoinError;
-
-use crate::ids::NodeId;
-use crate::objects::{ColdReadError, StoreError};
-use crate::replication::{GroupError, ProposeError, ReadIndexError};
-use crate::service::{ReadError, WriteError};
+use node_dataplane::service::{ReadError, WriteError};
+use node_model::ids::NodeId;
+use node_raftstore::objects::{ColdReadError, StoreError};
+use node_raftstore::replication::{GroupError, ProposeError, ReadIndexError};
 
 /// Why a round of work on a group was abandoned.
 #[derive(Debug, thiserror::Error)]

@@ -16,19 +16,19 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt::{Instant, Quantum};
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
+use node_raftstore::objects::Store;
+use node_raftstore::objects::key_of;
+use node_raftstore::objects::{ObjectAudit, Purge, Purged, ToDelete, first_listed, object_of, prefix_of};
+use node_raftstore::replication::Duty;
 use storage::disk::Space;
 
 use super::error::TieringError;
 use super::local_space::GarbageTiming;
 use super::setbacks::Setbacks;
 use crate::backup::{GroupRetention, object_audit, publish_object_audit, retained_from_now};
-use crate::ids::GroupId;
-use crate::objects::Store;
-use crate::objects::key_of;
-use crate::objects::{ObjectAudit, Purge, Purged, ToDelete, first_listed, object_of, prefix_of};
-use crate::replication::Duty;
-use crate::service::Service;
-use crate::stream::ObjectId;
 
 /// Objects that are deleted at the same time.
 const AT_ONCE: Quantum = Quantum::new(1..=8);

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use net::rt;
+use node_dataplane::service::Service;
+use node_policy::config::{Cold, ColdBackend};
 use storage::disk::Space;
-
-use crate::config::{Cold, ColdBackend};
-use crate::service::Service;
 
 /// Below so much free space, in percent of the disk, garbage in a local store is collected early.
 const LOW_FREE_PERCENT: u128 = 30;

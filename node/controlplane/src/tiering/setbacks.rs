@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use net::rt::Instant;
-
-use crate::replication::DutyRecorder;
+use node_raftstore::replication::DutyRecorder;
 
 /// The items whose last attempt has failed.
 #[derive(Debug)]

@@ -10,15 +10,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{self, Instant, Quantum};
+use node_dataplane::service::{Service, expect_outcome};
+use node_model::ids::GroupId;
+use node_model::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, StreamName, Tiered, TieredRun};
+use node_raftstore::objects::{ObjectBuilder, Put, Store, StoreError, key_of, upload_timeout};
+use node_raftstore::replication::{Duty, DutyRecorder, FilledObjects, Leader, ProposeError, TieringLimits};
 
 use super::error::TieringError;
 use super::local_space::has_space_to_tier;
 use super::setbacks::Setbacks;
-use crate::ids::GroupId;
-use crate::objects::{ObjectBuilder, Put, Store, StoreError, key_of, upload_timeout};
-use crate::replication::{Duty, DutyRecorder, FilledObjects, Leader, ProposeError, TieringLimits};
-use crate::service::{Service, expect_outcome};
-use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, StreamName, Tiered, TieredRun};
 
 /// Streams that are looked up at once.
 const STREAMS: Quantum = Quantum::new(2..=4096);
@@ -293,7 +293,7 @@ fn take_window(run_lists: &mut VecDeque<Vec<TieredRun>>, count: usize) -> Vec<Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::Offset;
+    use node_model::stream::Offset;
 
     #[test]
     fn the_window_grows_with_the_commit_latency() {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use net::rt::Instant;
+use node_model::ids::{GroupId, NodeId};
+use node_raftstore::replication::{Duty, DutyState};
 use serde::{Deserialize, Serialize};
 
 use super::Extensible;
-use crate::ids::{GroupId, NodeId};
-use crate::replication::{Duty, DutyState};
 
 /// The progress of one duty on one node. Members also send it to each other.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use node_model::ids::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::ids::NodeId;
 
 /// The latest erasure of a cluster. Times are Unix milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

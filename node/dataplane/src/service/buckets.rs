@@ -1,5 +1,5 @@
 //! Requests on a bucket: creating a stream in it, making it, looking at it, and deleting it across all groups. The state machine is
-//! [`stream::apply_bucket`](crate::stream::apply_bucket); its head says why no stream slips through a deletion.
+//! [`stream::apply_bucket`](node_model::stream::apply_bucket); its head says why no stream slips through a deletion.
 //!
 //! Appends never come here: a stream that exists keeps its bucket alive.
 
@@ -9,6 +9,13 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use lru::LruCache;
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use node_model::ids::GroupId;
+use node_model::stream::{
+    BucketOp, BucketOutcome, BucketRefusal, BucketRow, Command, Op, Outcome, REGISTRY_GROUP, Refusal, Retention,
+    RetentionChange, StreamName,
+};
+use node_policy::config::WriteRouting;
+use node_raftstore::replication::Leader;
 use rustc_hash::FxBuildHasher;
 
 use super::{
@@ -19,15 +26,6 @@ use super::{
     write::Writer,
 };
 use crate::expect_outcome;
-use crate::ids::GroupId;
-use crate::{
-    config::WriteRouting,
-    replication::Leader,
-    stream::{
-        BucketOp, BucketOutcome, BucketRefusal, BucketRow, Command, Op, Outcome, REGISTRY_GROUP, Refusal, Retention,
-        RetentionChange, StreamName,
-    },
-};
 
 /// What a create does whose bucket is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
+use node_raftstore::replication::{GroupError, Leader};
 
 use super::{
     error::ReadError,
     leaders::{LeaderError, Leaders},
     replica_states::{BEHIND, CURRENT, STARTING},
 };
-use crate::ids::GroupId;
-use crate::replication::{GroupError, Leader};
 
 /// The lag beyond which a replica is behind.
 const LAG_MAX: Duration = Duration::from_secs(4);

@@ -5,6 +5,8 @@
 use std::{ops::Range, sync::Arc};
 
 use net::rt::Instant;
+use node_model::stream::{Offset, ReadPlan, StreamName, StreamRow, group_of};
+use node_raftstore::replication::{self, GroupView};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -15,11 +17,7 @@ use super::{
     view::{Handler, Held, Query, View, WireRow},
     window::{retained, wait_for_history},
 };
-use crate::{
-    copy_api::{AppendInfo, PAGE_APPENDS_MAX, Page, ProducerPage, StreamState},
-    replication::{self, GroupView},
-    stream::{Offset, ReadPlan, StreamName, StreamRow, group_of},
-};
+use crate::copy_api::{AppendInfo, PAGE_APPENDS_MAX, Page, ProducerPage, StreamState};
 
 pub(super) const QUERIES: &[Handler] = &[Handler::of::<Appends>(), Handler::of::<Producers>()];
 

@@ -11,14 +11,11 @@ use std::{collections::BTreeMap, hash::BuildHasher, num::NonZeroUsize, time::Dur
 
 use lru::LruCache;
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use node_model::ids::GroupId;
+use node_model::stream::{Command, LogPosition, Outcome, Refusal, StateRead, StreamName, apply};
+use node_raftstore::replication::{Groups, Leader, ProposeError};
 use rustc_hash::FxBuildHasher;
 use tokio::sync::oneshot;
-
-use crate::ids::GroupId;
-use crate::{
-    replication::{Groups, Leader, ProposeError},
-    stream::{Command, LogPosition, Outcome, Refusal, StateRead, StreamName, apply},
-};
 
 /// How long an append waits for its predecessor.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -278,7 +275,7 @@ fn lacks_predecessor(groups: &Groups, group: GroupId, command: &Command) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::{LastAccepted, Offset, StreamPosition};
+    use node_model::stream::{LastAccepted, Offset, StreamPosition};
 
     fn numbered<'a>(early: &'a EarlyAppends, id: &str, epoch: u64, seq: u64) -> Numbered<'a> {
         Numbered {

@@ -2,13 +2,10 @@
 
 use std::{fmt, io};
 
+use node_model::stream::{IncarnationToken, ReadRefusal, StreamRow};
+use node_raftstore::objects::ColdReadError;
+use node_raftstore::replication;
 use serde::{Deserialize, Serialize};
-
-use crate::{
-    objects::ColdReadError,
-    replication,
-    stream::{IncarnationToken, ReadRefusal, StreamRow},
-};
 
 /// Why a write has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::Instant;
+use node_model::stream::{ForkBase, Offset, StreamName, StreamRow, group_of};
 
 use super::{
     error::{ReadError, ReadFailure},
     leaders::Leaders,
     view::{TimedRun, View, Views},
 };
-use crate::stream::{ForkBase, Offset, StreamName, StreamRow, group_of};
 
 /// A stream, and the sources that its bytes are read from. Never empty: first the stream itself, then one source after the other.
 #[derive(Clone)]

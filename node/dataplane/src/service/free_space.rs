@@ -7,14 +7,12 @@
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use net::rt::{self, Instant};
+use node_membership::cluster::roster::quorum::has_quorum;
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::Command;
+use node_raftstore::replication::{Leader, ProposeError};
 
 use super::leaders::Leaders;
-use crate::ids::{GroupId, MemberId};
-use crate::{
-    cluster::roster::quorum::has_quorum,
-    replication::{Leader, ProposeError},
-    stream::Command,
-};
 
 /// How long an append waits for a leader without free space to be replaced, in heartbeats.
 const TRANSFER_HEARTBEATS: u32 = 4;

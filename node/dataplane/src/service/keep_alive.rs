@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt::{self, Instant};
+use node_model::stream::{Command, Lifetime, Op, Outcome, Refusal, RenewTtl, StreamName, StreamRow};
 
 use super::{
     error::{ReadError, WriteError},
@@ -19,7 +20,6 @@ use super::{
     renewals::{KeepAlive, RenewError, Renewed, Sending},
 };
 use crate::expect_outcome;
-use crate::stream::{Command, Lifetime, Op, Outcome, Refusal, RenewTtl, StreamName, StreamRow};
 
 /// How long a renewal is tried that no read waits for.
 const BACKGROUND_DEADLINE: Duration = Duration::from_secs(5);

@@ -7,6 +7,10 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::{Buf, Bytes};
 use net::rt::{self, Backoff, Instant};
+use node_membership::peer::{Message, NotExecuted, PeerError, Peers};
+use node_model::ids::{GroupId, MemberId, NodeId};
+use node_policy::config::Config;
+use node_raftstore::replication::{Groups, Leader, ReadIndexError};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -15,12 +19,6 @@ use super::{
     outages::Outages,
     peer_reports::{FullPeers, LastPoll},
     replica_states::CatchUp,
-};
-use crate::ids::{GroupId, MemberId, NodeId};
-use crate::{
-    config::Config,
-    peer::{Message, NotExecuted, PeerError, Peers},
-    replication::{Groups, Leader, ReadIndexError},
 };
 
 /// Requests for read indexes that are under way at once: thousands of readers that wake together must not crowd out Raft.

@@ -11,16 +11,14 @@ use std::{
 
 use futures_util::future::join_all;
 use net::rt::{Instant, Quantum};
+use node_model::stream::{REGISTRY_GROUP, StreamName, StreamRow};
+use node_raftstore::replication::GroupView;
 use serde::{Deserialize, Serialize};
 
 use super::{
     buckets::Buckets,
     error::{ReadError, ReadFailure},
     view::{Handler, Query, View, WireRow},
-};
-use crate::{
-    replication::GroupView,
-    stream::{REGISTRY_GROUP, StreamName, StreamRow},
 };
 
 pub(super) const QUERIES: &[Handler] = &[Handler::of::<StreamPage>(), Handler::of::<BucketPage>()];
@@ -240,7 +238,7 @@ impl Query for StreamPage {
 }
 
 /// The first buckets whose names have a prefix and come after another, by name. There are at most
-/// [`BUCKETS_MAX`](crate::stream::BUCKETS_MAX).
+/// [`BUCKETS_MAX`](node_model::stream::BUCKETS_MAX).
 #[derive(Clone, Serialize, Deserialize)]
 struct BucketPage {
     prefix: String,

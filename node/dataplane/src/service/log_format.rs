@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
-
-use crate::cluster::ClusterMembership;
+use node_membership::cluster::ClusterMembership;
 
 /// How long the members of a new cluster may take to learn each other's log format.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -34,7 +34,7 @@
 //!
 //! Each part has the parts that it needs; [`Service`] puts them together. Nothing here knows HTTP.
 //!
-//! As in [`replication`](crate::replication), `debug_assert!` checks assumptions about order, durability and retention, and never waits
+//! As in [`replication`](node_raftstore::replication), `debug_assert!` checks assumptions about order, durability and retention, and never waits
 //! for a lock.
 
 pub mod buckets;
@@ -83,6 +83,14 @@ pub(crate) mod write;
 use std::sync::Arc;
 
 use net::{clock::Clock, encryption::Encryption, entropy::Entropy, rt::Instant, serve::Shutdown};
+use node_membership::cluster::{ClusterMembership, MembershipStatus};
+use node_membership::peer::{PeerStatus, Peers};
+use node_model::stream::{Append, Command, LOG_FORMAT_SEQUENCED, Op, Outcome, SequenceHeaders, group_of};
+use node_policy::access::Access;
+use node_policy::config::{Config, WriteRouting};
+use node_policy::webhook::{Sender, Webhooks};
+use node_raftstore::objects;
+use node_raftstore::replication::{GroupStatus, Groups};
 
 pub use crate::expect_outcome;
 pub use error::{Bound, ReadError, ReadFailure, WriteError};
@@ -92,16 +100,6 @@ pub use reader::{Query, Window};
 #[doc(hidden)]
 pub use error::ReadFailure as Broken;
 
-use crate::{
-    access::Access,
-    cluster::{ClusterMembership, MembershipStatus},
-    config::{Config, WriteRouting},
-    objects,
-    peer::{PeerStatus, Peers},
-    replication::{GroupStatus, Groups},
-    stream::{Append, Command, LOG_FORMAT_SEQUENCED, Op, Outcome, SequenceHeaders, group_of},
-    webhook::{Sender, Webhooks},
-};
 use buckets::{Buckets, Missing};
 use fitness::FitnessMonitor;
 use forks::Forks;

@@ -6,8 +6,7 @@ use std::{
 };
 
 use net::rt::{Instant, Mutex, MutexGuard};
-
-use crate::ids::GroupId;
+use node_model::ids::GroupId;
 
 /// The groups that are unreachable.
 #[derive(Default)]

@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use node_membership::peer::Message;
+use node_model::ids::{GroupId, MemberId};
 
 use super::leaders::Leaders;
 use super::peer_reports::{PeerReach, Reach};
-use crate::ids::{GroupId, MemberId};
-use crate::peer::Message;
 
 /// The pause between two polls.
 const POLL_EVERY: Duration = Duration::from_millis(500);

@@ -6,11 +6,10 @@ use std::{
 };
 
 use net::rt::Mutex;
+use node_model::ids::{GroupId, MemberId};
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{GroupId, MemberId};
-
-/// The response to [`Message::Reach`](crate::peer::Message::Reach). JSON, so that fields can be added.
+/// The response to [`Message::Reach`](node_membership::peer::Message::Reach). JSON, so that fields can be added.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Reach {

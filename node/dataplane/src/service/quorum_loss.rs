@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::roster::quorum::has_quorum;
-use crate::ids::MemberId;
+use node_membership::cluster::roster::quorum::has_quorum;
+use node_model::ids::MemberId;
 
 /// The extent of a loss of quorum, as one node sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,18 +11,16 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::{join_all, join3};
 use net::rt::{self, Instant};
+use node_membership::cluster::roster::quorum::has_quorum;
+use node_membership::peer::PeerState;
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{StreamName, group_of};
+use node_raftstore::replication::Leader;
 
 use super::{
     leaders::{LeaderError, Leaders},
     outages::Outage,
     quorum_loss::QuorumLoss,
-};
-use crate::ids::{GroupId, MemberId};
-use crate::{
-    cluster::roster::quorum::has_quorum,
-    peer::PeerState,
-    replication::Leader,
-    stream::{StreamName, group_of},
 };
 
 /// The pause between two rounds of probes.

@@ -7,6 +7,8 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use net::rt::Quantum;
+use node_model::stream::{IncarnationToken, Lifetime, Offset, ReadPlan, SnapshotRef, StreamName, StreamRow};
+use node_raftstore::replication;
 
 pub use super::view::TimedRun;
 use super::{
@@ -15,8 +17,6 @@ use super::{
     renewals::KeepAlive,
     view::{Hold, View},
 };
-use crate::replication;
-use crate::stream::{IncarnationToken, Lifetime, Offset, ReadPlan, SnapshotRef, StreamName, StreamRow};
 pub use pipelined::{LargePieces, PipelinedReading};
 
 /// Ends every stored message of a JSON stream.

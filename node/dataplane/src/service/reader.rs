@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use net::rt::Instant;
+use node_model::stream::{IncarnationToken, Offset, ReadPosition, StreamName, StreamRow, group_of, plan};
 
 use super::{
     error::{Bound, ReadError, ReadFailure},
@@ -18,7 +19,6 @@ use super::{
     view::{View, Views},
     write::Writer,
 };
-use crate::stream::{IncarnationToken, Offset, ReadPosition, StreamName, StreamRow, group_of, plan};
 
 /// How often a read is planned if its data is trimmed or deleted meanwhile.
 const ATTEMPTS_MAX: u32 = 3;

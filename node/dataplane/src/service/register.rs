@@ -4,8 +4,9 @@
 //! same version, the state machine accepts one. The callers submit the commands, and handle unknown outcomes.
 
 use bytes::Bytes;
-
-use crate::stream::{Append, Command, Create, Lifetime, Offset, Op, Outcome, Refusal, Retention, StreamName, Trim};
+use node_model::stream::{
+    Append, Command, Create, Lifetime, Offset, Op, Outcome, Refusal, Retention, StreamName, Trim,
+};
 
 const CONTENT_TYPE: &str = "application/x-ndjson";
 

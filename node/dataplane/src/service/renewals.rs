@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, sync::Weak, time::Duration};
 
 use net::rt::{self, Mutex, MutexGuard};
+use node_model::stream::StreamName;
 use tokio::sync::oneshot;
 
 use super::error::WriteError;
-use crate::stream::StreamName;
 
 /// Renewals in flight, and streams that are kept alive by live readers.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use crate::ids::GroupId;
+use node_model::ids::GroupId;
 
 pub(super) const STARTING: u8 = 0;
 pub(super) const CURRENT: u8 = 1;

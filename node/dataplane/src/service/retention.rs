@@ -4,19 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::Instant;
+use node_model::stream::{
+    Command, Condition, IncarnationToken, Mark, Offset, Op, Outcome, Refusal, Retention, RetentionChange, SetRetention,
+    StreamName, sample_marks,
+};
+use node_raftstore::replication::{self, GroupView};
 use serde::{Deserialize, Serialize};
 
 use super::{
     error::{ReadError, ReadFailure, WriteError},
     reader::Reader,
     view::{Handler, Query, WireRow},
-};
-use crate::{
-    replication::{self, GroupView},
-    stream::{
-        Command, Condition, IncarnationToken, Mark, Offset, Op, Outcome, Refusal, Retention, RetentionChange,
-        SetRetention, StreamName, sample_marks,
-    },
 };
 
 pub(super) const QUERIES: &[Handler] = &[Handler::of::<SampleMarks>()];

@@ -18,6 +18,12 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
+use node_membership::cluster::ClusterMembership;
+use node_membership::peer::{Message, NotExecuted};
+use node_model::ids::{GroupId, NodeId};
+use node_model::stream::{LOG_FORMAT_STORAGE, Outcome, StreamName, group_of};
+use node_policy::access::{Access, Digest, Revoked};
+use node_policy::config::WriteRouting;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, Notify};
 
@@ -29,15 +35,7 @@ use super::{
     register::{Register, Update},
     write::Writer,
 };
-use crate::{
-    access::{Access, Digest, Revoked},
-    cluster::ClusterMembership,
-    config::WriteRouting,
-    expect_outcome,
-    ids::{GroupId, NodeId},
-    peer::{Message, NotExecuted},
-    stream::{LOG_FORMAT_STORAGE, Outcome, StreamName, group_of},
-};
+use crate::expect_outcome;
 
 /// The set is stored and sent whole, and its file is limited to 1 MiB.
 const REVOKED_MAX: usize = 10_000;

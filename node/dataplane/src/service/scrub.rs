@@ -8,13 +8,11 @@ use net::{
     rt::{self, Mutex, MutexGuard},
     serve::Shutdown,
 };
+use node_membership::peer::{Message, NotExecuted, Peers};
+use node_model::ids::{GroupId, MemberId};
+use node_raftstore::replication::{Groups, ScrubReport};
 
-use crate::ids::{GroupId, MemberId};
-use crate::{
-    admin_api::{NodeScrub, ScrubState},
-    peer::{Message, NotExecuted, Peers},
-    replication::{Groups, ScrubReport},
-};
+use crate::admin_api::{NodeScrub, ScrubState};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 

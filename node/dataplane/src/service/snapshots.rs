@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::{self, Instant};
+use node_model::stream::{BlobRow, Command, Op, ReadPlan, SnapshotOp, StreamRow};
+use node_raftstore::replication::{GroupView, Leader};
 
 use super::{
     error::ReadError,
@@ -12,10 +14,6 @@ use super::{
     reader::{Query, Reader, retrying},
     view::Held,
     window::retained,
-};
-use crate::{
-    replication::{GroupView, Leader},
-    stream::{BlobRow, Command, Op, ReadPlan, SnapshotOp, StreamRow},
 };
 
 /// How often a leader checks uploads within the time that they may stand still.

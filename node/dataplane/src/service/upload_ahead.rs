@@ -9,19 +9,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use node_membership::cluster::ClusterMembership;
+use node_model::ids::GroupId;
+use node_model::stream::{
+    Command, ExternalBody, FrameLen, LOG_FORMAT_EXTERNAL_BODY, LOG_FORMAT_STORAGE, NEW_INCARNATION, Op, Outcome,
+    PIECE_BYTES, SnapshotOp,
+};
+use node_policy::config::Config;
+use node_raftstore::objects::{Directory, Name, Names, Packed, Put, RunEntry, Store, count, frame::Encoder, key_of};
+use node_raftstore::replication::ProposeError;
 
 use super::leaders::Leaders;
-use crate::ids::GroupId;
-use crate::{
-    cluster::ClusterMembership,
-    config::Config,
-    objects::{Directory, Name, Names, Packed, Put, RunEntry, Store, count, frame::Encoder, key_of},
-    replication::ProposeError,
-    stream::{
-        Command, ExternalBody, FrameLen, LOG_FORMAT_EXTERNAL_BODY, LOG_FORMAT_STORAGE, NEW_INCARNATION, Op, Outcome,
-        PIECE_BYTES, SnapshotOp,
-    },
-};
 
 /// How long large bodies go through the log after the store did not take one in time.
 const BREAK: Duration = Duration::from_secs(5);

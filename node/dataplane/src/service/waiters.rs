@@ -27,19 +27,17 @@ use std::{
 };
 
 use net::rt::{Mutex, MutexGuard};
+use node_model::ids::GroupId;
+use node_model::lock_labels;
+use node_model::stream::{StreamName, StreamRow, group_of};
+use node_policy::budget::Budget;
+use node_raftstore::replication::Observer;
 
 pub(crate) use mirrored::{Feed, Mirrored};
 pub(crate) use prefixes::Created;
 pub use shared::{Event, EventPlace};
 pub use topic::StreamChange;
 
-use crate::ids::GroupId;
-use crate::{
-    budget::Budget,
-    lock_labels,
-    replication::Observer,
-    stream::{StreamName, StreamRow, group_of},
-};
 use prefixes::{PrefixWatch, Prefixes};
 use topic::Topic;
 

@@ -3,13 +3,13 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use net::rt::{self, Instant};
+use node_model::stream::{Offset, ReadPosition, StreamName, group_of};
 use serde::Deserialize;
 
 use super::{
     error::ReadError,
     reader::{Query, Reader, retrying},
 };
-use crate::stream::{Offset, ReadPosition, StreamName, group_of};
 
 /// How long the lookups for one page may take.
 const EFFORT: Duration = Duration::from_secs(10);

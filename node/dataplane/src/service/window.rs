@@ -5,16 +5,15 @@ mod since;
 
 use std::sync::Arc;
 
+use node_model::stream::{IncarnationToken, Offset, ReadPlan, ReadPosition, StreamRow, plan};
+use node_raftstore::replication;
+
 use super::{
     error::{Bound, ReadError, ReadFailure},
     fork_chain::ForkChain,
     read::{Identity, MESSAGE_END, Reading},
     reader::{Query, Reader, Window},
     view::{Handler, Held, View},
-};
-use crate::{
-    replication,
-    stream::{IncarnationToken, Offset, ReadPlan, ReadPosition, StreamRow, plan},
 };
 use backward::{Page, Selection};
 pub(super) use since::wait_for_history;

@@ -16,18 +16,16 @@ use bytes::Bytes;
 use futures_util::TryFutureExt;
 use net::entropy::Entropy;
 use net::rt::{self, Instant};
+use node_membership::cluster::ClusterMembership;
+use node_membership::peer::NotExecuted;
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{
+    Command, EvictProducer, LOG_FORMAT_ENDINGS, LOG_FORMAT_SEQUENCED, Op, Outcome, Refusal, RequestId, group_of,
+};
+use node_policy::config::WriteRouting;
+use node_raftstore::replication::{Leader, ProposeError};
 
 use super::{early_appends::EarlyAppends, error::WriteError, leaders::Leaders, upload_ahead::Uploads};
-use crate::ids::{GroupId, MemberId};
-use crate::{
-    cluster::ClusterMembership,
-    config::WriteRouting,
-    peer::NotExecuted,
-    replication::{Leader, ProposeError},
-    stream::{
-        Command, EvictProducer, LOG_FORMAT_ENDINGS, LOG_FORMAT_SEQUENCED, Op, Outcome, Refusal, RequestId, group_of,
-    },
-};
 use attempt::AttemptError;
 use retry::{Decision, RetryPolicy};
 

@@ -7,6 +7,8 @@ use std::{
 };
 
 use net::rt::Instant;
+use node_model::ids::{MemberId, NodeId};
+use node_policy::config::NodeRole;
 
 use super::{
     ClusterMembership,
@@ -17,9 +19,7 @@ use super::{
     roster::{JoiningNode, Roster},
     shared_settings::SharedSettings,
 };
-use crate::config::NodeRole;
 use crate::identity::{Exclusion, Hello, Mark, UniqueId};
-use crate::ids::{MemberId, NodeId};
 use crate::peer::{HandshakePolicy, Peers};
 
 /// How long a node counts as one that asks, after it last did.

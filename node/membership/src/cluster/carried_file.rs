@@ -3,10 +3,10 @@
 use std::io;
 
 use net::rt;
+use node_policy::access::Revoked;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterMembership, text_file::TextFile};
-use crate::access::Revoked;
 
 const FILE: TextFile = TextFile {
     name: "carried",

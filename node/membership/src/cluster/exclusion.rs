@@ -3,9 +3,9 @@
 use std::io;
 
 use net::rt;
+use node_policy::config::NodeRole;
 
 use super::{ClusterMembership, DeclaredStore, object_stores::StoreName, rejection::Excluded, startup::Peer};
-use crate::config::NodeRole;
 use crate::identity::{Exclusion, UniqueId};
 use crate::peer::HandshakePolicy;
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use node_model::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{layout::Layout, object_stores::StoreName, shared_settings::SharedSettings, starts::Start};
 use crate::identity::{Exclusion, Profile, Restore, UniqueId};
-use crate::ids::NodeId;
 
 /// Each field has its own reader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,8 @@
 //! The rules by which a node accepts or rejects another one in a handshake. Pure; the order of the rules matters.
 
+use node_model::ids::NodeId;
+
 use crate::identity::{BootstrapRecord, Hello};
-use crate::ids::NodeId;
 
 /// What a node concludes from another node's hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +89,7 @@ fn other_directory(node: NodeId, cluster: &BootstrapRecord) -> String {
 mod tests {
     use super::*;
     use crate::identity::{Member, UniqueId};
-    use crate::ids::MemberId;
+    use node_model::ids::MemberId;
 
     fn cluster(cluster: u128, members: &[(u64, u128)]) -> Option<BootstrapRecord> {
         let member = |data| Member {

@@ -8,6 +8,9 @@ use std::{
     sync::Arc,
 };
 
+use node_model::ids::{GroupId, MemberId, NodeId};
+use node_model::stream::{LOG_FORMAT, LOG_FORMAT_ATTEMPTS};
+use node_policy::config::GROUPS_DEFAULT;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 
@@ -17,10 +20,7 @@ use super::{
     rejection::Rejection,
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
 };
-use crate::config::GROUPS_DEFAULT;
 use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestorePlan, RestoredCluster, UniqueId};
-use crate::ids::{GroupId, MemberId, NodeId};
-use crate::stream::{LOG_FORMAT, LOG_FORMAT_ATTEMPTS};
 
 /// The name of the file. Every data directory that was ever used has it.
 pub const NAME: &str = "identity";
@@ -99,7 +99,7 @@ pub(super) enum Refill {
     Replaces(UniqueId),
 }
 
-/// A forced recovery that the next start completes; see `crate::recovery`.
+/// A forced recovery that the next start completes; see `node_controlplane::recovery`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PendingRecovery {

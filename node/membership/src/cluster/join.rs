@@ -8,6 +8,8 @@ use std::{
 
 use futures_util::future::{BoxFuture, join_all};
 use net::rt::{self, Backoff, Instant};
+use node_model::ids::{GroupId, MemberId};
+use node_policy::decision_row::DecisionRow;
 
 use super::{
     ClusterMembership,
@@ -16,9 +18,7 @@ use super::{
     rejection::Excluded,
     startup::{Data, Peer, Responses, Step},
 };
-use crate::decision_row::DecisionRow;
 use crate::identity::{BootstrapRecord, Member, UniqueId};
-use crate::ids::{GroupId, MemberId};
 use crate::peer::{HandshakePolicy, Peers};
 
 /// The pause between two rounds of questions.

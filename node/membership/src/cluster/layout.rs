@@ -8,11 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use node_model::ids::{GroupId, MemberId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::roster::{GroupPlacement, Move, MoveReason, Placement, Roster};
 use crate::identity::{BootstrapRecord, Profile};
-use crate::ids::{GroupId, MemberId, NodeId};
 
 /// What decides the first placement of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,7 +90,7 @@ pub(super) fn first_voters(first: &Roster, group: GroupId) -> Option<BTreeMap<Me
 mod tests {
     use super::*;
     use crate::cluster::roster::testing::roster;
-    use crate::config::NodeRole;
+    use node_policy::config::NodeRole;
 
     fn first_roster(nodes: u64, profiles: impl IntoIterator<Item = (u64, Profile)>) -> Roster {
         let layout = Layout {

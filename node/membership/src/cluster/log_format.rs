@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 
+use node_model::ids::MemberId;
+
 use crate::identity::{FIRST_FORMAT, LogFormats};
-use crate::ids::MemberId;
 
 /// The first format whose readers support membership changes. No command depends on it: the handshake has no list of capabilities, and
 /// this format came with the same release.

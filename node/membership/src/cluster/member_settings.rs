@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use node_model::ids::MemberId;
+use node_policy::config::shared_duration;
+
 use super::ClusterMembership;
-use crate::config::shared_duration;
-use crate::ids::MemberId;
 
 impl ClusterMembership {
     /// The value of a shared setting on each member that it applies to, including this node. `None` stands for a member

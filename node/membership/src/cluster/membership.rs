@@ -14,6 +14,9 @@ use net::{
     rng::RngSource,
     rt::{self, Mutex, MutexGuard},
 };
+use node_model::ids::{MemberId, NodeId};
+use node_policy::config::{Config, VOTERS_DEFAULT};
+use node_policy::decision_row::DecisionRow;
 use serde::Serialize;
 use storage::disk::Disk;
 use tokio::sync::{Notify, OnceCell};
@@ -30,10 +33,7 @@ use super::{
     startup::{Data, Directory, Peer, Responses, Step, decide, row_of},
     witnesses::Witnesses,
 };
-use crate::config::{Config, VOTERS_DEFAULT};
-use crate::decision_row::DecisionRow;
 use crate::identity::{BootstrapRecord, Exclusion, Profile, Restore, RestorePlan, RestoredCluster, UniqueId};
-use crate::ids::{MemberId, NodeId};
 use crate::peer::{PeerOptions, Peers};
 
 /// The membership of a node, as operators see it.

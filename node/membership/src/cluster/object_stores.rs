@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use node_model::ids::{MemberId, NodeId};
+use node_policy::config::{ColdBackend, Config};
 use serde::{Deserialize, Serialize};
 
 use super::ClusterMembership;
-use crate::config::{ColdBackend, Config};
 use crate::identity::Mark;
-use crate::ids::{MemberId, NodeId};
 
 /// The object store of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use std::{io, time::Duration};
 
 use futures_util::future::BoxFuture;
 use net::rt;
+use node_model::ids::NodeId;
 
 use super::{
     ClusterMembership,
@@ -16,7 +17,6 @@ use super::{
     startup::Peer,
 };
 use crate::identity::{Exclusion, Hello};
-use crate::ids::NodeId;
 use crate::peer::{self, HandshakePolicy, HandshakeRefusal, PeerOptions};
 
 /// Most other nodes to remember something about. A peer may claim any node id.

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::LOG_FORMAT_PLACEMENT;
+
 use super::{
     ClusterMembership,
     layout::{Layout, first_voters},
@@ -9,8 +12,6 @@ use super::{
     startup::Responses,
 };
 use crate::identity::{BootstrapRecord, Profile};
-use crate::ids::{GroupId, MemberId};
-use crate::stream::LOG_FORMAT_PLACEMENT;
 
 impl ClusterMembership {
     /// The zone and the role of this node.

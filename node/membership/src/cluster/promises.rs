@@ -9,9 +9,9 @@ use std::io;
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_model::ids::MemberId;
 
 use super::ClusterMembership;
-use crate::ids::MemberId;
 
 /// The promises of the members that have connected since this node started.
 #[derive(Debug, Default)]

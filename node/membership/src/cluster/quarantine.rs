@@ -8,13 +8,13 @@ use std::{io, sync::Arc, time::Duration};
 
 use futures_util::future::select_ok;
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
 use storage::disk::Disk;
 
 use super::identity_file::{Identity, IdentityError, JOURNAL, NAME, Refill};
 pub use super::startup::Denied;
 use super::startup::{Data, Responses, Step};
 use super::{ClusterMembership, join::refusal, starts};
-use crate::ids::GroupId;
 use crate::peer::{Message, Peers};
 
 /// How long a peer may take to collect the reports of all members.
@@ -201,12 +201,12 @@ mod tests {
     use std::collections::BTreeMap;
 
     use bytes::Bytes;
+    use node_model::ids::{MemberId, NodeId};
     use storage::memory::MemoryDisk;
 
     use super::*;
     use crate::cluster::MembershipSettings;
     use crate::identity::{BootstrapRecord, Member, UniqueId};
-    use crate::ids::{MemberId, NodeId};
     use crate::peer::PeerOptions;
 
     fn member(members: u64) -> Identity {

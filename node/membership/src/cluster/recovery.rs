@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, io, sync::Arc};
 
 use net::rt;
+use node_model::ids::{GroupId, MemberId};
 use storage::disk::Disk;
 
 use super::{
@@ -10,7 +11,6 @@ use super::{
     identity_file::{Identity, IdentityError, PendingRecovery},
 };
 use crate::identity::{Member, Restore, UniqueId};
-use crate::ids::{GroupId, MemberId};
 
 /// Why a directory must not be started after a recovery from it. Another recovery may still read it.
 const FENCED: &str =

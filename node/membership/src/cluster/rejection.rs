@@ -1,7 +1,8 @@
 //! Why the cluster does not accept a node with its data directory.
 
+use node_model::ids::NodeId;
+
 use crate::identity::UniqueId;
-use crate::ids::NodeId;
 
 /// Why a data directory can never be a member of its cluster again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

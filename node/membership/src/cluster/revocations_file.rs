@@ -3,10 +3,10 @@
 use std::{io, sync::Arc};
 
 use net::rt;
+use node_policy::access::Revoked;
 use storage::disk::Disk;
 
 use super::{ClusterMembership, text_file::TextFile};
-use crate::access::Revoked;
 
 const FILE: TextFile = TextFile {
     name: "revocations",

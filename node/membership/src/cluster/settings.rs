@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use node_model::ids::NodeId;
+use node_model::stream::LOG_FORMAT;
+use node_policy::config::{ColdBackend, Config};
+
 use super::shared_settings::SharedSettings;
-use crate::config::{ColdBackend, Config};
-use crate::ids::NodeId;
-use crate::stream::LOG_FORMAT;
 
 /// What the configuration says about this node and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +16,7 @@ pub struct MembershipSettings {
     /// Where other nodes reach it, `host:port`.
     pub advertise: String,
     /// The number of groups. `None`: as many as the cluster has, or for a new one
-    /// [`GROUPS_DEFAULT`](crate::config::GROUPS_DEFAULT).
+    /// [`GROUPS_DEFAULT`](node_policy::config::GROUPS_DEFAULT).
     pub groups: Option<u32>,
     /// The cluster's name; empty for a single node.
     pub cluster_name: String,

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use node_policy::config::{is_conflict, shared_duration};
 use serde::{Deserialize, Serialize};
-
-use crate::config::{is_conflict, shared_duration};
 
 /// The name and value of each setting, as in a configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,6 +17,8 @@ use net::{
     rng::RngSource,
     rt::{self, TcpListener},
 };
+use node_model::ids::{GroupId, MemberId, NodeId};
+use node_model::stream::LOG_FORMAT;
 use storage::{
     disk::{Disk, File, Fut},
     memory::MemoryDisk,
@@ -26,9 +28,7 @@ use tokio::io::AsyncReadExt;
 use super::roster::{AdminRequest, OperationState, Roster};
 use super::{BootstrapError, ClusterMembership, GroupBootstrap, IdentityError, Joined, MembershipSettings};
 use crate::identity::{Exclusion, RestorePlan, RestoredCluster, UniqueId};
-use crate::ids::{GroupId, MemberId, NodeId};
 use crate::peer::{Handler, HandshakePolicy, NotExecuted, PeerOptions, PeerState, Peers, Reply};
-use crate::stream::LOG_FORMAT;
 
 const GROUPS: u32 = 3;
 
@@ -564,7 +564,7 @@ fn a_single_node_keeps_its_cluster_across_restarts() {
             clusters.push(node.cluster().unwrap());
             assert_eq!(
                 host.groups.0.lock().unwrap().len(),
-                crate::config::GROUPS_DEFAULT as usize
+                node_policy::config::GROUPS_DEFAULT as usize
             );
         }
         assert_eq!(clusters[0], clusters[1]);

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use net::rt;
+use node_model::ids::NodeId;
 
 use super::ClusterMembership;
 use crate::identity::{Hello, UniqueId};
-use crate::ids::NodeId;
 
 /// Most witnesses to remember. A peer may claim any number, and one witness suffices.
 const WITNESSES_MAX: usize = 32;

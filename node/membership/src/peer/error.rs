@@ -1,7 +1,8 @@
 //! Errors of connections and calls to peers.
 
-use crate::ids::MemberId;
 use std::{fmt, io};
+
+use node_model::ids::MemberId;
 
 /// Marks the rejection of an unknown kind. Rejections carry no code, and every version sends and looks for these words, so they are
 /// part of the wire format.

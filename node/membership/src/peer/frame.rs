@@ -7,7 +7,6 @@
 //! ones are slices of the read buffer, and sent ones are passed to the socket as they are, many frames in one vectored
 //! write.
 
-use crate::ids::GroupId;
 use std::{
     collections::VecDeque,
     io::{self, IoSlice},
@@ -16,6 +15,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use node_model::ids::GroupId;
 use tokio::io::AsyncWrite;
 use tokio_util::codec::LengthDelimitedCodec;
 

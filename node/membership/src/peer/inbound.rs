@@ -13,6 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{Stream, future::BoxFuture, stream::FuturesUnordered, task::AtomicWaker};
+use node_model::ids::{GroupId, MemberId};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
@@ -22,7 +23,6 @@ use super::{
     frame::{FrameHeader, FrameType, PROGRESS_REPORT},
     handshake::FrameReader,
 };
-use crate::ids::{GroupId, MemberId};
 
 /// While more bytes of answers than this wait for the socket, no further requests are read or run.
 const UNSENT_BYTES_MAX: usize = 1 << 20;

@@ -13,6 +13,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use node_model::ids::{GroupId, MemberId};
 use tokio::sync::{Notify, oneshot};
 
 use super::{
@@ -21,7 +22,6 @@ use super::{
     frame::{Batch, FrameHeader, FrameType},
     progress::{Progress, Sign},
 };
-use crate::ids::{GroupId, MemberId};
 
 /// Calls to one node.
 pub(super) struct Link {

@@ -12,6 +12,7 @@ use net::{
     rng::RngSource,
     rt::{self, Instant, Mutex, MutexGuard},
 };
+use node_model::ids::{GroupId, MemberId};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
@@ -22,7 +23,6 @@ use super::{
     link::Link,
 };
 use crate::identity::Hello;
-use crate::ids::{GroupId, MemberId};
 
 /// The other nodes, and the connections to and from them. Clones share them; dropping the last one closes them.
 #[derive(Clone)]

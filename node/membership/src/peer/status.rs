@@ -1,9 +1,9 @@
 //! The status of connections to other nodes, for operators.
 
+use node_model::ids::MemberId;
 use serde::Serialize;
 
 use crate::identity::numbers;
-use crate::ids::MemberId;
 
 /// One peer, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -22,6 +22,7 @@ use net::{
     rng::RngSource,
     rt::{self, TcpListener, TcpStream},
 };
+use node_model::ids::{GroupId, MemberId, NodeId};
 use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
@@ -33,7 +34,6 @@ use super::{
     link::Link,
 };
 use crate::identity::{Exclusion, Hello, LogFormats, UniqueId};
-use crate::ids::{GroupId, MemberId, NodeId};
 
 const LONG: Duration = Duration::from_secs(10);
 

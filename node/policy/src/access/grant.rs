@@ -2,11 +2,12 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
+use node_model::timestamp;
+
 use super::{
     limits::Account,
     scope::{SUBSCRIPTIONS, Scope, Target},
 };
-use crate::timestamp;
 
 /// What a request may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

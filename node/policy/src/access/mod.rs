@@ -31,6 +31,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use lru::LruCache;
 use net::rt::{self, Mutex};
+use node_model::stream::{StreamName, subscription::Owner};
 use tokio::sync::Notify;
 
 pub use claims::{hint as scope_hint, permission};
@@ -47,10 +48,7 @@ pub use rules_error::{EntryError, RulesError, TemplateError};
 pub use scope::{Misspelling, Scope, ScopeError, Target};
 pub use token::{Digest, Revoked, SECRET_BYTES, token_of};
 
-use crate::{
-    config,
-    stream::{StreamName, subscription::Owner},
-};
+use crate::config;
 
 /// Size of the cache of verified tokens. Verifying a signature costs as much as an append.
 const VERIFIED_MAX: usize = 10_000;

@@ -1,9 +1,9 @@
 //! The `[policy]` table of the rule file: stricter requirements for operations whose side effects exceed their usual permission.
 
+use node_model::stream::StreamName;
 use serde::Deserialize;
 
 use super::{grant::Right, rules_error::EntryError};
-use crate::stream::StreamName;
 
 /// The table as it is written.
 #[derive(Default, Deserialize)]

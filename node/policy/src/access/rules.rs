@@ -16,6 +16,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use node_model::stream::StreamName;
+use node_model::timestamp;
 use serde::Deserialize;
 use toml::Value;
 
@@ -28,11 +30,7 @@ use super::{
     scope::{Misspelling, Scope, ScopeError, Target},
     token::{Digest, Revoked},
 };
-use crate::{
-    config::{parse_size, parse_timestamp},
-    stream::StreamName,
-    timestamp,
-};
+use crate::config::{parse_size, parse_timestamp};
 
 /// The rules of a file.
 #[derive(Debug, Clone, Default)]

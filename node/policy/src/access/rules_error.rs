@@ -1,10 +1,12 @@
 //! Errors in the rule file.
 
+use node_model::stream::BadName;
+
 use super::{
     grant::{Right, UnknownRight},
     scope::{Misspelling, ScopeError},
 };
-use crate::{config::Ambiguity, stream::BadName};
+use crate::config::Ambiguity;
 
 /// Why a rule file is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

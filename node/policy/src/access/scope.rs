@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::stream::{BadName, StreamName};
+use node_model::stream::{BadName, StreamName};
 
 /// Marks an exact name. It comes first, where no part of a stream name that an application appends can supply or remove it.
 pub(super) const EXACT: char = '=';

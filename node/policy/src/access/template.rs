@@ -3,6 +3,7 @@
 //! A template is split into path segments before any value is inserted, and the result is never parsed again, so a value cannot act as
 //! syntax. A placeholder's segment is always complete and has no second placeholder, so different values give disjoint scopes.
 
+use node_model::stream::StreamName;
 use serde_json::Value;
 
 use super::{
@@ -10,7 +11,6 @@ use super::{
     rules_error::TemplateError,
     scope::{EXACT, Misspelling, SUBSCRIPTIONS, Scope},
 };
-use crate::stream::StreamName;
 
 /// A path segment: literal text, and optionally a claim with the text after it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -36,6 +36,7 @@ mod ursula;
 mod validate;
 
 use draft::Draft;
+use node_model::stream::LOG_FORMAT;
 
 pub use choices::{
     CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogFormat, NodeRole, OnSnapshot, PlainConnections,
@@ -51,10 +52,7 @@ pub use time::parse_timestamp;
 pub use unit::{Ambiguity, has_unit, parse_duration, parse_size};
 pub use ursula::VARIABLE_PREFIXES as URSULA_PREFIXES;
 
-use crate::{
-    stream::LOG_FORMAT,
-    webhook::{AddressPolicy, DeliveryLimits},
-};
+use crate::webhook::{AddressPolicy, DeliveryLimits};
 
 /// Raft groups of a new cluster, unless `cluster.groups` says otherwise.
 pub const GROUPS_DEFAULT: u32 = 4;

@@ -6,6 +6,9 @@
 
 use std::time::Duration;
 
+use node_model::ids::NodeId;
+use node_model::stream::LOG_FORMAT;
+
 use super::{
     BACKUP_RETENTION_MAX, BODY_MAX, Config, VERSION, VOTERS_DEFAULT,
     choices::{
@@ -17,8 +20,6 @@ use super::{
     setting::{Field, Section, Setting},
     unit::{GIB, KIB, MIB, TIB, days, hours, mins, ms, secs},
 };
-use crate::ids::NodeId;
-use crate::stream::LOG_FORMAT;
 
 const NODE_ID_MAX: u64 = NodeId::MAX.0;
 

@@ -1,7 +1,8 @@
 //! Configurations as people write them, and the answers to them.
 
+use node_model::ids::NodeId;
+
 use super::*;
-use crate::ids::NodeId;
 
 /// A typical member of a cluster.
 const CLUSTER: &str = r#"

@@ -1,7 +1,8 @@
 //! Points in time as people and tools write them, for flags and files. HTTP requests take only RFC 3339.
 
+use node_model::timestamp;
+
 use super::unit::Ambiguity;
-use crate::timestamp;
 
 /// The last millisecond that RFC 3339 can express.
 const LAST_MS: i64 = 253_402_300_799_999;

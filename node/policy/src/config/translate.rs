@@ -1,9 +1,9 @@
 //! Reads settings of Ursula's configuration files.
 
+use node_model::ids::NodeId;
 use toml::de::DeValue;
 
 use super::{S3Addressing, draft::Draft, format::Input, problem::Location, ursula::Meaning};
-use crate::ids::NodeId;
 
 /// The name of a cluster that a file of Ursula defines, where clusters have none.
 const CLUSTER_NAME: &str = "ursula";

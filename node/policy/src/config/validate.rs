@@ -2,16 +2,15 @@
 
 use std::net::SocketAddr;
 
+use node_model::ids::NodeId;
+use node_model::stream::LOG_FORMAT_PLACEMENT;
+
 use super::{
     Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION, VOTER_COUNTS, roots,
     settings::SETTINGS,
     unit::{KIB, show_size, show_time},
 };
-use crate::{
-    ids::NodeId,
-    stream::LOG_FORMAT_PLACEMENT,
-    webhook::{Network, WebhookUrl},
-};
+use crate::webhook::{Network, WebhookUrl};
 
 /// The most that a journal record holds besides a body.
 const RECORD_OVERHEAD: u64 = 64 * KIB;

@@ -5,10 +5,10 @@
 
 use std::ops::Range;
 
+use node_model::stream::Offset;
 use storage::journal::Position;
 
 use super::{Chunk, CommitTimes, Location};
-use crate::stream::Offset;
 
 impl Chunk {
     /// Whether it stands for several chunks of the journal.

@@ -10,11 +10,10 @@
 use std::str;
 
 use bytes::{Buf, Bytes};
+use node_model::ids::GroupId;
+use node_model::stream::subscription::SubscriptionRow;
+use node_model::stream::{BadFormat, ObjectId, Offset, REGISTRY_GROUP, StreamName, Token};
 use smallvec::SmallVec;
-
-use crate::ids::GroupId;
-use crate::stream::subscription::SubscriptionRow;
-use crate::stream::{BadFormat, ObjectId, Offset, REGISTRY_GROUP, StreamName, Token};
 
 mod joined;
 #[cfg(test)]
@@ -148,9 +147,9 @@ key_layout! {
     0x05 Copied { group: GroupId };
 
     rows:
-    /// A [`StreamRow`](crate::stream::StreamRow).
+    /// A [`StreamRow`](node_model::stream::StreamRow).
     0x01 Stream { bucket: &'a str => Terminated, name: &'a str } streams;
-    /// A [`ProducerState`](crate::stream::ProducerState).
+    /// A [`ProducerState`](node_model::stream::ProducerState).
     0x02 Producer { incarnation: u64, id: &'a str } all_producers;
     /// A [`Chunk`]: bytes of a stream that end before the offset `end`. So the first key past an offset is the chunk
     /// that contains it.
@@ -163,18 +162,18 @@ key_layout! {
     0x05 Garbage { incarnation: u64 } garbage;
     /// Empty: at this time, in Unix milliseconds of the group's time, the stream or some of its bytes may expire.
     0x06 Deadline { deadline_ms: u64, bucket: &'a str => Terminated, name: &'a str };
-    /// A [`BlobRow`](crate::stream::BlobRow): a blob that is being uploaded.
+    /// A [`BlobRow`](node_model::stream::BlobRow): a blob that is being uploaded.
     0x07 Blob { blob: u64 } blobs;
-    /// A [`ForkIntent`](crate::stream::ForkIntent), by the index of its token.
+    /// A [`ForkIntent`](node_model::stream::ForkIntent), by the index of its token.
     0x08 ForkIntent { token: u64 } fork_intents;
-    /// A [`Reference`](crate::stream::Reference) to a stream, by the fork's token. `confirmed` is as in the row:
+    /// A [`Reference`](node_model::stream::Reference) to a stream, by the fork's token. `confirmed` is as in the row:
     /// unconfirmed ones come first.
     0x09 Reference { confirmed: bool, incarnation: u64, token: Token } references;
     /// A [`HotRow`]: a stream with bytes in the journal. Only in a group with tiering.
     0x0a Hot { incarnation: u64 } hot;
     /// An [`ObjectRow`]: an object of the object store that chunks refer to.
     0x0b Object { object: ObjectId } objects;
-    /// A [`BucketRow`](crate::stream::BucketRow), in group 0.
+    /// A [`BucketRow`](node_model::stream::BucketRow), in group 0.
     0x20 Bucket { name: &'a str } buckets;
     /// A [`number`]: how many stream rows of a bucket the group holds. Absent: 0.
     0x21 BucketCount { name: &'a str } bucket_counts;
@@ -184,11 +183,11 @@ key_layout! {
     0x23 Buckets {};
     /// A [`number`]: the seal of the group. Absent: 0.
     0x24 Sealed {} seal;
-    /// A [`History`](crate::stream::History). Absent before log format 6.
+    /// A [`History`](node_model::stream::History). Absent before log format 6.
     0x26 History {} history;
     /// A [`SubscriptionRow`] under its [key](SubscriptionRow::key). Absent before log format 7.
     0x27 Subscription { key: &'a [u8] } subscription_rows;
-    /// A [`number`]: the log index of the last deletion in a [slot](crate::stream::deletion_slot), or 0. Absent before
+    /// A [`number`]: the log index of the last deletion in a [slot](node_model::stream::deletion_slot), or 0. Absent before
     /// log format 10.
     0x28 LastDeletion { slot: u64 } last_deletions;
 }

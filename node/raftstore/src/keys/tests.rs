@@ -1,11 +1,11 @@
 //! The layout as golden bytes, and the order of keys.
 
+use node_model::ids::GroupId;
 use proptest::prelude::*;
 
 use storage::journal::Position;
 
 use super::*;
-use crate::ids::GroupId;
 
 /// Golden: these bytes are on disks.
 #[test]

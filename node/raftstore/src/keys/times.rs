@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The commit times of the parts of a chunk, which its cuts separate, in Unix milliseconds. Delta-encoded.
 ///
-/// Appends from before the group's [`History`](crate::stream::History) have no time. They precede all others, so the times belong to the
+/// Appends from before the group's [`History`](node_model::stream::History) have no time. They precede all others, so the times belong to the
 /// last parts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitTimes {

@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use node_model::stream::versioned::{self, stored};
+use node_model::stream::{BadFormat, FrameLen, ObjectId, Offset};
 use serde::{Deserialize, Serialize};
 use storage::journal::Position;
 
 use super::times::CommitTimes;
-use crate::stream::versioned::{self, stored};
-use crate::stream::{BadFormat, FrameLen, ObjectId, Offset};
 
 /// The last entry that a group has applied. Written in the same batch as its changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -347,8 +347,7 @@ impl SegmentRow {
 /// Counters and other single numbers, stored as eight bytes.
 pub mod number {
     use bytes::Bytes;
-
-    use crate::stream::BadFormat;
+    use node_model::stream::BadFormat;
 
     /// The stored form: big-endian.
     #[must_use]

@@ -13,12 +13,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use lru::LruCache;
 use net::rt::Instant;
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
 use tokio::sync::OnceCell;
 
 use super::error::ColdReadError;
 use super::run::StoredRun;
-use crate::ids::GroupId;
-use crate::stream::ObjectId;
 
 /// A run is short up to this part of a block. Blocks overlap by as much, so that one of them has the whole run.
 const SHORT_PART: u64 = 16;

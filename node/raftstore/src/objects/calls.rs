@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Quantum};
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
 use serde::de::DeserializeOwned;
 use storage::cold::ObjectInfo;
 use storage::disk::Fut;
@@ -14,8 +16,6 @@ use super::envelope::Kind;
 use super::error::{ColdReadError, StoreError};
 use super::object::{Packed, key_of, object_of, prefix_of};
 use super::store::{Store, count, retries};
-use crate::ids::GroupId;
-use crate::stream::ObjectId;
 
 /// Names listed at once.
 pub const PAGE: Quantum = Quantum::new(4..=1000);

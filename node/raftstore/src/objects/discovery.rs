@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use node_membership::identity::UniqueId;
+
 use super::calls::PAGE;
 use super::error::StoreError;
 use super::store::Store;
-use crate::identity::UniqueId;
 
 const DIGITS: &str = "0123456789abcdef";
 const ID_LEN: usize = 32;
@@ -72,10 +73,11 @@ fn skip(name: &str) -> Option<String> {
 mod tests {
     use std::sync::Arc;
 
+    use node_policy::config::Cold;
     use storage::{cold::ColdStore, memory::MemoryColdStore};
 
     use super::*;
-    use crate::{config::Cold, objects::Options};
+    use crate::objects::Options;
 
     #[test]
     fn a_skip_advances_and_passes_no_other_cluster() {

@@ -11,6 +11,7 @@ use futures_util::future::{Shared, join_all, try_join_all};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use net::rt::{self, Instant, Quantum};
+use node_model::ids::GroupId;
 
 use super::error::ColdReadError;
 use super::object::key_of;
@@ -18,7 +19,6 @@ use super::refetch::Refetch;
 use super::run::{Coalescing, StoredRun, total_len};
 use super::run_cache::{Fetch, InFlight, RunResult, Runs};
 use super::store::{Store, count};
-use crate::ids::GroupId;
 use crate::keys::ObjectLocation;
 
 /// The memory of a cache entry besides its bytes.

@@ -4,11 +4,11 @@
 //! covers the decompressor too. All functions are CPU-bound.
 
 use bytes::Bytes;
+use node_model::stream::FrameLen;
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe::{CParameter, find_frame_compressed_size};
 
 use super::envelope::BadObject;
-use crate::stream::FrameLen;
 
 /// The most uncompressed bytes in a frame.
 pub const CONTENT_BYTES_MAX: usize = 1 << 20;

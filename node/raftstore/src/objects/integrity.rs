@@ -10,6 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use net::rt;
+use node_model::ids::GroupId;
+use node_model::stream::{FrameLen, ObjectId};
 use storage::cold::ObjectInfo;
 
 use super::audit::Defect;
@@ -18,9 +20,7 @@ use super::envelope::{HEADER_BYTES, Kind, decode_head};
 use super::error::{ColdReadError, StoreError};
 use super::object::{Directory, FRAMED_OBJECT, OBJECT, key_of, named, object_of, prefix_of};
 use super::store::Store;
-use crate::ids::GroupId;
 use crate::keys::ObjectRow;
-use crate::stream::{FrameLen, ObjectId};
 
 /// Requests in flight.
 const AT_ONCE: usize = 8;

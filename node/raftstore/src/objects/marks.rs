@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use net::rt::Instant;
+use node_membership::identity::Mark;
 
 use super::envelope::Kind;
 use super::error::StoreError;
 use super::owner::packed;
 use super::store::Store;
-use crate::identity::Mark;
 
 /// What the names of all marks begin with.
 pub const MARK_PREFIX: &str = "mark-";

@@ -24,7 +24,7 @@
 //! | `marks` | objects by which nodes recognise that they use the same store |
 //!
 //! An object is put under a name that no other node can choose (cluster, group, term, sequence), then a
-//! [`Tiered`](crate::stream::Tiered) is committed, and only then, when the index is durable, may the segments of the journal
+//! [`Tiered`](node_model::stream::Tiered) is committed, and only then, when the index is durable, may the segments of the journal
 //! go. A crash in between leaves an object that nothing refers to, never a hole.
 
 mod audit;

@@ -10,10 +10,9 @@ use std::sync::Arc;
 
 use net::rng::RngStream;
 use net::rt::{Mutex, MutexGuard};
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
 use rand::Rng;
-
-use crate::ids::GroupId;
-use crate::stream::ObjectId;
 
 /// The names that this node has given as the leader of its groups. Clones are the same.
 #[derive(Debug, Clone)]

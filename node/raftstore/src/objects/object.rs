@@ -3,11 +3,11 @@
 //! It begins with an [`envelope`](super::envelope), whose head is the [`Directory`]. Change it only with a new version.
 
 use bytes::{Bytes, BytesMut};
+use node_model::ids::GroupId;
+use node_model::stream::{FrameLen, ObjectId};
 use serde::{Deserialize, Serialize};
 
 use super::envelope::Kind;
-use crate::ids::GroupId;
-use crate::stream::{FrameLen, ObjectId};
 
 /// An object.
 pub(crate) const OBJECT: Kind = Kind {
@@ -40,7 +40,7 @@ pub struct Directory {
 /// A run of a stream's bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunEntry {
-    /// The incarnation of a stream, or the blob; with [`NEW_INCARNATION`](crate::stream::NEW_INCARNATION), one that began there or later.
+    /// The incarnation of a stream, or the blob; with [`NEW_INCARNATION`](node_model::stream::NEW_INCARNATION), one that began there or later.
     pub incarnation: u64,
     /// Its first byte, as an offset of the stream.
     pub start: u64,

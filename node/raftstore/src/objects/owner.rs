@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_membership::identity::UniqueId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OnceCell;
 
@@ -26,7 +27,6 @@ use super::envelope::Kind;
 use super::error::{ColdReadError, StoreError};
 use super::object::Packed;
 use super::store::Store;
-use crate::identity::UniqueId;
 
 /// The longest pause between heartbeats.
 const HEARTBEAT_EVERY_MAX: Duration = Duration::from_secs(10);

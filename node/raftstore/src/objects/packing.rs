@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use net::rt::Quantum;
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
+use node_model::stream::{FrameLen, Offset, PIECE_BYTES, TieredRun};
 
 use super::frame::Encoder;
 use super::object::{Directory, Packed, RunEntry};
-use crate::ids::GroupId;
-use crate::stream::{FrameLen, Offset, PIECE_BYTES, TieredRun};
-use crate::{keys::Chunk, stream::ObjectId};
+use crate::keys::Chunk;
 
 /// The longest run: it is read and verified at once.
 const RUN_BYTES: u64 = PIECE_BYTES as u64;
@@ -85,7 +86,7 @@ impl ObjectBuilder {
         self.tied.extend(first + 1..self.runs.len());
     }
 
-    /// Compresses the runs, which requires [`LOG_FORMAT_STORAGE`](crate::stream::LOG_FORMAT_STORAGE). CPU-bound.
+    /// Compresses the runs, which requires [`LOG_FORMAT_STORAGE`](node_model::stream::LOG_FORMAT_STORAGE). CPU-bound.
     #[must_use]
     pub fn compressed(mut self) -> Self {
         let mut encoder = Encoder::default();

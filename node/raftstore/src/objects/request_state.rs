@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use net::rt::{Instant, Mutex};
+use node_model::ids::GroupId;
 use tokio::sync::Notify;
 
 use super::audit::ObjectAudit;
-use crate::ids::GroupId;
 
 /// A request to delete unreferenced objects and older backup files ahead of their schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use net::rt::Instant;
+use node_model::ids::GroupId;
 
 use super::request_state::{ActivePurge, BackupState, Purge, PurgeProgress, Purged};
 use super::store::Store;
-use crate::ids::GroupId;
 
 /// A purge is abandoned if it is not polled for this long.
 const PURGE_LEASE: Duration = Duration::from_secs(30);

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use node_model::ids::GroupId;
 use storage::checksum;
 
 use super::frame;
-use crate::ids::GroupId;
 use crate::keys::{ChunkRef, Location, ObjectLocation};
 
 /// A run of one stream's bytes in an object.

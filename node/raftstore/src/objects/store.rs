@@ -11,6 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Backoff, Either, Instant, Mutex, MutexGuard};
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
+use node_policy::config;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use storage::cold::ColdStore;
@@ -28,9 +31,6 @@ use super::object::{Directory, FRAMED_OBJECT, OBJECT};
 use super::refetch::Refetch;
 use super::request_state::Requests;
 use super::run_cache::Runs;
-use crate::config;
-use crate::ids::GroupId;
-use crate::stream::ObjectId;
 
 /// Blocks for which a large call gets more time before it is hedged.
 const MOST_AT_ONCE: u64 = 64;

@@ -10,6 +10,8 @@ use futures_util::future::join;
 use futures_util::{FutureExt, StreamExt};
 use net::rng::{RngSource, RngStream};
 use net::rt;
+use node_model::ids::GroupId;
+use node_model::stream::ObjectId;
 use rand::RngExt;
 use storage::cold::ColdStore;
 use storage::disk::{Disk, Fut};
@@ -18,10 +20,8 @@ use storage::memory::{MemoryColdStore, MemoryDisk};
 
 use super::frame::{CONTENT_BYTES_MAX, Encoder, decompress, expand, looks_random};
 use super::{ColdReadError, Options, Store, StoredRun, key_of};
-use crate::ids::GroupId;
 use crate::keys::ObjectLocation;
 use crate::replication::BrokenDisk;
-use crate::stream::ObjectId;
 
 const OBJECT: ObjectId = ObjectId { term: 1, sequence: 0 };
 const RUN_BYTES: usize = 1000;
@@ -281,7 +281,7 @@ fn only_uncompressed_and_intact_runs_are_read_at_hand_and_none_is_cached_twice()
     let contents = [noise(rng, RUN_BYTES), text(rng, RUN_BYTES), noise(rng, RUN_BYTES)];
     let (mut object, runs) = pack(&contents);
     *object.last_mut().unwrap() ^= 1;
-    let options = Options::of(&crate::config::Config::default().cold);
+    let options = Options::of(&node_policy::config::Config::default().cold);
     let store = Store::new(Arc::new(Resident(object.into())), options);
     store.set_cluster(1);
     let read: Vec<_> = runs.iter().map(|run| store.read_at_hand(run)).collect();

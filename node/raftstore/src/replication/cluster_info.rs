@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::cluster::ClusterMembership;
-use crate::identity::{FIRST_FORMAT, Restore};
+use node_membership::cluster::ClusterMembership;
+use node_membership::identity::{FIRST_FORMAT, Restore};
 
 /// The state of the cluster that is kept outside of its groups.
 pub trait ClusterInfo: Send + Sync + 'static {
@@ -63,7 +63,7 @@ impl ClusterInfo for NoCluster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::UniqueId;
+    use node_membership::identity::UniqueId;
 
     /// Golden: the number is part of the incarnation tokens that clients store.
     #[test]

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt::{Mutex, MutexGuard};
+use node_membership::peer::{Message, NotExecuted, PeerError, PeerErrorKind};
+use node_model::ids::{GroupId, MemberId};
 
-use crate::ids::{GroupId, MemberId};
-use crate::peer::{Message, NotExecuted, PeerError, PeerErrorKind};
 use crate::replication::{
     groups::Groups,
     repair::exchange::{self, read_bytes, read_entry},

@@ -8,11 +8,11 @@ use std::io;
 use std::sync::Arc;
 
 use net::rt;
+use node_model::ids::GroupId;
 use storage::disk::Disk;
 use storage::index::{Batch, Index};
 use storage::journal::{self, Journal, Record, RecordKind};
 
-use crate::ids::GroupId;
 use crate::keys::{Key, KeyRange};
 use crate::replication::{
     adapter::types::log_id, error::StartError, settings::Settings, state_machine::position::AppliedPosition,

@@ -24,10 +24,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{Instant, Mutex};
+use node_model::ids::GroupId;
+use node_policy::config::Config;
 use serde::{Deserialize, Serialize};
-
-use crate::config::Config;
-use crate::ids::GroupId;
 
 /// A period allows for so many rounds, so that one failed round is not reported.
 const ROUNDS_PER_PERIOD: u32 = 3;

@@ -2,12 +2,12 @@
 
 use std::io;
 
+use node_membership::peer::{Message, NotExecuted};
+use node_model::ids::{GroupId, NodeId};
+use node_model::stream::BadFormat;
 use storage::journal::JournalError;
 
-use crate::ids::{GroupId, NodeId};
 use crate::keys::LAYOUT_VERSION;
-use crate::peer::{Message, NotExecuted};
-use crate::stream::BadFormat;
 
 /// Why a group no longer runs on this node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

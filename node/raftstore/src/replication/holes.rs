@@ -3,9 +3,9 @@
 use std::io;
 
 use bytes::Bytes;
+use node_model::ids::GroupId;
 use storage::index::{Index, Page};
 
-use crate::ids::GroupId;
 use crate::keys::KeyRange;
 use crate::replication::state_machine::rows::PAGE;
 

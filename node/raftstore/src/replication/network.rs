@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::{BoxFuture, FutureExt, ready};
 use futures_util::stream::{BoxStream, Stream, StreamExt};
+use node_membership::peer::Message;
+use node_model::ids::MemberId;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::SnapshotResponse;
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 
-use crate::ids::MemberId;
-use crate::peer::Message;
 use crate::replication::{
     adapter::types::{Member, Types, Vote},
     applier::{GroupSnapshot, RaftSnapshot},

@@ -1,7 +1,7 @@
 //! Observer: how the rest of the node learns of applied changes.
 
-use crate::ids::GroupId;
-use crate::stream::{StreamName, StreamRow};
+use node_model::ids::GroupId;
+use node_model::stream::{StreamName, StreamRow};
 
 /// Notified of changes in the groups, after they can be read. Called while entries are applied: it must be quick and must not wait.
 pub trait Observer: Send + Sync + 'static {

@@ -14,11 +14,12 @@ use std::io;
 use std::sync::Arc;
 
 use net::rt;
+use node_model::ids::GroupId;
+use node_model::stream::Op;
 use openraft::storage::RaftLogStorage;
 use storage::disk::Disk;
 use storage::journal::{RecordKind, RecoveredRecord};
 
-use crate::ids::GroupId;
 use crate::objects::Store;
 use crate::replication::{
     log::{
@@ -30,7 +31,6 @@ use crate::replication::{
     snapshot::recall::SPARE_BYTES,
     state_machine::StateMachine,
 };
-use crate::stream::Op;
 
 /// The directory of the local cold store.
 pub const LOCAL_COLD: &str = "cold";

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
 use storage::journal::{Journal, Needed, RecordKind, RecoveredRecord, ReplayPlan, Scanned};
 
-use crate::ids::GroupId;
 use crate::replication::{adapter::types::LogId, log::codec::next_index, state_machine::StateMachine};
 
 /// How often a long recovery logs its progress.

@@ -1,7 +1,7 @@
 //! Settings of the groups of a node.
 
-use crate::config;
-use crate::ids::MemberId;
+use node_model::ids::MemberId;
+use node_policy::config;
 
 /// Settings of the groups of a node.
 #[derive(Debug, Clone)]

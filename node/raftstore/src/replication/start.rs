@@ -9,14 +9,14 @@ use std::sync::atomic::AtomicBool;
 use futures_util::future::{self, BoxFuture, FutureExt};
 use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
+use node_membership::cluster::quarantine;
+use node_model::ids::GroupId;
+use node_policy::decision_row::DecisionRow;
 use storage::disk::Disk;
 use storage::index::{Batch, Index};
 use storage::journal::{self, Journal, JournalError, MonotonicClock, Needed, Opened};
 use tokio::sync::{Notify, OnceCell, Semaphore};
 
-use crate::cluster::quarantine;
-use crate::decision_row::DecisionRow;
-use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
 use crate::objects::Store;
 use crate::replication::{

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt;
+use node_model::ids::GroupId;
 use storage::disk::Disk;
 use storage::index::{Batch, Index, Page, View};
 use storage::journal::{self, Corruption, CorruptionKind, Journal, JournalError, Position, RecordKind, Scanned};
 
-use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
 use crate::objects::Store;
 use crate::replication::{

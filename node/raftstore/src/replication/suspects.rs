@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use node_model::ids::GroupId;
+use node_policy::decision_row::DecisionRow;
 use storage::journal::{Corruption, CorruptionKind, Extent, Position, RecordKind, RecordLocation};
 use tokio::sync::Notify;
 
-use crate::decision_row::DecisionRow;
-use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
 use crate::replication::monitored_index::IndexHealth;
 

@@ -4,13 +4,13 @@
 //! bytes with the log's cache and with the readers. A group that nothing reads bypasses the cache, so that its buffers are freed while
 //! they are still in the CPU's caches, and do not evict the bytes of other groups.
 
-use crate::ids::GroupId;
-use crate::stream::Offset;
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
 use net::rt::{Mutex, Quantum};
+use node_model::ids::GroupId;
+use node_model::stream::Offset;
 use rustc_hash::FxHashMap;
 
 /// Bytes that an entry takes besides its content.

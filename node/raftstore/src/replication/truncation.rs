@@ -8,11 +8,11 @@ use std::io;
 use std::sync::Arc;
 
 use net::rt;
+use node_model::ids::GroupId;
+use node_policy::decision_row::DecisionRow;
 use storage::index::{Index, Page};
 use storage::journal::{JournalError, Position};
 
-use crate::decision_row::DecisionRow;
-use crate::ids::GroupId;
 use crate::keys::{ChunkRef, Key, KeyRange};
 use crate::replication::{
     adapter::types::LogId,

@@ -15,13 +15,13 @@ use std::io;
 
 use net::entropy::Entropy;
 use net::rt::Quantum;
-
-use crate::ids::GroupId;
-use crate::replication::{GroupView, Groups};
-use crate::stream::subscription::{
+use node_model::ids::GroupId;
+use node_model::stream::subscription::{
     Link, Phase, RegistrationState, RestoreStep, Secret, StreamTail, Subscription, Target,
 };
-use crate::stream::{Offset, StreamName, StreamRow, group_of};
+use node_model::stream::{Offset, StreamName, StreamRow, group_of};
+
+use crate::replication::{GroupView, Groups};
 
 /// How far the time of a subscription's group may have been ahead of that of a stream's group, in milliseconds.
 const CLOCK_SKEW_MS: u64 = 60_000;

@@ -1,10 +1,10 @@
 //! Each test makes the groups disagree as if one had lost the end of its log.
 
 use net::entropy::SystemEntropy;
+use node_model::stream::subscription::{Notification, SubscriptionOp, SubscriptionRow};
 
 use super::*;
 use crate::replication::SubscribedNode;
-use crate::stream::subscription::{Notification, SubscriptionOp, SubscriptionRow};
 
 /// Repairs twice, as after a crash.
 async fn repair_twice(node: &SubscribedNode) {

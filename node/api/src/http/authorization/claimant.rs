@@ -2,17 +2,15 @@
 //! may present a fresh access token of the same client instead of that of the claim.
 
 use http::request::Parts;
+use node_model::stream::{
+    StreamName,
+    subscription::{Claimant, SubscriptionId, WakeView},
+};
+use node_policy::access::{Access, Denied, Grant, JwtError, Right, Target};
 
 use super::{
     super::errors::{ApiError, ErrorCode},
     bearer, denial,
-};
-use crate::{
-    access::{Access, Denied, Grant, JwtError, Right, Target},
-    stream::{
-        StreamName,
-        subscription::{Claimant, SubscriptionId, WakeView},
-    },
 };
 
 /// The credential of a claim that `grant` has authorized.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use http::{HeaderMap, HeaderValue, Method, header, request::Parts};
+use node_policy::access::Right;
 use percent_encoding::percent_decode_str;
 
 use super::super::{
@@ -11,7 +12,6 @@ use super::super::{
     headers::{NO_STORE, single, vary},
     query::parameters,
 };
-use crate::access::Right;
 
 /// For clients that cannot send headers, such as a browser's `EventSource`.
 const TOKEN_PARAMETER: &str = "access_token";

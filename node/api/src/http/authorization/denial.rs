@@ -1,13 +1,13 @@
 //! Responses to requests that are not authorized, with the challenges of RFC 6750, section 3.
 
 use http::{HeaderValue, Method, StatusCode, header, request::Parts};
+use node_policy::access::{Denied, MissingPermission};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::super::{
     errors::{ApiError, ErrorCode},
     headers::PRODUCER_ID,
 };
-use crate::access::{Denied, MissingPermission};
 
 const CHALLENGE: &str = "Bearer realm=\"holdfast\"";
 

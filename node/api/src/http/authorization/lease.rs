@@ -9,12 +9,10 @@ use std::{
 };
 
 use net::{clock::Clock, rt};
+use node_dataplane::service::follow::Selection;
+use node_policy::access::{Access, Grant};
 
 use super::{super::errors::ApiError, denial, permissions::check_read};
-use crate::{
-    access::{Access, Grant},
-    service::follow::Selection,
-};
 
 /// The longest time between two readings of the wall clock. Timers do not notice when it is set.
 const CLOCK_CHECK_MS: u64 = 15_000;

@@ -22,6 +22,11 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use net::clock::Clock;
+use node_dataplane::service::{Service, follow::Selection, revocations::Demand};
+use node_model::stream::{StreamName, subscription::Config};
+use node_policy::access::{Access, Account, Grant, Quota, Right, Target};
+use node_policy::budget::ClientId;
+use node_policy::config::OnSnapshot;
 
 pub(super) use credentials::{Credentials, TokenSource, bearer};
 pub(super) use denial::{avoid_forbidden, avoid_forbidden_for_producers, invalid_wake_token};
@@ -33,13 +38,6 @@ use super::{
     request::{ApiRequest, FollowRequest, SubscriptionRequest, WriteAction},
     routes::ClusterPath,
     usage::{Consumer, FollowUsage, rate_limited},
-};
-use crate::{
-    access::{Access, Account, Grant, Quota, Right, Target},
-    budget::ClientId,
-    config::OnSnapshot,
-    service::{Service, follow::Selection, revocations::Demand},
-    stream::{StreamName, subscription::Config},
 };
 use permissions::Requirements;
 

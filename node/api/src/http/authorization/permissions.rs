@@ -1,18 +1,16 @@
 //! The permissions that each request requires.
 
 use http::{Method, request::Parts};
+use node_dataplane::service::follow::Selection;
+use node_model::stream::{
+    StreamName,
+    subscription::{Config, Pattern},
+};
+use node_policy::access::{Grant, MissingPermission, Policy, Right, Target};
 
 use super::super::{
     request::{ApiRequest, BucketRequest, SnapshotRequest, SubscriptionRequest, Write, WriteAction},
     routes::{AdminEndpoint, ClusterPath},
-};
-use crate::{
-    access::{Grant, MissingPermission, Policy, Right, Target},
-    service::follow::Selection,
-    stream::{
-        StreamName,
-        subscription::{Config, Pattern},
-    },
 };
 
 type Permission<'a> = (Right, Target<'a>);

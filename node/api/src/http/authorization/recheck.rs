@@ -14,15 +14,13 @@ use bytes::Bytes;
 use http::request::Parts;
 use http_body::{Body, Frame, SizeHint};
 use net::clock::Clock;
+use node_dataplane::service::Service;
+use node_policy::access::Grant;
+use node_policy::config::OnSnapshot;
 use tokio::sync::OnceCell;
 
 use super::{Credentials, denial, permissions::Requirements};
-use crate::{
-    access::Grant,
-    config::OnSnapshot,
-    http::{errors::ApiError, request},
-    service::Service,
-};
+use crate::http::{errors::ApiError, request};
 
 /// How long the first authorization of a request holds, and the result of the second.
 pub(in crate::http) struct Recheck {

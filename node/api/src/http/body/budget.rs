@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use net::{rt, serve::Shutdown};
+use node_policy::budget::{self, Claim, ClientId, Holder};
 
 use super::super::errors::{ApiError, ErrorCode};
-use crate::budget::{self, Claim, ClientId, Holder};
 
 /// How long bodies may still arrive once the node is shutting down. With the default `server.drain` of 10 s that leaves time to
 /// store the append, or to answer that it was not stored.

@@ -144,9 +144,10 @@ pub(super) fn unsupported() -> ApiError {
 #[cfg(test)]
 pub(super) mod tests {
     use flate2::{Compression, write::GzEncoder};
+    use node_policy::budget::ClientId;
 
     use super::*;
-    use crate::{budget::ClientId, http::body::Budget};
+    use crate::http::body::Budget;
 
     fn decoder() -> Decoder {
         net_testkit::run(Decoder::new(Budget::new(1 << 20).of(ClientId::default()))).unwrap()

@@ -6,9 +6,9 @@ use futures_util::stream;
 use http_body::Frame;
 use http_body_util::{Empty, Full, StreamBody};
 use net_testkit::run;
+use node_policy::budget::ClientId;
 
 use super::*;
-use crate::budget::ClientId;
 
 const CLIENT: ClientId = ClientId::PEERS;
 

@@ -12,23 +12,21 @@ use std::{
 
 use bytes::Bytes;
 use net::rt::{self, Instant};
+use node_dataplane::service::{
+    ReadError, ReadFailure,
+    follow::{FollowError, Follower, Key, POSITIONS_BYTES_MAX, Progress, Update},
+};
+use node_model::stream::StreamName;
+use node_policy::config::Config;
 
 use super::{
     item::{Data, Format, Messages},
     reads::{Outcome, Reads},
 };
-use crate::{
-    config::Config,
-    http::{
-        live::event::{begin_data, end_event},
-        request::FollowMode,
-        usage::FollowUsage,
-    },
-    service::{
-        ReadError, ReadFailure,
-        follow::{FollowError, Follower, Key, POSITIONS_BYTES_MAX, Progress, Update},
-    },
-    stream::StreamName,
+use crate::http::{
+    live::event::{begin_data, end_event},
+    request::FollowMode,
+    usage::FollowUsage,
 };
 
 /// The least that is read of a stream: the longest UTF-8 character, so that a text makes progress.

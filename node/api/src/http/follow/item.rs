@@ -2,20 +2,19 @@
 
 use std::{collections::BTreeMap, fmt, io::Write as _};
 
-use crate::{
-    http::{
-        json,
-        live::event::{EventEncoding, base64},
-        offsets::PrintedOffset,
-        refusal,
-        rewrite::{Encoder, Form},
-    },
-    service::{
-        ReadError, ReadFailure,
-        follow::{Gap, PlannedRead, Progress},
-        read::Reading,
-    },
-    stream::{CloseReason, IncarnationToken, Offset, ReadPlan, StreamName},
+use node_dataplane::service::{
+    ReadError, ReadFailure,
+    follow::{Gap, PlannedRead, Progress},
+    read::Reading,
+};
+use node_model::stream::{CloseReason, IncarnationToken, Offset, ReadPlan, StreamName};
+
+use crate::http::{
+    json,
+    live::event::{EventEncoding, base64},
+    offsets::PrintedOffset,
+    refusal,
+    rewrite::{Encoder, Form},
 };
 
 /// How a client wants its items.

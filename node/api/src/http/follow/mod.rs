@@ -28,6 +28,8 @@ use net::{
     rt::{self, Instant},
     serve::InputEnd,
 };
+use node_dataplane::service::follow::Follower;
+use node_policy::config::Config;
 
 pub(super) use item::{Encoding, Format};
 
@@ -35,7 +37,6 @@ use super::{
     authorization::Lease, live::heartbeat::Heartbeats, request::FollowMode, response_body::ResponseBody,
     usage::FollowUsage,
 };
-use crate::{config::Config, service::follow::Follower};
 use events::Events;
 use pacing::{EventCost, Pacer};
 

@@ -7,16 +7,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use net::rt::{self, Instant};
+use node_dataplane::service::{
+    ReadError,
+    follow::{Background, Follower, Key, PlannedRead, retry_pause},
+};
+use node_model::stream::{IncarnationToken, Offset};
+use node_policy::config::Config;
 
 use super::item::{Data, Encoding};
-use crate::{
-    config::Config,
-    service::{
-        ReadError,
-        follow::{Background, Follower, Key, PlannedRead, retry_pause},
-    },
-    stream::{IncarnationToken, Offset},
-};
 
 /// The size of a read that starts in the background. It is small, because every stream may have one.
 const BACKGROUND_BYTES: usize = 16 * 1024;

@@ -1,12 +1,10 @@
 //! Health, status, metrics and the API description of this node.
 
 use http::Response;
+use node_controlplane::admin;
 
 use super::context::Context;
-use crate::{
-    admin,
-    http::{response, response_body::ResponseBody, routes::AdminEndpoint},
-};
+use crate::http::{response, response_body::ResponseBody, routes::AdminEndpoint};
 
 pub(super) async fn report(cx: &Context, endpoint: AdminEndpoint) -> Response<ResponseBody> {
     let report = match endpoint {

@@ -1,22 +1,20 @@
 //! POST of a stream.
 
 use bytes::Bytes;
+use node_model::stream::{Append, Command, Op, Outcome, Refusal, StreamName, has_json_suffix, is_json};
 
 use super::{
     conditions::{self, content_type},
     submit::{Scope, submit},
 };
-use crate::{
-    http::{
-        body::Reservation,
-        errors::{ApiError, ErrorCode},
-        headers::{PRODUCER_TRANSIENT, TRUE},
-        json,
-        request::{self, Creation, SharedOptions, UntypedAppend},
-        response,
-        written::{WriteResult, Written},
-    },
-    stream::{Append, Command, Op, Outcome, Refusal, StreamName, has_json_suffix, is_json},
+use crate::http::{
+    body::Reservation,
+    errors::{ApiError, ErrorCode},
+    headers::{PRODUCER_TRANSIENT, TRUE},
+    json,
+    request::{self, Creation, SharedOptions, UntypedAppend},
+    response,
+    written::{WriteResult, Written},
 };
 
 /// The command of an append, before its body is framed.

@@ -3,19 +3,17 @@
 use bytes::Bytes;
 use http::{Response, StatusCode, request::Parts};
 use http_body::Body;
+use node_model::stream::{BucketOutcome, BucketRefusal, Retention};
 
 use super::{conditions, context::Context};
-use crate::{
-    http::{
-        body,
-        errors::{ApiError, ErrorCode},
-        lifetime, refusal,
-        request::{BucketRequest, not_a_stream},
-        response::{self, HttpResult},
-        response_body::ResponseBody,
-        routes::bucket_of,
-    },
-    stream::{BucketOutcome, BucketRefusal, Retention},
+use crate::http::{
+    body,
+    errors::{ApiError, ErrorCode},
+    lifetime, refusal,
+    request::{BucketRequest, not_a_stream},
+    response::{self, HttpResult},
+    response_body::ResponseBody,
+    routes::bucket_of,
 };
 
 /// Answers a request to a bucket.

@@ -8,21 +8,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, StatusCode, header, request::Parts};
 use http_body::Body;
+use node_controlplane::backup::{BackupNowError, back_up_within};
+use node_controlplane::operations::{AdminRequestError, AdminRequestRefused, ErasureError};
+use node_dataplane::admin_api::{Accepted, Acknowledged, AdminRequest, Checked, ClusterScrub};
+use node_dataplane::service::WriteError;
+use node_raftstore::replication::Unavailable;
 use serde_json::json;
 
 use super::{context::Context, revocation, subscriptions};
-use crate::{
-    admin_api::{Accepted, Acknowledged, AdminRequest, Checked, ClusterScrub},
-    backup::{BackupNowError, back_up_within},
-    http::{
-        body,
-        errors::{ApiError, ErrorCode},
-        response::{self, HttpResult},
-        routes::ClusterPath,
-    },
-    operations::{AdminRequestError, AdminRequestRefused, ErasureError},
-    replication::Unavailable,
-    service::WriteError,
+use crate::http::{
+    body,
+    errors::{ApiError, ErrorCode},
+    response::{self, HttpResult},
+    routes::ClusterPath,
 };
 
 /// Longest order, in bytes.

@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
+use node_dataplane::service::log_format::{self, UpgradeUnfinished};
+use node_model::stream::{
+    Command, Condition, IncarnationToken, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY,
+    LOG_FORMAT_STORAGE, LifecycleOptions, Op, StreamName, StreamPosition, StreamRow, same_content_type,
+};
+
 use super::context::Context;
-use crate::{
-    http::{
-        errors::ApiError,
-        refusal,
-        request::{Write, WriteAction},
-    },
-    service::log_format::{self, UpgradeUnfinished},
-    stream::{
-        Command, Condition, IncarnationToken, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY,
-        LOG_FORMAT_STORAGE, LifecycleOptions, Op, StreamName, StreamPosition, StreamRow, same_content_type,
-    },
+use crate::http::{
+    errors::ApiError,
+    refusal,
+    request::{Write, WriteAction},
 };
 
 async fn require(cx: &Context, log_format: u8) -> Result<(), UpgradeUnfinished> {

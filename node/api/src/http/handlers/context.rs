@@ -18,24 +18,22 @@ use net::{
     rng::{RngSource, RngStream},
     rt::{self, Mutex},
 };
+use node_controlplane::admin::ProcessSource;
+use node_controlplane::operations::Operations;
+use node_dataplane::service::{Service, waiters::READER_IDLE_AFTER};
+use node_model::stream::{IncarnationToken, StreamName, StreamRow};
+use node_policy::budget::{Budget, ClientId};
+use node_policy::config::{CacheScope, WriteRouting};
 
-use crate::{
-    admin::ProcessSource,
-    budget::{Budget, ClientId},
-    config::{CacheScope, WriteRouting},
-    http::{
-        audit::AuditRecord,
-        body::{self, Bodies, Reservation, Share},
-        counts::Counts,
-        errors::ApiError,
-        json,
-        live::cursor::Cursors,
-        query::cursor::StreamIdentity,
-        refusal,
-    },
-    operations::Operations,
-    service::{Service, waiters::READER_IDLE_AFTER},
-    stream::{IncarnationToken, StreamName, StreamRow},
+use crate::http::{
+    audit::AuditRecord,
+    body::{self, Bodies, Reservation, Share},
+    counts::Counts,
+    errors::ApiError,
+    json,
+    live::cursor::Cursors,
+    query::cursor::StreamIdentity,
+    refusal,
 };
 
 /// Followers that list a large prefix at once. If all did after a restart, each would exhaust its share of the memory

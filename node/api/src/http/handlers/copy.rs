@@ -4,23 +4,23 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
+use node_dataplane::copy_api::{self, Capabilities, HEAD_BYTES_MAX, Import};
+use node_dataplane::service::{Query, ReadFailure, copy::PageRequest, log_format, read::Reading};
+use node_model::stream::{
+    Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint,
+};
+use node_policy::access::{Grant, Quota, Right, Target};
 use serde_json::json;
 
 use super::{conditions, context::Context, submit::submit};
-use crate::{
-    access::{Grant, Quota, Right, Target},
-    copy_api::{self, Capabilities, HEAD_BYTES_MAX, Import},
-    http::{
-        body::{Limits, Reservation},
-        errors::{ApiError, ErrorCode},
-        headers::{self, DEFAULT_CONTENT_TYPE, NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, value},
-        json, refusal,
-        response::{self, HttpResult},
-        response_body::ResponseBody,
-        restored_tags,
-    },
-    service::{Query, ReadFailure, copy::PageRequest, log_format, read::Reading},
-    stream::{Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint},
+use crate::http::{
+    body::{Limits, Reservation},
+    errors::{ApiError, ErrorCode},
+    headers::{self, DEFAULT_CONTENT_TYPE, NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, value},
+    json, refusal,
+    response::{self, HttpResult},
+    response_body::ResponseBody,
+    restored_tags,
 };
 
 /// `grant` is `None` on a node without access rules.

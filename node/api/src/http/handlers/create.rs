@@ -2,25 +2,23 @@
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
+use node_model::stream::{
+    BucketRefusal, Command, CreateKind, LastAccepted, Lifetime, Op, Outcome, ProducerTuple, Refusal, SequencedCreate,
+    StreamName, WriteOptions, is_json,
+};
 
 use super::{
     conditions,
     submit::{Scope, submit},
 };
-use crate::{
-    http::{
-        body::Reservation,
-        headers::{JSON_MODE, STREAM_MODE, value},
-        json, lifetime, refusal,
-        request::Creation,
-        response,
-        routes::bucket_of,
-        written::{WriteResult, Written},
-    },
-    stream::{
-        BucketRefusal, Command, CreateKind, LastAccepted, Lifetime, Op, Outcome, ProducerTuple, Refusal,
-        SequencedCreate, StreamName, WriteOptions, is_json,
-    },
+use crate::http::{
+    body::Reservation,
+    headers::{JSON_MODE, STREAM_MODE, value},
+    json, lifetime, refusal,
+    request::Creation,
+    response,
+    routes::bucket_of,
+    written::{WriteResult, Written},
 };
 
 pub(super) async fn create(

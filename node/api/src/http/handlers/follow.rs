@@ -6,26 +6,24 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, header, request::Parts};
 use http_body::Body;
 use net::serve::InputEnd;
+use node_dataplane::service::{
+    follow::{Claims, FollowError, Follower, Start},
+    log_format,
+};
+use node_model::stream::{LOG_FORMAT_HISTORY, StreamName};
+use node_policy::budget::Holder;
 
 use super::{context::Context, plus_signs};
-use crate::{
-    budget::Holder,
-    http::{
-        authorization::RequestContext,
-        body,
-        errors::ApiError,
-        follow::{self, Client, Encoding, Format},
-        live::sse::X_ACCEL_BUFFERING,
-        refusal,
-        request::{FollowMode, FollowOptions, FollowRequest, follow_body, too_many_positions, too_many_streams},
-        response::HttpResult,
-        usage::rate_limited,
-    },
-    service::{
-        follow::{Claims, FollowError, Follower, Start},
-        log_format,
-    },
-    stream::{LOG_FORMAT_HISTORY, StreamName},
+use crate::http::{
+    authorization::RequestContext,
+    body,
+    errors::ApiError,
+    follow::{self, Client, Encoding, Format},
+    live::sse::X_ACCEL_BUFFERING,
+    refusal,
+    request::{FollowMode, FollowOptions, FollowRequest, follow_body, too_many_positions, too_many_streams},
+    response::HttpResult,
+    usage::rate_limited,
 };
 
 pub(super) async fn get(

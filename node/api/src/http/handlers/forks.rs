@@ -1,6 +1,8 @@
 //! PUT with `Stream-Forked-From`: creates a fork of a stream.
 
 use bytes::Bytes;
+use node_dataplane::service::{ReadError, buckets::Missing, forks::NoOrigin};
+use node_model::stream::{ForkRefusal, Outcome, Refusal, StreamName, StreamRow, find_duplicate};
 
 use super::{
     conditions,
@@ -8,17 +10,13 @@ use super::{
     quotas::reserve_fork,
     submit::Scope,
 };
-use crate::{
-    http::{
-        body::Reservation,
-        errors::{ApiError, ErrorCode},
-        json, refusal,
-        request::ForkCreation,
-        routes::bucket_of,
-        written::WriteResult,
-    },
-    service::{ReadError, buckets::Missing, forks::NoOrigin},
-    stream::{ForkRefusal, Outcome, Refusal, StreamName, StreamRow, find_duplicate},
+use crate::http::{
+    body::Reservation,
+    errors::{ApiError, ErrorCode},
+    json, refusal,
+    request::ForkCreation,
+    routes::bucket_of,
+    written::WriteResult,
 };
 
 /// How often a fork is tried if its source is replaced meanwhile.

@@ -1,18 +1,16 @@
 //! Listings: `GET /{bucket}/streams` in the format of Ursula, and `GET /cluster/buckets`.
 
 use http::{StatusCode, request::Parts};
+use node_dataplane::service::listing::Listing;
+use node_model::stream::{CloseReason, REGISTRY_GROUP, StreamName, copy::Version};
 use serde::Serialize;
 use serde_json::json;
 
 use super::{context::Context, plus_signs};
-use crate::{
-    http::{
-        authorization::RequestContext,
-        query, refusal,
-        response::{self, HttpResult},
-    },
-    service::listing::Listing,
-    stream::{CloseReason, REGISTRY_GROUP, StreamName, copy::Version},
+use crate::http::{
+    authorization::RequestContext,
+    query, refusal,
+    response::{self, HttpResult},
 };
 
 #[derive(Serialize)]

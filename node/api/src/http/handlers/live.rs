@@ -9,27 +9,25 @@ use net::{
     rt::{self, Either},
     serve::InputEnd,
 };
+use node_dataplane::service::{read::Reading, waiters::StreamChange};
+use node_model::stream::StreamName;
+use node_policy::budget::{Claim, Holder};
 
 use super::{context::Context, read};
-use crate::{
-    budget::{Claim, Holder},
-    http::{
-        authorization::Lease,
-        errors::ApiError,
-        headers::{STREAM_CURSOR, value},
-        lifetime,
-        live::{
-            event::EventEncoding,
-            format::EventFormat,
-            sse::{self, Subscriber},
-        },
-        query::cursor::Cursor,
-        refusal,
-        request::{LiveOptions, Mode, ReadRequest},
-        response::{self, HttpResult},
+use crate::http::{
+    authorization::Lease,
+    errors::ApiError,
+    headers::{STREAM_CURSOR, value},
+    lifetime,
+    live::{
+        event::EventEncoding,
+        format::EventFormat,
+        sse::{self, Subscriber},
     },
-    service::{read::Reading, waiters::StreamChange},
-    stream::StreamName,
+    query::cursor::Cursor,
+    refusal,
+    request::{LiveOptions, Mode, ReadRequest},
+    response::{self, HttpResult},
 };
 
 /// Handles a live read, which ends with its `lease`.

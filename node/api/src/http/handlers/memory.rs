@@ -5,17 +5,15 @@ use std::sync::Arc;
 use http::{Method, Response, request::Parts};
 use http_body::Body;
 use net::rt::{self, Either, Instant};
+use node_policy::budget::{Claim, Holder};
 
 use super::context::Context;
-use crate::{
-    budget::{Claim, Holder},
-    http::{
-        charged_body::{Charge, FREE_BYTES},
-        errors::ErrorCode,
-        gzip, refusal,
-        response::HttpResult,
-        response_body::ResponseBody,
-    },
+use crate::http::{
+    charged_body::{Charge, FREE_BYTES},
+    errors::ErrorCode,
+    gzip, refusal,
+    response::HttpResult,
+    response_body::ResponseBody,
 };
 
 /// The memory that one entry of a listing needs while it is built: a candidate from each of four groups, and its JSON.

@@ -1,4 +1,4 @@
-//! Handlers: they execute a parsed and authorized request against the [service](crate::service), and build its response.
+//! Handlers: they execute a parsed and authorized request against the [service](node_dataplane::service), and build its response.
 //!
 //! Each file uses only those in the rows above it.
 //!
@@ -47,6 +47,7 @@ mod write;
 use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
+use node_model::stream::subscription::BATCH_MAX;
 
 pub(super) use buckets::or_no_bucket;
 pub(super) use context::{Context, Shared};
@@ -57,7 +58,6 @@ use super::{
     request::{ApiRequest, SubscriptionRequest},
     response::{self, HttpResult},
 };
-use crate::stream::subscription::BATCH_MAX;
 
 /// Dispatches a request to its handler. Handlers are boxed, so that a request holds only the memory of its own.
 pub(super) async fn handle(

@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 
 use http::{Response, StatusCode};
+use node_policy::access::{Account, Grant, Right};
 use serde_json::json;
 
-use crate::{
-    access::{Account, Grant, Right},
-    http::{response, response_body::ResponseBody},
-};
+use crate::http::{response, response_body::ResponseBody};
 
 /// `grant` is `None` on a node without access rules, where every request has every permission.
 pub(super) fn describe(grant: Option<&Grant>) -> Response<ResponseBody> {

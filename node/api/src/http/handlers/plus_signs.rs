@@ -4,16 +4,14 @@
 //! answered with nothing. It is never answered for the other spelling: a client may delete what it lists.
 
 use http::Uri;
+use node_dataplane::service::listing::Listing;
+use node_policy::access::Target;
 
 use super::context::Context;
-use crate::{
-    access::Target,
-    http::{
-        authorization::RequestContext,
-        errors::{ApiError, ErrorCode},
-        query, refusal,
-    },
-    service::listing::Listing,
+use crate::http::{
+    authorization::RequestContext,
+    errors::{ApiError, ErrorCode},
+    query, refusal,
 };
 
 /// Checks the parameters with these names. `selects` tells whether a value selects anything that the client may see.

@@ -1,17 +1,15 @@
 //! Quota checks of writes, and their errors.
 
 use http::header;
+use node_dataplane::service::quotas::{Admission, Amount, NoRoom, QuotaFull, Resource, Room};
+use node_model::stream::Command;
+use node_policy::access::Quota;
 
 use super::context::Context;
-use crate::{
-    access::Quota,
-    http::{
-        errors::{ApiError, ErrorCode},
-        headers::retry_after,
-        refusal,
-    },
-    service::quotas::{Admission, Amount, NoRoom, QuotaFull, Resource, Room},
-    stream::Command,
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    headers::retry_after,
+    refusal,
 };
 
 /// Admits a create or an append to its quotas. Called once the body has arrived: its size is known then, and a slow client

@@ -4,27 +4,25 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};
 use net::rt;
+use node_dataplane::service::{Query, ReadError, ReadFailure, Window, log_format, read::Reading, reader::Framing};
+use node_model::stream::{
+    LOG_FORMAT_HISTORY, Lifetime, Offset, ReadPlan, ReadPosition, Refusal, StreamName, StreamPosition, StreamRow,
+};
 
 use super::context::Context;
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode},
-        headers::{NO_STORE, STREAM_CURSOR, STREAM_OFFSET, value},
-        json, lifetime,
-        live::event,
-        query::{
-            self,
-            cursor::{CATCH_UP_INTERVAL, Cursor, StreamIdentity},
-        },
-        refusal,
-        request::{ApiRequest, HeadRequest, ReadRequest},
-        response::{self, HttpResult},
-        response_body::ResponseBody,
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    headers::{NO_STORE, STREAM_CURSOR, STREAM_OFFSET, value},
+    json, lifetime,
+    live::event,
+    query::{
+        self,
+        cursor::{CATCH_UP_INTERVAL, Cursor, StreamIdentity},
     },
-    service::{Query, ReadError, ReadFailure, Window, log_format, read::Reading, reader::Framing},
-    stream::{
-        LOG_FORMAT_HISTORY, Lifetime, Offset, ReadPlan, ReadPosition, Refusal, StreamName, StreamPosition, StreamRow,
-    },
+    refusal,
+    request::{ApiRequest, HeadRequest, ReadRequest},
+    response::{self, HttpResult},
+    response_body::ResponseBody,
 };
 
 /// Delays an empty response from a stale replica: without `Stream-Up-To-Date`, clients repeat the request at once.

@@ -1,16 +1,14 @@
 //! PATCH of a stream: changes its retention.
 
 use http::{StatusCode, header, request::Parts};
+use node_dataplane::service::retention::{self, RetentionError, RetentionRequest};
+use node_model::stream::{Outcome, StreamName};
 
 use super::{conditions, context::Context};
-use crate::{
-    http::{
-        headers::{STREAM_EARLIEST_OFFSET, condition, incarnation, value},
-        lifetime, refusal,
-        response::{self, HttpResult},
-    },
-    service::retention::{self, RetentionError, RetentionRequest},
-    stream::{Outcome, StreamName},
+use crate::http::{
+    headers::{STREAM_EARLIEST_OFFSET, condition, incarnation, value},
+    lifetime, refusal,
+    response::{self, HttpResult},
 };
 
 pub(super) async fn set_retention(

@@ -3,17 +3,15 @@
 use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
+use node_dataplane::admin_api::{RevokeToken, TokenRevoked};
+use node_dataplane::service::revocations::RevocationError;
+use node_policy::access::Digest;
 
 use super::context::Context;
-use crate::{
-    access::Digest,
-    admin_api::{RevokeToken, TokenRevoked},
-    http::{
-        body,
-        errors::{ApiError, ErrorCode},
-        refusal,
-    },
-    service::revocations::RevocationError,
+use crate::http::{
+    body,
+    errors::{ApiError, ErrorCode},
+    refusal,
 };
 
 const BODY_BYTES_MAX: u64 = 4096;

@@ -2,13 +2,13 @@
 
 use http::request::Parts;
 use net::rt::Instant;
+use node_dataplane::service::{buckets::Missing, quotas::Admission};
+use node_model::stream::{Command, Op, Outcome};
+use node_policy::access::Quota;
 
 use super::{context::Context, quotas};
 use crate::{
-    access::Quota,
     http::{errors::ApiError, refusal, request::SharedOptions, routes::bucket_of},
-    service::{buckets::Missing, quotas::Admission},
-    stream::{Command, Op, Outcome},
     traces::Recorder,
 };
 

@@ -18,25 +18,23 @@ mod worker;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use http_body::Body;
+use node_dataplane::admin_api::Rotation;
+use node_dataplane::service::{listing::Listing, subscriptions::NewSubscription};
+use node_model::stream::subscription::SubscriptionId;
+use node_policy::access::{Access, SubscriptionQuota};
 use serde_json::json;
 
 use self::body::read_body;
 use super::{context::Context, plus_signs};
-use crate::{
-    access::{Access, SubscriptionQuota},
-    admin_api::Rotation,
-    http::{
-        authorization::RequestContext,
-        connection::ConnectionInfo,
-        errors::{ApiError, ErrorCode},
-        request::{
-            SubscriptionRequest,
-            subscription_body::{self, Creation, invalid},
-        },
-        response::{self, HttpResult},
+use crate::http::{
+    authorization::RequestContext,
+    connection::ConnectionInfo,
+    errors::{ApiError, ErrorCode},
+    request::{
+        SubscriptionRequest,
+        subscription_body::{self, Creation, invalid},
     },
-    service::{listing::Listing, subscriptions::NewSubscription},
-    stream::subscription::SubscriptionId,
+    response::{self, HttpResult},
 };
 
 /// Answers a request to one subscription.

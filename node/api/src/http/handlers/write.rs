@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header, request::Parts, uri::Authority};
 use http_body::Body;
+use node_model::stream::{Command, ForkOutcome, Op, Outcome, StreamName};
+use node_policy::access::Quota;
 
 use super::{
     append, conditions,
@@ -10,17 +12,13 @@ use super::{
     create, forks,
     submit::{Scope, submit},
 };
-use crate::{
-    access::Quota,
-    http::{
-        body::Reservation,
-        connection::ConnectionInfo,
-        headers::in_ascii,
-        request::{Write, WriteAction},
-        response::HttpResult,
-        written::{WriteResult, Written},
-    },
-    stream::{Command, ForkOutcome, Op, Outcome, StreamName},
+use crate::http::{
+    body::Reservation,
+    connection::ConnectionInfo,
+    headers::in_ascii,
+    request::{Write, WriteAction},
+    response::HttpResult,
+    written::{WriteResult, Written},
 };
 
 /// The protocol by which the client reached a proxy.

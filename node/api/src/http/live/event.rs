@@ -12,12 +12,10 @@
 use std::{borrow::Cow, fmt, io::Write as _};
 
 use bytes::Bytes;
+use node_dataplane::service::{ReadFailure, read::Reading};
+use node_model::stream::Offset;
 
-use crate::{
-    http::{json, offsets::PrintedOffset},
-    service::{ReadFailure, read::Reading},
-    stream::Offset,
-};
+use crate::http::{json, offsets::PrintedOffset};
 
 /// The encoding of a stream's bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

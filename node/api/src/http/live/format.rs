@@ -1,13 +1,12 @@
 //! The options that determine the bytes of an event stream, and its control events.
 
+use node_model::stream::{CloseReason, Offset};
+
 use super::event::{EventEncoding, end_event, put};
-use crate::{
-    http::{
-        offsets::PrintedOffset,
-        query::cursor::{Cursor, StreamIdentity},
-        rewrite::Form,
-    },
-    stream::{CloseReason, Offset},
+use crate::http::{
+    offsets::PrintedOffset,
+    query::cursor::{Cursor, StreamIdentity},
+    rewrite::Form,
 };
 
 /// What a control event says about the stream after its offset.
@@ -92,7 +91,7 @@ impl EventFormat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::StreamName;
+    use node_model::stream::StreamName;
 
     const PLAIN: EventFormat = EventFormat {
         encoding: EventEncoding::Json,

@@ -1,18 +1,16 @@
 //! Data events whose messages are rewritten. An envelope can be many times as long as its message, so long events are encoded in parts.
 
 use bytes::Bytes;
+use node_dataplane::service::{ReadFailure, read::Reading};
+use node_model::stream::Offset;
 
 use super::{
     event::{begin_data, end_event},
     format::EventFormat,
 };
-use crate::{
-    http::{
-        json,
-        rewrite::{self, Encoder},
-    },
-    service::{ReadFailure, read::Reading},
-    stream::Offset,
+use crate::http::{
+    json,
+    rewrite::{self, Encoder},
 };
 
 /// A part of a data event.

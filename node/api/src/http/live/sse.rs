@@ -1,6 +1,6 @@
 //! Server-sent events: a response that goes on with the stream, and ends with it or after a while.
 //!
-//! Readers at the tail share events that are encoded once ([`crate::service::waiters`]). A reader that is behind encodes
+//! Readers at the tail share events that are encoded once ([`node_dataplane::service::waiters`]). A reader that is behind encodes
 //! its own from bounded pieces of the stream, one event at a time, and only when the connection has taken the one before: a
 //! slow reader falls behind in the stream, not in memory. The connection cuts off one that takes nothing at all.
 //!
@@ -18,6 +18,16 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use http_body::{Body, Frame};
 use net::{rt::Instant, serve::InputEnd};
+use node_dataplane::service::{
+    ReadFailure,
+    leaders::Leaders,
+    mirror::Watch,
+    read::Reading,
+    waiters::{Event, EventPlace, StreamChange},
+};
+use node_model::stream::{Offset, StreamPosition};
+use node_policy::budget::Claim;
+use node_policy::config::Config;
 
 use super::{
     cursor::Cursors,
@@ -26,26 +36,14 @@ use super::{
     heartbeat::Heartbeats,
     rewritten::{self, Part},
 };
-use crate::{
-    budget::Claim,
-    config::Config,
-    http::{
-        authorization::Lease,
-        headers::{STREAM_NEXT_OFFSET, value},
-        json,
-        query::cursor::Cursor,
-        response::put_start,
-        response_body::ResponseBody,
-        rewrite::Encoder,
-    },
-    service::{
-        ReadFailure,
-        leaders::Leaders,
-        mirror::Watch,
-        read::Reading,
-        waiters::{Event, EventPlace, StreamChange},
-    },
-    stream::{Offset, StreamPosition},
+use crate::http::{
+    authorization::Lease,
+    headers::{STREAM_NEXT_OFFSET, value},
+    json,
+    query::cursor::Cursor,
+    response::put_start,
+    response_body::ResponseBody,
+    rewrite::Encoder,
 };
 
 /// With `no`, a proxy such as nginx forwards each event at once instead of buffering.

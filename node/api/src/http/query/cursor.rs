@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-use crate::stream::{IncarnationToken, Offset, StreamName};
+use node_model::stream::{IncarnationToken, Offset, StreamName};
 
 /// The interval of a catch-up response to a request without a cursor. It is constant, so that the next URL is cacheable.
 pub(in crate::http) const CATCH_UP_INTERVAL: u64 = 1;

@@ -8,6 +8,9 @@ use std::{borrow::Cow, fmt, time::Duration};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{Method, Uri};
+use node_membership::identity::Restore;
+use node_model::stream::StreamName;
+use node_policy::config;
 use serde::{
     Deserialize, Deserializer,
     de::{self, MapAccess, SeqAccess, Visitor},
@@ -17,15 +20,10 @@ use super::{
     item_headers::{ItemHeaders, SentHeader, Text},
     write::Write,
 };
-use crate::{
-    config,
-    http::{
-        errors::{ApiError, ErrorCode},
-        query, restored_tags,
-        routes::stream_at,
-    },
-    identity::Restore,
-    stream::StreamName,
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    query, restored_tags,
+    routes::stream_at,
 };
 
 /// The most items of a request.

@@ -1,18 +1,16 @@
 //! Parser of PUT, GET, HEAD, PATCH and DELETE of `/{bucket}`.
 
 use http::{HeaderMap, HeaderName, Method};
+use node_model::stream::{Retention, RetentionChange};
 
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode, not_allowed},
-        headers::{
-            FORKED_FROM, PRODUCER_ID, STREAM_CLOSED, STREAM_IDLE_TIMEOUT, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET,
-        },
-        lifetime::{self, STREAM_EXPIRES_AT, STREAM_TTL},
-        query::is_local,
-        routes::check_bucket_name,
+use crate::http::{
+    errors::{ApiError, ErrorCode, not_allowed},
+    headers::{
+        FORKED_FROM, PRODUCER_ID, STREAM_CLOSED, STREAM_IDLE_TIMEOUT, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET,
     },
-    stream::{Retention, RetentionChange},
+    lifetime::{self, STREAM_EXPIRES_AT, STREAM_TTL},
+    query::is_local,
+    routes::check_bucket_name,
 };
 
 /// Request headers that show that a PUT was meant to create a stream.

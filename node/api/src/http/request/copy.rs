@@ -1,15 +1,13 @@
 //! Parser of the query of `GET /v1/copy/{path}`.
 
 use http::Uri;
+use node_dataplane::copy_api::ProducerPage;
+use node_dataplane::service::copy::PageRequest;
+use node_model::stream::{NAME_BYTES_MAX, Offset};
 
-use crate::{
-    copy_api::ProducerPage,
-    http::{
-        errors::{ApiError, ErrorCode},
-        query,
-    },
-    service::copy::PageRequest,
-    stream::{NAME_BYTES_MAX, Offset},
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    query,
 };
 
 /// The default of `max_bytes`.

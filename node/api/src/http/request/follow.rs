@@ -4,18 +4,16 @@ use std::collections::BTreeMap;
 
 use http::{Uri, request::Parts};
 use net::serve::Limits;
+use node_dataplane::service::{
+    Window,
+    follow::{Checkpoint, FollowQuery, POSITIONS_BYTES_MAX, Selection, Start, StartOffset},
+};
+use node_model::stream::{NAME_BYTES_MAX, ReadPosition, StreamName};
 
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode},
-        headers::{LAST_EVENT_ID, STREAM_INCARNATION, single},
-        query,
-    },
-    service::{
-        Window,
-        follow::{Checkpoint, FollowQuery, POSITIONS_BYTES_MAX, Selection, Start, StartOffset},
-    },
-    stream::{NAME_BYTES_MAX, ReadPosition, StreamName},
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    headers::{LAST_EVENT_ID, STREAM_INCARNATION, single},
+    query,
 };
 
 /// A request to follow many streams.

@@ -2,17 +2,17 @@
 
 use std::{collections::BTreeMap, fmt, marker::PhantomData};
 
+use node_dataplane::service::follow::{
+    FollowQuery, POSITIONS_BYTES_MAX, Positions, Selection, Start, Tracked, position_bytes,
+};
+use node_model::stream::{Offset, StreamName};
 use serde::{
     Deserialize, Deserializer,
     de::{self, MapAccess, Visitor},
 };
 
 use super::follow::{FollowMode, FollowOptions, FollowRequest, stream, too_many_streams, with_prefix};
-use crate::{
-    http::errors::{ApiError, ErrorCode},
-    service::follow::{FollowQuery, POSITIONS_BYTES_MAX, Positions, Selection, Start, Tracked, position_bytes},
-    stream::{Offset, StreamName},
-};
+use crate::http::errors::{ApiError, ErrorCode};
 
 /// The longest body: the positions, a prefix, and the names of the fields.
 pub(in crate::http) const BYTES_MAX: u64 = POSITIONS_BYTES_MAX as u64 + 4096;
@@ -147,10 +147,12 @@ fn is_below(selection: &Selection, stream: &StreamName) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use node_dataplane::service::Window;
+    use node_model::stream::ReadPosition;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{http::request::FollowMode, service::Window, stream::ReadPosition};
+    use crate::http::request::FollowMode;
 
     fn parse(body: &str) -> Result<FollowRequest, &'static str> {
         let options = FollowOptions {

@@ -1,17 +1,15 @@
 //! Parser of PUT with `Stream-Forked-From`.
 
 use http::{HeaderValue, Uri, header};
+use node_model::stream::{ForkRequest, IncarnationToken, Lifetime, Offset, ReadPosition, Retention, StreamName};
+use node_policy::config;
 
 use super::write_headers::closed;
-use crate::{
-    config,
-    http::{
-        errors::{ApiError, ErrorCode},
-        headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, Headers, condition, content_type, plain_integer, single},
-        lifetime,
-        routes::{Route, route_with_roots, stream_at, stream_in},
-    },
-    stream::{ForkRequest, IncarnationToken, Lifetime, Offset, ReadPosition, Retention, StreamName},
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, Headers, condition, content_type, plain_integer, single},
+    lifetime,
+    routes::{Route, route_with_roots, stream_at, stream_in},
 };
 
 /// The options of a PUT that creates a fork; none for any other.

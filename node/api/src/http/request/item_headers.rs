@@ -7,14 +7,12 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
+use node_membership::identity::Restore;
 
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode},
-        headers::{Headers, is_token},
-        restored_tags,
-    },
-    identity::Restore,
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    headers::{Headers, is_token},
+    restored_tags,
 };
 
 /// The longest header value: room for the percent-encoded source of a fork. Every item checks each default again.

@@ -3,18 +3,16 @@
 use std::num::NonZeroU32;
 
 use http::{HeaderValue, header};
+use node_model::stream::{CloseReason, LifecycleOptions};
 
 use super::write_headers::closed;
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode},
-        headers::{
-            Headers, PRODUCER_ID, PRODUCER_RETRY_AGE, PRODUCER_TRANSIENT, STREAM_CLAIM, STREAM_CLOSE_REASON,
-            STREAM_CLOSED, STREAM_CREATE, STREAM_DISCARD, STREAM_IDLE_TIMEOUT, STREAM_INCARNATION, STREAM_KEEP_ALIVE,
-            STREAM_SEQ, STREAM_SNAPSHOT_LOST, STREAM_START_OFFSET, flag, plain_integer, single,
-        },
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    headers::{
+        Headers, PRODUCER_ID, PRODUCER_RETRY_AGE, PRODUCER_TRANSIENT, STREAM_CLAIM, STREAM_CLOSE_REASON, STREAM_CLOSED,
+        STREAM_CREATE, STREAM_DISCARD, STREAM_IDLE_TIMEOUT, STREAM_INCARNATION, STREAM_KEEP_ALIVE, STREAM_SEQ,
+        STREAM_SNAPSHOT_LOST, STREAM_START_OFFSET, flag, plain_integer, single,
     },
-    stream::{CloseReason, LifecycleOptions},
 };
 
 /// One year, in seconds.

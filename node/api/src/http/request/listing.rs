@@ -3,14 +3,12 @@
 use std::borrow::Cow;
 
 use http::{Method, Uri};
+use node_dataplane::service::listing::Listing;
+use node_model::stream::NAME_BYTES_MAX;
 
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode, not_allowed},
-        query::{is_local, parameters},
-    },
-    service::listing::Listing,
-    stream::NAME_BYTES_MAX,
+use crate::http::{
+    errors::{ApiError, ErrorCode, not_allowed},
+    query::{is_local, parameters},
 };
 
 /// Most streams on a page, which is also the default.

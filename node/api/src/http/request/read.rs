@@ -1,16 +1,14 @@
 //! Parser of GET and HEAD of a stream.
 
 use http::{HeaderMap, Uri, header};
+use node_dataplane::service::{Window, read::Reading};
+use node_model::stream::{Condition, ETag, IncarnationToken, Offset, ReadPosition, StreamName};
 
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode},
-        headers::{LAST_EVENT_ID, condition, incarnation, single},
-        query::{self, Query, cursor::Cursor},
-        rewrite::Form,
-    },
-    service::{Window, read::Reading},
-    stream::{Condition, ETag, IncarnationToken, Offset, ReadPosition, StreamName},
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    headers::{LAST_EVENT_ID, condition, incarnation, single},
+    query::{self, Query, cursor::Cursor},
+    rewrite::Form,
 };
 
 /// The kind of a live read.

@@ -2,6 +2,7 @@
 //! their aliases `/v1/{snapshot,retention,bootstrap}/{path}[?offset=…]`.
 
 use http::{Method, header::IF_MATCH, request::Parts};
+use node_model::stream::{Condition, IncarnationToken, Offset, ReadPosition};
 
 use super::read::Expected;
 use crate::http::{
@@ -10,7 +11,6 @@ use crate::http::{
     query::Query,
     routes::{Resource, SubResource},
 };
-use crate::stream::{Condition, IncarnationToken, Offset, ReadPosition};
 
 /// A request about the snapshots of a stream.
 #[derive(Debug, PartialEq, Eq)]

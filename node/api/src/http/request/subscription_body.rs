@@ -2,21 +2,19 @@
 
 use std::fmt::Display;
 
+use node_dataplane::admin_api::SubscriptionType;
+use node_dataplane::service::subscriptions::FailedStream;
+use node_model::stream::{
+    IncarnationToken, Offset, ReadPosition, StreamName,
+    subscription::{
+        BATCH_MAX, BadRequest, Changes, Config, Confirmation, Delivery, LEASE_TTL_MS_DEFAULT, Pattern, PoolLimits,
+        StreamFailure, Triggers, pattern_warning,
+    },
+};
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
-use crate::{
-    admin_api::SubscriptionType,
-    http::errors::{ApiError, ErrorCode},
-    service::subscriptions::FailedStream,
-    stream::{
-        IncarnationToken, Offset, ReadPosition, StreamName,
-        subscription::{
-            BATCH_MAX, BadRequest, Changes, Config, Confirmation, Delivery, LEASE_TTL_MS_DEFAULT, Pattern, PoolLimits,
-            StreamFailure, Triggers, pattern_warning,
-        },
-    },
-};
+use crate::http::errors::{ApiError, ErrorCode};
 
 /// The largest body: twice what [`BATCH_MAX`] of the longest stream paths need.
 pub(in crate::http) const BYTES_MAX: u64 = 2 << 20;
@@ -118,7 +116,7 @@ struct PositionBody {
     close_acked: Option<bool>,
 }
 
-/// See [`LinkStep`](crate::stream::subscription::LinkStep).
+/// See [`LinkStep`](node_model::stream::subscription::LinkStep).
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::http) enum PositionAction {

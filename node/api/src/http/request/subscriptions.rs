@@ -3,18 +3,16 @@
 use std::borrow::Cow;
 
 use http::{Method, request::Parts};
+use node_model::stream::{
+    StreamName,
+    subscription::{PageCursor, SubscriptionId},
+};
 
 use super::subscription_body::{invalid, stream_path};
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode, not_allowed},
-        query::parameters,
-        routes::{SubscriptionResource, decoded},
-    },
-    stream::{
-        StreamName,
-        subscription::{PageCursor, SubscriptionId},
-    },
+use crate::http::{
+    errors::{ApiError, ErrorCode, not_allowed},
+    query::parameters,
+    routes::{SubscriptionResource, decoded},
 };
 
 /// A request to a subscription, without its body.

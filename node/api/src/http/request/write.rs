@@ -4,21 +4,19 @@
 //! differently.
 
 use http::{HeaderMap, Method, header};
+use node_model::stream::{
+    Append, Condition, Create, Delete, ForkRequest, IncarnationToken, LifecycleOptions, Offset, SequenceHeaders,
+    StreamName,
+};
+use node_policy::config;
 
 use super::{
     forks, lifecycle,
     write_headers::{self, UntypedAppend},
 };
-use crate::{
-    config,
-    http::{
-        errors::ApiError,
-        headers::{Headers, STREAM_IDLE_TIMEOUT, condition, incarnation},
-    },
-    stream::{
-        Append, Condition, Create, Delete, ForkRequest, IncarnationToken, LifecycleOptions, Offset, SequenceHeaders,
-        StreamName,
-    },
+use crate::http::{
+    errors::ApiError,
+    headers::{Headers, STREAM_IDLE_TIMEOUT, condition, incarnation},
 };
 
 /// A write, without its body.

@@ -1,24 +1,22 @@
 //! Parser of the headers of PUT, POST and PATCH of a stream.
 
 use http::{HeaderValue, Method, header};
-
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode},
-        headers::{
-            DEFAULT_CONTENT_TYPE, FORKED_FROM, Headers, JSON_MODE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ,
-            STREAM_CLOSED, STREAM_CREATE, STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET, condition,
-            content_type, flag, integer, single, text,
-        },
-        lifetime,
-    },
-    stream::{
-        Append, Create, Offset, PRODUCER_ID_BYTES_MAX, ProducerTuple, ReadPosition, Retention, STREAM_SEQ_BYTES_MAX,
-        SequenceHeaders, has_json_suffix, is_json,
-    },
+use node_model::stream::{
+    Append, Create, Offset, PRODUCER_ID_BYTES_MAX, ProducerTuple, ReadPosition, Retention, STREAM_SEQ_BYTES_MAX,
+    SequenceHeaders, has_json_suffix, is_json,
 };
 
-pub(in crate::http) use crate::service::retention::RetentionRequest;
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    headers::{
+        DEFAULT_CONTENT_TYPE, FORKED_FROM, Headers, JSON_MODE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ,
+        STREAM_CLOSED, STREAM_CREATE, STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET, condition,
+        content_type, flag, integer, single, text,
+    },
+    lifetime,
+};
+
+pub(in crate::http) use node_dataplane::service::retention::RetentionRequest;
 
 /// Leaves a stream room to grow while its offsets remain exact as JSON numbers, which listings use.
 const START_OFFSET_MAX: Offset = Offset(1 << 52);
@@ -59,7 +57,7 @@ pub(super) fn asks_for_json(headers: &impl Headers) -> Result<bool, ApiError> {
     }
 }
 
-/// The [JSON mode](crate::stream::StreamRow::json_mode) of a new stream of this type.
+/// The [JSON mode](node_model::stream::StreamRow::json_mode) of a new stream of this type.
 pub(super) fn json_mode(headers: &impl Headers, content_type: &str) -> Result<bool, ApiError> {
     if !asks_for_json(headers)? || is_json(content_type) {
         return Ok(false);

@@ -2,7 +2,7 @@
 //!
 //! An envelope adds up to 150 bytes to a token of a few bytes. These two numbers add about six.
 
-use crate::stream::Offset;
+use node_model::stream::Offset;
 
 /// The entries of both arrays, each followed by a comma.
 #[derive(Default)]

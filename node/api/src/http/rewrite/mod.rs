@@ -13,19 +13,17 @@ use std::collections::VecDeque;
 use bytes::{Buf as _, Bytes};
 use memchr::{memchr, memchr_iter, memrchr};
 use net::rt::{self, Quantum};
+use node_dataplane::service::{
+    ReadFailure,
+    read::{Reading, TimedRun},
+};
+use node_model::stream::{IncarnationToken, Offset};
 
 use columns::Columns;
 use quoted::{QuotedOffsets, QuotedTimes};
 pub(super) use state_offsets::StateOffsets;
 
 use super::json;
-use crate::{
-    service::{
-        ReadFailure,
-        read::{Reading, TimedRun},
-    },
-    stream::{IncarnationToken, Offset},
-};
 
 /// The output of one step; the last message may exceed it by its overhead, and by `headers` that were held back.
 const STEP_BYTES: Quantum = Quantum::new(16..=64 * 1024);

@@ -5,9 +5,10 @@
 
 use std::{io::Write as _, ops::Range};
 
+use node_model::stream::{IncarnationToken, Offset};
+use node_model::timestamp;
+
 use crate::http::offsets::PrintedOffset;
-use crate::stream::{IncarnationToken, Offset};
-use crate::timestamp;
 
 /// Offsets with the same quotient by this differ only in [`OFFSET_LOW_DIGITS`].
 const OFFSET_BLOCK: u64 = 10_000;

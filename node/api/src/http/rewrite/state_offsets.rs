@@ -6,13 +6,11 @@
 use std::{borrow::Cow, collections::VecDeque, ops::Range};
 
 use memchr::{memchr, memchr2, memmem, memrchr};
+use node_dataplane::service::{ReadFailure, read::Reading};
+use node_model::stream::{IncarnationToken, Offset};
 
 use super::quoted::QuotedOffsets;
-use crate::{
-    http::json::END,
-    service::{ReadFailure, read::Reading},
-    stream::{IncarnationToken, Offset},
-};
+use crate::http::json::END;
 
 /// A message whose `headers` is longer is sent unchanged.
 const HEADERS_BYTES_MAX: usize = 64 * 1024;

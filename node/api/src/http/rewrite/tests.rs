@@ -2,11 +2,12 @@
 
 use std::cell::Cell;
 
+use node_model::timestamp;
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{http::offsets::PrintedOffset, timestamp};
+use crate::http::offsets::PrintedOffset;
 
 /// Encodes stored bytes that begin at `from`, fetched in pieces of `piece_bytes`, in steps of `step_bytes`. Returns the steps.
 fn steps(

@@ -1,11 +1,9 @@
 //! The routes of the admin API.
 
 use http::Method;
+use node_controlplane::operations::OperationState;
 
-use crate::{
-    http::errors::{ApiError, not_allowed},
-    operations::OperationState,
-};
+use crate::http::errors::{ApiError, not_allowed};
 
 /// A path below `/cluster/` that concerns the whole cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_dataplane::service::Service;
 use storage::disk::Space;
 
 use super::change::Change;
-use crate::service::Service;
 
 /// The pause between two measurements.
 const INTERVAL: Duration = Duration::from_secs(2);

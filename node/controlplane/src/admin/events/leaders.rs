@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use net::rt::{self, Either, Instant};
+use node_dataplane::service::Service;
+use node_model::ids::{GroupId, NodeId};
+use node_raftstore::replication;
 
 use super::change::{Change, Changed};
-use crate::ids::{GroupId, NodeId};
-use crate::{replication, service::Service};
 
 /// How long a group is without a leader before that is logged; two election timeouts if they are longer.
 const GRACE: Duration = Duration::from_secs(2);

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use net::rt::{Instant, Quantum};
+use node_dataplane::service::Service;
+use node_raftstore::objects::{Store, StoreError};
 
 use crate::backup::listing::compute;
-use crate::objects::{Store, StoreError};
-use crate::service::Service;
 
 /// Files that are deleted at the same time.
 const AT_ONCE: Quantum = Quantum::new(1..=16);

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use net::rt::Instant;
+use node_model::ids::GroupId;
+use node_raftstore::objects::{Purge, Purged};
 
 use crate::backup::exchange::Led;
 use crate::backup::{BackupFiles, SectionContent, StateName};
-use crate::ids::GroupId;
-use crate::objects::{Purge, Purged};
 
 /// The files of a group that may hold purged data.
 #[derive(Debug, Default)]

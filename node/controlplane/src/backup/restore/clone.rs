@@ -9,6 +9,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use net::rt::{Instant, Quantum};
+use node_membership::cluster::Carried;
+use node_membership::identity::{RestorePlan, RestoredCluster, UniqueId};
+use node_model::ids::GroupId;
+use node_model::stream::subscription::{Action, ControlAction, SubscriptionOp};
+use node_model::stream::{Command, Delete, Op, StreamName, group_of};
+use node_policy::config::Config;
+use node_raftstore::objects::{ColdReadError, Options, Owner, Packed, Store, key_of, upload_timeout};
+use node_raftstore::replication::Groups;
 use storage::cold::ColdStore;
 use storage::disk::Disk;
 
@@ -16,14 +24,6 @@ use super::{
     BackupReader, FilledGroups, Found, Progress, Request, RestoreError, Target, bootstrap_settings, found,
     open_directory, rehearsal::rehearse,
 };
-use crate::cluster::Carried;
-use crate::config::Config;
-use crate::identity::{RestorePlan, RestoredCluster, UniqueId};
-use crate::ids::GroupId;
-use crate::objects::{ColdReadError, Options, Owner, Packed, Store, key_of, upload_timeout};
-use crate::replication::Groups;
-use crate::stream::subscription::{Action, ControlAction, SubscriptionOp};
-use crate::stream::{Command, Delete, Op, StreamName, group_of};
 
 /// Files that are copied concurrently. Each is in memory meanwhile.
 const CONCURRENCY: usize = 4;

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use node_membership::identity::UniqueId;
+use node_model::ids::GroupId;
+use node_model::stream::StreamName;
+use node_policy::config::Config;
 use storage::cold::ColdStore;
 
 use super::history::{History, Keep, Observer, Part};
 use super::verify::started;
 use super::{BackupReader, Found, Progress, RestoreError, Scratch, Target, found};
 use crate::backup::Chain;
-use crate::config::Config;
-use crate::identity::UniqueId;
-use crate::ids::GroupId;
-use crate::stream::StreamName;
 
 /// The replay begins this much earlier. A deletion drops links and sources in other groups, whose clocks may lag.
 const MARGIN_MS: u64 = 60_000;

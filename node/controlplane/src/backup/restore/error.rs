@@ -2,12 +2,12 @@
 
 use std::io;
 
-use crate::cluster::{BootstrapError, IdentityError};
-use crate::identity::UniqueId;
-use crate::ids::{GroupId, NodeId};
-use crate::objects::{ColdReadError, StoreError};
-use crate::replication::{ReadError, ReplayError, StartError};
-use crate::timestamp::format as time;
+use node_membership::cluster::{BootstrapError, IdentityError};
+use node_membership::identity::UniqueId;
+use node_model::ids::{GroupId, NodeId};
+use node_model::timestamp::format as time;
+use node_raftstore::objects::{ColdReadError, StoreError};
+use node_raftstore::replication::{ReadError, ReplayError, StartError};
 
 /// Why a backup cannot be read or restored.
 #[derive(Debug, thiserror::Error)]

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_model::stream::{LostRange, Offset, StreamName, StreamRow};
+use node_policy::config::Config;
+use node_raftstore::replication::Groups;
 use storage::cold::ColdStore;
 
 use super::replay::{FilledGroups, reconcile_groups, replay};
 use super::verify::started;
 use super::{BackupReader, Found, History, PastStream, Progress, RestoreError, Scratch, Target, found};
-use crate::config::Config;
-use crate::replication::Groups;
-use crate::stream::{LostRange, Offset, StreamName, StreamRow};
 
 /// The groups as a restore would leave them. No leader runs, so nothing expires.
 pub struct Extraction {

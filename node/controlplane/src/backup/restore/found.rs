@@ -3,15 +3,15 @@
 use std::fmt;
 use std::sync::Arc;
 
+use node_membership::identity::{BackupPosition, UniqueId};
+use node_model::ids::GroupId;
+use node_policy::config::Config;
+use node_raftstore::objects::{Options, Owner, Store};
 use serde::Serialize;
 use storage::cold::ColdStore;
 
 use super::reader::BackupReader;
 use super::{Progress, RestoreError};
-use crate::config::Config;
-use crate::identity::{BackupPosition, UniqueId};
-use crate::ids::GroupId;
-use crate::objects::{Options, Owner, Store};
 
 /// Selects a backup. The default is the latest one of the only cluster.
 #[derive(Debug, Clone, Copy, Default)]

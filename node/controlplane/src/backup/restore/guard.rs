@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use futures_util::future::{try_join, try_join_all};
+use node_membership::cluster::ClusterMembership;
+use node_membership::identity::UniqueId;
+use node_model::ids::{GroupId, NodeId};
+use node_policy::config::ExistingBackup;
+use node_raftstore::objects::{Store, StoreError};
 
 use super::{BackupReader, Found, RestoreError, Silence, check_groups, found, silence, take_over};
 use crate::backup::file_prefix;
-use crate::cluster::ClusterMembership;
-use crate::config::ExistingBackup;
-use crate::identity::UniqueId;
-use crate::ids::{GroupId, NodeId};
-use crate::objects::{Store, StoreError};
 
 /// Why no cluster is bootstrapped.
 #[derive(Debug, thiserror::Error)]

@@ -19,10 +19,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use node_model::ids::GroupId;
+use node_model::stream::{REGISTRY_GROUP, Retention, StreamName, StreamRow, group_of};
+use node_raftstore::replication::{GroupView, Groups};
+
 use super::{Extraction, RestoreError, registers};
-use crate::ids::GroupId;
-use crate::replication::{GroupView, Groups};
-use crate::stream::{REGISTRY_GROUP, Retention, StreamName, StreamRow, group_of};
 pub use cursors::PastCursor;
 pub(super) use observer::Observer;
 pub use stream::PastStream;

@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use node_membership::cluster::Carried;
+use node_model::ids::GroupId;
+use node_model::stream::{StreamName, group_of};
+use node_policy::config::Config;
+use node_raftstore::replication::Groups;
+
 use super::replay::{replay_log, replay_state};
 use super::{BackupReader, Found, Progress, Request, RestoreError, registers, timestamp};
-use crate::cluster::Carried;
-use crate::config::Config;
-use crate::ids::GroupId;
-use crate::replication::Groups;
-use crate::stream::{StreamName, group_of};
 
 /// The findings so far.
 struct Later<'a> {

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Quantum};
+use node_dataplane::service::log_format;
+use node_membership::cluster::ClusterMembership;
+use node_model::stream::{Command, LOG_FORMAT_ATTEMPTS, Lifetime, Op, StreamName, StreamRow, group_of};
+use node_raftstore::replication::Groups;
 
 use super::{FilledGroups, RestoreError};
-use crate::cluster::ClusterMembership;
-use crate::replication::Groups;
-use crate::service::log_format;
-use crate::stream::{Command, LOG_FORMAT_ATTEMPTS, Lifetime, Op, StreamName, StreamRow, group_of};
 
 /// Commands that are applied at once.
 const BATCH: Quantum = Quantum::new(2..=2048);

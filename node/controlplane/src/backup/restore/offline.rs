@@ -4,15 +4,14 @@ use std::sync::Arc;
 
 use futures_util::future::ready;
 use net::clock::Clock;
-use storage::disk::Disk;
-use storage::index::Index;
-
-use crate::config::Config;
-use crate::ids::MemberId;
-use crate::objects::Store;
-use crate::replication::{
+use node_model::ids::MemberId;
+use node_policy::config::Config;
+use node_raftstore::objects::Store;
+use node_raftstore::replication::{
     Dependencies, Groups, IgnoreChanges, NoCluster, OpenedGroups, Settings, StartError, Transport, WithoutCopy,
 };
+use storage::disk::Disk;
+use storage::index::Index;
 
 /// The settings of such groups. `member_id` must be in no membership, or it would campaign.
 pub(crate) fn settings(config: &Config, member_id: MemberId, groups: u32, identity: [u8; 16]) -> Settings {

@@ -7,15 +7,15 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use net::rt::Mutex;
+use node_membership::identity::BackupPosition;
+use node_model::ids::GroupId;
+use node_raftstore::objects::{BadObject, ColdReadError, Store, StoreError};
 
 use super::{GroupFound, RestoreError};
-use crate::identity::BackupPosition;
-use crate::ids::GroupId;
 use crate::{
     backup::format::BACKUP,
     backup::listing::{Listing, compute},
     backup::{BackupFiles, Chain, Head, Piece, Section, backup_frames, backup_head, file_prefix, section},
-    objects::{BadObject, ColdReadError, Store, StoreError},
 };
 
 /// Batches of sections fetched ahead.

@@ -1,15 +1,15 @@
 //! The registers of groups that no node serves yet: reads them, and writes what is carried forward.
 
 use bytes::Bytes;
+use node_dataplane::admin_api::Erasure;
+use node_dataplane::service::{register::Register, revocations::Stored};
+use node_membership::cluster::Carried;
+use node_model::stream::{Offset, StreamName, group_of};
+use node_policy::access::Revoked;
+use node_raftstore::replication::Groups;
 use serde::Deserialize;
 
 use super::{FilledGroups, RestoreError};
-use crate::access::Revoked;
-use crate::admin_api::Erasure;
-use crate::cluster::Carried;
-use crate::replication::Groups;
-use crate::service::{register::Register, revocations::Stored};
-use crate::stream::{Offset, StreamName, group_of};
 
 /// The value of a register, with its line break, if it has one.
 pub(super) async fn read(groups: &Groups, register: &StreamName) -> Result<Option<String>, RestoreError> {

@@ -6,16 +6,16 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
+use node_membership::cluster::Carried;
+use node_model::ids::GroupId;
+use node_model::stream::StreamName;
+use node_policy::config::Config;
+use node_raftstore::objects::{ColdReadError, StoredRun, key_of};
+use node_raftstore::replication::Groups;
 
 use super::lifetimes::{Lifetimes, sample};
 use super::replay::{FilledGroups, reconcile_groups, replay};
 use super::{BackupReader, Found, Progress, RestoreError, Scratch, Target, later, registers, timestamp, verify};
-use crate::cluster::Carried;
-use crate::config::Config;
-use crate::ids::GroupId;
-use crate::objects::{ColdReadError, StoredRun, key_of};
-use crate::replication::Groups;
-use crate::stream::StreamName;
 
 /// Cold data that is read and verified, the newest first. Of the rest, a listing shows only that it exists: a restore
 /// does not copy it, and must not take as long as reading terabytes.

@@ -12,19 +12,20 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::StreamExt;
 use net::entropy::Entropy;
 use net::rt::{self, Instant, Quantum};
+use node_membership::cluster::{Carried, ClusterMembership, GroupBootstrap, GroupError};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::subscription::SubscriptionOp;
+use node_model::stream::{LostRange, reconcile};
+use node_policy::config::ExistingBackup;
+use node_raftstore::objects::Store;
+use node_raftstore::replication::{Groups, Restoration};
+use node_raftstore::subscription_repair::Plan;
 use tokio::sync::Mutex;
 
 use super::RestoreError;
 use super::reader::BackupReader;
 use super::{clone, guard, lifetimes, registers};
 use crate::backup::Piece;
-use crate::cluster::{Carried, ClusterMembership, GroupBootstrap, GroupError};
-use crate::config::ExistingBackup;
-use crate::ids::{GroupId, MemberId};
-use crate::objects::Store;
-use crate::replication::{Groups, Restoration};
-use crate::stream::{LostRange, reconcile};
-use crate::{stream::subscription::SubscriptionOp, subscription_repair::Plan};
 
 /// Steps of a repair of subscriptions in one command. Each may take 2 KiB.
 const COMMAND_STEPS: Quantum = Quantum::new(1..=32);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_membership::identity::UniqueId;
+use node_raftstore::objects::{HEARTBEATS_MISSED, Store, StoreError};
 
 use super::{Progress, RestoreError};
-use crate::identity::UniqueId;
-use crate::objects::{HEARTBEATS_MISSED, Store, StoreError};
 
 /// The longest pause between two checks for a heartbeat.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -4,12 +4,12 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::{future::BoxFuture, stream::StreamExt};
+use node_model::ids::GroupId;
+use node_raftstore::objects::Store;
+use node_raftstore::replication::{BackupStates, Refill};
 use tokio::sync::OnceCell;
 
 use super::reader::BackupReader;
-use crate::ids::GroupId;
-use crate::objects::Store;
-use crate::replication::{BackupStates, Refill};
 
 /// The backup in a store, which is listed only if it is needed.
 struct LazyBackup {

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use futures_util::stream::StreamExt;
+use node_membership::identity::BackupPosition;
+use node_model::ids::GroupId;
+use node_raftstore::objects::{HEARTBEATS_MISSED, RestorablePeriod};
+use node_raftstore::replication::{LoggedEntry, ReplayError};
 
 use super::{BackupReader, GroupFound, Progress, RestoreError};
 use crate::backup::{GroupRetention, Piece, chain::StoredState, listing::compute, retention::StoredPeriod};
-use crate::identity::BackupPosition;
-use crate::ids::GroupId;
-use crate::objects::{HEARTBEATS_MISSED, RestorablePeriod};
-use crate::replication::{LoggedEntry, ReplayError};
 
 /// Pieces of the log on either side of a time that are searched for a clock step.
 const NEIGHBOURS: usize = 4;

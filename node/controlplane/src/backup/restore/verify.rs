@@ -7,6 +7,11 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
 use net::clock::Clock;
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::LostRange;
+use node_policy::config::Config;
+use node_raftstore::objects::{Store, StoredRun};
+use node_raftstore::replication::{Copies, Groups, Inventory};
 use serde::Serialize;
 use storage::cold::ColdStore;
 use storage::disk::Disk;
@@ -16,11 +21,6 @@ use super::found::{self, Found, Target};
 use super::reader::BackupReader;
 use super::replay::{FilledGroups, reconcile_groups, replay};
 use super::{Progress, RestoreError, offline};
-use crate::config::Config;
-use crate::ids::{GroupId, MemberId};
-use crate::objects::{Store, StoredRun};
-use crate::replication::{Copies, Groups, Inventory};
-use crate::stream::LostRange;
 
 /// Problems that are listed; there may be more.
 const PROBLEMS_MAX: usize = 100;

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use net::rt::Instant;
+use node_model::ids::GroupId;
+use node_raftstore::objects::StoreError;
 
 use super::progress::GroupProgress;
 use super::{BackupError, BackupWorker};
@@ -12,8 +14,6 @@ use crate::backup::BackupFiles;
 use crate::backup::exchange::Finding;
 use crate::backup::listing::{ChainSummary, Listing, SEARCHED_MAX};
 use crate::backup::ownership::check_owner;
-use crate::ids::GroupId;
-use crate::objects::StoreError;
 
 impl BackupWorker {
     /// The groups that this node leads, with their terms. Forgets all others.

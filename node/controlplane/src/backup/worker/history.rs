@@ -1,11 +1,12 @@
 //! The worker's part of `cold.backup_retention`: it begins the restorable period, and keeps the log in it without gaps.
 //! The auditor publishes the period, and the garbage collector advances it.
 
+use node_model::ids::GroupId;
+use node_model::stream::LOG_FORMAT_STORAGE;
+
 use super::{BackupError, BackupWorker};
 use crate::backup::GroupRetention;
 use crate::backup::format::FileBuilder;
-use crate::ids::GroupId;
-use crate::stream::LOG_FORMAT_STORAGE;
 
 impl BackupWorker {
     /// Begins the period of each group that has a backup but no period.

@@ -139,7 +139,7 @@ impl GroupProgress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::GroupId;
+    use node_model::ids::GroupId;
 
     /// The rounds after which a state is due, if each adds so many bytes.
     fn rounds_until_state(state_bytes: u64, log_bytes: u64, round_bytes: u64) -> u64 {

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use net::rng::RngStream;
 use net::rt;
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
+use node_raftstore::objects::StoreError;
 
 use super::progress::GroupProgress;
 use super::{BackupError, BackupWorker};
 use crate::backup::follower::is_replica;
 use crate::backup::format::FileBuilder;
 use crate::backup::listing::ChainSummary;
-use crate::ids::GroupId;
-use crate::objects::StoreError;
-use crate::service::Service;
 
 /// How long the check may delay a stop, once all entries are uploaded.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);

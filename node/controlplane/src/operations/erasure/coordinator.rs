@@ -7,17 +7,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{self, Instant, Mutex};
+use node_dataplane::admin_api::{Erasure, ErasurePhase};
+use node_dataplane::service::{Service, log_format};
+use node_membership::peer::{Message, NotExecuted};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{LOG_FORMAT_STORAGE, StreamName, group_of};
+use node_raftstore::replication::{Duty, DutyRecorder, ErasureWait, Leader};
 
 use super::record::{ErasureError, Record};
 use super::steps::{Confirmation, Step, is_per_group, next_phase};
 use super::worker::{StepState, Worker};
-use crate::admin_api::{Erasure, ErasurePhase};
-use crate::ids::{GroupId, MemberId};
 use crate::operations::{store::RosterStore, unreachable::unreachable_reason};
-use crate::peer::{Message, NotExecuted};
-use crate::replication::{Duty, DutyRecorder, ErasureWait, Leader};
-use crate::service::{Service, log_format};
-use crate::stream::{LOG_FORMAT_STORAGE, StreamName, group_of};
 
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::Instant;
+use node_dataplane::admin_api::{Erasure, ErasurePhase};
+use node_dataplane::service::register::{Register, Update};
+use node_dataplane::service::{
+    ReadError, Service, WriteError, buckets::Missing, expect_outcome, log_format::UpgradeUnfinished,
+};
+use node_model::stream::{Outcome, StreamName};
 use serde::{Deserialize, Serialize};
-
-use crate::admin_api::{Erasure, ErasurePhase};
-use crate::service::register::{Register, Update};
-use crate::service::{ReadError, Service, WriteError, buckets::Missing, expect_outcome, log_format::UpgradeUnfinished};
-use crate::stream::{Outcome, StreamName};
 
 /// Why the record cannot be read or changed.
 #[derive(Debug, thiserror::Error)]

@@ -6,18 +6,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Quantum};
+use node_dataplane::admin_api::{ErasurePhase, Remains, RetainingFork};
+use node_dataplane::service::{ReadError, Service, forks::CleanupError};
+use node_membership::cluster::quarantine::REPLACED_INDEX;
+use node_model::ids::GroupId;
+use node_model::stream::{Command, Op, StreamName, Tiered};
+use node_policy::config::ColdBackend;
+use node_raftstore::objects::{Purge, Purged, StoreError};
+use node_raftstore::replication::{
+    ErasureWait, ErasureWaiter, GroupView, JournalEdits, ProposeError, SegmentSummaries,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use crate::admin_api::{ErasurePhase, Remains, RetainingFork};
 use crate::backup::file_prefix;
-use crate::cluster::quarantine::REPLACED_INDEX;
-use crate::config::ColdBackend;
-use crate::ids::GroupId;
-use crate::objects::{Purge, Purged, StoreError};
-use crate::replication::{ErasureWait, ErasureWaiter, GroupView, JournalEdits, ProposeError, SegmentSummaries};
-use crate::service::{ReadError, Service, forks::CleanupError};
-use crate::stream::{Command, Op, StreamName, Tiered};
 use crate::tiering::{GroupRound, TieringError};
 
 /// Replaces a longer `cold.grace`. No replica lags by then, so it only covers reads in flight.
@@ -28,7 +30,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Chunks that one command clips or carves.
 const CLIPS: Quantum = Quantum::new(1..=128);
 
-/// The payload of [`Message::Erase`](crate::peer::Message::Erase).
+/// The payload of [`Message::Erase`](node_membership::peer::Message::Erase).
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Step {
     /// The number of the erasure.

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use net::rt::{self, Mutex};
 use net::serve::Shutdown;
+use node_dataplane::admin_api::ErasurePhase;
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
 
 use super::steps::{Confirmation, Step, Steps};
-use crate::admin_api::ErasurePhase;
-use crate::ids::GroupId;
-use crate::service::Service;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
-use crate::admin::expiry_warnings;
-use crate::cluster::SharedSettings;
-use crate::config::{NodeRole, is_conflict};
-use crate::ids::NodeId;
-use crate::service::{
+use node_dataplane::service::{
     Service,
     store_check::{StoreState, named},
 };
+use node_membership::cluster::SharedSettings;
+use node_model::ids::NodeId;
+use node_policy::config::{NodeRole, is_conflict};
+use serde::{Deserialize, Serialize};
+
+use crate::admin::expiry_warnings;
 
 /// What a member reports of its configuration.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

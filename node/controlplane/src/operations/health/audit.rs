@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use node_dataplane::admin_api::{Duty, DutyReport};
+use node_model::timestamp;
+use node_raftstore::objects::{Audit, ObjectAudit};
+
 use super::survey::{Survey, groups_where};
-use crate::admin_api::{Duty, DutyReport};
-use crate::objects::{Audit, ObjectAudit};
-use crate::timestamp;
 
 fn audit_of(survey: &Survey, group: usize) -> Option<&Audit> {
     survey.replica(survey.groups[group].leader?, group)?.audit.as_ref()

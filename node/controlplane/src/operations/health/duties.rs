@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use net::rt::Instant;
+use node_dataplane::admin_api::DutyReport;
+use node_dataplane::service::Service;
+use node_model::ids::GroupId;
 use serde::{Deserialize, Serialize};
-
-use crate::admin_api::DutyReport;
-use crate::ids::GroupId;
-use crate::service::Service;
 
 /// What a member reports of its duties.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -103,8 +102,8 @@ pub(super) fn problems<'a>(duties: &[DutyReport], store_error: impl Fn(&DutyRepo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin_api::{Duty, Extensible};
-    use crate::ids::NodeId;
+    use node_dataplane::admin_api::{Duty, Extensible};
+    use node_model::ids::NodeId;
 
     fn backup(node: u64, group: u32, stalled_s: u64, blocker: Option<&str>) -> DutyReport {
         DutyReport {

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use node_dataplane::service::Service;
+use node_membership::cluster::roster::Roster;
+
 use super::placement::{received_bytes, tolerated_zone_failures};
 use crate::{
     admin::exposition::{self, Metric, Samples, metric_table},
-    cluster::roster::Roster,
     operations::{Operations, planner::shortfalls},
-    service::Service,
 };
 
 const METRICS: &[Metric<Source>] = metric_table! {

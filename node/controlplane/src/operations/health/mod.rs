@@ -28,11 +28,12 @@ mod survey;
 mod tests;
 mod verdict;
 
+use node_model::ids::MemberId;
+
 pub use survey::answer_health;
 pub use verdict::ClusterHealth;
 
 use super::{Operations, error::QuorumError};
-use crate::ids::MemberId;
 
 impl Operations {
     /// The health of the cluster, from fresh reports of its members.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use node_dataplane::admin_api::{Extensible, Outage, OutageScope};
+use node_dataplane::service::quorum_loss::QuorumLoss;
+use node_membership::cluster::roster::quorum::has_quorum;
+use node_model::ids::{GroupId, MemberId};
+
 use super::survey::{GroupSurvey, MemberReport, Survey};
-use crate::admin_api::{Extensible, Outage, OutageScope};
-use crate::cluster::roster::quorum::has_quorum;
-use crate::ids::{GroupId, MemberId};
-use crate::service::quorum_loss::QuorumLoss;
 
 /// Whether the groups accept writes.
 pub(super) struct Availability {

@@ -4,12 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use node_dataplane::admin_api::{Extensible, MoveReport, PlacementReport};
+use node_membership::cluster::roster::{Move, Roster, RosterNode, quorum::tolerated_failures};
+use node_model::ids::{GroupId, MemberId, NodeId};
+
 use super::{survey::Survey, verdict::healthy_voters};
-use crate::ids::{GroupId, MemberId, NodeId};
-use crate::{
-    admin_api::{Extensible, MoveReport, PlacementReport},
-    cluster::roster::{Move, Roster, RosterNode, quorum::tolerated_failures},
-};
 
 /// The report, except for what only the planner can tell: whether it has moves to begin, and what it cannot achieve.
 pub(super) fn placement_report(survey: &Survey, roster: &Roster) -> PlacementReport {

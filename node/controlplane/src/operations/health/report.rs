@@ -1,5 +1,10 @@
 //! The body of `/cluster/nodes`: health, nodes, groups, placement and operations.
 
+use node_dataplane::admin_api::{
+    ClusterReport, Extensible, GroupMember, GroupReport, NodeReport, Operation, PlacementReport, Verdict,
+};
+use node_membership::cluster::roster::{Roster, quorum::has_quorum};
+use node_model::ids::{GroupId, MemberId};
 use storage::disk::Space;
 
 use super::{
@@ -7,12 +12,7 @@ use super::{
     survey::{Survey, survey},
     verdict::{group_tolerance, is_former, total_lag, verdict},
 };
-use crate::ids::{GroupId, MemberId};
-use crate::{
-    admin_api::{ClusterReport, Extensible, GroupMember, GroupReport, NodeReport, Operation, PlacementReport, Verdict},
-    cluster::roster::{Roster, quorum::has_quorum},
-    operations::{AdminRequestRefused, Operations, planner},
-};
+use crate::operations::{AdminRequestRefused, Operations, planner};
 
 const ROSTER_UNKNOWN: &str =
     "this node has not read the cluster membership since it started; roles and operations are unknown";

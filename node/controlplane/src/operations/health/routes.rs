@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt;
+use node_dataplane::service::Service;
+use node_membership::cluster::roster::Roster;
+use node_model::ids::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::roster::Roster;
-use crate::ids::NodeId;
-use crate::service::Service;
 
 /// Where the routes of one member lead.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -10,21 +10,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join, join_all, join3};
 use net::rt::{self, Instant};
+use node_dataplane::admin_api::{DiskCondition, DutyReport};
+use node_dataplane::service::Service;
+use node_membership::peer::{Message, NotExecuted};
+use node_model::ids::{GroupId, MemberId};
+use node_raftstore::objects::{Audit, ObjectAudit};
+use node_raftstore::replication::Leader;
 use serde::{Deserialize, Serialize};
 
 use super::agreement::Configuration;
 use super::duties::{self, DutiesReport};
 use super::routes::Routes;
-use crate::ids::{GroupId, MemberId};
+use crate::operations::Operations;
 use crate::operations::unreachable::unreachable_reason;
-use crate::{
-    admin_api::{DiskCondition, DutyReport},
-    objects::{Audit, ObjectAudit},
-    operations::Operations,
-    peer::{Message, NotExecuted},
-    replication::Leader,
-    service::Service,
-};
 
 /// How long the leaders have to confirm their leadership. Longer than a transfer takes.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1500);

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use node_dataplane::admin_api::{DiskCondition, OutageScope, PlacementReport};
+use node_membership::cluster::roster::{AdminRequest, Move, MoveReason, OperationState, Role, Roster, testing::roster};
+use node_model::ids::{MemberId, NodeId};
+
 use super::{
     placement::placement_report,
     survey::{GroupSurvey, MemberReport, ReplicaReport, Survey},
     verdict::{ClusterHealth, quorum_without, verdict},
 };
-use crate::admin_api::{DiskCondition, OutageScope, PlacementReport};
-use crate::cluster::roster::{AdminRequest, Move, MoveReason, OperationState, Role, Roster, testing::roster};
-use crate::ids::{MemberId, NodeId};
 
 type Change = fn(&mut Cluster);
 
@@ -468,10 +469,10 @@ fn a_move_reports_the_bytes_that_its_target_lacks() {
 #[test]
 fn a_finding_of_the_audit_is_reported_once() {
     use super::duties::DutiesReport;
-    use crate::admin_api::{Duty, DutyReport, Extensible};
+    use node_dataplane::admin_api::{Duty, DutyReport, Extensible};
 
     let mut cluster = Cluster::new(3, 3);
-    cluster.report(1).replicas[0].audit = Some(crate::objects::Audit {
+    cluster.report(1).replicas[0].audit = Some(node_raftstore::objects::Audit {
         backup: Some("is failing: denied".into()),
         ..Default::default()
     });
@@ -479,7 +480,7 @@ fn a_finding_of_the_audit_is_reported_once() {
     let backup = DutyReport {
         duty: Extensible::Known(Duty::Backup),
         node: NodeId(1),
-        group: Some(crate::ids::GroupId(0)),
+        group: Some(node_model::ids::GroupId(0)),
         overdue: true,
         blocker: Some("denied".into()),
         stalled_ms: 200_000,

@@ -5,22 +5,21 @@
 
 use std::collections::BTreeSet;
 
+use node_dataplane::admin_api::{DiskCondition, Outage};
+use node_membership::cluster::roster::{
+    Role, Roster, RosterNode,
+    quorum::{has_quorum, tolerated_failures},
+};
+use node_model::ids::MemberId;
+use node_policy::config::NodeRole;
+
 use super::{
     agreement::disagreements,
     audit, duties,
     outage::availability,
     survey::{MemberReport, Survey, groups_where},
 };
-use crate::ids::MemberId;
-use crate::{
-    admin_api::{DiskCondition, Outage},
-    cluster::roster::{
-        Role, Roster, RosterNode,
-        quorum::{has_quorum, tolerated_failures},
-    },
-    config::NodeRole,
-    operations::error::QuorumError,
-};
+use crate::operations::error::QuorumError;
 
 /// The health of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use node_membership::cluster::roster::{Roster, quorum::has_quorum};
+use node_model::ids::{GroupId, MemberId, NodeId};
 use storage::disk::Space;
 
-use crate::cluster::roster::{Roster, quorum::has_quorum};
-use crate::ids::{GroupId, MemberId, NodeId};
 use crate::operations::wanted::placed_members;
 
 /// How long the planner waits for an unreachable node that would be the best target of a move. Longer than a restart takes.

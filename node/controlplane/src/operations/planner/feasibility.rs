@@ -1,8 +1,9 @@
 //! Feasibility of an order in a cluster with a placement: the planner is run to its end.
 
+use node_membership::cluster::roster::{AdminRequest, Roster};
+use node_model::ids::{GroupId, NodeId};
+
 use super::{Facts, outlook::forecast, shortfalls};
-use crate::cluster::roster::{AdminRequest, Roster};
-use crate::ids::{GroupId, NodeId};
 use crate::operations::{
     error::{Duty, Infeasible},
     feasibility::reduced_tolerance,
@@ -103,8 +104,8 @@ fn check_quorum(roster: &Roster, facts: &Facts, group: GroupId, without: Option<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::roster::testing::roster;
-    use crate::ids::MemberId;
+    use node_membership::cluster::roster::testing::roster;
+    use node_model::ids::MemberId;
 
     #[test]
     fn an_order_whose_forecast_stalls_is_rejected() {

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use node_membership::cluster::roster::Roster;
+use node_model::ids::{GroupId, NodeId};
+
 use super::facts::{Facts, is_settled};
-use crate::cluster::roster::Roster;
-use crate::ids::{GroupId, NodeId};
 
 /// Gives each group a preferred leader among its voters. Evens them out once no replica moves.
 pub(super) fn assign(roster: &mut Roster, facts: &Facts) {

@@ -23,10 +23,10 @@ pub(super) use facts::{Facts, GroupFacts};
 pub(super) use feasibility::assess;
 pub(super) use outlook::{is_at_rest, shortfalls};
 
-use crate::cluster::roster::{AdminRequest, GroupPlacement, Move, MoveReason, OperationState, Role, Roster};
-use crate::decision_row::DecisionRow;
-use crate::ids::{GroupId, NodeId};
 use facts::is_settled;
+use node_membership::cluster::roster::{AdminRequest, GroupPlacement, Move, MoveReason, OperationState, Role, Roster};
+use node_model::ids::{GroupId, NodeId};
+use node_policy::decision_row::DecisionRow;
 use round::{Pace, Round};
 
 /// Ends the moves that are finished or have failed, and begins the next ones. Does nothing without a placement.

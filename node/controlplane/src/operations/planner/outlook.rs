@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use node_membership::cluster::roster::{Roster, list};
+use node_model::ids::{GroupId, NodeId};
+use node_policy::config::VOTERS_DEFAULT;
+
 use super::{
     Facts,
     facts::{TARGET_TIMEOUT, is_settled},
     plan, plan_at,
     round::Pace,
 };
-use crate::cluster::roster::{Roster, list};
-use crate::config::VOTERS_DEFAULT;
-use crate::ids::{GroupId, NodeId};
 use crate::operations::wanted::placed_members;
 
 /// Each round of a forecast changes one voter of every group, so few are needed.

@@ -6,13 +6,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use node_membership::cluster::roster::{Move, MoveReason, Role, Roster};
+use node_model::ids::{GroupId, NodeId};
+use node_policy::config::VOTERS_DEFAULT;
+use node_policy::decision_row::DecisionRow;
 use storage::disk::Space;
 
 use super::facts::{Facts, is_settled};
-use crate::cluster::roster::{Move, MoveReason, Role, Roster};
-use crate::config::VOTERS_DEFAULT;
-use crate::decision_row::DecisionRow;
-use crate::ids::{GroupId, NodeId};
 
 /// How many moves begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use net::rng::{RngSource, RngStream};
+use node_membership::cluster::roster::{
+    AdminRequest, JoiningNode, MoveReason, OperationState, Role, Roster,
+    testing::{joining_node, roster},
+};
+use node_membership::identity::Profile;
+use node_model::ids::{GroupId, MemberId, NodeId};
+use node_policy::config::NodeRole;
 use rand::RngExt;
 use storage::disk::Space;
 
 use super::{Facts, GroupFacts, assess, facts::TARGET_TIMEOUT, is_at_rest, outlook::follow, plan, shortfalls};
-use crate::cluster::roster::{
-    AdminRequest, JoiningNode, MoveReason, OperationState, Role, Roster,
-    testing::{joining_node, roster},
-};
-use crate::config::NodeRole;
-use crate::identity::Profile;
-use crate::ids::{GroupId, MemberId, NodeId};
 
 const REPAIR_AFTER: Duration = Duration::from_secs(600);
 const GROUP_BYTES: u64 = 1000;

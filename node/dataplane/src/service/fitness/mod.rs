@@ -14,11 +14,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{Instant, Mutex};
+use node_membership::peer::Message;
+use node_model::ids::{GroupId, MemberId};
+use node_raftstore::replication::{Duty, DutyState};
 
 use super::{leaders::Leaders, store_check::StoreCheck};
-use crate::ids::{GroupId, MemberId};
-use crate::peer::Message;
-use crate::replication::{Duty, DutyState};
 pub use rule::Verdict;
 use rule::{CONFIRM_AFTER, Fitness, Hysteresis};
 

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use net::rt::Instant;
+use node_model::ids::MemberId;
 use serde::{Deserialize, Serialize};
-
-use crate::ids::MemberId;
 
 /// Shorter syncs are never worth a change of leader.
 const SLOW_SYNC_MS: u64 = 40;
@@ -23,7 +22,7 @@ const HOLD: Duration = Duration::from_secs(30);
 /// The longest time for which a node whose duties stall again and again receives no groups.
 const SUSPENSION_MAX: Duration = Duration::from_secs(3600);
 
-/// What a node measures of itself, and the response to [`Message::Fitness`](crate::peer::Message::Fitness).
+/// What a node measures of itself, and the response to [`Message::Fitness`](node_membership::peer::Message::Fitness).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Fitness {

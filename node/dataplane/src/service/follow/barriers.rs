@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
 
 use super::{Follower, Key, START_WAIT, Selection, retry_pause};
-use crate::{ids::GroupId, service::error::ReadError};
+use crate::service::error::ReadError;
 
 /// The result of the barrier of each group: its leader's time, which is 0 for a local read.
 pub(super) type Barriers = BTreeMap<GroupId, Result<u64, ReadError>>;

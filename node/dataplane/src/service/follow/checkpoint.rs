@@ -6,8 +6,7 @@
 use std::{collections::BTreeMap, str::FromStr};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-
-use crate::stream::{IncarnationToken, Offset};
+use node_model::stream::{IncarnationToken, Offset};
 
 const VERSION: u8 = 1;
 

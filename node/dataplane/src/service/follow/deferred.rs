@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use net::rt::{self, Instant};
+use node_model::stream::StreamName;
 use tokio::sync::Semaphore;
 
 use super::{Deferred, Follower, Key, Resolved, Start, Update, resolve::CONCURRENCY, retry_pause};
-use crate::{service::error::ReadError, stream::StreamName};
+use crate::service::error::ReadError;
 
 /// Whether an error is about the state of the cluster, and not about the request.
 pub(super) fn is_outage(error: &ReadError) -> bool {

@@ -5,11 +5,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, task::Waker};
 
+use node_model::stream::IncarnationToken;
+
 use super::ready::Key;
-use crate::{
-    service::{mirror::PrefixMirror, waiters::PrefixWaiter},
-    stream::IncarnationToken,
-};
+use crate::service::{mirror::PrefixMirror, waiters::PrefixWaiter};
 
 /// The most bytes of the positions in one request. It also bounds the memory for closed streams.
 pub const POSITIONS_BYTES_MAX: usize = 2 << 20;

@@ -35,6 +35,9 @@ use std::{
 };
 
 use net::rt::Instant;
+use node_model::ids::GroupId;
+use node_model::stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow, group_of};
+use node_policy::budget::Claim;
 
 pub use background::{Background, retry_pause};
 pub use checkpoint::{Checkpoint, Progress};
@@ -49,11 +52,6 @@ use super::{
     read::Identity,
     reader::Reader,
     renewals::KeepAlive,
-};
-use crate::{
-    budget::Claim,
-    ids::GroupId,
-    stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow, group_of},
 };
 use discovery::Discovery;
 use ready::ReadyQueue;

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use net::rt::Instant;
+use node_model::stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow};
 
-use crate::{
-    service::{
-        error::ReadError,
-        fork_chain::ForkChain,
-        read::{Identity, Reading},
-        reader::Reader,
-        view::View,
-    },
-    stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow},
+use crate::service::{
+    error::ReadError,
+    fork_chain::ForkChain,
+    read::{Identity, Reading},
+    reader::Reader,
+    view::View,
 };
 
 /// The data of a stream from the position of its follower on; possibly none.

@@ -2,17 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use node_model::stream::{StreamName, StreamRow};
+
 use super::{
     FollowError, Follower, Selection,
     discovery::{Closed, Discovery, POSITIONS_BYTES_MAX, bytes_of},
 };
-use crate::{
-    service::{
-        error::ReadError,
-        listing::{self, Listing},
-        waiters::Created,
-    },
-    stream::{StreamName, StreamRow},
+use crate::service::{
+    error::ReadError,
+    listing::{self, Listing},
+    waiters::Created,
 };
 
 /// The streams of a prefix by name, each with its row if it is closed and the limit exempts it.

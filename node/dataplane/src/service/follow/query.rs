@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use node_model::stream::{IncarnationToken, ReadPosition, StreamName, StreamRow};
+
 use super::{Checkpoint, Progress, Selection};
-use crate::{
-    service::reader::Window,
-    stream::{IncarnationToken, ReadPosition, StreamName, StreamRow},
-};
+use crate::service::reader::Window;
 
 /// A start offset, and the incarnation that it belongs to if it is qualified.
 pub type StartOffset = (ReadPosition, Option<IncarnationToken>);

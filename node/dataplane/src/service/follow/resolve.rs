@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use net::rt::{Instant, Quantum};
+use node_model::stream::{IncarnationToken, ReadPosition, StreamName, StreamRow, group_of};
 
 use super::{Position, Progress, Resolved, Start, StartOffset};
-use crate::{
-    service::{
-        error::{Bound, ReadError, ReadFailure},
-        read::{Identity, MESSAGE_END, Reading},
-        reader::{Query, Reader, Window},
-        view::View,
-    },
-    stream::{IncarnationToken, ReadPosition, StreamName, StreamRow, group_of},
+use crate::service::{
+    error::{Bound, ReadError, ReadFailure},
+    read::{Identity, MESSAGE_END, Reading},
+    reader::{Query, Reader, Window},
+    view::View,
 };
 
 /// Streams that are resolved at once. Each may read a window of data, from the object store if it is cold.

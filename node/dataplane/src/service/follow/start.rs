@@ -7,6 +7,8 @@ use std::{
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
+use node_model::stream::{Offset, ReadPosition, StreamName, StreamRow};
 
 use super::{
     Claims, Deleted, FollowError, FollowQuery, Follower, Progress, Resolved, START_WAIT, Selection, Start, Tracked,
@@ -14,14 +16,10 @@ use super::{
     deferred::is_outage,
     resolve::{CONCURRENCY, Resolver, Selected},
 };
-use crate::{
-    ids::GroupId,
-    service::{
-        error::{ReadError, ReadFailure},
-        mirror::Mirrors,
-        reader::{Reader, Window},
-    },
-    stream::{Offset, ReadPosition, StreamName, StreamRow},
+use crate::service::{
+    error::{ReadError, ReadFailure},
+    mirror::Mirrors,
+    reader::{Reader, Window},
 };
 
 /// The streams of a selection.

@@ -2,11 +2,10 @@
 
 use std::io;
 
-use crate::ids::GroupId;
-use crate::{
-    service::error::{ReadError, WriteError},
-    stream::StreamName,
-};
+use node_model::ids::GroupId;
+use node_model::stream::StreamName;
+
+use crate::service::error::{ReadError, WriteError};
 
 /// Why a reference or an intent could not be confirmed, narrowed, released or aborted. The step may be repeated.
 #[derive(Debug, thiserror::Error)]

@@ -12,6 +12,12 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
+use node_model::stream::{
+    AddReference, BucketRefusal, Command, CommitFork, CreateKind, ForkBase, ForkOp, ForkOutcome, ForkRefusal,
+    ForkRequest, LifecycleOptions, Narrow, Op, Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders,
+    SequencedCreate, StreamName, Token, WriteOptions, group_of,
+};
 
 pub use error::CleanupError;
 pub(crate) use narrow::narrow_periodically;
@@ -26,12 +32,6 @@ use super::{
     reader::Reader,
 };
 use crate::expect_outcome;
-use crate::ids::GroupId;
-use crate::stream::{
-    AddReference, BucketRefusal, Command, CommitFork, CreateKind, ForkBase, ForkOp, ForkOutcome, ForkRefusal,
-    ForkRequest, LifecycleOptions, Narrow, Op, Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders,
-    SequencedCreate, StreamName, Token, WriteOptions, group_of,
-};
 
 /// How long a request waits for steps that don't change its response.
 const AFTERMATH: Duration = Duration::from_secs(1);

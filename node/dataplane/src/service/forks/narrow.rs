@@ -7,16 +7,16 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
+use node_model::stream::{ForkOp, LOG_FORMAT_ATTEMPTS, Narrow, RangeSet, Reference, StreamName, Token};
+use node_raftstore::replication::{ForkNeeds, GroupView, Leader, ReferenceId, RetainingReference};
 use serde::{Deserialize, Serialize};
 
 use super::{Forks, error::CleanupError};
-use crate::ids::GroupId;
-use crate::replication::{ForkNeeds, GroupView, Leader, ReferenceId, RetainingReference};
 use crate::service::{
     error::{ReadError, ReadFailure},
     view::Query,
 };
-use crate::stream::{ForkOp, LOG_FORMAT_ATTEMPTS, Narrow, RangeSet, Reference, StreamName, Token};
 
 /// The pauses between two passes over all references, and between two pages of them.
 const EVERY: Duration = Duration::from_secs(10);

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use net::rt::Instant;
+use node_model::stream::{
+    ForkRefusal, ForkRequest, IncarnationToken, Offset, ReadPosition, StreamRow, same_content_type,
+};
 
 use super::Forks;
-use crate::{
-    service::{
-        error::{ReadError, ReadFailure},
-        read::Reading,
-        reader::{Query, retrying},
-    },
-    stream::{ForkRefusal, ForkRequest, IncarnationToken, Offset, ReadPosition, StreamRow, same_content_type},
+use crate::service::{
+    error::{ReadError, ReadFailure},
+    read::Reading,
+    reader::{Query, retrying},
 };
 
 /// Where a fork begins.

@@ -7,18 +7,16 @@
 use std::{sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
+use node_model::stream::{ForkOp, ForkOutcome, PendingRelease, StreamName, Token, group_of};
+use node_raftstore::replication::{GroupView, Leader, UnconfirmedReference};
 use serde::{Deserialize, Serialize};
 
 use super::{Forks, error::CleanupError, narrow::NeedsOf};
-use crate::ids::GroupId;
 use crate::service::{
     error::{ReadError, ReadFailure},
     leftovers::Leftovers,
     view::{Handler, Query},
-};
-use crate::{
-    replication::{GroupView, Leader, UnconfirmedReference},
-    stream::{ForkOp, ForkOutcome, PendingRelease, StreamName, Token, group_of},
 };
 
 pub(in crate::service) const QUERIES: &[Handler] = &[Handler::of::<StateOf>(), Handler::of::<NeedsOf>()];

@@ -1,6 +1,6 @@
 //! Mirrors: live reads of streams whose group has no replica on this node.
 //!
-//! All readers of a stream share one [`Message::Wait`](crate::peer::Message::Wait) long-poll to a replica. Its responses update a copy
+//! All readers of a stream share one [`Message::Wait`](node_membership::peer::Message::Wait) long-poll to a replica. Its responses update a copy
 //! of the row in the stream's topic, and put the new bytes into the tail cache. The readers then proceed as they do on a replica.
 //!
 //! | file | contents |
@@ -26,13 +26,15 @@ use std::{
 };
 
 use net::rt::Mutex;
+use node_model::ids::GroupId;
+use node_model::stream::StreamName;
+use node_raftstore::replication::ObservedRow;
 
 pub(crate) use prefix::PrefixMirror;
 pub(crate) use watch::Known;
 pub use watch::Watch;
 
 use super::{leaders::Leaders, view::Views, waiters::Waiters};
-use crate::{ids::GroupId, replication::ObservedRow, stream::StreamName};
 
 /// How long a replica holds a request without news. A call cannot be cancelled, so an abandoned one occupies the replica as long.
 const HOLD: Duration = Duration::from_secs(10);

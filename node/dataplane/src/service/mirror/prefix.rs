@@ -11,13 +11,15 @@ use std::{
 
 use futures_util::future::join_all;
 use net::rt::{self, Either, MutexGuard};
+use node_model::ids::GroupId;
+use node_model::stream::StreamName;
+use node_raftstore::replication::Observer as _;
 
 use super::{
     Mirrors,
     upstream::Upstream,
     wire::{PrefixNews, Request, Subject},
 };
-use crate::{ids::GroupId, replication::Observer as _, stream::StreamName};
 
 /// The pause between two calls. Each makes the replica list the prefix, so creations are batched.
 const PAUSE: Duration = Duration::from_millis(20);

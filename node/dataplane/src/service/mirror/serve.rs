@@ -7,17 +7,15 @@ use std::{future::poll_fn, io, sync::Arc};
 
 use bytes::Bytes;
 use net::rt::{self, Either, Instant, Quantum};
+use node_membership::peer::NotExecuted;
+use node_model::ids::GroupId;
+use node_model::stream::{Offset, StreamName, StreamPosition, StreamRow, group_of};
+use node_policy::budget::{Claim, ClientId, Holder};
+use node_raftstore::replication::GroupView;
 
 use super::{
     HOLD, Mirrors, STALE_TIMEOUT,
     wire::{Malformed, PrefixNews, Request, Run, StreamNews, Subject},
-};
-use crate::{
-    budget::{Claim, ClientId, Holder},
-    ids::GroupId,
-    peer::NotExecuted,
-    replication::GroupView,
-    stream::{Offset, StreamName, StreamPosition, StreamRow, group_of},
 };
 
 /// The most stream data in a response. Readers fetch more than this by queries.
@@ -49,7 +47,7 @@ enum Rejection {
 }
 
 impl Mirrors {
-    /// Handles [`Message::Wait`](crate::peer::Message::Wait).
+    /// Handles [`Message::Wait`](node_membership::peer::Message::Wait).
     pub async fn answer(&self, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
         // Boxed to keep the futures of other peer requests small.
         let response = Box::pin(self.respond(group, payload)).await;

@@ -6,16 +6,14 @@ use std::{
 };
 
 use net::rt::{self, Either};
+use node_model::ids::GroupId;
 
 use super::{
     Mirrors, STALE_TIMEOUT,
     upstream::Upstream,
     wire::{Request, StreamNews, Subject},
 };
-use crate::{
-    ids::GroupId,
-    service::waiters::{Feed, Waiter},
-};
+use crate::service::waiters::{Feed, Waiter};
 
 /// How long a mirror outlives its last reader, so that it spans the gap between two long-polls.
 const LINGER: Duration = Duration::from_secs(2);

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant};
+use node_membership::peer::{Message, PeerError};
+use node_model::ids::GroupId;
 
 use super::{
     HOLD, Mirrors, STALE_TIMEOUT,
     wire::{Malformed, Request},
-};
-use crate::{
-    ids::GroupId,
-    peer::{Message, PeerError},
 };
 
 /// The pauses after failed calls.

@@ -5,15 +5,14 @@ use std::{
     task::{Context, Poll},
 };
 
+use node_model::ids::GroupId;
+use node_model::stream::{StreamName, StreamPosition, StreamRow, group_of};
+use node_raftstore::replication::ObservedRow;
+
 use super::Mirrors;
-use crate::{
-    ids::GroupId,
-    replication::ObservedRow,
-    service::{
-        error::ReadFailure,
-        waiters::{Event, EventPlace, Mirrored, StreamChange, Waiter},
-    },
-    stream::{StreamName, StreamPosition, StreamRow, group_of},
+use crate::service::{
+    error::ReadFailure,
+    waiters::{Event, EventPlace, Mirrored, StreamChange, Waiter},
 };
 
 /// A reader that waits for a stream, until it is dropped.
@@ -151,7 +150,7 @@ impl Watch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::Offset;
+    use node_model::stream::Offset;
 
     fn row(incarnation: u64, tail: u64) -> StreamRow {
         StreamRow {

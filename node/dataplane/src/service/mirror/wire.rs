@@ -1,15 +1,12 @@
-//! The payloads of [`Message::Wait`](crate::peer::Message::Wait), in postcard. Never reorder fields or variants.
+//! The payloads of [`Message::Wait`](node_membership::peer::Message::Wait), in postcard. Never reorder fields or variants.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_membership::peer::detach_short;
+use node_model::stream::{Offset, StreamName, StreamPosition, StreamRow};
+use node_raftstore::replication::ObservedRow;
 use serde::{Deserialize, Serialize};
-
-use crate::{
-    peer::detach_short,
-    replication::ObservedRow,
-    stream::{Offset, StreamName, StreamPosition, StreamRow},
-};
 
 /// Far more than the longest name needs.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;

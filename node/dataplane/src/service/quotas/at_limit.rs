@@ -4,7 +4,7 @@
 //! If that excess counted, a quota of the same size would reject the very append that frees space. A stream that has reached its
 //! retention size is therefore charged that size, and appends that retention offsets are always admitted.
 
-use crate::stream::{Command, LogPosition, Op, Outcome, Refusal, StateRead, StreamRow, apply};
+use node_model::stream::{Command, LogPosition, Op, Outcome, Refusal, StateRead, StreamRow, apply};
 
 /// What becomes of a write at a full quota.
 #[derive(Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(super) fn decide(state: StateRead<'_>, command: &Command, now_ms: u64) -> Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::{Append, Offset, ProducerState, ProducerTuple, Retention, RowChange, StreamName};
+    use node_model::stream::{Append, Offset, ProducerState, ProducerTuple, Retention, RowChange, StreamName};
 
     fn row(stored: u64, retention: Option<u64>) -> StreamRow {
         StreamRow {

@@ -3,14 +3,12 @@
 use std::{io, time::Duration};
 
 use net::rt::{Instant, Quantum};
+use node_policy::access::Quota;
+use node_raftstore::replication::GroupView;
 use serde::{Deserialize, Serialize};
 
 use super::{at_limit::charged_bytes, tally::Amount};
-use crate::{
-    access::Quota,
-    replication::GroupView,
-    service::{error::ReadFailure, view::Query},
-};
+use crate::service::{error::ReadFailure, view::Query};
 
 /// Streams that are read at once.
 const ROWS: Quantum = Quantum::new(1..=1000);

@@ -11,6 +11,9 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use node_model::ids::GroupId;
+use node_model::stream::{Command, Op, Refusal, StateRead};
+use node_policy::access::Quota;
 use tokio::sync::Notify;
 
 pub use tally::{Amount, QuotaFull, Resource};
@@ -20,11 +23,6 @@ use super::{
     leaders::Leaders,
     reader::Reader,
     view::Handler,
-};
-use crate::{
-    access::Quota,
-    ids::GroupId,
-    stream::{Command, Op, Refusal, StateRead},
 };
 use at_limit::Verdict;
 use count::Count;

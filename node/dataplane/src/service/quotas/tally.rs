@@ -6,9 +6,8 @@ use std::{
 };
 
 use net::rt::Instant;
+use node_policy::access::Quota;
 use serde::{Deserialize, Serialize};
-
-use crate::access::Quota;
 
 /// All nodes together may add one in so many parts of a limit without counting.
 const UNCOUNTED_PARTS: u64 = 10;

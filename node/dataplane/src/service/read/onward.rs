@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_model::stream::{Offset, ReadPosition, StreamRow, plan};
 
 use super::Reading;
 use crate::service::{
     error::ReadError,
     mirror::{Known, Watch},
 };
-use crate::stream::{Offset, ReadPosition, StreamRow, plan};
 
 impl Reading {
     /// Where the reader stands: one past the last byte handed out.

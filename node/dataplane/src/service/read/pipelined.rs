@@ -4,11 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use net::rt::{self, Instant, JoinHandle, Quantum};
+use node_model::stream::Offset;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{Reading, detached};
 use crate::service::error::ReadFailure;
-use crate::stream::Offset;
 
 /// A large piece is so many times as long as an ordinary one.
 const GROWTH: u64 = 4;

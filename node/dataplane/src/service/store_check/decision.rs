@@ -4,10 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use node_membership::cluster::{DeclaredStore, JoinRequest, roster::list};
+use node_model::ids::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::{DeclaredStore, JoinRequest, roster::list};
-use crate::ids::NodeId;
 
 /// How sure a node can be that its store is the cluster's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -192,8 +191,8 @@ impl Poll {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::roster::JoiningNode;
-    use crate::identity::{Mark, Profile, UniqueId};
+    use node_membership::cluster::roster::JoiningNode;
+    use node_membership::identity::{Mark, Profile, UniqueId};
 
     /// One word for each node from 1: `+` found, `-` missing, `?` unknown, `0` no store; then `V` verified, `H` holds the cluster, `o` has
     /// objects.

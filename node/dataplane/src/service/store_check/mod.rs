@@ -13,14 +13,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use node_membership::cluster::{ClusterMembership, JoinRequest, roster::quorum::has_quorum};
+use node_membership::identity::Mark;
+use node_membership::peer::{Message, NotExecuted};
+use node_model::ids::{GroupId, MemberId, NodeId};
+use node_policy::config::{ColdBackend, NodeRole};
+use node_raftstore::objects::{Store, StoreError};
 
 use super::leaders::Leaders;
-use crate::cluster::{ClusterMembership, JoinRequest, roster::quorum::has_quorum};
-use crate::config::{ColdBackend, NodeRole};
-use crate::identity::Mark;
-use crate::ids::{GroupId, MemberId, NodeId};
-use crate::objects::{Store, StoreError};
-use crate::peer::{Message, NotExecuted};
 use decision::{Poll, Response, Search, Standing};
 pub use decision::{StoreState, Unfit, named};
 

@@ -1,9 +1,9 @@
 //! Links the existing streams of a pattern, for a subscription that starts with existing data.
 
 use net::rt::Instant;
+use node_model::stream::subscription::{Action, Backfill, ControlAction, Observation, SnapshotEntry, SubscriptionId};
 
 use super::{Subscriptions, error::SubscriptionError};
-use crate::stream::subscription::{Action, Backfill, ControlAction, Observation, SnapshotEntry, SubscriptionId};
 
 impl Subscriptions {
     /// Links the remaining streams. `deadline` gives that of each page. The position is replicated, so a request and

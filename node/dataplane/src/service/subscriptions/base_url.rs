@@ -1,7 +1,8 @@
 //! The URL at which a webhook receiver reaches the cluster.
 
+use node_model::stream::subscription::Subscription;
+
 use super::Subscriptions;
-use crate::stream::subscription::Subscription;
 
 /// Hosts that stand for the same listener, if the ports are equal.
 const THIS_MACHINE: [&str; 5] = ["localhost", "127.0.0.1", "[::1]", "0.0.0.0", "[::]"];

@@ -2,11 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use crate::{
-    ids::GroupId,
-    replication::{Groups, Leader},
-    stream::subscription::Delivery,
-};
+use node_model::ids::GroupId;
+use node_model::stream::subscription::Delivery;
+use node_raftstore::replication::{Groups, Leader};
 
 /// Gauges over the groups that this node leads, and counters since it started.
 #[derive(Debug, Clone, Copy, Default)]

@@ -7,6 +7,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{Instant, Quantum};
+use node_model::ids::GroupId;
+use node_model::stream::{
+    REGISTRY_GROUP, StreamName, StreamRow, group_of,
+    subscription::{
+        BATCH_MAX, EntryDetails, Link, PageCursor, Secret, SnapshotEntry, Subscription, SubscriptionId,
+        SubscriptionRefusal,
+    },
+};
 
 use super::{
     Subscriptions,
@@ -14,20 +22,10 @@ use super::{
     queries::{BucketNames, Changes, EXAMINED_MAX, Links, SubscriptionPage},
     router::{Freshness, by_group},
 };
-use crate::{
-    ids::GroupId,
-    service::{
-        ReadError, ReadFailure,
-        listing::{Listing, gather},
-        view::View,
-    },
-    stream::{
-        REGISTRY_GROUP, StreamName, StreamRow, group_of,
-        subscription::{
-            BATCH_MAX, EntryDetails, Link, PageCursor, Secret, SnapshotEntry, Subscription, SubscriptionId,
-            SubscriptionRefusal,
-        },
-    },
+use crate::service::{
+    ReadError, ReadFailure,
+    listing::{Listing, gather},
+    view::View,
 };
 
 /// Groups that are asked for their subscriptions at once.
@@ -373,7 +371,7 @@ fn merge(matching: Range, links: Vec<Link>) -> Range {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::Offset;
+    use node_model::stream::Offset;
 
     fn name(number: usize) -> StreamName {
         StreamName::from_parts("chat", &format!("{number:05}"))

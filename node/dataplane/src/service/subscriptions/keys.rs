@@ -8,20 +8,18 @@ use net::{
     entropy::Entropy,
     rt::{self, Instant},
 };
+use node_model::stream::{Outcome, StreamName};
+use node_policy::config::WriteRouting;
+use node_policy::webhook::{Jwks, KeyRing, Rotation};
 use tokio::sync::Mutex;
 
 use crate::expect_outcome;
-use crate::{
-    config::WriteRouting,
-    service::{
-        WriteError,
-        buckets::{Buckets, Missing},
-        reader::Reader,
-        register::{Register, Update},
-        write::Writer,
-    },
-    stream::{Outcome, StreamName},
-    webhook::{Jwks, KeyRing, Rotation},
+use crate::service::{
+    WriteError,
+    buckets::{Buckets, Missing},
+    reader::Reader,
+    register::{Register, Update},
+    write::Writer,
 };
 
 /// How long a node uses the keys without reading them again.

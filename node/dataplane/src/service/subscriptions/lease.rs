@@ -6,6 +6,14 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_model::stream::{
+    LOG_FORMAT_ATTEMPTS, StreamName,
+    subscription::{
+        Ack, Action, BadRequest, Claimant, Confirmation, ControlAction, Operation, PoolAction, StreamFailure,
+        Subscription, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId,
+        WakeView,
+    },
+};
 
 use super::{
     AttemptInfo, Found, StreamInfo, Subscriptions,
@@ -14,14 +22,6 @@ use super::{
     router::Freshness,
 };
 use crate::expect_outcome;
-use crate::stream::{
-    LOG_FORMAT_ATTEMPTS, StreamName,
-    subscription::{
-        Ack, Action, BadRequest, Claimant, Confirmation, ControlAction, Operation, PoolAction, StreamFailure,
-        Subscription, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId,
-        WakeView,
-    },
-};
 
 /// How often a claim checks whether the leader has ended an expired lease.
 const EXPIRY_POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -6,11 +6,7 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
-
-use super::{Subscriptions, error::SubscriptionError, queries::Registrations};
-use crate::access::SubscriptionQuota;
-use crate::expect_outcome;
-use crate::stream::{
+use node_model::stream::{
     LOG_FORMAT_ATTEMPTS, StreamName,
     subscription::{
         Action, Config, ControlAction, CreateSubscription, Delivery, Limit, Origin, Owner, Phase, PoolAction,
@@ -18,6 +14,10 @@ use crate::stream::{
         Target, Triggers,
     },
 };
+use node_policy::access::SubscriptionQuota;
+
+use super::{Subscriptions, error::SubscriptionError, queries::Registrations};
+use crate::expect_outcome;
 
 /// How long a request waits for a cleanup that does not change its response, but frees capacity for the next request.
 const CLEANUP_TIMEOUT: Duration = Duration::from_millis(500);

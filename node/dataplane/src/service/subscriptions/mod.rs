@@ -1,5 +1,5 @@
 //! Subscriptions: the requests of their API, and the leaders' tasks that carry an append to a worker. The state machine is
-//! [`stream::subscription`](crate::stream::subscription), and the design is in `docs/internals/subscriptions.md`.
+//! [`stream::subscription`](node_model::stream::subscription), and the design is in `docs/internals/subscriptions.md`.
 //!
 //! | file | contents |
 //! |---|---|
@@ -48,6 +48,13 @@ mod watches;
 use std::sync::Arc;
 
 use net::{entropy::Entropy, rt::Instant};
+use node_membership::cluster::ClusterMembership;
+use node_model::stream::{
+    LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
+    subscription::{Subscription, SubscriptionId, WakeView},
+};
+use node_policy::access::Access;
+use node_policy::webhook::Sender;
 
 pub use error::SubscriptionError;
 pub use lifecycle::NewSubscription;
@@ -62,15 +69,6 @@ use super::{
     log_format::{self, UpgradeUnfinished},
     quotas::Quotas,
     reader::Reader,
-};
-use crate::{
-    access::Access,
-    cluster::ClusterMembership,
-    stream::{
-        LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
-        subscription::{Subscription, SubscriptionId, WakeView},
-    },
-    webhook::Sender,
 };
 use figures::{Counters, Figures};
 use keys::Keys;

@@ -1,6 +1,13 @@
 //! Requests of operators: the status of a subscription, and changes that keep its cursors.
 
 use net::rt::Instant;
+use node_model::stream::{
+    StreamName,
+    subscription::{
+        Action, BATCH_MAX, Changes, ControlAction, Operation, PoolAction, Queue, Subscription, SubscriptionId,
+        SubscriptionOutcome,
+    },
+};
 
 use super::{
     Status, Subscriptions,
@@ -8,13 +15,6 @@ use super::{
     queries::{ExplicitStreams, StatusAfter},
 };
 use crate::expect_outcome;
-use crate::stream::{
-    StreamName,
-    subscription::{
-        Action, BATCH_MAX, Changes, ControlAction, Operation, PoolAction, Queue, Subscription, SubscriptionId,
-        SubscriptionOutcome,
-    },
-};
 
 impl Subscriptions {
     /// The wakes and the backlog of a subscription, with the deferred links that follow `after`. It reads only its own group.

@@ -6,6 +6,11 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
+use node_model::stream::{
+    StreamName,
+    subscription::{BATCH_MAX, Notification, Subscription, SubscriptionOp, SubscriptionRef},
+};
 
 use super::{
     Subscriptions,
@@ -14,14 +19,7 @@ use super::{
     queries::{Outbox, WatchedGroups},
     router::{by_group, failure},
 };
-use crate::{
-    ids::GroupId,
-    service::WriteError,
-    stream::{
-        StreamName,
-        subscription::{BATCH_MAX, Notification, Subscription, SubscriptionOp, SubscriptionRef},
-    },
-};
+use crate::service::WriteError;
 
 /// The pause after a pass over the outbox. It bounds the log entries that a busy stream causes.
 const PASS_PAUSE: Duration = Duration::from_millis(50);

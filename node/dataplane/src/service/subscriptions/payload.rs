@@ -1,15 +1,14 @@
 //! The JSON of wakes: the body of a webhook, the event in a wake stream, and the failures that consumers report.
 
 use bytes::Bytes;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Deserialize, Serialize};
-
-use crate::stream::{
+use node_model::stream::{
     IncarnationToken, StreamName,
     subscription::{
         BadRequest, DELAY_MS_MAX, Disposition, ERROR_BYTES_MAX, SnapshotEntry, StreamFailure, SubscriptionId, WakeView,
     },
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
 
 /// All but the unreserved characters of RFC 3986.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -174,13 +173,13 @@ fn to_json(value: &impl Serialize) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-    use crate::stream::{
+    use node_model::stream::{
         Offset,
         subscription::{WakeClaims, WakeId},
     };
+    use serde_json::{Value, json};
+
+    use super::*;
 
     fn wake() -> WakeView {
         WakeView {

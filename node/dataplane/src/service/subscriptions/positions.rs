@@ -3,6 +3,12 @@
 use std::collections::BTreeSet;
 
 use net::rt::Instant;
+use node_model::stream::{
+    IncarnationToken, LOG_FORMAT_ATTEMPTS, StreamName, group_of,
+    subscription::{
+        Action, BATCH_MAX, Close, ControlAction, LinkStep, PageCursor, SnapshotEntry, Subscription, Transfers,
+    },
+};
 
 use super::{
     Subscriptions,
@@ -10,12 +16,6 @@ use super::{
     inspect::Description,
     queries::{Changes, Links},
     router::by_group,
-};
-use crate::stream::{
-    IncarnationToken, LOG_FORMAT_ATTEMPTS, StreamName, group_of,
-    subscription::{
-        Action, BATCH_MAX, Close, ControlAction, LinkStep, PageCursor, SnapshotEntry, Subscription, Transfers,
-    },
 };
 
 /// What a transfer needs to know about a cursor, besides its offset.

@@ -4,23 +4,21 @@
 
 use std::{collections::BTreeSet, io};
 
+use node_model::ids::GroupId;
+use node_model::stream::{
+    StreamName, group_of,
+    subscription::{
+        BATCH_MAX, Change, Lease, Link, Notification, Phase, Queue, Registration, StreamTail, Subscription,
+        SubscriptionCatalog, SubscriptionId, SubscriptionRef, SubscriptionRefusal, Target, WakeClaims, WakeId,
+        WakeStep, WakeView, Watch, WatchStep,
+    },
+};
+use node_raftstore::replication::{GroupView, SubscriptionView};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{
-    ids::GroupId,
-    replication::{GroupView, SubscriptionView},
-    service::{
-        ReadFailure,
-        view::{Handler, Query},
-    },
-    stream::{
-        StreamName, group_of,
-        subscription::{
-            BATCH_MAX, Change, Lease, Link, Notification, Phase, Queue, Registration, StreamTail, Subscription,
-            SubscriptionCatalog, SubscriptionId, SubscriptionRef, SubscriptionRefusal, Target, WakeClaims, WakeId,
-            WakeStep, WakeView, Watch, WatchStep,
-        },
-    },
+use crate::service::{
+    ReadFailure,
+    view::{Handler, Query},
 };
 
 pub(in crate::service) const QUERIES: &[Handler] = &[

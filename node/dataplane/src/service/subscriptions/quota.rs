@@ -6,15 +6,13 @@
 use std::collections::BTreeSet;
 
 use net::rt::Instant;
+use node_model::stream::{
+    StreamName,
+    subscription::{BATCH_MAX, Phase, RegistrationState, SubscriptionId, SubscriptionRefusal, Target},
+};
+use node_policy::access::SubscriptionQuota;
 
 use super::{Subscriptions, error::SubscriptionError, queries::Registrations, turns::Turn};
-use crate::{
-    access::SubscriptionQuota,
-    stream::{
-        StreamName,
-        subscription::{BATCH_MAX, Phase, RegistrationState, SubscriptionId, SubscriptionRefusal, Target},
-    },
-};
 
 impl Subscriptions {
     /// Admits the creation of a subscription. Confirming one that exists needs no room.

@@ -5,17 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use node_model::stream::{
+    IncarnationToken, Offset, ReadPosition, StreamName,
+    subscription::{Ack, BATCH_MAX, SnapshotEntry, StreamFailure, StreamTail, Subscription, WakeView},
+};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{FailedStream, Subscriptions, undelivered::Undelivered};
-use crate::{
-    service::{Query, ReadError, read::MESSAGE_END},
-    stream::{
-        IncarnationToken, Offset, ReadPosition, StreamName,
-        subscription::{Ack, BATCH_MAX, SnapshotEntry, StreamFailure, StreamTail, Subscription, WakeView},
-    },
-};
+use crate::service::{Query, ReadError, read::MESSAGE_END};
 
 /// A response that ends its wake.
 #[derive(Default)]

@@ -7,6 +7,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant, Quantum};
+use node_model::ids::GroupId;
+use node_model::stream::{
+    Command, IncarnationToken, Outcome, StreamName, StreamRow, group_of,
+    subscription::{
+        Action, Link, Observation, PoolAction, SnapshotEntry, StreamTail, Subscription, SubscriptionId, SubscriptionOp,
+        SubscriptionOutcome, SubscriptionRefusal,
+    },
+};
+use node_policy::config::WriteRouting;
 use tokio::sync::Semaphore;
 
 use super::{
@@ -14,22 +23,11 @@ use super::{
     queries::{Detail, OfSubscription, Row},
 };
 use crate::expect_outcome;
-use crate::{
-    config::WriteRouting,
-    ids::GroupId,
-    service::{
-        ReadError, ReadFailure, WriteError,
-        leaders::Leaders,
-        view::{Query, View, Views},
-        write::Writer,
-    },
-    stream::{
-        Command, IncarnationToken, Outcome, StreamName, StreamRow, group_of,
-        subscription::{
-            Action, Link, Observation, PoolAction, SnapshotEntry, StreamTail, Subscription, SubscriptionId,
-            SubscriptionOp, SubscriptionOutcome, SubscriptionRefusal,
-        },
-    },
+use crate::service::{
+    ReadError, ReadFailure, WriteError,
+    leaders::Leaders,
+    view::{Query, View, Views},
+    write::Writer,
 };
 
 /// The most commands in flight to one group: a burst of wakes must not crowd out appends.

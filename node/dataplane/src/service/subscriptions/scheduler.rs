@@ -7,13 +7,11 @@ use std::{iter, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Quantum};
+use node_model::ids::GroupId;
+use node_model::stream::subscription::{SubscriptionCatalog, SubscriptionId, Timer};
+use node_raftstore::replication::Leader;
 
 use super::{Subscriptions, disruptions::Disruptions, jobs::Jobs, wakes::Reserved};
-use crate::{
-    ids::GroupId,
-    replication::Leader,
-    stream::subscription::{SubscriptionCatalog, SubscriptionId, Timer},
-};
 
 /// How often a follower of a group with unfinished work checks whether it has become the leader.
 const FOLLOWER_PAUSE: Duration = Duration::from_millis(100);

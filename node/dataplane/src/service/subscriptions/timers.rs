@@ -4,9 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
+use node_model::stream::subscription::{Action, BACKOFF_MS_MAX, PoolAction, SubscriptionId, Timer};
 
 use super::{Subscriptions, error::SubscriptionError, wakes::CHECK_EVERY};
-use crate::stream::subscription::{Action, BACKOFF_MS_MAX, PoolAction, SubscriptionId, Timer};
 
 impl Subscriptions {
     /// The leader's task for such a timer.

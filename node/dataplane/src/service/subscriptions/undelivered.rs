@@ -1,6 +1,7 @@
 //! Why the delivery of a wake has failed, which decides what is blamed for it.
 
-use crate::{stream::subscription::Cause, webhook::DeliveryError};
+use node_model::stream::subscription::Cause;
+use node_policy::webhook::DeliveryError;
 
 /// A failed delivery.
 pub(super) struct Undelivered {

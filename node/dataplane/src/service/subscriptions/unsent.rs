@@ -3,8 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use net::rt::{Instant, Mutex};
-
-use crate::stream::subscription::{LEASE_TTL_MS, WakeId};
+use node_model::stream::subscription::{LEASE_TTL_MS, WakeId};
 
 /// The webhooks that this node has proposed to issue, and has not begun to send.
 #[derive(Default)]

@@ -8,6 +8,12 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use net::rt::{self, Instant, Mutex, Quantum};
+use node_model::stream::subscription::{
+    Action, BATCH_MAX, ControlAction, Delivery, Lease, Link, Operation, PoolAction, Subscription, SubscriptionId,
+    SubscriptionOutcome, WakeId, WakeStep, WakeView,
+};
+use node_policy::webhook::Slot;
+use node_raftstore::replication::{GroupView, SubscriptionView};
 
 use super::{
     Subscriptions,
@@ -15,14 +21,6 @@ use super::{
     error::SubscriptionError,
     queries::{Granted, Undelivered},
     router::{Freshness, failure},
-};
-use crate::{
-    replication::{GroupView, SubscriptionView},
-    stream::subscription::{
-        Action, BATCH_MAX, ControlAction, Delivery, Lease, Link, Operation, PoolAction, Subscription, SubscriptionId,
-        SubscriptionOutcome, WakeId, WakeStep, WakeView,
-    },
-    webhook::Slot,
 };
 
 /// How often a waiting task checks whether its subscription or its lease has changed.

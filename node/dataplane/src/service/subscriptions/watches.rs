@@ -6,6 +6,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
+use node_model::ids::GroupId;
+use node_model::stream::subscription::{
+    Action, BATCH_MAX, Limit, Phase, Registration, Settlement, Subscription, SubscriptionId, SubscriptionOp,
+    SubscriptionOutcome, Target, UNCONFIRMED_WATCH_MS, Watch, WatchAction, WatchResult, WatchStep,
+};
 
 use super::{
     Subscriptions,
@@ -14,14 +19,7 @@ use super::{
     router::by_group,
 };
 use crate::expect_outcome;
-use crate::{
-    ids::GroupId,
-    service::leftovers::Leftovers,
-    stream::subscription::{
-        Action, BATCH_MAX, Limit, Phase, Registration, Settlement, Subscription, SubscriptionId, SubscriptionOp,
-        SubscriptionOutcome, Target, UNCONFIRMED_WATCH_MS, Watch, WatchAction, WatchResult, WatchStep,
-    },
-};
+use crate::service::leftovers::Leftovers;
 
 /// How long the leader leaves the watches of a subscription to the request that changed them.
 const TAKEOVER_AFTER: Duration = Duration::from_secs(1);

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt::Quantum;
+use node_model::stream::Offset;
+use node_raftstore::replication::{GroupView, Layout};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -10,11 +12,7 @@ use super::{
     query::{Call, Handler, Query},
     wire::Malformed,
 };
-use crate::{
-    replication::{GroupView, Layout},
-    service::error::ReadFailure,
-    stream::Offset,
-};
+use crate::service::error::ReadFailure;
 
 pub(super) const QUERIES: &[Handler] = &[
     Handler::of_call::<Read>(),

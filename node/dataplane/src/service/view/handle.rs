@@ -5,18 +5,16 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt::Instant;
+use node_model::ids::MemberId;
+use node_model::stream::{History, Offset};
+use node_raftstore::replication::GroupView;
 
 use super::{
     query::{Call, Query},
     remote::{Outgoing, Replicas},
     wire,
 };
-use crate::{
-    ids::MemberId,
-    replication::GroupView,
-    service::error::ReadFailure,
-    stream::{History, Offset},
-};
+use crate::service::error::ReadFailure;
 
 /// The state of a group, on whichever node. Cheap to clone.
 ///

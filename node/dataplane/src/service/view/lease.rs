@@ -6,6 +6,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use node_model::ids::MemberId;
+use node_model::stream::{StreamName, StreamRow};
+use node_raftstore::replication::{GroupView, RetentionGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -14,12 +17,7 @@ use super::{
     remote::{Outgoing, Replicas},
     wire::{self, WireRow},
 };
-use crate::{
-    ids::MemberId,
-    replication::{GroupView, RetentionGuard},
-    service::error::ReadFailure,
-    stream::{StreamName, StreamRow},
-};
+use crate::service::error::ReadFailure;
 
 /// The query that takes a lease. Its argument is a stream name, and its output a [`Grant`].
 pub(super) const TAKE: &str = "take-lease";

@@ -1,6 +1,6 @@
 //! Views of groups: reads that run on this node's replica if it has one, and otherwise on a replica elsewhere.
 //!
-//! A replica answers only if it has applied this node's [read floor](crate::replication::Groups::read_floor), which barriers and
+//! A replica answers only if it has applied this node's [read floor](node_raftstore::replication::Groups::read_floor), which barriers and
 //! responses raise. So a query after a barrier is linearizable, and successive queries never go back, wherever each of them runs. See
 //! `docs/internals/remote-reads.md`.
 //!
@@ -13,7 +13,7 @@
 //! | `remote` | selects a remote replica, and calls it |
 //! | `hedge` | calls the next replica while one is slow to respond |
 //! | `query` | [`Query`], which other modules implement, and its [`Handler`] |
-//! | `wire` | the payloads of [`Message::Query`](crate::peer::Message::Query) |
+//! | `wire` | the payloads of [`Message::Query`](node_membership::peer::Message::Query) |
 
 mod chunks;
 mod handle;

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt;
+use node_raftstore::replication::GroupView;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::wire::{self, Malformed};
-use crate::{replication::GroupView, service::error::ReadFailure};
+use crate::service::error::ReadFailure;
 
 /// A read of one replica's index. [`View::query`](super::View::query) runs it, and its [`Handler`] must be given to
 /// [`Views::new`](super::Views::new).

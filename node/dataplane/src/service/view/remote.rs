@@ -8,20 +8,18 @@ use std::{
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Mutex, MutexGuard};
+use node_membership::cluster::ClusterMembership;
+use node_membership::peer::{Message, PeerError};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::History;
+use node_raftstore::replication::{GroupView, Leader, LocalRead};
 use tokio::sync::Semaphore;
 
 use super::{
     hedge::Hedged,
     wire::{self, Malformed},
 };
-use crate::{
-    cluster::ClusterMembership,
-    ids::{GroupId, MemberId},
-    peer::{Message, PeerError},
-    replication::{GroupView, Leader, LocalRead},
-    service::{coalesce::Coalescer, error::ReadFailure, leaders::Leaders},
-    stream::History,
-};
+use crate::service::{coalesce::Coalescer, error::ReadFailure, leaders::Leaders};
 
 /// Lookups in flight to one replica. Like the next bound, it keeps readers from crowding out forwarded writes.
 const LOOKUPS_MAX: usize = 128;

@@ -3,6 +3,9 @@
 use std::{collections::BTreeSet, io, sync::Arc};
 
 use net::rt::Quantum;
+use node_model::ids::MemberId;
+use node_model::stream::{BucketRow, History, ProducerState, StreamName, StreamRow};
+use node_raftstore::replication::GroupView;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -10,12 +13,7 @@ use super::{
     query::{Handler, Query},
     wire::WireRow,
 };
-use crate::{
-    ids::MemberId,
-    replication::GroupView,
-    service::error::ReadFailure,
-    stream::{BucketRow, History, ProducerState, StreamName, StreamRow},
-};
+use crate::service::error::ReadFailure;
 
 /// Streams in one query.
 const STREAMS_MAX: Quantum = Quantum::new(1..=256);

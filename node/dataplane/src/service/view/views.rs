@@ -4,6 +4,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use net::rt;
+use node_membership::cluster::ClusterMembership;
+use node_membership::peer::NotExecuted;
+use node_model::ids::GroupId;
+use node_raftstore::replication::{GroupView, Groups};
 
 use super::{
     chunks,
@@ -14,13 +18,7 @@ use super::{
     rows,
     wire::{self, Head, Request},
 };
-use crate::{
-    cluster::ClusterMembership,
-    ids::GroupId,
-    peer::NotExecuted,
-    replication::{GroupView, Groups},
-    service::{error::ReadFailure, leaders::Leaders},
-};
+use crate::service::{error::ReadFailure, leaders::Leaders};
 
 /// How long a replica may take to apply the caller's floor. Then the caller asks another.
 const CATCH_UP: Duration = Duration::from_millis(250);
@@ -65,7 +63,7 @@ impl Views {
         self.views.iter().map(|view| view.replicas.calls_in_flight()).sum()
     }
 
-    /// Handles [`Message::Query`](crate::peer::Message::Query).
+    /// Handles [`Message::Query`](node_membership::peer::Message::Query).
     ///
     /// # Errors
     /// If the request is invalid, or this node has no replica that has applied its floor.

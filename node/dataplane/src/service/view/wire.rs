@@ -1,4 +1,4 @@
-//! Payloads of [`Message::Query`](crate::peer::Message::Query).
+//! Payloads of [`Message::Query`](node_membership::peer::Message::Query).
 //!
 //! ```text
 //! request    u8 version | u64 floor, big-endian | name (postcard) | arguments (postcard)
@@ -8,13 +8,11 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use node_membership::peer::NotExecuted;
+use node_model::stream::{History, StreamRow};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
-use crate::{
-    peer::NotExecuted,
-    service::error::ReadFailure,
-    stream::{History, StreamRow},
-};
+use crate::service::error::ReadFailure;
 
 const VERSION: u8 = 1;
 

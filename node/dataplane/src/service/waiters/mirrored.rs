@@ -8,11 +8,14 @@ use std::{
     task::{Poll, Waker},
 };
 
+use node_model::ids::GroupId;
+use node_model::stream::StreamName;
+use node_raftstore::replication::ObservedRow;
+
 use super::{
     Waiter, Waiters,
     topic::{Mirror, Topic},
 };
-use crate::{ids::GroupId, replication::ObservedRow, stream::StreamName};
 
 /// The source of a mirrored topic. It keeps the topic without counting as a reader. Dropping it makes all readers look again.
 pub(crate) struct Feed {

@@ -13,8 +13,7 @@ use std::{
 };
 
 use net::rt::{Mutex, MutexGuard};
-
-use crate::stream::StreamName;
+use node_model::stream::StreamName;
 
 /// The streams that were created with a prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]

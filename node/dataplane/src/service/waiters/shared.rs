@@ -13,8 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use net::rt::Quantum;
-
-use crate::stream::Offset;
+use node_model::stream::Offset;
 
 /// Events kept of one stream.
 const EVENTS_MAX: Quantum = Quantum::new(1..=16);

@@ -2,9 +2,10 @@
 
 use std::task::{Context, Poll, Waker};
 
+use node_model::ids::GroupId;
+use node_model::stream::Offset;
+
 use super::*;
-use crate::ids::GroupId;
-use crate::stream::Offset;
 
 fn waiters() -> Arc<Waiters> {
     Arc::new(Waiters::new(1000))
@@ -145,8 +146,8 @@ fn an_event_is_encoded_once_for_all_readers_and_not_kept_for_a_single_one() {
     assert_eq!(waiters.shared_bytes.load(Ordering::Relaxed), 0);
 }
 
-fn observed_row(row: Option<StreamRow>, applied_next: u64) -> crate::replication::ObservedRow {
-    crate::replication::ObservedRow {
+fn observed_row(row: Option<StreamRow>, applied_next: u64) -> node_raftstore::replication::ObservedRow {
+    node_raftstore::replication::ObservedRow {
         row: row.map(Arc::new),
         applied_next,
         now_ms: 0,

@@ -6,12 +6,12 @@ use std::{
 };
 
 use net::rt::{Mutex, MutexGuard};
+use node_model::ids::GroupId;
+use node_model::lock_labels;
+use node_model::stream::{StreamName, StreamPosition};
+use node_raftstore::replication::ObservedRow;
 
 use super::shared::{Event, EventPlace, Shared};
-use crate::ids::GroupId;
-use crate::lock_labels;
-use crate::replication::ObservedRow;
-use crate::stream::{StreamName, StreamPosition};
 
 /// What is known of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -194,8 +194,9 @@ mod tests {
         task::Wake,
     };
 
+    use node_model::stream::Offset;
+
     use super::*;
-    use crate::stream::Offset;
 
     const READERS: usize = 5_000;
 

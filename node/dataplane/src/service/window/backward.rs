@@ -7,16 +7,14 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes};
 use net::rt::{self, Quantum};
+use node_model::stream::Offset;
+use node_raftstore::replication::Layout;
 
-use crate::{
-    replication::Layout,
-    service::{
-        error::{ReadError, ReadFailure},
-        fork_chain::{ForkChain, Link},
-        read::MESSAGE_END,
-        reader::{Query, Reader},
-    },
-    stream::Offset,
+use crate::service::{
+    error::{ReadError, ReadFailure},
+    fork_chain::{ForkChain, Link},
+    read::MESSAGE_END,
+    reader::{Query, Reader},
 };
 
 /// The size of the first step.

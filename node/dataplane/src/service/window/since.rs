@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_model::stream::Offset;
+use node_raftstore::replication::GroupView;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    replication::GroupView,
-    service::{
-        error::{ReadError, ReadFailure},
-        fork_chain::ForkChain,
-        view::{Query, View},
-    },
-    stream::Offset,
+use crate::service::{
+    error::{ReadError, ReadFailure},
+    fork_chain::ForkChain,
+    view::{Query, View},
 };
 
 /// How long a new cluster may take to agree on its log format, and its groups to start storing times.

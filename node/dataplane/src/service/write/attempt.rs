@@ -1,6 +1,8 @@
 //! How one attempt at a write can fail.
 
-use crate::{replication::ProposeError, service::error::WriteError};
+use node_raftstore::replication::ProposeError;
+
+use crate::service::error::WriteError;
 
 /// Why an attempt has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

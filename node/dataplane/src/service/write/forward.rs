@@ -5,14 +5,12 @@
 
 use bytes::{Buf, Bytes};
 use net::rt::Instant;
+use node_membership::peer::{Message, NotExecuted, PeerError, Peers, detach_short};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{Command, IncarnationToken, LOG_FORMAT_HISTORY, Outcome, versioned};
 
 use super::attempt::AttemptError;
-use crate::ids::{GroupId, MemberId};
-use crate::{
-    peer::{Message, NotExecuted, PeerError, Peers, detach_short},
-    service::error::WriteError,
-    stream::{Command, IncarnationToken, LOG_FORMAT_HISTORY, Outcome, versioned},
-};
+use crate::service::error::WriteError;
 
 /// An outcome follows.
 const DONE: u8 = 0;
@@ -135,10 +133,8 @@ fn decode_response(leader: MemberId, response: Result<Bytes, PeerError>) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        peer::PeerErrorKind,
-        stream::{Append, LOG_FORMAT_SEQUENCED, Op, StreamName, StreamRow},
-    };
+    use node_membership::peer::PeerErrorKind;
+    use node_model::stream::{Append, LOG_FORMAT_SEQUENCED, Op, StreamName, StreamRow};
 
     const LEADER: MemberId = MemberId(2);
 

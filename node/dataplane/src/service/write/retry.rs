@@ -2,18 +2,16 @@
 //!
 //! An attempt ends with an outcome, as certainly not stored, or with an unknown outcome. A command that was certainly not stored is
 //! retried until the deadline. After an unknown outcome it is retried only if the stream deduplicates it: a producer
-//! append by its sequence number, a create or a close by its [`RequestId`](crate::stream::RequestId). Any other command
+//! append by its sequence number, a create or a close by its [`RequestId`](node_model::stream::RequestId). Any other command
 //! could be stored twice, so the client decides.
 
 use std::time::Duration;
 
 use net::rt::Instant;
+use node_model::stream::{Command, Condition, LOG_FORMAT_RETRY, Op, Outcome, Refusal};
 
 use super::attempt::AttemptError;
-use crate::{
-    service::error::WriteError,
-    stream::{Command, Condition, LOG_FORMAT_RETRY, Op, Outcome, Refusal},
-};
+use crate::service::error::WriteError;
 
 /// How long a producer append is retried while its predecessor is missing. A leader usually holds it back instead (see
 /// [`early_appends`](crate::service::early_appends)), but not one that is busy or runs an older version.

@@ -21,15 +21,15 @@ pub mod testing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use node_model::ids::{GroupId, MemberId, NodeId};
+use node_policy::config::{VOTER_COUNTS, VOTERS_DEFAULT};
 use serde::{Deserialize, Serialize};
 
 pub use operation::{AdminRequest, AdminRequestError, Operation, OperationState, Turn, list};
 pub(crate) use placement::Placement;
 pub use placement::{GroupPlacement, Move, MoveReason};
 
-use crate::config::{VOTER_COUNTS, VOTERS_DEFAULT};
 use crate::identity::{BootstrapRecord, Member, Profile, UniqueId};
-use crate::ids::{GroupId, MemberId, NodeId};
 
 /// How many operations are remembered.
 const OPERATIONS_MAX: usize = 100;

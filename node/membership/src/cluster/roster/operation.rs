@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use node_model::ids::{GroupId, NodeId};
+use node_policy::config::NodeRole;
 use serde::{Deserialize, Serialize};
 
 use super::RosterNode;
-use crate::config::NodeRole;
-use crate::ids::{GroupId, NodeId};
 
 /// An order of an operator, or of the cluster itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -296,7 +296,7 @@ pub enum AdminRequestError {
         /// The zone of the node that would get the replica.
         zone: String,
     },
-    /// The number of voters is not one of [`VOTER_COUNTS`](crate::config::VOTER_COUNTS).
+    /// The number of voters is not one of [`VOTER_COUNTS`](node_policy::config::VOTER_COUNTS).
     #[error("invalid number of voters {0}; use 3, 5, 7 or 9")]
     InvalidVoters(usize),
 }

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use node_model::ids::{GroupId, MemberId, NodeId};
+use node_policy::config::{NodeRole, VOTERS_DEFAULT};
 use serde::{Deserialize, Serialize};
 
 use super::{AdminRequest, AdminRequestError, OperationState, Role, Roster};
-use crate::config::{NodeRole, VOTERS_DEFAULT};
-use crate::ids::{GroupId, MemberId, NodeId};
 
 /// Where the replicas of all groups belong.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

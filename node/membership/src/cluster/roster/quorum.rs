@@ -1,7 +1,8 @@
 //! Quorum arithmetic. A group has one set of voters, or two in a joint configuration, and needs a majority of each.
 
-use crate::ids::MemberId;
 use std::collections::BTreeSet;
+
+use node_model::ids::MemberId;
 
 /// How many more of the `available` members may fail before the quorum is lost. `None`: they are no quorum.
 pub fn tolerated_failures(voters: &[BTreeSet<MemberId>], available: &BTreeSet<MemberId>) -> Option<usize> {

@@ -1,8 +1,9 @@
 //! Restarts: the nodes take turns. Each hands over its groups, ends, comes back, and catches up before the next one's turn.
 
+use node_model::ids::NodeId;
+
 use super::operation::{Operation, Turn};
 use super::{AdminRequest, AdminRequestError, OperationState, Roster};
-use crate::ids::NodeId;
 
 /// How long a node may take to come back, in milliseconds.
 const RETURN_MS: u64 = 600_000;

@@ -1,8 +1,9 @@
 //! Rosters for the tests of this crate and those above it.
 
+use node_model::ids::MemberId;
+
 use super::{JoiningNode, Roster};
 use crate::identity::{BootstrapRecord, Member, Profile, UniqueId};
-use crate::ids::MemberId;
 
 pub fn roster(nodes: u64) -> Roster {
     let member = |number| {
@@ -23,6 +24,6 @@ pub fn joining_node(data: u128) -> Option<JoiningNode> {
         address,
         replaces: None,
         profile: Profile::default(),
-        log_format: crate::stream::LOG_FORMAT,
+        log_format: node_model::stream::LOG_FORMAT,
     })
 }

@@ -10,6 +10,11 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use node_model::ids::{MemberId, NodeId};
+use node_model::stream::LOG_FORMAT_PLACEMENT;
+use node_policy::config::NodeRole;
+use node_policy::decision_row::DecisionRow;
+
 use super::{
     MembershipSettings,
     extension::HelloExtension,
@@ -18,11 +23,7 @@ use super::{
     object_stores::StoreName,
     rejection::{Rejection, not_admitted},
 };
-use crate::config::NodeRole;
-use crate::decision_row::DecisionRow;
 use crate::identity::{BootstrapRecord, Hello, Member};
-use crate::ids::{MemberId, NodeId};
-use crate::stream::LOG_FORMAT_PLACEMENT;
 
 /// How long a node with corrupt data waits for its peers to confirm that they have a quorum without it.
 pub(super) const CONFIRM_WITHIN: Duration = Duration::from_secs(20);

@@ -1,9 +1,10 @@
 //! The startup decision: examples with their messages, and every combination of inputs against the rules.
 
+use node_model::ids::{MemberId, NodeId};
+
 use super::*;
 use crate::cluster::identity_file::Refill;
 use crate::identity::{RestoredCluster, UniqueId};
-use crate::ids::{MemberId, NodeId};
 
 fn hello(node_id: u64) -> Hello {
     Hello::of_new_node(node_id, u128::from(node_id) * 11)

@@ -4,10 +4,10 @@
 //! several times a second what was used, so an account may go below zero: then nothing more is taken until time has made up for it. So the
 //! average over some seconds is the limit, and no request waits for another node.
 
-use crate::ids::MemberId;
 use std::{collections::BTreeMap, time::Duration};
 
 use net::rt::{Instant, Mutex, MutexGuard};
+use node_model::ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 /// How many seconds' worth an account holds when nothing was used for a while.

@@ -1,7 +1,8 @@
 //! Accounts of one node and of several, with a time that the tests move.
 
+use node_model::ids::MemberId;
+
 use super::*;
-use crate::ids::MemberId;
 
 const CHAT: fn() -> Account = || Account::Bucket("chat".to_owned());
 

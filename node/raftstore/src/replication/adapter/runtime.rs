@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use net::rt;
+use node_membership::peer::Batching;
 use openraft::async_runtime::mpsc::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError};
 use openraft::async_runtime::mutex::Mutex;
 use openraft::async_runtime::oneshot::{Oneshot, OneshotSender};
@@ -18,7 +19,6 @@ use openraft::async_runtime::{AsyncRuntime, Instant, Select2, Select4};
 use openraft::{OptionalSend, OptionalSync};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::peer::Batching;
 use crate::replication::adapter::watch::FifoWatch;
 
 /// [`net::rt`] for openraft.

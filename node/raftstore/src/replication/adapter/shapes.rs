@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use node_model::ids::MemberId;
 use openraft::impls::leader_id_std::LeaderId;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -12,7 +13,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::types::{
     InvalidMembership, LogId, Member, Membership, StoredMembership, Types, Vote, checked_membership, log_id,
 };
-use crate::ids::MemberId;
 
 /// Why no value has a shape.
 #[derive(Debug, thiserror::Error)]

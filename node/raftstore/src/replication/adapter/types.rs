@@ -5,14 +5,14 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_model::ids::MemberId;
+use node_model::stream::Outcome;
 use openraft::errors::{EmptyMembership, NodeNotFound};
 use openraft::raft::responder::Responder;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::ids::MemberId;
 use crate::replication::adapter::runtime::Runtime;
-use crate::stream::Outcome;
 
 /// The types of a group: one leader in each term, log ids of (term, index).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,7 +95,7 @@ impl Member {
     }
 }
 
-/// An encoded [`Command`](crate::stream::Command): the log carries it without looking inside.
+/// An encoded [`Command`](node_model::stream::Command): the log carries it without looking inside.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Envelope {
     /// Everything except the body.

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Mutex, MutexGuard};
+use node_membership::peer::{Message, PeerError};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::BadFormat;
 use serde::{Deserialize, Serialize};
 
 use super::entry_checksums::{self, EntryChecksum};
-use crate::ids::{GroupId, MemberId};
-use crate::peer::{Message, PeerError};
 use crate::replication::{
     group::Group,
     state_machine::digests::{Difference, DigestMatch, DigestPoint},
     transport::{Transport, wire},
 };
-use crate::stream::BadFormat;
 
 /// Heartbeats between two comparisons.
 const HEARTBEATS: u32 = 20;

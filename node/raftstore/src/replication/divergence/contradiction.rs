@@ -5,8 +5,8 @@
 //! openraft doesn't check this: it takes every entry up to its committed index for the leader's own, and both histories would be served.
 
 use bytes::Bytes;
+use node_model::ids::{GroupId, MemberId};
 
-use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     adapter::{
         shapes::Shaped,

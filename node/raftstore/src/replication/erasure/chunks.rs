@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_model::stream::{Carve, Clip, KeptPiece, Offset, RangeSet, StreamRow, UNBOUNDED};
 use storage::index::Batch;
 
 use crate::keys::{Chunk, Key, KeyRange, number};
 use crate::replication::read::view::GroupView;
 use crate::replication::state_machine::sources;
-use crate::stream::{Carve, Clip, KeptPiece, Offset, RangeSet, StreamRow, UNBOUNDED};
 
 /// An offset at which dead and live bytes of a stream meet within a chunk. It stands for that chunk, which tiering may
 /// replace at any time.

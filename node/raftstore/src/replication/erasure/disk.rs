@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt;
+use node_membership::cluster::quarantine;
+use node_policy::config::ColdBackend;
 use storage::index::Index;
 
 use super::segments::{SegmentSummaries, live_bytes};
 use super::wait::{ErasureWait, ErasureWaiter};
-use crate::cluster::quarantine;
-use crate::config::ColdBackend;
 use crate::keys::KeyRange;
 use crate::objects::{DISK_CACHE_FOLDER, prefix_of};
 use crate::replication::recall::{LOCAL_COLD, retired_directories};

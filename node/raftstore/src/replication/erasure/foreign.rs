@@ -3,9 +3,9 @@
 use std::io;
 
 use net::rt;
+use node_membership::cluster::quarantine;
 use storage::disk::Disk;
 
-use crate::cluster::quarantine;
 use crate::objects::DISK_CACHE_FOLDER;
 use crate::replication::groups::Groups;
 use crate::replication::recall::{LOCAL_COLD, retired_directories};

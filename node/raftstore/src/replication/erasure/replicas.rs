@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use net::rt;
+use node_model::ids::GroupId;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::wait::{ErasureWait, ErasureWaiter};
-use crate::ids::GroupId;
 use crate::replication::{group::Group, groups::Groups, log::codec::next_index};
 
 impl Groups {

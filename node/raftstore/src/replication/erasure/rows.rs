@@ -5,14 +5,14 @@ use std::io;
 
 use bytes::Bytes;
 use net::rt;
+use node_model::ids::GroupId;
+use node_model::stream::subscription::{Delivery, Phase, RegistrationState, SubscriptionId, SubscriptionRow};
+use node_model::stream::{LOG_FORMAT_ATTEMPTS, Offset, Reference, StreamName, UNBOUNDED};
 
 use super::wait::{ErasureWait, ErasureWaiter, paced};
-use crate::ids::GroupId;
 use crate::keys::{Key, KeyRange};
 use crate::replication::read::view::GroupView;
 use crate::replication::state_machine::rows::{PAGE, next_key};
-use crate::stream::subscription::{Delivery, Phase, RegistrationState, SubscriptionId, SubscriptionRow};
-use crate::stream::{LOG_FORMAT_ATTEMPTS, Offset, Reference, StreamName, UNBOUNDED};
 
 impl GroupView {
     /// Waits until the streams that are due at `now_ms` have expired, and until other groups have processed the

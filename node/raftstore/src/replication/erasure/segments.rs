@@ -8,12 +8,12 @@ use std::io;
 use std::sync::Arc;
 
 use net::rt;
+use node_model::ids::GroupId;
+use node_model::stream::{Command, Op, StreamName};
 use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord};
 
 use super::wait::{ErasureWait, ErasureWaiter, paced};
-use crate::ids::GroupId;
 use crate::replication::{adapter::types::Payload, groups::Groups, log::codec::decode_entry};
-use crate::stream::{Command, Op, StreamName};
 
 /// Stream names in all cached summaries. Further segments are read again by each erasure.
 const CACHED_NAMES_MAX: usize = 100_000;

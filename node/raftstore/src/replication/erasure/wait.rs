@@ -4,8 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use net::rt;
-
-use crate::ids::GroupId;
+use node_model::ids::GroupId;
 
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(2);

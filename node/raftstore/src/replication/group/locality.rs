@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use net::rt::{Instant, Mutex, MutexGuard};
+use node_model::ids::MemberId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, RwLock, RwLockReadGuard};
 
-use crate::ids::MemberId;
 use crate::replication::{adapter::types::StoredMembership, log::codec::next_index};
 
 /// One uninterrupted period in which reads may use the replica on this node.

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use node_model::ids::MemberId;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Group;
-use crate::ids::MemberId;
 
 /// How many entries a follower may lack to become the leader: it must catch up before it is elected.
 const LAG_MAX: u64 = 64;

@@ -31,12 +31,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use net::rt::{self, Either, Mutex, Quantum};
+use node_model::ids::{GroupId, MemberId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{self, Fatal, RaftError};
 use openraft::{Config, ConfigError, Raft, SnapshotPolicy};
 use tokio::sync::Semaphore;
 
-use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     adapter::types::{Member, Types, Vote},
     applier::Applier,
@@ -80,7 +80,7 @@ pub(crate) struct HistoryCheck {
     pub(crate) turn: tokio::sync::Mutex<()>,
 }
 
-/// Whether the group's [`History`](crate::stream::History) row is current.
+/// Whether the group's [`History`](node_model::stream::History) row is current.
 #[derive(Default)]
 struct HistoryStart {
     /// Spares each write the lock of the state. The row stays current until the process exits.

@@ -4,13 +4,13 @@
 use std::sync::atomic::Ordering;
 
 use net::rt::{self, Instant};
+use node_model::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome};
 use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::ClientWriteResult;
 use tokio::sync::oneshot;
 
 use super::Group;
 use crate::replication::adapter::types::{Envelope, ProposalResponder, Types};
-use crate::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome};
 
 /// Why a proposal has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

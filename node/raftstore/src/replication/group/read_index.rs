@@ -123,9 +123,9 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use futures_util::future::join;
+    use node_model::ids::GroupId;
 
     use super::*;
-    use crate::ids::GroupId;
     use crate::replication::tests::{one_node::single_node, run, soon};
 
     #[test]

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt;
+use node_membership::peer::Message;
 use serde::Serialize;
 
 use super::Group;
-use crate::peer::Message;
 use crate::replication::{
     adapter::{shapes::Shaped, types::Vote},
     error::RequestError,

@@ -5,6 +5,7 @@
 //! accepts no further appends in that state, so those are only the ones that were in flight.
 
 use net::rt::Instant;
+use node_model::stream::Command;
 
 use super::Group;
 use crate::replication::{
@@ -12,7 +13,6 @@ use crate::replication::{
     log::codec::{body_len, next_index},
     transport::wire::AppendRequest,
 };
-use crate::stream::Command;
 
 impl Group {
     /// Whether the disk has space for the entries of a request. Heartbeats and entries without a body always pass.

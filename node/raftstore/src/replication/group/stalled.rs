@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::ids::MemberId;
 use net::rt::{Instant, Mutex};
+use node_model::ids::MemberId;
 
 /// After so many election timeouts without progress, a follower counts as stalled.
 const TIMEOUTS: u32 = 10;

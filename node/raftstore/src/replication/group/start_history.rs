@@ -1,4 +1,4 @@
-//! The leader's proposal of [`Op::StartHistory`], which writes the [`History`](crate::stream::History) row.
+//! The leader's proposal of [`Op::StartHistory`], which writes the [`History`](node_model::stream::History) row.
 //!
 //! It is due once the log format allows it, and again after each restore or forced recovery. It is committed before the next write is
 //! submitted. So every write to a new cluster has a commit time, and every incarnation token is checked against the last restore, while
@@ -12,9 +12,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use net::clock::Clock;
 use net::rt::{self, Instant};
+use node_model::stream::{Command, LOG_FORMAT_HISTORY, Op, Tiered};
 
 use super::{Group, Leader, propose::ProposeError};
-use crate::stream::{Command, LOG_FORMAT_HISTORY, Op, Tiered};
 use crate::ticks::Ticks;
 
 /// How long one attempt waits for its outcome.

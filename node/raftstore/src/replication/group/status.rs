@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
+use node_membership::identity::numbers;
+use node_model::ids::{GroupId, MemberId};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use serde::Serialize;
 
 use super::Group;
-use crate::identity::numbers;
-use crate::ids::{GroupId, MemberId};
 use crate::replication::{adapter::types::LogId, state_machine::position::AppliedPosition};
 
 /// Status of a group on this node.

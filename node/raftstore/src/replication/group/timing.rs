@@ -4,8 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use net::rt::{self, Instant};
-
-use crate::config;
+use node_policy::config;
 
 /// The durations of elections.
 #[derive(Debug, Clone, Copy)]

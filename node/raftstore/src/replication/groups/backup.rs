@@ -8,9 +8,10 @@ use std::io;
 
 use bytes::Bytes;
 use net::rt;
+use node_model::ids::GroupId;
+use node_model::stream::{BadFormat, Command, ImageRow, StreamName, StreamRow};
 
 use super::Groups;
-use crate::ids::GroupId;
 use crate::keys::{Location, ObjectLocation};
 use crate::replication::{
     adapter::types::{Entry, Payload},
@@ -21,7 +22,6 @@ use crate::replication::{
     state_machine::rows::{LocatedChunk, PAGE},
     transport::wire,
 };
-use crate::stream::{BadFormat, Command, ImageRow, StreamName, StreamRow};
 
 /// The state of a group at one moment, in pieces.
 pub struct StateBackup {

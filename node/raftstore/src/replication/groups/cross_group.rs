@@ -2,10 +2,11 @@
 
 use std::io;
 
+use node_model::stream::{CrossGroupState, ForkIntent, REGISTRY_GROUP, Reference, StreamName, StreamRow, group_of};
+
 use super::Groups;
 use crate::keys::{Key, KeyRange};
 use crate::replication::read::view::GroupView;
-use crate::stream::{CrossGroupState, ForkIntent, REGISTRY_GROUP, Reference, StreamName, StreamRow, group_of};
 
 impl GroupView {
     /// Visits the rows of all streams, also tombstones, while nothing is applied. It must not run on a thread of the runtime.

@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use node_model::ids::MemberId;
 
 use super::Groups;
-use crate::ids::MemberId;
 use crate::replication::{
     divergence::{
         comparison::{Comparison, DivergedReplica},

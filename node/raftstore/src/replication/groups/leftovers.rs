@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
+use node_model::ids::GroupId;
+use node_model::stream::{Offset, RangeSet, Reference, StreamRow};
+
 use super::Groups;
-use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, Location, SegmentRow, number};
 use crate::replication::group::{Group, PROPOSALS};
 use crate::replication::read::view::GroupView;
 use crate::replication::state_machine::garbage::next_streams;
-use crate::stream::{Offset, RangeSet, Reference, StreamRow};
 
 /// What the rows of a group are found to hold.
 #[derive(Default)]
@@ -270,7 +271,7 @@ mod tests {
     use super::*;
     use crate::replication::state_machine::apply::tests::with_log;
     use crate::replication::tests::{LossyIndex, create_for};
-    use crate::stream::Lifetime;
+    use node_model::stream::Lifetime;
 
     #[test]
     fn a_missing_or_obsolete_row_is_found() {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use node_model::ids::{GroupId, MemberId};
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Groups;
-use crate::ids::{GroupId, MemberId};
 use crate::replication::membership::{MembersStatus, WantedMembers};
 
 impl Groups {

@@ -34,13 +34,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::{BoxFuture, join_all};
 use net::clock::Clock;
 use net::rt::{self, Either, Instant, Mutex};
+use node_membership::cluster::{ClusterMembership, GroupBootstrap};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{Command, Outcome};
 use storage::disk::Disk;
 use storage::index::Index;
 use storage::journal::Journal;
 use tokio::sync::{Notify, OnceCell};
 
-use crate::cluster::{ClusterMembership, GroupBootstrap};
-use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     divergence::{comparison::Comparisons, contradiction::Contradiction},
     duties::Duties,
@@ -54,7 +55,6 @@ use crate::replication::{
     settings::Settings,
     tail_cache::TailCache,
 };
-use crate::stream::{Command, Outcome};
 use crate::ticks::Ticks;
 
 /// The groups of a node. Clones are the same groups.
@@ -265,7 +265,7 @@ impl Groups {
 }
 
 impl GroupBootstrap for Groups {
-    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, crate::cluster::GroupError>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, node_membership::cluster::GroupError>> {
         Box::pin(async move { Ok(self.group(group).is_initialized().await?) })
     }
 
@@ -273,7 +273,7 @@ impl GroupBootstrap for Groups {
         &self,
         group: GroupId,
         members: BTreeMap<MemberId, String>,
-    ) -> BoxFuture<'_, Result<(), crate::cluster::GroupError>> {
+    ) -> BoxFuture<'_, Result<(), node_membership::cluster::GroupError>> {
         Box::pin(async move { Ok(self.group(group).initialize(members).await?) })
     }
 }

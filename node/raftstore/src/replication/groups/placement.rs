@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use net::rt::{self, Either};
+use node_model::ids::GroupId;
 
 use super::Groups;
-use crate::ids::GroupId;
 use crate::replication::{
     error::GroupError,
     group::locality::{LocalEpoch, LocalRead},

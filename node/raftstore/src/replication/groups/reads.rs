@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use net::rt::Instant;
+use node_model::ids::GroupId;
 
 use super::Groups;
-use crate::ids::GroupId;
 use crate::replication::{
     error::{GroupError, ReadIndexError},
     group::Leader,

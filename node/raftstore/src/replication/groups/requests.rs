@@ -1,10 +1,10 @@
 //! Raft messages of other nodes: checked against this node's history, then passed to their group.
 
 use bytes::Bytes;
+use node_membership::peer::{Message, NotExecuted};
+use node_model::ids::GroupId;
 
 use super::Groups;
-use crate::ids::GroupId;
-use crate::peer::{Message, NotExecuted};
 use crate::replication::{
     error::{GroupError, RequestError},
     placement::announcements,

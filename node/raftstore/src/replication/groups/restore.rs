@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Quantum};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{BadFormat, Command};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
 
 use super::Groups;
-use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     adapter::types::{Entry, Envelope, LogId, Member, Payload, StoredMembership, Vote, checked_membership, log_id},
     error::{GroupError, ReceiveError},
@@ -27,7 +28,6 @@ use crate::replication::{
     log::codec::{damaged, decode_entry, next_index},
     transport::wire::{self, AppendRequest, AppendResponse, Piece, PieceContent, PieceReply},
 };
-use crate::stream::{BadFormat, Command};
 
 /// The id of the leader that replays a backup. No node has it.
 const REPLAY_LEADER: MemberId = MemberId(0);

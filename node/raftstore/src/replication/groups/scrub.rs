@@ -3,9 +3,9 @@
 use std::io;
 
 use net::rt;
+use node_membership::cluster::quarantine;
 
 use super::Groups;
-use crate::cluster::quarantine;
 use crate::replication::{
     repair::scrubber::{ScrubError, ScrubReport},
     suspects::IntegrityStatus,

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::select_all;
 use net::rt::{self, Either};
+use node_membership::peer::Message;
+use node_model::ids::{GroupId, MemberId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 
 use super::Groups;
-use crate::ids::{GroupId, MemberId};
-use crate::peer::Message;
 use crate::replication::{
     adapter::{
         shapes::Shaped,

@@ -2,9 +2,10 @@
 
 use std::io;
 
+use node_model::stream::subscription::{SubscriptionCatalog, SubscriptionRow, inconsistency};
+
 use super::Groups;
 use crate::replication::read::view::GroupView;
-use crate::stream::subscription::{SubscriptionCatalog, SubscriptionRow, inconsistency};
 
 impl Groups {
     /// All rows of subscriptions, watches and outboxes on this node, for each group in order. For leak checks.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use net::rt::{self, Instant};
+use node_model::ids::{GroupId, MemberId};
 
 use super::Groups;
-use crate::ids::{GroupId, MemberId};
 use crate::replication::group::{Group, Leader};
 
 /// How often a transfer is checked for success.

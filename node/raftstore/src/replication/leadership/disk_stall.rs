@@ -7,8 +7,7 @@
 use std::time::Duration;
 
 use net::rt::Instant;
-
-use crate::config;
+use node_policy::config;
 
 /// How long a disk counts as recovering after a stall. Each stall that follows soon doubles it: a disk that hangs again and again would
 /// cost its groups their leader each time.

@@ -1,6 +1,6 @@
 //! Election timers: when a follower that no longer hears its leader asks for votes.
 //!
-//! A leader serves reads for [`raft.lease`](crate::config::Raft::lease) after it sent the heartbeats that a quorum answered. A voter
+//! A leader serves reads for [`raft.lease`](node_policy::config::Raft::lease) after it sent the heartbeats that a quorum answered. A voter
 //! gives no vote for `raft.election_min` after it heard the leader, which openraft checks. A leader keeps its lease at half of every
 //! member's `raft.election_min` or less (`cluster::promises`). Any majority of votes shares a voter with any majority that answered
 //! heartbeats, and that voter got the heartbeat after it was sent. So the old leader's lease has expired before another can lead, unless
@@ -183,7 +183,8 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{config, replication::group::timing::LatestInstant};
+    use crate::replication::group::timing::LatestInstant;
+    use node_policy::config;
 
     fn timer() -> ElectionTimer {
         ElectionTimer::new(Timeouts::new(&config::Raft::default()))

@@ -7,11 +7,11 @@
 //! of the record. This format is on disks: a change needs a new version.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use node_model::stream::{BadFormat, Command, versioned};
 use openraft::entry::RaftEntry;
 
 use crate::replication::adapter::shapes::{HasShape, Shaped};
 use crate::replication::adapter::types::{Entry, Envelope, LogId, Membership, Payload, Vote, log_id};
-use crate::stream::{BadFormat, Command, versioned};
 
 /// Version byte of an entry.
 const ENTRY_VERSION: u8 = 1;
@@ -172,10 +172,10 @@ pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
+    use node_model::ids::MemberId;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ids::MemberId;
     use crate::replication::adapter::types::Member;
 
     fn encoded(entry: &Entry) -> Bytes {

@@ -27,10 +27,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use net::rt::{Mutex, MutexGuard};
+use node_model::ids::GroupId;
 use storage::journal::{Extent, Journal, Record, RecordKind, RecordLocation};
 use tokio::sync::Notify;
 
-use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
 use crate::replication::suspects::Suspects;
 use codec::next_index;

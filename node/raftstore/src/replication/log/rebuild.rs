@@ -2,13 +2,13 @@
 
 use std::io;
 
+use node_model::ids::MemberId;
 use openraft::storage::RaftLogStorage;
 use storage::journal::{Extent, RecordLocation};
 
 use super::GroupLog;
 use super::codec::body_len;
 use super::state::{GroupLogState, Slot};
-use crate::ids::MemberId;
 use crate::replication::adapter::types::{Entry, LogId, Vote, log_id};
 
 impl GroupLog {

@@ -7,14 +7,14 @@
 
 use std::collections::BTreeMap;
 
+use node_model::ids::GroupId;
+use node_model::stream::BadFormat;
+use node_policy::decision_row::DecisionRow;
 use storage::journal::{Corruption, CorruptionKind, JournalError, Position, RecordKind, RecoveredRecord, Scanned};
 
 use super::codec::{body_len, decode_entry, decode_vote, next_index};
 use super::state::{GroupLogState, Slot};
-use crate::decision_row::DecisionRow;
-use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
-use crate::stream::BadFormat;
 
 /// The logs of all groups, as far as the journal was read.
 #[derive(Default)]
@@ -169,10 +169,10 @@ impl Recovery {
 
 #[cfg(test)]
 mod tests {
+    use node_model::ids::MemberId;
     use storage::journal::RecordLocation;
 
     use super::*;
-    use crate::ids::MemberId;
     use crate::replication::{
         adapter::types::{Envelope, Payload, Vote},
         log::codec::{encode_entry, encode_vote},

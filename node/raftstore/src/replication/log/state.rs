@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use node_model::ids::GroupId;
+use node_model::stream::BadFormat;
 use storage::journal::{Position, RecordLocation};
 
 use super::codec::{damaged, next_index};
 use super::resumable::ResumableRuns;
-use crate::ids::GroupId;
 use crate::replication::adapter::types::{Entry, LogId, Vote, log_id};
-use crate::stream::BadFormat;
 
 /// The state of one log.
 #[derive(Default)]

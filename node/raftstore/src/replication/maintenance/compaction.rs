@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Quantum};
+use node_model::ids::GroupId;
 use storage::index::Batch;
 use storage::journal::{Journal, JournalError, Position, Record, RecordKind, RecordLocation};
 
@@ -25,7 +26,6 @@ use super::{
     pacing::{Pacing, in_steps},
     usage::JournalUsage,
 };
-use crate::ids::GroupId;
 use crate::keys::{Chunk, ChunkRef, KeyRange, Location};
 use crate::replication::{
     duties::{Duties, Duty},

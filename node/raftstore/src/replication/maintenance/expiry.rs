@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use net::clock::Clock;
 use net::rt::{self, Instant, Mutex, Quantum};
+use node_model::stream::{Command, Op, Outcome, StreamName, StreamRow};
 
 use super::availability::{Availability, STALL};
 use crate::keys::{Key, KeyRange};
@@ -19,7 +20,6 @@ use crate::replication::{
     group::{Group, Leader},
     state_machine::{StateMachine, rows::next_key},
 };
-use crate::stream::{Command, Op, Outcome, StreamName, StreamRow};
 use crate::ticks::Ticks;
 
 /// The pause between two rounds through all groups.

@@ -26,12 +26,12 @@ use std::time::Duration;
 
 use futures_util::future::{FutureExt, join_all};
 use net::rt;
+use node_policy::config;
 use storage::error::is_disk_full;
 use storage::index::Index;
 use storage::journal::Journal;
 use tokio::sync::Notify;
 
-use crate::config;
 use crate::replication::{
     duties::{Duties, Duty},
     fatal::FatalLatch,

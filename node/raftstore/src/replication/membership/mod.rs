@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use net::rt;
+use node_model::ids::MemberId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
@@ -14,7 +15,6 @@ use openraft::raft::Precondition;
 pub use next_change::WantedMembers;
 use next_change::{CurrentMembers, NextChange, next_change};
 
-use crate::ids::MemberId;
 use crate::replication::{
     adapter::types::{Member, Membership, Payload},
     error::GroupError,

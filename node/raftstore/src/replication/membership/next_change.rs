@@ -7,9 +7,10 @@
 //! ```
 //! Nothing else is remembered, so any leader can go on from what the group's log says.
 
-use crate::decision_row::DecisionRow;
-use crate::ids::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
+
+use node_model::ids::MemberId;
+use node_policy::decision_row::DecisionRow;
 
 /// The members that a group is to have.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -9,11 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join_all, pending, select_all};
 use net::rt::{self, Instant};
+use node_membership::peer::Message;
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{BadFormat, LOG_FORMAT_PLACEMENT};
 use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{GroupId, MemberId};
-use crate::peer::Message;
 use crate::replication::{
     group::{
         Group,
@@ -21,7 +22,6 @@ use crate::replication::{
     },
     transport::{Transport, wire},
 };
-use crate::stream::{BadFormat, LOG_FORMAT_PLACEMENT};
 use crate::ticks::Ticks;
 
 /// While a membership change is being committed, the next announcement follows after this part of a heartbeat interval.

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt;
+use node_membership::peer::{Message, PeerError};
+use node_model::ids::MemberId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ReplicationClosed;
 use tokio::sync::oneshot;
 
-use crate::ids::MemberId;
-use crate::peer::{Message, PeerError};
 use crate::replication::{
     adapter::types::Vote,
     error::RequestError,

@@ -12,14 +12,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt;
+use node_membership::peer::{Message, PeerError};
+use node_model::ids::MemberId;
+use node_model::stream::BadFormat;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::Precondition;
 use openraft::storage::Snapshot;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::MemberId;
-use crate::peer::{Message, PeerError};
 use crate::replication::{
     adapter::{
         shapes,
@@ -32,7 +33,6 @@ use crate::replication::{
     state_machine::position::{AppliedPosition, meta_of},
     transport::wire,
 };
-use crate::stream::BadFormat;
 
 /// The payload of [`Message::Release`].
 #[derive(Debug, Serialize, Deserialize)]

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt;
+use node_model::ids::MemberId;
 
-use crate::ids::MemberId;
 use crate::replication::group::Group;
 
 /// A replica that is catching up is checked this often in a heartbeat interval.

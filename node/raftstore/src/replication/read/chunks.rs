@@ -362,7 +362,8 @@ fn is_neighbour(first: &ChunkRef, last: &ChunkRef, next: &ChunkRef) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{keys::ObjectLocation, stream::ObjectId};
+    use crate::keys::ObjectLocation;
+    use node_model::stream::ObjectId;
 
     #[test]
     fn consecutive_chunks_of_a_tier_are_read_together() {

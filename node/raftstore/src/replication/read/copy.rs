@@ -2,11 +2,12 @@
 
 use std::{io, sync::Arc};
 
+use node_model::stream::copy::{AppendInfo, PAGE_APPENDS_MAX, PAGE_PRODUCERS_MAX, ProducerInfo, ProducerPage};
+use node_model::stream::{Offset, ProducerState, StreamName, StreamRow};
+
 use super::{error::ReadError, lookup::READ_BYTES, view::GroupView};
 use crate::keys::{Key, KeyRange};
 use crate::objects::StoredRun;
-use crate::stream::copy::{AppendInfo, PAGE_APPENDS_MAX, PAGE_PRODUCERS_MAX, ProducerInfo, ProducerPage};
-use crate::stream::{Offset, ProducerState, StreamName, StreamRow};
 
 impl GroupView {
     /// As [`GroupView::appends_before`], for about a MiB.

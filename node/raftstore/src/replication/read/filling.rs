@@ -9,13 +9,13 @@ use std::io;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use net::rt::{self, Quantum};
+use node_model::stream::{StreamName, StreamRow};
 
 use super::chunks::{Division, OnCorruption, read_from_journal};
 use super::error::ReadError;
 use super::view::GroupView;
 use crate::keys::{ChunkRef, Key, KeyRange};
 use crate::objects::{ObjectBuilder, StreamChunk, next_run};
-use crate::stream::{StreamName, StreamRow};
 
 /// Corrupt runs that are reported for repair at the same time.
 const REPORTS_AT_ONCE: Quantum = Quantum::new(1..=16);

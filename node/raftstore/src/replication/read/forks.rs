@@ -4,12 +4,12 @@ use std::io;
 use std::sync::Arc;
 
 use net::rt::Quantum;
+use node_model::stream::{Offset, RangeSet, Reference, StreamName, StreamRow, Token};
 use serde::{Deserialize, Serialize};
 
 use super::view::GroupView;
 use crate::keys::{Key, KeyRange};
 use crate::replication::state_machine::rows::next_key;
-use crate::stream::{Offset, RangeSet, Reference, StreamName, StreamRow, Token};
 
 /// References that are read or returned at once.
 const PAGE: Quantum = Quantum::new(1..=64);

@@ -1,9 +1,10 @@
 //! Layout of a range of a stream, from the index alone: where its appends end, and which parts cost a read of an object.
 
+use node_model::stream::Offset;
 use serde::{Deserialize, Serialize};
 
 use super::{error::ReadError, view::GroupView};
-use crate::{keys::Location, stream::Offset};
+use crate::keys::Location;
 
 /// The layout of consecutive bytes. Responses to queries contain it: the order of its fields is a format.
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 
 use net::rt::{self, Quantum};
+use node_model::stream::{Offset, PIECE_BYTES};
 
 use crate::keys::{Chunk, ChunkRef, Key, Location};
 use crate::replication::state_machine::{
     StateMachine,
     rows::{PAGE, next_key},
 };
-use crate::stream::{Offset, PIECE_BYTES};
 
 /// Chunks that are looked up at once on a thread of the runtime. A read has no more chunks of the object store either, because each may
 /// cost a request.

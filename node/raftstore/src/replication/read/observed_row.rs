@@ -3,12 +3,10 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
+use node_model::stream::{Offset, StreamName, StreamPosition, StreamRow};
 
 use super::view::GroupView;
-use crate::{
-    replication::log::codec::next_index,
-    stream::{Offset, StreamName, StreamPosition, StreamRow},
-};
+use crate::replication::log::codec::next_index;
 
 /// A stream as of one position in the log of its group.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,11 +3,11 @@
 use std::io;
 
 use net::rt::Quantum;
+use node_model::stream::{ForkIntent, PendingRelease, Reference, Token};
 
 use super::view::GroupView;
 use crate::keys::Key;
 use crate::replication::state_machine::rows::next_key;
-use crate::stream::{ForkIntent, PendingRelease, Reference, Token};
 
 /// Rows that [`GroupView::unfinished_forks`] returns at once, of each kind.
 const PAGE: Quantum = Quantum::new(1..=64);

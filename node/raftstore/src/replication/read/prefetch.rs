@@ -3,11 +3,12 @@
 use std::io;
 use std::ops::Range;
 
+use node_model::stream::{Offset, PIECE_BYTES};
+
 use super::lookup::CHUNKS;
 use crate::keys::ChunkRef;
 use crate::objects::StoredRun;
 use crate::replication::state_machine::StateMachine;
-use crate::stream::{Offset, PIECE_BYTES};
 
 /// A reader is sequential if the data this fraction of a block before its position is cached.
 const LOOK_BACK_PER_BLOCK: u64 = 16;

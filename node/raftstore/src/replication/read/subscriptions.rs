@@ -2,9 +2,10 @@
 
 use std::io;
 
+use node_model::stream::subscription::{SubscriptionCatalog, View};
+
 use super::view::GroupView;
 use crate::replication::state_machine::subscriptions::SubscriptionSource;
-use crate::stream::subscription::{SubscriptionCatalog, View};
 
 /// Typed reads of the rows of subscriptions in one group.
 pub type SubscriptionView<'a> = View<'a, SubscriptionSource<'a>>;

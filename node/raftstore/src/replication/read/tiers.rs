@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use node_model::stream::{ObjectId, Offset, StreamName};
 use storage::index::Batch;
 
 use super::view::GroupView;
 use crate::keys::{Chunk, Key, Location, ObjectRow};
 use crate::replication::state_machine::{rows::PAGE, tier_accounting::ChunkCounts, tiering::find_next_hot};
-use crate::stream::{ObjectId, Offset, StreamName};
 
 /// How much may stay in the journal.
 #[derive(Debug, Clone, Copy)]

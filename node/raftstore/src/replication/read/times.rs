@@ -1,7 +1,8 @@
 //! Commit times of appends, and the history of the group. Nothing here reads the journal or an object.
 
+use node_model::stream::{History, Offset};
+
 use super::{error::ReadError, view::GroupView};
-use crate::stream::{History, Offset};
 
 /// The end of an append, and its commit time in Unix milliseconds if it has one.
 type AppendTime = (Offset, Option<u64>);

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use net::rt::{self, Quantum};
+use node_model::ids::MemberId;
+use node_model::stream::{BlobRow, BucketRow, Offset, ProducerState, StreamName, StreamRow};
 
-use crate::ids::MemberId;
 use crate::keys::{Chunk, ChunkRef, Key, KeyRange};
 
 use crate::replication::{
@@ -19,7 +20,6 @@ use crate::replication::{
     },
     state_machine::{StateMachine, rows::next_key},
 };
-use crate::stream::{BlobRow, BucketRow, Offset, ProducerState, StreamName, StreamRow};
 
 /// Chunks that are looked up at once to find the end of one append. Nearly all appends have a single chunk.
 const CHUNKS_OF_APPEND: usize = 4;

@@ -17,11 +17,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_membership::cluster::quarantine::REPLACED_INDEX;
+use node_model::ids::GroupId;
 use storage::index::{Batch, Index};
 use storage::journal::{Extent, Journal};
 
-use crate::cluster::quarantine::REPLACED_INDEX;
-use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION};
 use crate::replication::{
     adapter::types::LogId,

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, select_ok};
 use net::rt;
+use node_membership::peer::Message;
+use node_model::ids::{GroupId, MemberId};
 
 use super::refill::Refill;
-use crate::ids::{GroupId, MemberId};
-use crate::peer::Message;
 use crate::replication::{
     repair::donor::StateRequest,
     transport::{Transport, wire},

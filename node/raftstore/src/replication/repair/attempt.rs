@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt;
+use node_model::ids::GroupId;
+use node_policy::decision_row::DecisionRow;
 use storage::journal::{CorruptionKind, Extent, Journal, JournalError, RecordLocation};
 
 use super::Repairer;
 use super::exchange::{Item, Peers, REQUEST_BYTES, REQUEST_ITEMS, Wanted};
-use crate::decision_row::DecisionRow;
-use crate::ids::GroupId;
 use crate::keys::{Chunk, ChunkRef, KeyRange};
 use crate::replication::{
     adapter::types::LogId,

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Mutex};
+use node_membership::peer::NotExecuted;
+use node_model::ids::{GroupId, MemberId};
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{GroupId, MemberId};
-use crate::peer::NotExecuted;
 use crate::replication::{
     log::reader::BATCH_BYTES,
     snapshot::pieces::Pieces,
@@ -22,7 +22,7 @@ use crate::replication::{
 /// How long a transfer waits for the next request. It pins segments of the journal.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
-/// The payload of [`Message::FetchState`](crate::peer::Message::FetchState). The order of variants and fields is a format.
+/// The payload of [`Message::FetchState`](node_membership::peer::Message::FetchState). The order of variants and fields is a format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::replication) enum StateRequest {
     /// Asks whether the replica can send a state with at least so many entries.

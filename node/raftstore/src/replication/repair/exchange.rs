@@ -9,14 +9,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use net::rt::{self, Instant, Quantum};
+use node_membership::peer::{Message, NotExecuted, PeerError};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::Offset;
 use serde::{Deserialize, Serialize};
 use storage::journal::{JournalError, Position, with_padding};
 
 use super::Repairer;
 use super::donor::{StateRequest, rejection};
 use super::intact::is_intact;
-use crate::ids::{GroupId, MemberId};
-use crate::peer::{Message, NotExecuted, PeerError};
 use crate::replication::{
     adapter::types::log_id,
     error::RequestError,
@@ -26,7 +27,6 @@ use crate::replication::{
     suspects::{Finder, Suspect},
     transport::{transmission_time, wire},
 };
-use crate::stream::Offset;
 
 /// The most items of one request, and their bytes. A single item may be larger.
 pub(super) const REQUEST_ITEMS: Quantum = Quantum::new(1..=4096);
@@ -299,9 +299,9 @@ pub(in crate::replication) async fn read_bytes(
 #[cfg(test)]
 mod tests {
     use futures_util::future::{BoxFuture, ready};
+    use node_membership::peer::PeerErrorKind;
 
     use super::*;
-    use crate::peer::PeerErrorKind;
     use crate::replication::{state_machine::apply::tests::with_log_async, tests::LossyIndex, transport::Transport};
 
     const ENTRY: Item = Item::Entry { term: 2, index: 300 };

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt;
+use node_model::ids::GroupId;
 use storage::index::{Batch, Index, Page};
 use storage::journal::Journal;
 
 use super::index_scrub::{Target, examine};
-use crate::ids::GroupId;
 use crate::keys::{ChunkRef, Key, KeyRange};
 use crate::replication::{
     read::chunks::verify,

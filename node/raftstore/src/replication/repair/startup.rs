@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::{Either, FusedFuture, select};
 use net::rt::{self, Instant};
+use node_policy::decision_row::DecisionRow;
 use storage::journal::{JournalError, Position};
 
 use super::Repairer;
 use super::attempt::Findings;
 use super::exchange::Peers;
-use crate::decision_row::DecisionRow;
 use crate::replication::{
     error::StartError,
     suspects::{Outcome, Suspect},
@@ -179,8 +179,8 @@ impl Repairer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::GroupId;
     use crate::replication::adapter::types::log_id;
+    use node_model::ids::GroupId;
 
     #[test]
     fn a_start_fails_only_for_needed_bytes_that_cannot_be_repaired_later() {

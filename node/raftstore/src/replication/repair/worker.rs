@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_model::ids::{GroupId, MemberId};
+use node_policy::decision_row::DecisionRow;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::Notify;
 
 use super::Repairer;
-use crate::decision_row::DecisionRow;
-use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     group::Group,
     log::codec::next_index,

@@ -9,11 +9,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use node_model::ids::GroupId;
+use node_model::stream::{Op, REGISTRY_GROUP, StreamName};
 use openraft::entry::RaftEntry;
 use storage::disk::Disk;
 use storage::index::{Batch, Index};
 
-use crate::ids::GroupId;
 use crate::keys::{Key, KeyRange, number};
 use crate::objects::Store;
 use crate::replication::{
@@ -30,7 +31,6 @@ use crate::replication::{
     survey::{check_readable_layout, open_stopped, read_journal},
     truncation,
 };
-use crate::stream::{Op, REGISTRY_GROUP, StreamName};
 use readable::ReadableRows;
 
 /// The data of a stopped node.

@@ -9,13 +9,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt;
+use node_model::lock_labels;
+use node_model::stream::{
+    BadFormat, ImageRow, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE, ObjectId,
+    Offset, decode_rows,
+};
 use storage::index::Batch;
 use storage::journal::{JournalError, Position, Record, RecordKind, RecordLocation};
 
 use super::admission::TransferSize;
 use super::resume::FoundRun;
 use crate::keys::{Key, KeyRange, ObjectRow, number};
-use crate::lock_labels;
 use crate::replication::{
     log::codec::{damaged, next_index},
     state_machine::{
@@ -28,10 +32,6 @@ use crate::replication::{
         runs::{ColdRun, Run},
         wire::PieceContent,
     },
-};
-use crate::stream::{
-    BadFormat, ImageRow, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE, ObjectId,
-    Offset, decode_rows,
 };
 
 /// A snapshot that is being received, or has been.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt::{self, Quantum};
+use node_model::stream::{ImageRow, LOG_FORMAT_ATTEMPTS, ObjectId, encode_rows};
 
 use super::view::{Cursor, SnapshotView};
 use crate::replication::{
@@ -17,7 +18,6 @@ use crate::replication::{
         wire::PieceContent,
     },
 };
-use crate::stream::{ImageRow, LOG_FORMAT_ATTEMPTS, ObjectId, encode_rows};
 
 /// Rows in one piece. At up to 2 KiB each they fit into a frame.
 const ROWS_MAX: Quantum = Quantum::new(4..=1024);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::Quantum;
+use node_model::stream::encode_rows;
 
 use super::incoming::IncomingSnapshot;
 use super::resume::FoundRun;
@@ -18,7 +19,6 @@ use crate::replication::{
     state_machine::{StateMachine, position::meta_of, rows::LocatedChunk},
     transport::runs::Run,
 };
-use crate::stream::encode_rows;
 
 /// Rows that are written at once.
 const ROWS: Quantum = Quantum::new(2..=1024);
@@ -118,7 +118,7 @@ fn appends_in(located: &LocatedChunk, bytes: &Bytes) -> Vec<Run> {
 mod tests {
     use super::*;
     use crate::keys::{Chunk, ObjectLocation};
-    use crate::stream::{ObjectId, Offset};
+    use node_model::stream::{ObjectId, Offset};
 
     #[test]
     fn a_chunk_is_cut_where_its_appends_end() {

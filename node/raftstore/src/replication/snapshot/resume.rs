@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{Instant, Quantum};
+use node_model::stream::Offset;
 use storage::journal::Position;
 
 use crate::keys::ChunkRef;
@@ -13,7 +14,6 @@ use crate::replication::{
     state_machine::{StateMachine, rows::LocatedChunk},
     transport::runs::Run,
 };
-use crate::stream::Offset;
 
 /// How long the runs of one offer are verified. The rest are sent again, so that a slow disk cannot make every offer
 /// miss its deadline.

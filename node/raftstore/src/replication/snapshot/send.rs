@@ -9,12 +9,12 @@ use std::time::Duration;
 use futures_util::future::FutureExt;
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use net::rt::{self, Either};
+use node_membership::peer::Message;
 use openraft::RPCTypes;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
 
 use super::pieces::Pieces;
-use crate::peer::Message;
 use crate::replication::{
     adapter::types::{Types, Vote},
     read::error::ReadError,

@@ -8,19 +8,19 @@ use std::io;
 use std::sync::Arc;
 
 use net::rt::{self, Quantum};
+use node_model::ids::GroupId;
+use node_model::stream::subscription::SubscriptionRow;
+use node_model::stream::{
+    BlobRow, BucketRow, ForkIntent, History, ImageRow, ObjectId, Offset, ProducerState, Reference, StreamName,
+    StreamRow,
+};
 use storage::index::{Page, View};
 
-use crate::ids::GroupId;
 use crate::keys::{Key, KeyRange, Location, ObjectRow, number};
 use crate::replication::state_machine::{
     StateMachine,
     position::AppliedPosition,
     rows::{LocatedChunk, PAGE, each_row, next_key},
-};
-use crate::stream::subscription::SubscriptionRow;
-use crate::stream::{
-    BlobRow, BucketRow, ForkIntent, History, ImageRow, ObjectId, Offset, ProducerState, Reference, StreamName,
-    StreamRow,
 };
 
 /// Rows of subscriptions that are read at once. The snapshot of a wake may take 256 KiB.

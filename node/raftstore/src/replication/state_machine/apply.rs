@@ -7,22 +7,22 @@ use std::io;
 use std::sync::Arc;
 
 use net::rt::Quantum;
+use node_model::lock_labels;
+use node_model::stream::{
+    BlobChange, Command, EVICTED_PRODUCERS, ForkOp, History, LOG_FORMAT_ENTRY_COUNTS, LogPosition, Op, Outcome,
+    PIECE_BYTES, PRODUCERS_MAX, ProducerState, RowChange, StateRead, StoredBody, StreamName, StreamPosition, StreamRow,
+    Transition, apply, copy::Imported,
+};
 
 use super::changes::{ChangedStream, Changes};
 use super::clip::{apply_carve, apply_clip};
 use super::tiering::apply_tiered;
 use super::{GroupState, StateMachine, imports};
 use crate::keys::{Location, ObjectLocation};
-use crate::lock_labels;
 use crate::replication::{
     adapter::types::{ApplyResult, Entry, LogId, Payload, StoredMembership},
     log::codec::next_index,
     tail_cache::AppliedAppend,
-};
-use crate::stream::{
-    BlobChange, Command, EVICTED_PRODUCERS, ForkOp, History, LOG_FORMAT_ENTRY_COUNTS, LogPosition, Op, Outcome,
-    PIECE_BYTES, PRODUCERS_MAX, ProducerState, RowChange, StateRead, StoredBody, StreamName, StreamPosition, StreamRow,
-    Transition, apply, copy::Imported,
 };
 
 /// Bytes of bodies after which the index is flushed, however few entries they came in. After a crash the rest of the log is read again,

@@ -10,11 +10,11 @@ use std::io;
 use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
+use node_model::ids::GroupId;
 use storage::index::{Batch, Change, Index, Page};
 
 use self::fronts::Fronts;
 use super::rows::Rows;
-use crate::ids::GroupId;
 use crate::keys::KeyRange;
 
 /// The queues of one generation of a group.

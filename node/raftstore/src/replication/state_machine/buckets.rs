@@ -2,12 +2,14 @@
 
 use std::io;
 
+use node_model::stream::{
+    BucketChange, BucketOp, BucketStateRead, Command, LogPosition, Outcome, StreamName, apply_bucket,
+};
 use storage::index::Batch;
 
 use super::changes::{BucketChanges, Changes};
 use super::rows::Rows;
 use crate::keys::number;
-use crate::stream::{BucketChange, BucketOp, BucketStateRead, Command, LogPosition, Outcome, StreamName, apply_bucket};
 
 impl BucketChanges {
     /// Puts the counts and the seal into the batch. The rows of buckets are there already.

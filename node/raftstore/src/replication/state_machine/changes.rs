@@ -7,6 +7,11 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_model::stream::subscription::RowWrites;
+use node_model::stream::{
+    BucketRow, ForkIntent, Offset, ProducerState, Reference, StoredBody, StreamName, StreamPosition, StreamRow, Token,
+    deletion_slot,
+};
 use storage::index::Batch;
 
 use super::last_producers::LastProducers;
@@ -14,11 +19,6 @@ use super::rows::{PAGE, Rows};
 use super::tier_accounting::TierAccounting;
 use crate::keys::{Chunk, CommitTimes, KeyRange, Location, number};
 use crate::replication::tail_cache::AppliedAppend;
-use crate::stream::subscription::RowWrites;
-use crate::stream::{
-    BucketRow, ForkIntent, Offset, ProducerState, Reference, StoredBody, StreamName, StreamPosition, StreamRow, Token,
-    deletion_slot,
-};
 
 /// What one batch changes.
 pub(crate) struct Changes<'a> {

@@ -2,12 +2,12 @@
 
 use std::io;
 
+use node_model::stream::{Carve, Clip, KeptPiece};
 use storage::journal::Position;
 
 use super::GroupState;
 use super::changes::Changes;
 use crate::keys::{Chunk, Location};
-use crate::stream::{Carve, Clip, KeptPiece};
 
 impl GroupState {
     /// Whether the dead bytes of an incarnation stay in its chunks, because a replay holds it as it was before. That

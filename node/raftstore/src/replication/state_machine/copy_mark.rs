@@ -3,13 +3,13 @@
 
 use std::io;
 
+use node_model::ids::GroupId;
+use node_model::stream::LOG_FORMAT_ATTEMPTS;
 use storage::index::{Batch, Index};
 use storage::journal::Position;
 
 use super::StateMachine;
-use crate::ids::GroupId;
 use crate::keys::{Key, number};
-use crate::stream::LOG_FORMAT_ATTEMPTS;
 
 impl StateMachine {
     /// Adds the mark to a batch that points rows to synced copies. The caller holds the group's lock, so it only rises.

@@ -2,13 +2,14 @@
 
 use std::io;
 
+use node_model::ids::GroupId;
+use node_model::stream::{Command, ForkChange, ForkIntent, Offset, RangeSet, Reference, StreamRow, Token};
+
 use super::backlog::Backlog;
 use super::changes::Changes;
 use super::rows::Rows;
 use super::sources;
-use crate::ids::GroupId;
 use crate::keys::{Key, KeyRange};
-use crate::stream::{Command, ForkChange, ForkIntent, Offset, RangeSet, Reference, StreamRow, Token};
 
 impl Rows<'_> {
     pub(crate) fn intent(self, token: u64) -> io::Result<Option<ForkIntent>> {

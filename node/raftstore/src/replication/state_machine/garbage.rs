@@ -6,14 +6,14 @@ use std::io;
 
 use bytes::Bytes;
 use net::rt::Quantum;
+use node_model::lock_labels;
+use node_model::stream::Offset;
+use node_policy::decision_row::DecisionRow;
 use storage::index::Batch;
 
 use super::rows::Rows;
 use super::{GroupState, StateMachine, sources};
-use crate::decision_row::DecisionRow;
 use crate::keys::{Chunk, Key, number};
-use crate::lock_labels;
-use crate::stream::Offset;
 
 /// Streams and rows that are swept in one step.
 const STREAMS: Quantum = Quantum::new(1..=32);

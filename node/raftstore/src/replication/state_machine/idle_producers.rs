@@ -6,11 +6,12 @@
 use std::collections::{BinaryHeap, VecDeque};
 use std::io;
 
+use node_model::stream::{EVICTED_PRODUCERS, ProducerState};
+
 use super::rows::Rows;
 
 use crate::eviction::SizedLru;
 use crate::keys::{Key, KeyRange};
-use crate::stream::{EVICTED_PRODUCERS, ProducerState};
 
 /// Producers that are cached of a stream. A full one has 64 times as many.
 const PRODUCERS: usize = 1024;

@@ -2,11 +2,11 @@
 //!
 //! They are adjacent in the journal, so short ones are stored as joined chunks at once, and never rewritten.
 
+use node_model::stream::{PIECE_BYTES, copy::AppendInfo};
 use storage::journal::Position;
 
 use super::short_appends::{PART_BYTES_MAX, RUN_BYTES, RUN_PARTS};
 use crate::keys::{Chunk, CommitTimes, Location};
-use crate::stream::{PIECE_BYTES, copy::AppendInfo};
 
 /// The consecutive chunks of a body that is at this position of the journal.
 pub(super) fn chunks(mut at: Position, mut body: &[u8], appends: &[AppendInfo]) -> Vec<Chunk> {
@@ -48,7 +48,7 @@ pub(super) fn chunks(mut at: Position, mut body: &[u8], appends: &[AppendInfo]) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::Offset;
+    use node_model::stream::Offset;
 
     #[test]
     fn short_appends_share_rows_and_all_keep_their_ends_and_times() {

@@ -5,9 +5,10 @@
 
 use std::io;
 
+use node_model::stream::ProducerState;
+
 use super::rows::Rows;
 use crate::eviction::SizedLru;
-use crate::stream::ProducerState;
 
 /// The most streams of a group that have an entry. With ids of usual length that is 1 MB.
 const STREAMS_MAX: usize = 4096;
@@ -61,11 +62,11 @@ impl LastProducers {
 mod tests {
     use std::sync::Arc;
 
+    use node_model::stream::Command;
     use storage::memory::MemoryIndex;
 
     use crate::replication::state_machine::apply::tests::with_log;
     use crate::replication::tests::{append_by, create, delete};
-    use crate::stream::Command;
 
     /// The incarnation, id and sequence number of each entry after these commands, which are applied in batches of this size.
     fn cached(commands: &[Command], batch: usize) -> Vec<(u64, String, u64)> {

@@ -54,12 +54,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use net::rt::{Mutex, MutexGuard};
+use node_model::ids::GroupId;
+use node_model::stream::subscription::SubscriptionCatalog;
+use node_model::stream::{BlobRow, History, ObjectId, Offset, StreamName, StreamRow};
 use storage::index::{Batch, Index};
 use storage::journal::Journal;
 use tokio::sync::Notify;
 
 use crate::eviction::SizedLru;
-use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, Location, SegmentRow};
 use crate::objects::Store;
 use crate::replication::{
@@ -68,8 +70,6 @@ use crate::replication::{
     observer::Observer,
     tail_cache::TailCache,
 };
-use crate::stream::subscription::SubscriptionCatalog;
-use crate::stream::{BlobRow, History, ObjectId, Offset, StreamName, StreamRow};
 use backlog::Backlog;
 use digests::{DigestPoint, Digests};
 use idle_producers::IdleProducers;
@@ -305,7 +305,7 @@ impl StateMachine {
         self.state.acquire()
     }
 
-    /// As [`StateMachine::state`], with one of [`crate::lock_labels`].
+    /// As [`StateMachine::state`], with one of [`node_model::lock_labels`].
     #[track_caller]
     pub(crate) fn state_for(&self, label: &'static str) -> MutexGuard<'_, GroupState> {
         self.state.acquire_as(label)

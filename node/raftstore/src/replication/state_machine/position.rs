@@ -2,17 +2,17 @@
 
 use std::io;
 
+use node_model::ids::GroupId;
+use node_model::stream::versioned;
 use openraft::storage::SnapshotMeta;
 use serde::{Deserialize, Serialize};
 use storage::index::{Batch, Index};
 
-use crate::ids::GroupId;
 use crate::keys::{Applied, Key};
 use crate::replication::adapter::{
     shapes::{self, HasShape, Shaped},
     types::{LogId, StoredMembership, Types, Vote, log_id},
 };
-use crate::stream::versioned;
 
 /// Version byte of the log id in the applied row, and of the membership row.
 const VERSION: u8 = 1;
@@ -105,8 +105,9 @@ pub(crate) fn meta_of(position: &AppliedPosition) -> RaftSnapshotMeta {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
+    use node_model::ids::MemberId;
+
     use super::*;
-    use crate::ids::MemberId;
     use crate::replication::adapter::types::{Member, Membership};
 
     /// Golden: these bytes are on disks.

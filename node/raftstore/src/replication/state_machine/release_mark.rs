@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use node_model::ids::GroupId;
 use storage::index::{Batch, Index};
 
-use crate::ids::GroupId;
 use crate::keys::{Key, number};
 
 /// The value of a replica that is not released.

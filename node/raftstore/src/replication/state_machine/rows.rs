@@ -6,11 +6,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use net::rt::Quantum;
+use node_model::ids::GroupId;
+use node_model::stream::{BadFormat, BlobRow, BucketRow, History, ObjectId, Offset, StreamName, Token};
 use storage::index::{Batch, Index, Page};
 
-use crate::ids::GroupId;
 use crate::keys::{Chunk, ChunkRef, Key, KeyRange, number};
-use crate::stream::{BadFormat, BlobRow, BucketRow, History, ObjectId, Offset, StreamName, Token};
 
 /// Rows that are scanned or deleted at once.
 pub(crate) const PAGE: Quantum = Quantum::new(2..=1024);

@@ -3,9 +3,8 @@
 use std::ops::Range;
 
 use net::rt::Quantum;
+use node_model::stream::{Offset, StoredBody};
 use rustc_hash::FxHashMap;
-
-use crate::stream::{Offset, StoredBody};
 
 /// The longest append that is joined. Longer ones gain too little from being written twice.
 pub(crate) const PART_BYTES_MAX: u32 = 1000;

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
+use node_model::stream::{LOG_FORMAT_ATTEMPTS, Offset, Reference, StreamRow};
+
 use super::rows::Rows;
 use crate::keys::Chunk;
-use crate::stream::{LOG_FORMAT_ATTEMPTS, Offset, Reference, StreamRow};
 
 /// The progress of one pass over the dead ranges of a source. After a restart, the pass begins again.
 #[derive(Debug, Clone, Default)]

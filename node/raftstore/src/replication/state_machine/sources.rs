@@ -7,11 +7,11 @@
 use std::io;
 
 use bytes::Bytes;
+use node_model::lock_labels;
 use storage::index::Batch;
 
 use super::source_pass::{Deletions, SourcePass};
 use super::{GroupState, StateMachine};
-use crate::lock_labels;
 
 /// The garbage row of a source. Earlier versions read it as a trim at offset 0, which deletes nothing.
 pub(crate) const MARK: Bytes = Bytes::from_static(&[0; 8]);

@@ -7,6 +7,10 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
+use node_model::stream::subscription::{
+    RowSource, RowWrites, StreamTail, SubscriptionCatalog, SubscriptionOp, SubscriptionRow, Transaction,
+};
+use node_model::stream::{Command, Offset, Op, Outcome, StreamName, StreamRow};
 use storage::index::Batch;
 
 use super::GroupState;
@@ -14,10 +18,6 @@ use super::backlog::Backlog;
 use super::changes::{ChangedStream, Changes};
 use super::rows::Rows;
 use crate::keys::KeyRange;
-use crate::stream::subscription::{
-    RowSource, RowWrites, StreamTail, SubscriptionCatalog, SubscriptionOp, SubscriptionRow, Transaction,
-};
-use crate::stream::{Command, Offset, Op, Outcome, StreamName, StreamRow};
 
 /// The rows of subscriptions in the index of one group.
 pub struct SubscriptionSource<'a> {

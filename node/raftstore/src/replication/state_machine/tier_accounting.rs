@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use node_model::stream::{ObjectId, Offset, StoredBody};
 use storage::index::Batch;
 
 use super::rows::Rows;
 use crate::keys::{Chunk, HotRow, Key, KeyRange, Location, ObjectRow};
-use crate::stream::{ObjectId, Offset, StoredBody};
 
 /// The tiers of a group.
 #[derive(Debug, Default)]
@@ -293,10 +293,10 @@ impl TierAccounting {
 
 #[cfg(test)]
 mod tests {
+    use node_model::ids::GroupId;
     use storage::memory::MemoryIndex;
 
     use super::*;
-    use crate::ids::GroupId;
 
     #[test]
     fn the_search_for_large_streams_visits_no_small_ones() {

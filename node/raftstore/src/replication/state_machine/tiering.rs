@@ -7,14 +7,14 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use node_model::stream::{Offset, Tiered, TieredRun};
+use node_policy::decision_row::DecisionRow;
 use storage::index::Batch;
 
 use super::GroupState;
 use super::changes::Changes;
 use super::rows::{PAGE, Rows};
-use crate::decision_row::DecisionRow;
 use crate::keys::{Chunk, CommitTimes, HotRow, Location, ObjectLocation};
-use crate::stream::{Offset, Tiered, TieredRun};
 
 /// Replaces the rows of the chunks that an object was made of by those of the object. Everything that came before it in the log
 /// must be in the index.

@@ -1,10 +1,10 @@
 //! The state doesn't depend on how the log is cut into batches: a node that restarts applies many entries at once.
 
+use node_model::stream::Publish;
 use proptest::prelude::*;
 
 use super::*;
 use crate::replication::state_machine::apply::tests::with_log;
-use crate::stream::Publish;
 
 fn commands() -> impl Strategy<Value = Vec<Command>> {
     let stream = (0..3_u8).prop_map(|number| format!("s{number}"));

@@ -1,11 +1,12 @@
 //! The history row and commit times: when they start, and that everything that moves chunks preserves them.
 
+use node_model::stream::{History, IncarnationToken, LOG_FORMAT_HISTORY, ObjectId, PIECE_BYTES, Refusal, Tiered};
+
 use super::one_node::{maintain_until, single_node, single_node_with};
 use super::three_nodes::Three;
 use super::tiering::{move_all, store, term, upload_ahead};
 use super::*;
 use crate::replication::snapshot::view::SnapshotView;
-use crate::stream::{History, IncarnationToken, LOG_FORMAT_HISTORY, ObjectId, PIECE_BYTES, Refusal, Tiered};
 
 const GROUP: GroupId = GroupId(0);
 

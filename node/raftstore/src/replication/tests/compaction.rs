@@ -1,13 +1,14 @@
 //! Disk space: purges by bytes, journal compaction, and snapshots on a full disk.
 
+use node_model::ids::GroupId;
+use node_model::stream::LOG_FORMAT_ENTRY_COUNTS;
+
 use super::one_node::{damage, maintain, maintain_until, single_node_with};
 use super::three_nodes::Three;
 use super::*;
-use crate::ids::GroupId;
 use crate::keys::{KeyRange, number};
 use crate::replication::maintenance::compaction::Compactor;
 use crate::replication::snapshot::view::SnapshotView;
-use crate::stream::LOG_FORMAT_ENTRY_COUNTS;
 
 const MIB: u64 = 1 << 20;
 

@@ -1,6 +1,7 @@
 //! A journal or an index that is corrupt, or does not match the other. Nothing wrong is applied or served.
 
 use futures_util::stream::{self, StreamExt};
+use node_model::stream::{ObjectId, Tiered, TieredRun};
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftStateMachine};
 use openraft::{RaftNetworkV2, entry::RaftEntry, network::RPCOption};
 
@@ -17,7 +18,6 @@ use crate::replication::{
     state_machine::{apply::tests::with_log_async, position::meta_of},
     transport::client::PeerClient,
 };
-use crate::stream::{ObjectId, Tiered, TieredRun};
 
 const GROUP: GroupId = GroupId(0);
 

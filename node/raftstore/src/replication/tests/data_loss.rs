@@ -1,9 +1,10 @@
 //! Lost folders: the index is rebuilt from a complete log, and only from that. A lost journal cannot be rebuilt.
 
+use node_model::ids::GroupId;
+
 use super::one_node::{maintain_until, single_node};
 use super::three_nodes::Three;
 use super::*;
-use crate::ids::GroupId;
 
 #[test]
 fn a_lost_index_is_rebuilt_from_a_complete_log() {

@@ -1,10 +1,11 @@
 //! Expiry of streams, and TTL renewals.
 
+use node_model::ids::GroupId;
+use node_model::stream::RenewTtl;
+
 use super::one_node::single_node;
 use super::*;
-use crate::ids::GroupId;
 use crate::keys::Key;
-use crate::stream::RenewTtl;
 
 /// Deadlines that stay in the index after a proposal must not delay others.
 #[test]

@@ -1,6 +1,7 @@
 //! Joining: when it happens, and that replicas which have joined differently still work together.
 
 use futures_util::future::join_all;
+use node_model::stream::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_STORAGE, ObjectId, PIECE_BYTES};
 
 use super::data_loss::truncate_within;
 use super::one_node::{damage, maintain, maintain_until, single_node_with};
@@ -11,7 +12,6 @@ use crate::keys::{Chunk, KeyRange};
 use crate::replication::maintenance::joining::Joiner;
 use crate::replication::snapshot::view::SnapshotView;
 use crate::replication::transport::runs::Run;
-use crate::stream::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_STORAGE, ObjectId, PIECE_BYTES};
 
 const GROUP: GroupId = GroupId(0);
 const LEN: usize = 50;

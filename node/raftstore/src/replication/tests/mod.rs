@@ -34,6 +34,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::clock::Clock;
 use net::rt::{self, Instant};
+use node_membership::cluster::GroupBootstrap;
+use node_membership::peer::{Message, NotExecuted, PeerError, PeerErrorKind};
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{
+    Append, Command, Create, Delete, LOG_FORMAT, Lifetime, Offset, Op, Outcome, ProducerTuple, Retention, SnapshotOp,
+    StreamName, StreamRow, Trim,
+};
+use node_policy::config;
 use storage::disk::{Disk, File, Fut};
 use storage::index::{Batch, Index, Page, View};
 use storage::memory::{self, MemoryDisk, MemoryIndex};
@@ -42,15 +50,7 @@ use super::adapter::types;
 use super::state_machine::rows::LocatedChunk;
 use super::transport::wire;
 use super::*;
-use crate::cluster::GroupBootstrap;
-use crate::config;
-use crate::ids::{GroupId, MemberId};
 use crate::objects::Store;
-use crate::peer::{Message, NotExecuted, PeerError, PeerErrorKind};
-use crate::stream::{
-    Append, Command, Create, Delete, LOG_FORMAT, Lifetime, Offset, Op, Outcome, ProducerTuple, Retention, SnapshotOp,
-    StreamName, StreamRow, Trim,
-};
 
 /// An index that can lose unflushed batches.
 pub(super) struct LossyIndex {

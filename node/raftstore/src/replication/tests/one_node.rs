@@ -1,10 +1,10 @@
 //! Groups on one node: storage, restarts, purges.
 
+use node_model::ids::{GroupId, MemberId};
 use openraft::storage::RaftStateMachine;
 use storage::journal::JournalError;
 
 use super::*;
-use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     applier::{Applier, GroupSnapshot},
     snapshot::incoming::IncomingSnapshot,

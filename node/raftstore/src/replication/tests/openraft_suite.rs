@@ -2,12 +2,12 @@
 //! the suite uses.
 
 use futures_util::{Stream, StreamExt};
+use node_model::ids::GroupId;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{OptionalSend, StorageError};
 
 use super::*;
-use crate::ids::GroupId;
 use crate::replication::{
     adapter::types::{LogId, Payload, StoredMembership, Types},
     log::GroupLog,

@@ -1,12 +1,12 @@
 //! Replicas that are released and refilled.
 
 use futures_util::FutureExt;
+use node_model::stream::LOG_FORMAT_PLACEMENT;
 
 use super::one_node::single_node;
 use super::three_nodes::Three;
 use super::*;
 use crate::replication::{MembersStatus, WantedMembers, error::RequestError};
-use crate::stream::LOG_FORMAT_PLACEMENT;
 
 const GROUP: GroupId = GroupId(0);
 

@@ -1,12 +1,12 @@
 //! Nodes that cannot leave their object store. They do not start, and can be started with the store again.
 
+use node_model::stream::{ObjectId, Tiered};
 use openraft::entry::RaftEntry;
 
 use super::one_node::single_node_with;
 use super::three_nodes::Three;
 use super::tiering::{move_all, store, term};
 use super::*;
-use crate::stream::{ObjectId, Tiered};
 
 const GROUP: GroupId = GroupId(0);
 

@@ -1,11 +1,11 @@
 //! Resumed snapshots: bytes that the receiver has already are not sent again.
 
+use node_model::ids::GroupId;
 use storage::journal::{Position, RecordLocation};
 
 use super::one_node::{maintain_until, single_node};
 use super::three_nodes::Three;
 use super::*;
-use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, Location};
 
 /// Appends in the snapshot.

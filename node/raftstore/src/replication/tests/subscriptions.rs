@@ -1,19 +1,19 @@
 //! Rows of subscriptions: they are stored with their entries, and survive crashes and Raft snapshots.
 
 use futures_util::FutureExt;
-
-use super::one_node::{maintain_until, single_node};
-use super::three_nodes::Three;
-use super::*;
-use crate::stream::subscription::{
+use node_model::stream::subscription::{
     Action, Config, ControlAction, CreateSubscription, Delivery, Link, Notification, Origin, Pattern, PoolLimits,
     Receipt, Secret, Settlement, Subscription, SubscriptionId, SubscriptionOp, SubscriptionOutcome, SubscriptionRef,
     Target, Triggers, WakeId, WatchAction, WatchStep,
 };
-use crate::stream::{
+use node_model::stream::{
     CommitFork, ForkBase, ForkOp, ForkOutcome, ForkRequest, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_SUBSCRIPTIONS, Lifetime,
     PrepareFork, Retention, group_of,
 };
+
+use super::one_node::{maintain_until, single_node};
+use super::three_nodes::Three;
+use super::*;
 
 const GROUP: GroupId = GroupId(0);
 

@@ -1,10 +1,11 @@
 //! Groups on three nodes: leader changes, slow followers, snapshots.
 
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::{Publish, SnapshotOutcome};
+
 use super::one_node::{maintain, maintain_until};
 use super::*;
-use crate::ids::{GroupId, MemberId};
 use crate::replication::adapter::shapes::Shaped;
-use crate::stream::{Publish, SnapshotOutcome};
 
 pub(super) struct Three {
     pub(super) nodes: Vec<Node>,

@@ -5,6 +5,9 @@ use std::ops::Range;
 
 use futures_util::future::join_all;
 use net::rt::Either;
+use node_model::ids::{GroupId, MemberId};
+use node_model::stream::ObjectId;
+use node_model::stream::{ExternalBody, NEW_INCARNATION, PIECE_BYTES, Refusal, Tiered};
 use storage::cold::ColdStore;
 use storage::disk::Fut;
 use storage::error::ColdError;
@@ -13,11 +16,8 @@ use storage::memory::MemoryColdStore;
 use super::one_node::{maintain, maintain_until, single_node_with};
 use super::three_nodes::Three;
 use super::*;
-use crate::ids::{GroupId, MemberId};
 use crate::objects::{ObjectBuilder, Options, Packed, Put, key_of, next_run};
 use crate::replication::TieringLimits;
-use crate::stream::ObjectId;
-use crate::stream::{ExternalBody, NEW_INCARNATION, PIECE_BYTES, Refusal, Tiered};
 
 const CLUSTER: u128 = 5;
 

@@ -1,10 +1,10 @@
 //! Answers of followers: when they vote, and when they take no bytes.
 
+use node_model::ids::{GroupId, MemberId};
 use openraft::entry::RaftEntry;
 
 use super::three_nodes::Three;
 use super::*;
-use crate::ids::{GroupId, MemberId};
 use crate::replication::adapter::shapes::Shaped;
 
 /// Asks a node whether it would vote for node 9 with a log that is longer than all others.

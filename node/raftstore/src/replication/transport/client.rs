@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::Mutex;
+use node_membership::peer::{Message, PeerError, PeerErrorKind};
+use node_model::ids::{GroupId, MemberId};
 use openraft::RPCTypes;
 use openraft::errors::{NetworkError, RPCError, Timeout, Unreachable};
 use openraft::network::RPCOption;
@@ -18,8 +20,6 @@ use super::{
     transmission_time,
     wire::{self, Appended},
 };
-use crate::ids::{GroupId, MemberId};
-use crate::peer::{Message, PeerError, PeerErrorKind};
 use crate::replication::{
     adapter::{
         shapes::{HasShape, Shaped},

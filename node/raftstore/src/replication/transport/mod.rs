@@ -21,9 +21,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt::Instant;
-
-use crate::ids::{GroupId, MemberId};
-use crate::peer::{Lane, Message, PeerError, Peers};
+use node_membership::peer::{Lane, Message, PeerError, Peers};
+use node_model::ids::{GroupId, MemberId};
 
 /// The way to other nodes: their connections, or something simpler in a test.
 pub trait Transport: Send + Sync + 'static {

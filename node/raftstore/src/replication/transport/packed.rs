@@ -4,13 +4,13 @@
 //! Interleaved with other fields they hardly compress, because zstd has one code table for all bytes of a block. So
 //! each is a column of small numbers, which is compressed on its own.
 
+use node_model::stream::{BadFormat, FrameLen};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::runs::ColdRun;
 use crate::objects::frame::{self, Encoder};
 use crate::replication::log::codec::damaged;
-use crate::stream::{BadFormat, FrameLen};
 
 const WHAT: &str = "packed cold runs";
 
@@ -128,13 +128,13 @@ impl PackedRuns {
 #[cfg(test)]
 mod tests {
     use net::rng::RngSource;
+    use node_model::stream::{ObjectId, Offset};
     use rand::RngExt;
 
     use super::*;
     use crate::keys::{Chunk, Location, ObjectLocation};
     use crate::replication::state_machine::rows::LocatedChunk;
     use crate::replication::transport::wire::{self, PieceContent};
-    use crate::stream::{ObjectId, Offset};
 
     /// A run of appends, each with its length and commit time.
     fn run(incarnation: u64, appends: &[(u32, Option<u64>)], frame_len: u32) -> ColdRun {

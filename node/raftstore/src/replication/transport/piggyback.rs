@@ -133,11 +133,11 @@ mod tests {
 
     use futures_util::FutureExt;
     use futures_util::stream::{self, BoxStream};
+    use node_model::ids::MemberId;
     use openraft::entry::RaftEntry;
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::ids::MemberId;
     use crate::replication::adapter::types::{Entry, Envelope, Payload, Vote, log_id};
     use crate::replication::transport::pipeline::{Pipeline, Window};
 

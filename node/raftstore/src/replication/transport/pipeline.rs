@@ -1,6 +1,6 @@
 //! Pipeline of AppendEntries to one follower: the next batch travels while the one before is synced.
 //!
-//! Requests leave in log order on one connection, and the receiver processes them in that order (see [`Handler`](crate::peer::Handler)).
+//! Requests leave in log order on one connection, and the receiver processes them in that order (see [`Handler`](node_membership::peer::Handler)).
 //! openraft gets the answers in the order of the requests. The first one that is not a plain success ends the stream, and openraft starts
 //! the next one after the last acknowledged entry.
 //!
@@ -213,12 +213,12 @@ mod tests {
 
     use futures_util::FutureExt;
     use futures_util::stream;
+    use node_model::ids::MemberId;
     use openraft::entry::RaftEntry;
     use openraft::raft::AppendError;
     use tokio::sync::{mpsc, oneshot};
 
     use super::*;
-    use crate::ids::MemberId;
     use crate::replication::adapter::types::{Envelope, Vote, log_id};
 
     const WINDOW: Window = Window {

@@ -1,4 +1,4 @@
-//! Payloads of the Raft messages in [`Message`](crate::peer::Message), and their encoding.
+//! Payloads of the Raft messages in [`Message`](node_membership::peer::Message), and their encoding.
 //!
 //! ```text
 //! request   u8 version | varint head length | head (postcard) | tail
@@ -7,13 +7,14 @@
 //! The tail holds what must not be copied: encoded entries, or bytes of a snapshot.
 
 use bytes::Bytes;
+use node_membership::peer::detach_short;
+use node_model::stream::{BadFormat, ObjectId, versioned};
 use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::{AppendError, AppendResult};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use crate::peer::detach_short;
 use crate::replication::{
     adapter::{
         shapes,
@@ -24,7 +25,6 @@ use crate::replication::{
     transport::packed::PackedRuns,
     transport::runs::{ColdRun, Run, with_frames, with_times},
 };
-use crate::stream::{BadFormat, ObjectId, versioned};
 
 /// Version byte of all requests and answers.
 const VERSION: u8 = 1;

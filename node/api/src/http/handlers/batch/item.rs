@@ -5,25 +5,23 @@ use std::sync::{Arc, atomic::AtomicU64};
 use bytes::Bytes;
 use http::{Method, Request, Response, header, request::Parts};
 use net::rt::Instant;
+use node_model::stream::StreamName;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{
     super::{conditions, context::Context, write},
     results::{Results, Spelling},
 };
-use crate::{
-    http::{
-        audit::{Action, AuditRecord},
-        authorization::{Credentials, RequestContext, authorize, avoid_forbidden},
-        errors::ApiError,
-        offsets,
-        request::{ApiRequest, Write},
-        response,
-        response_body::ResponseBody,
-        restored_tags,
-        written::WriteResult,
-    },
-    stream::StreamName,
+use crate::http::{
+    audit::{Action, AuditRecord},
+    authorization::{Credentials, RequestContext, authorize, avoid_forbidden},
+    errors::ApiError,
+    offsets,
+    request::{ApiRequest, Write},
+    response,
+    response_body::ResponseBody,
+    restored_tags,
+    written::WriteResult,
 };
 
 const ENCODED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');

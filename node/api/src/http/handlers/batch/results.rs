@@ -4,13 +4,13 @@ use std::io::Write as _;
 
 use bytes::Bytes;
 use http::{HeaderName, Response, StatusCode, header};
+use node_membership::identity::Restore;
+use node_model::stream::IncarnationToken;
 use serde::Serializer as _;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
-use crate::{
-    http::{offsets::PrintedOffset, response::Field, response_body::ResponseBody, restored_tags, written::Written},
-    identity::Restore,
-    stream::IncarnationToken,
+use crate::http::{
+    offsets::PrintedOffset, response::Field, response_body::ResponseBody, restored_tags, written::Written,
 };
 
 /// The length of a line for a producer's append, approximately.

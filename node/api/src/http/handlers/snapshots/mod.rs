@@ -16,6 +16,8 @@ mod upload;
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
+use node_dataplane::service::read::Reading;
+use node_model::stream::{Command, Condition, Offset, Op, Refusal, SnapshotOp, StreamName, StreamPosition};
 
 use super::{
     conditions,
@@ -24,24 +26,20 @@ use super::{
     read::{catch_up, check_boundary, put_cursor},
     submit::submit,
 };
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode},
-        headers::{
-            NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET,
-            STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, closed_headers, condition, in_ascii, value,
-        },
-        lifetime,
-        offsets::PrintedOffset,
-        query, refusal,
-        request::{Expected, ReadRequest, SnapshotRequest},
-        response::{self, HttpResult},
-        response_body::ResponseBody,
-        rewrite::StateOffsets,
-        routes::{Route, route},
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    headers::{
+        NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET,
+        STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, closed_headers, condition, in_ascii, value,
     },
-    service::read::Reading,
-    stream::{Command, Condition, Offset, Op, Refusal, SnapshotOp, StreamName, StreamPosition},
+    lifetime,
+    offsets::PrintedOffset,
+    query, refusal,
+    request::{Expected, ReadRequest, SnapshotRequest},
+    response::{self, HttpResult},
+    response_body::ResponseBody,
+    rewrite::StateOffsets,
+    routes::{Route, route},
 };
 use target::{Target, refused};
 

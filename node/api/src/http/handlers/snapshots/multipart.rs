@@ -10,12 +10,10 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use net::rt::Quantum;
+use node_dataplane::service::{ReadFailure, read::Reading};
+use node_model::stream::Offset;
 
-use crate::{
-    http::{json, response_body::ResponseBody, rewrite::StateOffsets},
-    service::{ReadFailure, read::Reading},
-    stream::Offset,
-};
+use crate::http::{json, response_body::ResponseBody, rewrite::StateOffsets};
 
 /// Bytes of a stream that become parts at once: the parts' heads fit in memory, however many appends there are.
 const STEP_BYTES: Quantum = Quantum::new(64..=16 * 1024);

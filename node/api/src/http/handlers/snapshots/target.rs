@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use super::super::{conditions::require_upgrade, context::Context};
-use crate::{
-    http::{errors::ApiError, refusal, request::Expected, response},
-    service::{Query, read::Reading},
-    stream::{
-        IncarnationToken, Outcome, ReadPosition, Refusal, SnapshotRefusal, StreamName, StreamPosition, StreamRow,
-    },
+use node_dataplane::service::{Query, read::Reading};
+use node_model::stream::{
+    IncarnationToken, Outcome, ReadPosition, Refusal, SnapshotRefusal, StreamName, StreamPosition, StreamRow,
 };
+
+use super::super::{conditions::require_upgrade, context::Context};
+use crate::http::{errors::ApiError, refusal, request::Expected, response};
 
 /// A stream, and the incarnation that the request expects.
 pub(super) struct Target {

@@ -4,6 +4,13 @@
 //! budget. A part whose outcome is unknown is sent again, which is safe because the command names its offset. An upload that
 //! breaks off is dropped by a command, or later by the leader because it makes no progress; the published snapshot stays.
 
+use node_dataplane::service::{WriteError, expect_outcome};
+use node_model::stream::{
+    Command, IncarnationToken, LOG_FORMAT_ENDINGS, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome,
+    StreamName, check_snapshot_offset, group_of,
+};
+use node_policy::config::OnSnapshot;
+
 use bytes::Bytes;
 use futures_util::future::join;
 use http::{StatusCode, header::IF_NONE_MATCH, request::Parts};
@@ -16,20 +23,12 @@ use super::{
     super::{context::Context, read::check_boundary},
     target::{Target, refused},
 };
-use crate::{
-    config::OnSnapshot,
-    http::{
-        body::{self, BodyReader},
-        errors::{ApiError, ErrorCode},
-        headers::{STREAM_SNAPSHOT_OFFSET, condition, value},
-        refusal,
-        response::{self, HttpResult},
-    },
-    service::{WriteError, expect_outcome},
-    stream::{
-        Command, IncarnationToken, LOG_FORMAT_ENDINGS, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome,
-        StreamName, check_snapshot_offset, group_of,
-    },
+use crate::http::{
+    body::{self, BodyReader},
+    errors::{ApiError, ErrorCode},
+    headers::{STREAM_SNAPSHOT_OFFSET, condition, value},
+    refusal,
+    response::{self, HttpResult},
 };
 
 /// The pause before a command with an unknown outcome is sent again.

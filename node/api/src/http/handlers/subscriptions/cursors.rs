@@ -1,15 +1,13 @@
 //! The offsets that workers acknowledge and operators set. They are spelled as in a read.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use node_dataplane::service::subscriptions::{Found, lease::Bearer};
+use node_model::stream::{Offset, ReadPosition, subscription::Ack};
 
 use super::super::{context::Context, read::check_boundary};
-use crate::{
-    http::{
-        errors::{ApiError, ErrorCode},
-        request::subscription_body::{Cursor, invalid},
-    },
-    service::subscriptions::{Found, lease::Bearer},
-    stream::{Offset, ReadPosition, subscription::Ack},
+use crate::http::{
+    errors::{ApiError, ErrorCode},
+    request::subscription_body::{Cursor, invalid},
 };
 
 /// Offsets whose boundaries are checked at once. Each may need a read from the object store.

@@ -1,19 +1,17 @@
 //! Error responses for failed requests to subscriptions.
 
 use http::request::Parts;
+use node_dataplane::service::{
+    ReadError, WriteError,
+    log_format::UpgradeUnfinished,
+    subscriptions::{SubscriptionError, keys::KeysError},
+};
+use node_model::stream::{LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal};
 
-use crate::{
-    http::{
-        authorization::invalid_wake_token,
-        errors::{ApiError, ErrorCode},
-        refusal,
-    },
-    service::{
-        ReadError, WriteError,
-        log_format::UpgradeUnfinished,
-        subscriptions::{SubscriptionError, keys::KeysError},
-    },
-    stream::{LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal},
+use crate::http::{
+    authorization::invalid_wake_token,
+    errors::{ApiError, ErrorCode},
+    refusal,
 };
 
 pub(super) fn failed(error: SubscriptionError, head: &Parts) -> ApiError {

@@ -3,20 +3,18 @@
 use bytes::Bytes;
 use http::{StatusCode, request::Parts};
 use http_body::Body;
+use node_dataplane::service::subscriptions::SubscriptionError;
+use node_model::stream::subscription::{Operation, Subscription, SubscriptionId, SubscriptionRefusal};
 use serde_json::json;
 
 use super::{super::context::Context, body::read_body, cursors, errors, positions};
-use crate::{
-    http::{
-        authorization::RequestContext,
-        request::{
-            OperatorRequest,
-            subscription_body::{self, Cursor, invalid},
-        },
-        response::{self, HttpResult},
+use crate::http::{
+    authorization::RequestContext,
+    request::{
+        OperatorRequest,
+        subscription_body::{self, Cursor, invalid},
     },
-    service::subscriptions::SubscriptionError,
-    stream::subscription::{Operation, Subscription, SubscriptionId, SubscriptionRefusal},
+    response::{self, HttpResult},
 };
 
 pub(super) async fn operate(

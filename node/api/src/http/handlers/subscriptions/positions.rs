@@ -2,21 +2,19 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{StatusCode, request::Parts};
+use node_dataplane::service::subscriptions::{Found, SubscriptionError};
+use node_model::stream::{
+    ReadPosition, StreamName,
+    subscription::{Close, CopiedCursor, LinkStep, PageCursor, Subscription, SubscriptionId, SubscriptionRefusal},
+};
 use serde_json::json;
 
 use super::{super::context::Context, cursors::CHECKS_AT_ONCE, errors, views};
-use crate::{
-    http::{
-        authorization::RequestContext,
-        errors::{ApiError, ErrorCode},
-        request::subscription_body::{self, CopiedPosition, Cursor, PositionAction},
-        response::{self, HttpResult},
-    },
-    service::subscriptions::{Found, SubscriptionError},
-    stream::{
-        ReadPosition, StreamName,
-        subscription::{Close, CopiedCursor, LinkStep, PageCursor, Subscription, SubscriptionId, SubscriptionRefusal},
-    },
+use crate::http::{
+    authorization::RequestContext,
+    errors::{ApiError, ErrorCode},
+    request::subscription_body::{self, CopiedPosition, Cursor, PositionAction},
+    response::{self, HttpResult},
 };
 
 pub(super) async fn get(cx: &Context, head: &Parts, id: &SubscriptionId, after: Option<PageCursor>) -> HttpResult {

@@ -1,20 +1,19 @@
 //! The JSON of subscriptions and leases.
 
-use serde_json::{Value, json};
-
-use crate::{
-    admin_api::{Extensible, SubscriptionPage, SubscriptionReport, SubscriptionStatus, SubscriptionType},
-    service::subscriptions::{
-        Status, Subscriptions,
-        inspect::{Description, Listed},
-        lease::Claimed,
-    },
-    stream::{
-        StreamName,
-        subscription::{Delivery, Lease, Link, Pattern, Phase, Progress, SnapshotEntry, Subscription},
-    },
-    timestamp,
+use node_dataplane::admin_api::{
+    Extensible, SubscriptionPage, SubscriptionReport, SubscriptionStatus, SubscriptionType,
 };
+use node_dataplane::service::subscriptions::{
+    Status, Subscriptions,
+    inspect::{Description, Listed},
+    lease::Claimed,
+};
+use node_model::stream::{
+    StreamName,
+    subscription::{Delivery, Lease, Link, Pattern, Phase, Progress, SnapshotEntry, Subscription},
+};
+use node_model::timestamp;
+use serde_json::{Value, json};
 
 /// A subscription with a page of its streams. Without limits, it has only the fields of the protocol.
 pub(super) fn subscription(subscriptions: &Subscriptions, description: &Description) -> Value {

@@ -3,19 +3,17 @@
 use bytes::Bytes;
 use http::{StatusCode, request::Parts};
 use http_body::Body;
+use node_model::stream::subscription::{BadRequest, StreamFailure, SubscriptionId};
 use serde_json::json;
 
 use super::{super::context::Context, body::read_body, cursors, errors, views};
-use crate::{
-    http::{
-        authorization::{RequestContext, bearer, claimant, invalid_wake_token},
-        request::{
-            WakeRequest,
-            subscription_body::{self, ClaimBody, WakeBody, invalid},
-        },
-        response::{self, HttpResult},
+use crate::http::{
+    authorization::{RequestContext, bearer, claimant, invalid_wake_token},
+    request::{
+        WakeRequest,
+        subscription_body::{self, ClaimBody, WakeBody, invalid},
     },
-    stream::subscription::{BadRequest, StreamFailure, SubscriptionId},
+    response::{self, HttpResult},
 };
 
 pub(super) async fn claim(

@@ -1,9 +1,9 @@
 //! Events are parsed back as the HTML standard says.
 
+use node_model::stream::is_json;
 use proptest::prelude::*;
 
 use super::*;
-use crate::stream::is_json;
 
 fn written(encoding: EventEncoding, pieces: &[&[u8]]) -> String {
     let pieces: Vec<Bytes> = pieces.iter().map(|piece| Bytes::copy_from_slice(piece)).collect();

@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use node_membership::identity::UniqueId;
+use node_model::stream::{Condition, Lifetime};
+use node_policy::config::Config;
 use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::{
-    config::Config,
-    http::request::{ApiRequest, WriteAction, item_headers::VALUE_BYTES_MAX},
-    identity::UniqueId,
-    stream::{Condition, Lifetime},
-};
+use crate::http::request::{ApiRequest, WriteAction, item_headers::VALUE_BYTES_MAX};
 
 fn parse_on(body: &[u8], is_member: bool, restore: Option<Restore>) -> Result<Vec<Result<Item, ApiError>>, ApiError> {
     let (body, http) = (Bytes::copy_from_slice(body), &Config::default().http);

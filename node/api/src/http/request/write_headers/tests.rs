@@ -1,9 +1,9 @@
 //! Tables of headers and what they mean.
 
 use http::{HeaderMap, HeaderName};
+use node_model::stream::Condition;
 
 use super::*;
-use crate::stream::Condition;
 
 fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
     let mut headers = HeaderMap::new();

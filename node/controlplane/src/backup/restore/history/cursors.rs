@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use super::reports::{ReplayedWake, reporting_wake};
-use super::{History, Part, PastStream};
-use crate::stream::subscription::{
+use node_model::stream::subscription::{
     Action, Close, ControlAction, Link, Observation, Operation, Phase, PoolAction, SnapshotEntry, StreamFailure,
     StreamTail, Subscription, SubscriptionId, SubscriptionOp,
 };
-use crate::stream::{Offset, StreamName};
-use crate::subscription_repair::first_append_since;
+use node_model::stream::{Offset, StreamName};
+use node_raftstore::subscription_repair::first_append_since;
+
+use super::reports::{ReplayedWake, reporting_wake};
+use super::{History, Part, PastStream};
 
 /// The last cursor of a subscription in a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use futures_util::stream::StreamExt;
 use net::rt::Quantum;
+use node_model::stream::subscription::{SubscriptionId, SubscriptionOp};
+use node_model::stream::{BucketOp, Command, ForkOp, Op, StreamName, StreamRow};
+use node_raftstore::replication::{LoggedEntry, ReplayError, Restoration};
 
 use super::cursors::Sighting;
 use super::{Deletion, DeletionKind, History, Keep, Part, PastStream};
 use crate::backup::Chain;
 use crate::backup::restore::replay::replay_state;
 use crate::backup::restore::{BackupReader, RestoreError};
-use crate::replication::{LoggedEntry, ReplayError, Restoration};
-use crate::stream::subscription::{SubscriptionId, SubscriptionOp};
-use crate::stream::{BucketOp, Command, ForkOp, Op, StreamName, StreamRow};
 
 /// The most streams and links that entries may change before they are applied.
 const BATCH_ROWS: Quantum = Quantum::new(16..=4096);

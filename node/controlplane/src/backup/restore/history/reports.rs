@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::stream::subscription::{
+use node_model::stream::subscription::{
     Ack, Action, ControlAction, Lease, PoolAction, Provisional, StreamFailure, WakeClaims,
 };
-use crate::stream::{Offset, StreamName};
+use node_model::stream::{Offset, StreamName};
 
 /// The progress that takes effect with a command.
 pub(super) struct Report {
@@ -96,7 +96,7 @@ impl ReplayedWake {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::subscription::{Confirmation, WakeId};
+    use node_model::stream::subscription::{Confirmation, WakeId};
 
     #[test]
     fn the_provisional_offset_of_a_deleted_stream_counts_once_it_is_confirmed() {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
+use node_model::stream::copy::{AppendInfo, ProducerPage};
+use node_model::stream::{IncarnationToken, Offset, StreamName, StreamRow};
+use node_raftstore::replication::{ReadError, RetentionGuard};
 
 use super::{History, Part};
 use crate::backup::restore::RestoreError;
-use crate::replication::{ReadError, RetentionGuard};
-use crate::stream::copy::{AppendInfo, ProducerPage};
-use crate::stream::{IncarnationToken, Offset, StreamName, StreamRow};
 
 /// A state that a stream once had.
 #[derive(Clone)]

@@ -1,11 +1,11 @@
 //! Tables of attempts, and the decisions that follow them.
 
 use bytes::Bytes;
-
-use super::*;
-use crate::stream::{
+use node_model::stream::{
     Append, BucketOp, LastAccepted, Offset, ProducerTuple, RequestId, Retention, StreamName, StreamPosition,
 };
+
+use super::*;
 
 type Attempt = Result<Outcome, AttemptError>;
 
@@ -253,7 +253,7 @@ fn a_create_or_a_close_is_repeated_unless_a_deletion_may_have_followed_an_attemp
 #[test]
 fn a_deletion_is_not_repeated_despite_its_request_id() {
     let mut delete = append(false, None);
-    delete.op = Op::Delete(crate::stream::Delete { if_match: None });
+    delete.op = Op::Delete(node_model::stream::Delete { if_match: None });
     let nonce = std::num::NonZeroU64::MIN;
     delete.options.lifecycle.request = Some(RequestId { nonce, first_index: 0 });
     let decision = RetryPolicy::new(&delete, || APPLIED).decide(failed(unknown("first")), LOG_FORMAT_RETRY, at(0));

@@ -17,12 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_model::stream::LOG_FORMAT_STORAGE;
+use node_policy::config;
+use node_policy::decision_row::DecisionRow;
 use storage::index::Batch;
 use storage::journal::Position;
 
 use super::pacing::{Pacing, in_steps};
-use crate::config;
-use crate::decision_row::DecisionRow;
 use crate::keys::{Chunk, KeyRange, Location};
 use crate::replication::{
     duties::{Duties, Duty},
@@ -33,7 +34,6 @@ use crate::replication::{
         short_appends::{STREAMS_MAX, ShortAppends},
     },
 };
-use crate::stream::LOG_FORMAT_STORAGE;
 use runs::Run;
 
 /// Joining pauses so many times as long as it works.

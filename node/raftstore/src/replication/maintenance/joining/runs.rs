@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use net::rt::Quantum;
+use node_model::stream::Offset;
 use storage::index::Index;
 use storage::journal::Position;
 
@@ -18,7 +19,6 @@ use crate::replication::{
         short_appends::{PART_BYTES_MAX, RUN_BYTES, RUN_PARTS},
     },
 };
-use crate::stream::Offset;
 
 /// A batch ends after so many bytes of runs, or of scanned rows. The more interleaved streams it has, the fewer reads
 /// it needs, but appends wait for its sync.

@@ -4,6 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt;
+use node_model::ids::GroupId;
+use node_model::stream::{
+    Append, Create, ExternalBody, LOG_FORMAT, Lifetime, ObjectId, Offset, ProducerTuple, Retention, Tiered, TieredRun,
+};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use storage::index::Index;
@@ -11,7 +15,6 @@ use storage::journal::Journal;
 use storage::memory::{MemoryDisk, MemoryIndex};
 
 use super::*;
-use crate::ids::GroupId;
 use crate::replication::{
     Observer,
     adapter::types::{Envelope, log_id},
@@ -19,9 +22,6 @@ use crate::replication::{
     state_machine::Limits,
     tail_cache::TailCache,
     tests,
-};
-use crate::stream::{
-    Append, Create, ExternalBody, LOG_FORMAT, Lifetime, ObjectId, Offset, ProducerTuple, Retention, Tiered, TieredRun,
 };
 
 struct NoObserver;
@@ -83,7 +83,7 @@ pub(crate) fn command(now_ms: u64, op: Op, body: &'static [u8]) -> Command {
         now_ms,
         stream: StreamName::flat("log").unwrap(),
         op,
-        options: crate::stream::WriteOptions::default(),
+        options: node_model::stream::WriteOptions::default(),
         external_body: None,
         body: Bytes::from_static(body),
     }

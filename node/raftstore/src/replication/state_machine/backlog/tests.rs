@@ -5,13 +5,13 @@ use std::ops::Bound::Excluded;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
+use node_model::stream::{BucketOp, Command, Lifetime, Offset, Op, Retention, StreamName};
 use storage::index::View;
 
 use super::*;
 use crate::replication::state_machine::apply::tests::with_log;
 use crate::replication::tests::{append_by, create, create_for, delete, trim};
 use crate::replication::{GroupView, state_machine::StateMachine};
-use crate::stream::{BucketOp, Command, Lifetime, Offset, Op, Retention, StreamName};
 
 /// An index that never compacts its tombstones, and counts the entries that its reads pass over.
 #[derive(Default)]

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_model::ids::GroupId;
+use node_model::stream::{Command, EvictProducer, Op, Outcome, PRODUCERS_MAX, Refusal, StreamName, StreamRow};
 use proptest::prelude::*;
 use storage::index::{Batch, Index};
 use storage::memory::MemoryIndex;
 
 use super::*;
-use crate::ids::GroupId;
 use crate::replication::state_machine::apply::tests::{append, command, with_log};
-use crate::stream::{Command, EvictProducer, Op, Outcome, PRODUCERS_MAX, Refusal, StreamName, StreamRow};
 
 const INCARNATION: u64 = 77;
 

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use node_model::ids::MemberId;
+use node_model::stream::Offset;
 use openraft::entry::RaftEntry;
 use proptest::prelude::*;
 
 use super::*;
-use crate::ids::MemberId;
 use crate::keys::{Chunk, Location, ObjectLocation};
 use crate::replication::adapter::shapes::Shaped;
 use crate::replication::adapter::types::{Entry, Envelope, Member, Membership, Payload, StoredMembership, log_id};
 use crate::replication::state_machine::rows::LocatedChunk;
-use crate::stream::Offset;
 
 fn hex(parts: &[Bytes]) -> String {
     parts.concat().iter().map(|byte| format!("{byte:02x}")).collect()
