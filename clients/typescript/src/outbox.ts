@@ -8,7 +8,7 @@ import { type HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import { BUSY_INTERVAL_MS, ClockPacing, LoadPacing, type Pacing, type Traffic } from "./pacing.js";
 import { outcomeOf } from "./retry.js";
 import { AppendRoute } from "./route.js";
-import { afterThisTurn, whenConnectionIsFree } from "./runtime.js";
+import { afterThisTask, afterThisTurn, whenConnectionIsFree } from "./runtime.js";
 import type { Call, Origin, Result, Transport } from "./transport.js";
 import { onAllAborted, Trigger } from "./waiting.js";
 import { attemptAlone, canBeItem, errorOfLine, itemOf, type Line, type Reply, type Send, type Target, type Write } from "./write.js";
@@ -142,11 +142,22 @@ export class Outbox {
     // Without an interval to gather them, the first write of a turn would leave alone, and the others would wait for
     // it.
     if (lane.pacing === this.#load) afterThisTurn(dispatch);
-    else queueMicrotask(dispatch);
+    else afterThisTask(dispatch);
+  }
+
+  /** This runs in callbacks that no caller awaits. After an exception, nothing else would settle the queued writes. */
+  #dispatch(): void {
+    try {
+      this.#startDue();
+    } catch (error) {
+      for (const lane of [this.#shared, this.#slow, this.#direct]) {
+        for (const { reject } of lane.queue.splice(0)) reject(error);
+      }
+    }
   }
 
   /** Starts the requests that are due, and sets the timer for the next. */
-  #dispatch(): void {
+  #startDue(): void {
     let nextMs = Infinity;
     // The direct lane is last, because the shared one may pass entries to it.
     for (const lane of [this.#shared, this.#slow, this.#direct]) {
@@ -201,12 +212,12 @@ export class Outbox {
         }
       }
     }
+    if (lane.pacing === this.#load) this.#load.recordRequest(items.length);
     lane.queue = rest;
     lane.hasBacklog = rest.length > 0;
     lane.hasFirst = lane.hasAwaited = false;
     lane.sentAt = performance.now();
     lane.sentItems = items.length;
-    if (lane.pacing === this.#load) this.#load.recordRequest(items.length);
     return { entries, items };
   }
 

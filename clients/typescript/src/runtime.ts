@@ -24,11 +24,38 @@ const { setImmediate, process } = globalThis as {
   process?: { versions?: Record<string, string | undefined> };
 };
 
-/** Node.js reuses a connection only one turn of the event loop after its response. An earlier request opens another. */
-export const whenConnectionIsFree: (task: () => void) => void = setImmediate ?? ((task) => task());
+/** The Edge runtime of Next.js has no versions. Its `setImmediate` logs a warning and throws. */
+const hasImmediates = setImmediate !== undefined && process?.versions?.node !== undefined;
+const IMMEDIATE_FALLBACK_MS = 10;
 
-/** Runs a task after the timers and the input that are ready now, or after the current one if the runtime cannot tell. */
-export const afterThisTurn: (task: () => void) => void = setImmediate ?? ((task) => queueMicrotask(task));
+/** Runs a task once, even if `setImmediate` is a stub that throws or does nothing, such as that of fake timers. */
+function runImmediate(task: () => void): void {
+  let fallback: ReturnType<typeof setTimeout> | undefined;
+  let hasRun = false;
+  const run = () => {
+    if (hasRun) return;
+    hasRun = true;
+    clearTimeout(fallback);
+    task();
+  };
+  try {
+    fallback = setTimeout(run, IMMEDIATE_FALLBACK_MS);
+    setImmediate!(run);
+  } catch {
+    afterThisTask(run);
+  }
+}
+
+/** Runs a microtask. Unlike `queueMicrotask`, a promise is not replaced by fake timers or a sandbox. */
+export function afterThisTask(task: () => void): void {
+  void Promise.resolve().then(task);
+}
+
+/** Node.js reuses a connection only one turn of the event loop after its response. An earlier request opens another. */
+export const whenConnectionIsFree: (task: () => void) => void = hasImmediates ? runImmediate : (task) => task();
+
+/** Runs a task after the timers and the input that are ready now, or after the current task in other runtimes. */
+export const afterThisTurn: (task: () => void) => void = hasImmediates ? runImmediate : afterThisTask;
 
 /** Bun and Deno imitate `process`, and parts of what it promises. */
 const nodeVersions = process?.versions?.bun || process?.versions?.deno ? undefined : process?.versions;
@@ -41,6 +68,11 @@ export function undiciVersion(): number | undefined {
 /** In Node.js, the milliseconds for which the event loop has not been idle. Elsewhere, zero. */
 export function eventLoopActiveMs(): number {
   if (!nodeVersions?.undici) return 0;
-  // The stub of a test framework's fake timers returns nothing.
-  return (performance as { eventLoopUtilization?: () => { active: number } | undefined }).eventLoopUtilization?.()?.active ?? 0;
+  const measured = performance as { eventLoopUtilization?: () => { active: number } | undefined };
+  // The stub of fake timers returns nothing, and that of a polyfill throws.
+  try {
+    return measured.eventLoopUtilization?.()?.active ?? 0;
+  } catch {
+    return 0;
+  }
 }

@@ -107,8 +107,10 @@ export function startTimer(task: () => void, ms: number): ReturnType<typeof setT
 }
 
 export function timer(ms: number): { promise: Promise<void>; cancel: () => void } {
-  let handle: ReturnType<typeof setTimeout>;
-  const promise = new Promise<void>((resolve) => { handle = startTimer(resolve, ms); });
+  let fire!: () => void;
+  const promise = new Promise<void>((resolve) => { fire = resolve; });
+  // Outside the executor, so that a failure is thrown. A rejection would pass for an abort, and retries would spin.
+  const handle = startTimer(fire, ms);
   return { promise, cancel: () => clearTimeout(handle) };
 }
 
