@@ -19,6 +19,18 @@ async function bundle(name) {
   return outputFiles[0].text;
 }
 
+/** Bundles a Worker, and returns a function that starts a process for it. */
+export async function workerdWith(name) {
+  writeFileSync(file("worker.bundle.js"), await bundle(name));
+  return async (onExit) => {
+    const command = ["workerd", "serve", file("workerd.capnp"), "--control-fd=1"];
+    const { child, kill } = startProcess(command, { stdio: ["ignore", "pipe", "inherit"] });
+    child.once("exit", onExit);
+    const { port } = JSON.parse(await new Promise((resolve) => readLines(child.stdout, resolve)));
+    return { port, kill };
+  };
+}
+
 function overSocket(socket, onLine, onExit, kill) {
   socket.on("message", (data) => onLine(String(data)));
   socket.on("error", onExit).on("close", (code, reason) => onExit(`${code} ${reason}`));
@@ -48,12 +60,9 @@ export const RUNTIMES = {
   },
 
   async workerd() {
-    writeFileSync(file("worker.bundle.js"), await bundle("worker.mjs"));
+    const start = await workerdWith("worker.mjs");
     return async (onLine, onExit) => {
-      const command = ["workerd", "serve", file("workerd.capnp"), "--control-fd=1"];
-      const { child, kill } = startProcess(command, { stdio: ["ignore", "pipe", "inherit"] });
-      child.once("exit", onExit);
-      const { port } = JSON.parse(await new Promise((resolve) => readLines(child.stdout, resolve)));
+      const { port, kill } = await start(onExit);
       const socket = new WebSocket(`ws://127.0.0.1:${port}`);
       await once(socket, "open");
       return overSocket(socket, onLine, onExit, kill);

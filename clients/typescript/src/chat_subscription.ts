@@ -13,14 +13,14 @@ function essentialsOf({ pattern, webhook, fork_start = "earliest" }: Subscriptio
 }
 
 /** Creates the subscription, or checks that the existing one is suitable. It never changes one. */
-export async function subscribeToChats(transport: Transport, id: string, pattern: string, url: string | undefined): Promise<void> {
+export async function subscribeToChats(transport: Transport, id: string, pattern: string, url: string | undefined, signal: AbortSignal | undefined): Promise<void> {
   const delivery = url === undefined ? { wake_stream: `wake/${id}` } : { webhook: { url } };
   const config = { ...SETTINGS, ...delivery, pattern };
   try {
-    await new Subscription(transport, id).create(config);
+    await new Subscription(transport, id, signal).create(config);
   } catch (error) {
     if (!hasCode(error, "SUBSCRIPTION_ALREADY_EXISTS")) throw error;
-    const response = await transport.request(subscriptionPath(id), { persistent: true, retryMs: transport.retryMs });
+    const response = await transport.request(subscriptionPath(id), { persistent: true, retryMs: transport.retryMs, signal });
     const actual = essentialsOf((await response.json()) as SubscriptionConfig);
     for (const [field, value] of Object.entries(essentialsOf(config))) {
       if (actual[field] === value) continue;

@@ -66,7 +66,7 @@ export async function answer(
   requirePositive({ concurrency, timeoutMs });
   const handler = handlerOf(client, transport, generate, options);
   try {
-    await abortable(subscribeToChats(transport, subscription, pattern, webhook), signal);
+    await subscribeToChats(transport, subscription, pattern, webhook, signal);
   } catch (error) {
     // A shutdown of a worker is no error.
     if (webhook || !signal?.aborted) throw error;
@@ -102,7 +102,8 @@ function receiverOf(client: Client, subscription: string, handler: JobHandler<un
     const signature = request.headers.get("webhook-signature");
     let webhook: Webhook;
     try {
-      webhook = await client.verifyWebhook({ subscription, signature, body: await request.arrayBuffer() });
+      const body = await abortable(request.arrayBuffer(), options.signal);
+      webhook = await abortable(client.verifyWebhook({ subscription, signature, body }), options.signal);
     } catch (error) {
       // Unlike a 500, neither status counts as a failure of the chat.
       if (hasCode(error, "invalid_webhook")) return new Response(null, { status: 401 });

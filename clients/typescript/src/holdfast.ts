@@ -12,6 +12,7 @@ import { type Ending, Lifecycle } from "./lifecycle.js";
 import { list, type ListedStream } from "./list.js";
 import type { Message } from "./message.js";
 import { Outbox } from "./outbox.js";
+import { validateInterval } from "./pacing.js";
 import { streamPath } from "./paths.js";
 import { Producers } from "./producer.js";
 import { read, type ReadOnceOptions } from "./read.js";
@@ -29,23 +30,42 @@ import { work, type WorkOptions } from "./work.js";
 import { sendAlone } from "./write.js";
 import { Writer, type WriterOptions, type Writing } from "./writer.js";
 
+/** The key of the time after which a request to an unreachable cluster has failed. */
+export const REQUEST_LIMIT_MS = Symbol("holdfast.requestLimitMs");
+
 export class Holdfast {
   readonly #transport: Transport;
   readonly #keys: SigningKeys;
   readonly #writing: Writing;
-  readonly #feed: Feed;
-  readonly #historyFeed: Feed;
+  readonly #httpFeed: HttpFeed;
+  /** Absent where loops cannot share anything. */
+  readonly #sharedFeeds: { follow: Feed; history: Feed } | undefined;
 
   constructor(options: HoldfastOptions) {
     const { live = "auto", batchIntervalMs } = options;
     if (live !== "auto" && live !== "poll") throw new TypeError(`live must be "auto" or "poll", not ${live}`);
+    if (batchIntervalMs !== undefined) validateInterval(batchIntervalMs);
     const transport = (this.#transport = new Transport(options));
     this.#keys = new SigningKeys(transport);
-    const outbox = new Outbox(transport, batchIntervalMs);
-    const send = canShareRequests() ? outbox.send : sendAlone(transport);
-    this.#writing = { transport, producers: new Producers(transport), outbox, send };
-    this.#feed = new IsolatingFeed(transport, new HttpFeed(transport, live === "auto"));
-    this.#historyFeed = canShareRequests() ? new SharedFeed(this.#feed) : this.#feed;
+    const producers = new Producers(transport);
+    this.#httpFeed = new HttpFeed(transport, live === "auto");
+    if (canShareRequests()) {
+      const outbox = new Outbox(transport, batchIntervalMs);
+      const feed = this.#newFeed();
+      this.#writing = { transport, producers, outbox, send: outbox.send, intervalMs: 0 };
+      this.#sharedFeeds = { follow: feed, history: new SharedFeed(feed) };
+    } else {
+      this.#writing = { transport, producers, send: sendAlone(transport), intervalMs: batchIntervalMs ?? 0 };
+    }
+  }
+
+  #newFeed(): Feed {
+    return new IsolatingFeed(this.#transport, this.#httpFeed);
+  }
+
+  /** For the other entry points of the package. */
+  get [REQUEST_LIMIT_MS](): number {
+    return this.#transport.timeoutMs + this.#transport.retryMs;
   }
 
   /** Discards the cached access token, and reconnects live reads. Call it when a user signs in or out. */
@@ -122,12 +142,12 @@ export class Holdfast {
 
   /** Reads a stream from its last messages on, and its older ones on demand. */
   history<T = unknown>(stream: string, options: HistoryOptions = {}): History<T> {
-    return new History(this.#transport, this.#historyFeed, stream, options);
+    return new History(this.#transport, this.#sharedFeeds?.history ?? this.#newFeed(), stream, options);
   }
 
   /** Reads a list of streams, or all with a prefix, over one connection. */
   follow<T = unknown>(options: FollowOptions): Follow<T> {
-    return new Follow(this.#transport, this.#feed, options);
+    return new Follow(this.#transport, this.#sharedFeeds?.follow ?? this.#newFeed(), options);
   }
 
   /** Handles the messages of a pull-wake subscription until `signal` aborts. Rejects after a permanent error, once all handlers have returned. */

@@ -1,4 +1,5 @@
 // Caches the public keys with which the cluster signs webhooks.
+import { RequestSet } from "./request_scope.js";
 import type { Transport } from "./transport.js";
 
 const JWKS_PATH = "/v1/stream/__ds/jwks.json";
@@ -11,9 +12,9 @@ export class SigningKeys {
   readonly #transport: Transport;
   #keys = new Map<string, CryptoKey>();
   #loadedAt = -Infinity;
-  #fetch: Promise<void> | undefined;
-  #fetchedAt = -Infinity;
-  #isFetching = false;
+  readonly #fetches = new RequestSet<Promise<void>>();
+  /** The start of the last fetch that has finished, and its error. */
+  #last: { startedAt: number; error?: unknown } = { startedAt: -Infinity };
 
   constructor(transport: Transport) {
     this.#transport = transport;
@@ -21,16 +22,18 @@ export class SigningKeys {
 
   /** Rejects if the key set is needed and cannot be fetched. */
   async get(kid: string): Promise<CryptoKey | undefined> {
-    if (!this.#keys.has(kid) || !isWithin(this.#loadedAt, MAX_AGE_MS)) {
-      if (!this.#isFetching && !isWithin(this.#fetchedAt, FETCH_INTERVAL_MS)) this.#fetch = this.#load();
-      await this.#fetch;
+    if (this.#keys.has(kid) && isWithin(this.#loadedAt, MAX_AGE_MS)) return this.#keys.get(kid);
+    if (!isWithin(this.#last.startedAt, FETCH_INTERVAL_MS)) {
+      const fetching = this.#fetches.firstOr(() => this.#load());
+      await fetching;
+      this.#fetches.delete(fetching);
     }
+    if (this.#last.error) throw this.#last.error;
     return this.#keys.get(kid);
   }
 
   async #load(): Promise<void> {
-    this.#fetchedAt = Date.now();
-    this.#isFetching = true;
+    const startedAt = Date.now();
     try {
       const response = await this.#transport.request(JWKS_PATH, { anonymous: true });
       const { keys } = (await response.json()) as { keys: (JsonWebKey & { kid: string })[] };
@@ -39,8 +42,9 @@ export class SigningKeys {
       });
       this.#keys = new Map(await Promise.all(imported));
       this.#loadedAt = Date.now();
-    } finally {
-      this.#isFetching = false;
+      this.#last = { startedAt };
+    } catch (error) {
+      this.#last = { startedAt, error };
     }
   }
 }

@@ -1,5 +1,6 @@
 // Chooses the node that gets the requests.
 import type { Attempt } from "./attempt.js";
+import { RequestSet } from "./request_scope.js";
 
 /** Leaving a healthy node costs only a new connection, so little evidence is enough. */
 const SILENCE_MAX_MS = 500;
@@ -7,7 +8,7 @@ const SILENCE_MAX_MS = 500;
 export class Nodes {
   readonly urls: readonly [string, ...string[]];
   /** The interruptible attempts in flight, and their nodes. */
-  readonly interruptible = new Map<Attempt, number>();
+  readonly interruptible = new RequestSet<{ attempt: Attempt; node: number }>();
   current = 0;
   /** Until then, a proxy's page or an untrusted certificate may mean that the client is misconfigured. */
   hasReachedCluster = false;
@@ -41,7 +42,7 @@ export class Nodes {
       this.#silenceMs = 0;
     }
     if (!isUnresponsive || this.urls.length === 1) return;
-    for (const [attempt, at] of this.interruptible) {
+    for (const { attempt, node: at } of this.interruptible) {
       if (at === node) attempt.abort(new Error("another request to this node has failed"));
     }
   }

@@ -27,6 +27,15 @@ export const BUSY_INTERVAL_MS = 20;
 const PAUSE_PER_ITEM_MS = 0.25;
 const STRETCH_MAX = 2;
 
+const INTERVAL_MAX_MS = 10_000;
+/** Keep-alives wait for shared requests too. */
+const SHARED_INTERVAL_MAX_MS = 1000;
+
+export function validateInterval(intervalMs: number): void {
+  if (intervalMs >= 0 && intervalMs <= INTERVAL_MAX_MS) return;
+  throw new RangeError(`batchIntervalMs must be from 0 to ${INTERVAL_MAX_MS}, not ${intervalMs}`);
+}
+
 function stretched(intervalMs: number, items: number): number {
   return Math.max(intervalMs, Math.min(items * PAUSE_PER_ITEM_MS, intervalMs * STRETCH_MAX));
 }
@@ -37,8 +46,7 @@ export class ClockPacing implements Pacing {
   readonly #intervalMs: number;
 
   constructor(intervalMs: number) {
-    if (!(intervalMs >= 0 && intervalMs <= 1000)) throw new RangeError(`batchIntervalMs must be from 0 to 1000, not ${intervalMs}`);
-    this.#intervalMs = intervalMs;
+    this.#intervalMs = Math.min(intervalMs, SHARED_INTERVAL_MAX_MS);
   }
 
   intervalMs({ requests, sentItems, isUrgent }: Traffic): number {

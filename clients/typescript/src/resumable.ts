@@ -1,11 +1,14 @@
 // The interface of the npm package `resumable-stream`, with a JSON stream of chunks in place of Redis.
 import { DELETED, errorOf, hasCode, HoldfastError } from "./error.js";
-import type { Holdfast } from "./holdfast.js";
+import { type Holdfast, REQUEST_LIMIT_MS } from "./holdfast.js";
+import type { Ending } from "./lifecycle.js";
 import { bytesBetween, offsetsBefore } from "./message.js";
 import { query } from "./paths.js";
 import { deliver, type RespondOptions, settingsOf } from "./respond.js";
 import { Pump } from "./source.js";
+import { afterAbort, GRACE_MS, onAbort, startTimer, throwIfAborted } from "./waiting.js";
 import { logError } from "./wake.js";
+import type { Writer } from "./writer.js";
 
 export interface CreateResumableStreamContextOptions extends Pick<RespondOptions, "idleTimeoutSeconds"> {
   holdfast: Holdfast;
@@ -17,6 +20,8 @@ export interface CreateResumableStreamContextOptions extends Pick<RespondOptions
   ttlSeconds?: number;
   /** Called when a response fails. Default: `console.error`. */
   onError?: (error: unknown, stream: string) => void;
+  /** Rejects the calls and the reads of this context, and ends its responses as the signal of `respond()` does. */
+  signal?: AbortSignal;
 }
 
 type Text = ReadableStream<string>;
@@ -35,15 +40,15 @@ export interface ResumableStreamContext {
 }
 
 export function createResumableStreamContext(options: CreateResumableStreamContextOptions): ResumableStreamContext {
-  const { holdfast, waitUntil, keyPrefix = "resumable-stream", ttlSeconds = 86_400, onError = logError } = options;
+  const { holdfast, waitUntil, keyPrefix = "resumable-stream", ttlSeconds = 86_400, onError = logError, signal } = options;
   if (!holdfast) throw new TypeError("the option holdfast is missing; pass new Holdfast({ urls })");
-  const settings = { contentType: "application/json", ttlSeconds, idleTimeoutSeconds: options.idleTimeoutSeconds };
+  const settings = { contentType: "application/json", ttlSeconds, idleTimeoutSeconds: options.idleTimeoutSeconds, signal };
   const nameOf = (id: string) => `${keyPrefix}/${id}`;
 
   /** The headers of the response, or nothing if the stream does not exist. */
   async function request(method: string, id: string): Promise<Headers | undefined> {
     const url = holdfast.url(nameOf(id)) + (method === "GET" ? query({ offset: "now", offsets: "qualified" }) : "");
-    const response = await holdfast.fetch(url, { method });
+    const response = await holdfast.fetch(url, { method, signal });
     if (response.ok) return response.headers;
     const error = await errorOf(response, url);
     if (!DELETED.includes(error.code)) throw error;
@@ -51,12 +56,35 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
   }
 
   async function start(id: string, makeStream: MakeStream): Promise<Text> {
-    const writer = holdfast.writer(nameOf(id), settingsOf(settings));
+    const name = nameOf(id);
+    const givenUp = new AbortController();
+    const writer = holdfast.writer(name, { ...settingsOf(settings), signal: givenUp.signal });
+    // A writer retries without limit, but the request of a user waits for this call.
+    const limitMs = holdfast[REQUEST_LIMIT_MS];
+    const expire = () => givenUp.abort(new HoldfastError("unreachable", `${name} was not created within ${limitMs} ms`));
+    const limit = startTimer(expire, limitMs);
+    const unlink = onAbort(signal, (reason) => givenUp.abort(reason));
     // Of concurrent calls, only one stores this empty chunk, and calls the model.
-    const offset = await writer.append("");
-    const written = deliver(new Pump(makeStream, true), writer, settings).catch((error) => onError(error, nameOf(id)));
+    const offset = await writer.append("").finally(() => {
+      clearTimeout(limit);
+      unlink();
+    });
+    const written = write(writer, makeStream, givenUp).catch((error) => onError(error, name));
     waitUntil?.(written);
-    return read(holdfast, nameOf(id), offset, 0);
+    return read(holdfast, name, offset, 0, signal);
+  }
+
+  async function write(writer: Writer, makeStream: MakeStream, givenUp: AbortController): Promise<Ending> {
+    const pump = new Pump(makeStream, true);
+    const unlinks = [
+      onAbort(signal, (reason) => pump.stop(reason)),
+      afterAbort(signal, GRACE_MS, (reason) => givenUp.abort(reason)),
+    ];
+    try {
+      return await deliver(pump, writer, settings);
+    } finally {
+      for (const unlink of unlinks) unlink();
+    }
   }
 
   async function resumeExistingStream(id: string, skipCharacters = 0): Promise<Text | null | undefined> {
@@ -64,7 +92,7 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
     if (!headers) return undefined;
     if (headers.has("stream-closed")) return null;
     const tail = headers.get("stream-next-offset")!;
-    return read(holdfast, nameOf(id), offsetsBefore(tail)(bytesBetween("0", tail)), skipCharacters);
+    return read(holdfast, nameOf(id), offsetsBefore(tail)(bytesBetween("0", tail)), skipCharacters, signal);
   }
 
   return {
@@ -87,11 +115,12 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
 }
 
 /** Connects only when it is read. It fails after the last chunk of a response that has failed or was abandoned. */
-function read(holdfast: Holdfast, stream: string, next: string, skip: number): Text {
-  const cancelled = new AbortController();
+function read(holdfast: Holdfast, stream: string, next: string, skip: number, signal: AbortSignal | undefined): Text {
+  let isCancelled = false;
+  const ended = new AbortController();
   const incomplete = (cause: string) => new HoldfastError("response_incomplete", `${stream} has ended as ${cause}`);
   const chunks = (async function* (): AsyncGenerator<string, void> {
-    const history = holdfast.history<string>(stream, { from: { next }, signal: cancelled.signal });
+    const history = holdfast.history<string>(stream, { from: { next }, signal: ended.signal });
     for await (const { type, messages, closeReason } of history) {
       if (type !== "messages") throw incomplete(type);
       for (const { value } of messages) {
@@ -103,13 +132,17 @@ function read(holdfast: Holdfast, stream: string, next: string, skip: number): T
   })();
   return new ReadableStream<string>({
     async pull(controller) {
-      const { done, value } = await chunks.next();
-      if (cancelled.signal.aborted) return;
+      const unlink = onAbort(signal, () => ended.abort());
+      const { done, value } = await chunks.next().finally(unlink);
+      if (isCancelled) return;
+      // An aborted read must not pass for the end of the response.
+      if (done) throwIfAborted(signal);
       if (done) controller.close();
       else controller.enqueue(value);
     },
     async cancel() {
-      cancelled.abort();
+      isCancelled = true;
+      ended.abort();
       await chunks.return();
     },
   }, { highWaterMark: 0 });

@@ -2,7 +2,8 @@
 
 /** In workerd, a connection or timer ends with the incoming request that has started it, so calls cannot share one. */
 export function canShareRequests(): boolean {
-  return globalThis.navigator?.userAgent !== "Cloudflare-Workers";
+  // With an early compatibility date, it has no `navigator`.
+  return globalThis.navigator?.userAgent !== "Cloudflare-Workers" && !("WebSocketPair" in globalThis);
 }
 
 /** Calls `listener` when a browser comes online or a page becomes visible. Returns a function that removes it. */

@@ -213,9 +213,9 @@ export class Sender {
 
   #begin(node: number, path: string, { signal, interruptible }: Call): Attempt {
     const attempts = this.#nodes.interruptible;
-    const attempt: Attempt = new Attempt(signal, () => attempts.delete(attempt));
-    if (interruptible || isLongPoll(path)) attempts.set(attempt, node);
-    return attempt;
+    const entry: { attempt: Attempt; node: number } = { attempt: new Attempt(signal, () => attempts.delete(entry)), node };
+    if (interruptible || isLongPoll(path)) attempts.add(entry);
+    return entry.attempt;
   }
 
   /** Tells a success from an error, and from a response that is not the cluster's. */

@@ -3,6 +3,7 @@ import { type AppendOptions, BackoffDefaults, DurableStream, type DurableStreamO
 
 import { AppendQueue, type Post } from "./appends.js";
 import type { Data } from "./batch.js";
+import { RequestSet } from "./request_scope.js";
 import type { Session } from "./token.js";
 import type { Call, Result } from "./transport.js";
 import { abortable } from "./waiting.js";
@@ -29,6 +30,12 @@ export interface Stream extends DurableStream {
   append(body: Body, options?: KeyedAppendOptions): Promise<void>;
 }
 
+/** The appends of a handle, while some are unsettled. */
+interface Appends {
+  queue: AppendQueue;
+  unsettled: Set<Promise<void>>;
+}
+
 const KEY_PREFIX = "key:";
 const PRODUCER_ID_BYTES = 256;
 
@@ -48,12 +55,11 @@ export function openStream({ transport, producers }: Writing, url: string, optio
   const bound = (send: Send, session: Session): Send => (path, call) => send(path, { ...call, session });
   const poster = (send: Send): Post => (data, { session, ...fields }) => open(bound(send, session), { warnOnHttp: false }).append(data, fields);
   const stream: Stream = open(sendPlain);
-  const queue = new AppendQueue(poster(sendPlain), options.signal);
-  const unsettled = new Set<Promise<void>>();
+  const active = new RequestSet<Appends>();
   const defaultType = "contentType" in options ? options.contentType : "application/json";
 
-  function queueFor(key: string | undefined): AppendQueue {
-    if (key === undefined && options.batching !== false) return queue;
+  function queueFor(key: string | undefined, shared: AppendQueue): AppendQueue {
+    if (key === undefined && options.batching !== false) return shared;
     // A key must cover only its own append.
     const append = key === undefined ? undefined : { id: producerIdOf(key), epoch: 0, seq: 0 };
     return new AppendQueue(poster(append ? (path, call) => producers.sendRequest(path, append, call) : sendPlain), options.signal);
@@ -63,6 +69,7 @@ export function openStream({ transport, producers }: Writing, url: string, optio
   async function afterAppends(signal: AbortSignal | undefined): Promise<DurableStream> {
     const handle = open(bound(sendPlain, transport.session), { warnOnHttp: false });
     handle.contentType = stream.contentType;
+    const unsettled = [...active].flatMap((appends) => [...appends.unsettled]);
     // After an abort, the official client reports it in its own way.
     await abortable(Promise.allSettled(unsettled), signal).catch(() => {});
     return handle;
@@ -72,10 +79,14 @@ export function openStream({ transport, producers }: Writing, url: string, optio
     const { key, contentType, seq, signal } = given ?? {};
     const fields = { contentType: contentType ?? defaultType ?? stream.contentType, seq, signal, session: transport.session };
     const isPromise = typeof (body as Partial<PromiseLike<unknown>> | null)?.then === "function";
-    const data = requireData(isPromise ? await abortable(Promise.resolve(body), signal) : body);
-    const stored = queueFor(key).append(data, fields);
-    unsettled.add(stored);
-    return stored.finally(() => unsettled.delete(stored));
+    const data = requireData(isPromise ? await abortable(Promise.resolve(body), signal ?? options.signal) : body);
+    const appends = active.firstOr(() => ({ queue: new AppendQueue(poster(sendPlain), options.signal), unsettled: new Set() }));
+    const stored = queueFor(key, appends.queue).append(data, fields);
+    appends.unsettled.add(stored);
+    return stored.finally(() => {
+      appends.unsettled.delete(stored);
+      if (appends.unsettled.size === 0) active.delete(appends);
+    });
   };
   stream.appendStream = async (source, given) => (await afterAppends(given?.signal)).appendStream(source, given);
   stream.close = async (given) => {

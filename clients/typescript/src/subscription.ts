@@ -54,8 +54,10 @@ const WAKE_STREAM = { headers: { "stream-retention-age": "3600" } };
 export class Subscription {
   readonly #transport: Transport;
   readonly #path: string;
+  readonly #signal: AbortSignal | undefined;
 
-  constructor(transport: Transport, id: string) {
+  constructor(transport: Transport, id: string, signal?: AbortSignal) {
+    this.#signal = signal;
     this.#transport = transport;
     this.#path = subscriptionPath(id);
   }
@@ -64,7 +66,7 @@ export class Subscription {
   async create(config: SubscriptionConfig): Promise<this> {
     const { type = config.webhook ? "webhook" : "pull-wake", wake_stream, start, fork_start, wake_on_close } = config;
     if (wake_stream) {
-      const call = { retryMs: this.#transport.retryMs };
+      const call = { retryMs: this.#transport.retryMs, signal: this.#signal };
       await new Lifecycle(sendAlone(this.#transport), wake_stream).create("application/json", WAKE_STREAM, call).catch((error) => {
         if (!hasCode(error, "stream_exists", "forbidden")) throw error;
       });
@@ -101,7 +103,7 @@ export class Subscription {
   /** Sets the acknowledged offset. `now` skips the pending messages, and `-1` replays the stream. */
   async seek(stream: string, offset: string): Promise<void> {
     // A repetition could skip newer messages.
-    await this.#transport.request(`${this.#path}/seek`, { json: { stream, offset } });
+    await this.#transport.request(`${this.#path}/seek`, { json: { stream, offset }, signal: this.#signal });
   }
 
   async delete(): Promise<void> {
@@ -110,6 +112,6 @@ export class Subscription {
 
   #request(method: string, route: string, json?: object): Promise<Response> {
     const call = { idempotent: true, needsUpgrade: true, persistent: true, retryMs: this.#transport.retryMs };
-    return this.#transport.request(this.#path + route, { ...call, init: { method }, json });
+    return this.#transport.request(this.#path + route, { ...call, init: { method }, json, signal: this.#signal });
   }
 }

@@ -1,5 +1,6 @@
 // Caches the access token of the current user, and renews it.
 import { fromBase64 } from "./base64.js";
+import { RequestSet } from "./request_scope.js";
 import { abortable, type Signal, timer } from "./waiting.js";
 
 /** An access token, or a function that obtains a new one. The function returns `undefined` if there is none. */
@@ -23,8 +24,8 @@ export class Session {
   /** The newest token, even if it has expired or was rejected. */
   last: Token | undefined;
   readonly #source: TokenSource | undefined;
+  readonly #pending = new RequestSet<Promise<Token>>();
   #token: Token | undefined;
-  #pending: Promise<Token> | undefined;
   /** The subject of the first token, or that token itself if it has none. */
   #user: string | undefined;
 
@@ -36,7 +37,7 @@ export class Session {
   async token(timeoutMs: number, signal: Signal | null | undefined): Promise<Token> {
     const cached = this.#valid();
     if (cached && Date.now() < cached.renewAt && !cached.isInsufficient) return cached;
-    const pending = (this.#pending ??= this.#obtain());
+    const pending = this.#pending.firstOr(() => this.#obtain());
     const waitMs = cached && !cached.isInsufficient ? Math.min(timeoutMs / 2, RENEWAL_WAIT_MS) : timeoutMs;
     const limit = timer(waitMs);
     try {
@@ -50,7 +51,7 @@ export class Session {
     } finally {
       limit.cancel();
       // Also after a timeout: a call that hangs must not block later requests.
-      if (this.#pending === pending) this.#pending = undefined;
+      this.#pending.delete(pending);
     }
   }
 

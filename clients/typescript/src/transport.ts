@@ -3,10 +3,11 @@ import type { Call, Result } from "./call.js";
 import { isMisconfiguration } from "./diagnosis.js";
 import { type HoldfastError, unknownOutcome } from "./error.js";
 import { Nodes } from "./nodes.js";
+import { RequestSet } from "./request_scope.js";
 import { isDenial, isIdempotent, isProxyPage, isRead, outcomeOf, retryAfterMs } from "./retry.js";
 import { isLongPoll, Sender } from "./sender.js";
 import { Session, type TokenSource } from "./token.js";
-import { backoffMs, sleep, throwIfAborted } from "./waiting.js";
+import { abortable, backoffMs, sleep, throwIfAborted } from "./waiting.js";
 
 export type { Call, Origin, Result } from "./call.js";
 
@@ -22,7 +23,10 @@ export interface HoldfastOptions {
   live?: "auto" | "poll";
   /** How long a request is retried after its first failure. Loops and writers have no limit. Default: 30,000. */
   retryMs?: number;
-  /** A fixed interval for the requests that writes share, up to 1,000; twice as long if there are many. Default: it follows the load. */
+  /**
+   * A fixed interval for the requests that writes share, up to 1,000; twice as long if there are many. Default: it
+   * follows the load. In workerd, it is the interval of each writer, up to 10,000. Default: none.
+   */
   batchIntervalMs?: number;
   /** Called with each failure that is followed by a retry. Default: long retries go to `console.warn`. */
   onRetry?: (error: HoldfastError) => void;
@@ -43,7 +47,7 @@ export class Transport {
   readonly sender: Sender;
   readonly #options: HoldfastOptions;
   readonly #nodes: Nodes;
-  readonly #resetListeners = new Set<() => void>();
+  readonly #resetListeners = new RequestSet<() => void>();
   #session: Session;
   #warnAt = 0;
 
@@ -64,7 +68,7 @@ export class Transport {
   resetToken(): void {
     this.#session = new Session(this.#options.token);
     for (const listener of this.#resetListeners) listener();
-    for (const attempt of this.#nodes.interruptible.keys()) attempt.abort(new Error("the access token was reset"));
+    for (const { attempt } of this.#nodes.interruptible) attempt.abort(new Error("the access token was reset"));
   }
 
   /** Returns a function that removes the listener. */
@@ -89,9 +93,9 @@ export class Transport {
     if (!base) throw new TypeError(`${request.url} is not below any of ${this.urls.join(", ")}`);
     const { method, headers } = request;
     const session = isRead(method) ? undefined : this.#session;
-    // A retry needs the body again.
-    const body = isRead(method) ? undefined : await request.arrayBuffer();
     const signal = init?.signal ?? (input instanceof Request ? input.signal : undefined);
+    // A retry needs the body again.
+    const body = isRead(method) ? undefined : await abortable(request.arrayBuffer(), signal);
     const call = { init: { ...init, method, headers, body }, signal, session };
     const { response, error } = await send(request.url.slice(base.length), call);
     if (error && !response) throw error;

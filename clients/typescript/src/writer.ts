@@ -6,6 +6,7 @@ import type { CreateOptions, Ending, Lifecycle } from "./lifecycle.js";
 import { type CloseReason, isJson, offsetsBefore } from "./message.js";
 import type { Outbox } from "./outbox.js";
 import { type Append, hasExactOffset, randomId, type Producers } from "./producer.js";
+import { captureRequest } from "./request_scope.js";
 import type { Call, Transport } from "./transport.js";
 import { Condition, onAbort, Trigger } from "./waiting.js";
 import type { Fields, Reply, Send, Write } from "./write.js";
@@ -33,8 +34,11 @@ export interface WriterOptions {
 export interface Writing {
   transport: Transport;
   producers: Producers;
-  outbox: Outbox;
+  /** Absent where writers cannot share requests. */
+  outbox?: Outbox;
   send: Send;
+  /** The least time between two batches of a writer that are not full. It is zero if the outbox paces them. */
+  intervalMs: number;
 }
 
 interface Sent extends Append {
@@ -51,6 +55,8 @@ const ENTRY_BYTES = 16;
 /** An application waits for each append if this many in a row have followed an acknowledgement within a millisecond. */
 const AWAITED_STREAK = 3;
 const RESOLVED = Promise.resolve();
+
+const ofOtherRequest = () => new TypeError("in workerd, a writer belongs to the request that has created it; create one per request");
 
 const newProducer = () => ({ id: randomId(), epoch: 0, seq: 0, abandon: new Trigger() });
 
@@ -69,6 +75,8 @@ export class Writer<T = unknown> {
   readonly #unlink: () => void;
   readonly #unsent: Batch[] = [];
   #last: Promise<unknown> | undefined;
+  /** The last batch for which `flush()` or `close()` waits. */
+  #flushed: Batch | undefined;
   #bufferedBytes = 0;
   #producer = newProducer();
   #error: unknown;
@@ -76,6 +84,9 @@ export class Writer<T = unknown> {
   #state: "open" | "ending" | "ended" = "open";
   #acknowledgedAt = -Infinity;
   #awaitedStreak = 0;
+  readonly #isOwnRequest = captureRequest();
+  /** Present while the interval since the last batch lasts. */
+  #pause: ReturnType<typeof setTimeout> | undefined;
 
   constructor(client: Writing, stream: Lifecycle, options: WriterOptions, session = client.transport.session) {
     const { maxBufferBytes = 16 << 20, maxBatchBytes = 512 << 10, maxInFlight = 4, keepAliveMs = Infinity } = options;
@@ -86,7 +97,9 @@ export class Writer<T = unknown> {
     this.#client = client;
     this.#stream = stream;
     this.#call = { persistent: true, interruptible: true, session, signal };
-    this.#keepAlive = new KeepAlive(client.transport, stream, this.#call, keepAliveMs, (error) => {
+    // A keep-alive must not precede every batch. The idle timeout may still require that.
+    const silenceMs = Math.max(keepAliveMs, 2 * client.intervalMs);
+    this.#keepAlive = new KeepAlive(client.transport, stream, this.#call, silenceMs, (error) => {
       // A writer that is ending may have closed the stream itself, and the data may be that of a first append in flight.
       const isAmbiguous = this.#state !== "open" || (stream.firstSeq !== undefined && this.#inFlight.length > 0);
       if (!isAmbiguous) this.#refuse(stream.explain(error));
@@ -105,6 +118,7 @@ export class Writer<T = unknown> {
 
   /** Resolves when the stream is created and the buffer is less than half full. Rejects if the writer has failed. */
   get ready(): Promise<void> {
+    if (!this.#isOwnRequest()) return Promise.reject(ofOtherRequest());
     const hasCapacity = () => !this.#isCreating && this.#bufferedBytes < this.#limits.maxBufferBytes / 2;
     if (hasCapacity() && this.#error === undefined) return RESOLVED;
     return this.#changed.until(() => this.signal.aborted || hasCapacity()).then(() => this.#throwIfFailed());
@@ -115,6 +129,7 @@ export class Writer<T = unknown> {
    * The promise may be ignored: `flush()`, `close()` and `signal` report a failure too.
    */
   append(value: T): Promise<string> {
+    if (!this.#isOwnRequest()) return Promise.reject(ofOtherRequest());
     if (this.#state !== "open" && !this.signal.aborted) return Promise.reject(new TypeError("the writer has ended"));
     try {
       this.#throwIfFailed();
@@ -155,15 +170,23 @@ export class Writer<T = unknown> {
   }
 
   #end<R>(finish: () => Promise<R>): Promise<R> {
+    if (!this.#isOwnRequest()) return Promise.reject(ofOtherRequest());
     this.#state = "ending";
     return finish().finally(() => {
       this.#state = "ended";
       this.#keepAlive.stop();
+      clearTimeout(this.#pause);
       this.#unlink();
     });
   }
 
   async #drain(): Promise<void> {
+    if (!this.#isOwnRequest()) throw ofOtherRequest();
+    const last = this.#unsent.at(-1);
+    if (last && this.#client.intervalMs > 0) {
+      this.#flushed = last;
+      this.#sendBatches();
+    }
     await this.#last?.catch(() => {});
     await this.#changed.until(() => !this.#isCreating);
   }
@@ -204,9 +227,9 @@ export class Writer<T = unknown> {
     // Until the incarnation is known, a second batch could reach a recreated stream.
     const window = this.#stream.incarnation ? this.#limits.maxInFlight : 1;
     while (!this.#isCreating && this.#unsent.length > 0 && this.#inFlight.length < window) {
-      const [oldest] = this.#inFlight;
       // A batch that has a successor is full.
-      if (oldest && this.#unsent.length === 1 && !this.#client.outbox.mayOverlap(oldest.queuedAt)) return;
+      if (this.#unsent.length === 1 && this.#shouldGather()) return;
+      if (this.#client.intervalMs > 0) this.#startPause();
       const { id, epoch, abandon } = this.#producer;
       const sent = { id, epoch, seq: this.#producer.seq++, abandon, batch: this.#unsent.shift()!, queuedAt: performance.now() };
       this.#inFlight.push(sent);
@@ -214,6 +237,23 @@ export class Writer<T = unknown> {
         if (!sent.abandon.aborted) this.#fail(error, unknownOutcome("an append", error));
       });
     }
+  }
+
+  /** Whether the only unsent batch should wait for further appends. */
+  #shouldGather(): boolean {
+    const { outbox } = this.#client;
+    const [oldest] = this.#inFlight;
+    if (outbox) return oldest !== undefined && !outbox.mayOverlap(oldest.queuedAt);
+    const isAwaited = this.#unsent[0] === this.#flushed || this.#awaitedStreak >= AWAITED_STREAK;
+    return this.#pause !== undefined && !isAwaited;
+  }
+
+  #startPause(): void {
+    clearTimeout(this.#pause);
+    this.#pause = setTimeout(() => {
+      this.#pause = undefined;
+      this.#sendBatches();
+    }, this.#client.intervalMs);
   }
 
   async #send(sent: Sent): Promise<void> {
