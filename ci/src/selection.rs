@@ -92,7 +92,7 @@ mod tests {
             step("a"),
             step("b").needs(&["a"]),
             step("part").only_by_name(),
-            step("c").only_in_full(&["ci/c/"]),
+            step("c").only_in_full(&["src/c/"]),
             step("d").needs(&["b"]).after(&["c"]).only_in_full(&[]),
             step("e").needs(&["d"]).only_in_full(&["docs/e.md"]),
         ];
@@ -119,7 +119,7 @@ mod tests {
         for (scope, expected) in [
             (Scope::Default, "ab"),
             (changed("README.md"), "ab"),
-            (changed("ci/c/run"), "abc"),
+            (changed("src/c/run"), "abc"),
             (changed("docs/e.md"), "abde"),
         ] {
             assert_eq!(selected(Selection::Gate { from: None, scope }).unwrap(), expected);

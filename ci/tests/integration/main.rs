@@ -2,5 +2,6 @@
 
 mod documents;
 mod features;
+mod installer;
 mod licences;
 mod tidy;

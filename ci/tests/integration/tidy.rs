@@ -9,6 +9,8 @@
 
 mod imports;
 mod layers;
+mod locks;
+mod paths;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,6 +19,7 @@ use std::{
 };
 
 use ci::layers::LAYERS;
+use ci::shell::Shell;
 
 /// Each crate outside of `node` with the crates that it may depend on.
 const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
@@ -96,6 +99,14 @@ fn root() -> PathBuf {
         .parent()
         .expect("ci/ lies in the workspace")
         .to_path_buf()
+}
+
+/// The files that the next commit may contain, relative to the root.
+fn repository_files() -> Vec<String> {
+    let command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", "-z"];
+    let listing = Shell::default().read(&command).expect("a git repository");
+    let files = listing.split_terminator('\0').map(str::to_owned);
+    files.filter(|file| root().join(file).is_file()).collect()
 }
 
 fn rust_files(folder: &Path) -> Vec<PathBuf> {
