@@ -10,7 +10,7 @@ import { type HandlerContext, Park, scopeOf } from "./job.js";
 import { type Ending, endingOf, Lifecycle } from "./lifecycle.js";
 import { claim, lastSeqOf, readLastSeq } from "./ownership.js";
 import { reschedule } from "./reschedule.js";
-import type { Responding } from "./respond.js";
+import type { Responding } from "./responding.js";
 import type { ResponseAttempt, Scope, Suspension } from "./scope.js";
 import { claimSeqOf, fenceOf, lastAttemptOf, STAGES } from "./seq.js";
 import type { Call } from "./transport.js";

@@ -5,7 +5,7 @@ import { subscribeToChats } from "./chat_subscription.js";
 import { hasCode, requirePositive } from "./error.js";
 import type { Job } from "./job.js";
 import type { Ending } from "./lifecycle.js";
-import type { RespondOptions } from "./respond.js";
+import type { RespondOptions } from "./responding.js";
 import type { Source } from "./source.js";
 import type { Transport } from "./transport.js";
 import { abortable } from "./waiting.js";

@@ -3,8 +3,28 @@ import { hasCode, HoldfastError } from "./error.js";
 import { markInterruption } from "./interruption.js";
 import type { Failure } from "./job.js";
 import type { Call, Transport } from "./transport.js";
-import type { Wake } from "./wake.js";
 import { sleep, timer } from "./waiting.js";
+
+export interface WakeStream {
+  path: string;
+  acked_offset: string;
+  tail_offset: string;
+  has_pending: boolean;
+  incarnation?: string;
+  /** That of the first pending message. Absent until all nodes have version 0.4.0. */
+  attempt?: number;
+  /** Its close is pending. */
+  closed?: boolean;
+}
+
+export interface Wake {
+  wake_id: string;
+  generation: number;
+  streams: WakeStream[];
+  /** Sorts after that of every earlier wake. Absent until all nodes have version 0.5.0. */
+  fence?: string;
+  max_attempts?: number | null;
+}
 
 export interface Claim extends Wake {
   token: string;

@@ -1,5 +1,4 @@
 // The reader of one stream on a shared connection: its position, and the events that its loop has not taken yet.
-import type { Connection } from "./connection.js";
 import { type Cursor, type FeedRequest, isBehind, MISSING, type Selection } from "./feed.js";
 import { type FeedEvent, isAbsence, partAfter } from "./item.js";
 import { bytesBetween, incarnationOf } from "./message.js";
@@ -8,6 +7,13 @@ import { Condition } from "./waiting.js";
 /** A reader with a longer queue leaves the connection, and joins again when it has consumed the queue. */
 const QUEUE_BYTES = 1 << 20;
 const ITEM_BYTES = 256;
+
+/** What a reader needs of the connection that serves it. */
+interface Connection {
+  readonly demand: Condition;
+  add(reader: Reader): void;
+  remove(reader: Reader): void;
+}
 
 export class Reader {
   readonly stream: string;

@@ -2,33 +2,12 @@
 import { DELETED, hasCode, messageOf, requirePositive } from "./error.js";
 import { isTimeout } from "./interruption.js";
 import { type Failure, failureOf, type HandlerContext, type Job, runJob, SCOPE } from "./job.js";
-import type { Lease } from "./lease.js";
+import type { Lease, Wake, WakeStream } from "./lease.js";
 import { AS_MESSAGES, type CloseReason, closeReasonOf, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
 import { Scope, type Suspension } from "./scope.js";
 import type { Transport } from "./transport.js";
 import { afterAbort, GRACE_MS, onAbort, sleep } from "./waiting.js";
-
-export interface WakeStream {
-  path: string;
-  acked_offset: string;
-  tail_offset: string;
-  has_pending: boolean;
-  incarnation?: string;
-  /** That of the first pending message. Absent until all nodes have version 0.4.0. */
-  attempt?: number;
-  /** Its close is pending. */
-  closed?: boolean;
-}
-
-export interface Wake {
-  wake_id: string;
-  generation: number;
-  streams: WakeStream[];
-  /** Sorts after that of every earlier wake. Absent until all nodes have version 0.5.0. */
-  fence?: string;
-  max_attempts?: number | null;
-}
 
 /** Handles one message of a JSON stream. If it throws, the message is delivered again after a backoff. */
 export type Handler<T = unknown> = (message: Message<T>, context: HandlerContext) => unknown;

@@ -3,11 +3,11 @@ import { fromBase64 } from "./base64.js";
 import { HoldfastError } from "./error.js";
 import type { Failure } from "./job.js";
 import type { SigningKeys } from "./keys.js";
-import { type Ack, Lease } from "./lease.js";
+import { type Ack, Lease, type Wake } from "./lease.js";
 import { subscriptionPath } from "./paths.js";
 import type { Transport } from "./transport.js";
 import { recordUnfinished, takeRepeated } from "./turns.js";
-import { handleWake, type HandlingOptions, type JobHandler, logError, validateHandling, type Wake } from "./wake.js";
+import { handleWake, type HandlingOptions, type JobHandler, logError, validateHandling } from "./wake.js";
 import { onAbort, throwIfAborted } from "./waiting.js";
 
 export interface WebhookRequest {
