@@ -4,8 +4,14 @@ import { subscriptionPath } from "./paths.js";
 import { Subscription, type SubscriptionConfig } from "./subscription.js";
 import type { Transport } from "./transport.js";
 
-/** There is no `max_attempts`. A response counts its own attempts, and a parked chat would leave its answers open. */
 const SETTINGS = { start: "earliest", fork_start: "fork_offset", concurrency: 256, lease_ttl_ms: 10_000 } as const;
+
+/**
+ * Only with `max_attempts` does the server isolate a question that crashes its worker, which would otherwise use up the
+ * attempts of that worker's other answers. The limit is never reached, because a parked chat would leave its answers
+ * open. Webhooks get none: two restarts of their receiver would make all its answers wait for each other.
+ */
+const WORKER_MAX_ATTEMPTS = 1_000_000;
 
 /** What decides which questions arrive, and where. An operator may tune everything else. */
 function essentialsOf({ pattern, webhook, fork_start = "earliest" }: SubscriptionConfig): Record<string, string | null> {
@@ -14,7 +20,7 @@ function essentialsOf({ pattern, webhook, fork_start = "earliest" }: Subscriptio
 
 /** Creates the subscription, or checks that the existing one is suitable. It never changes one. */
 export async function subscribeToChats(transport: Transport, id: string, pattern: string, url: string | undefined, signal: AbortSignal | undefined): Promise<void> {
-  const delivery = url === undefined ? { wake_stream: `wake/${id}` } : { webhook: { url } };
+  const delivery = url === undefined ? { wake_stream: `wake/${id}`, max_attempts: WORKER_MAX_ATTEMPTS } : { webhook: { url } };
   const config = { ...SETTINGS, ...delivery, pattern };
   try {
     await new Subscription(transport, id, signal).create(config);

@@ -6,11 +6,15 @@ from ._subscription import AsyncSubscription
 from ._transport import Transport
 from ._wire import subscription_path
 
+# Only with `max_attempts` does the server isolate a question that crashes its worker, which would otherwise use up the
+# attempts of that worker's other answers. The limit is never reached, because a parked chat would leave its answers
+# open. Webhooks get none: two restarts of their receiver would make all its answers wait for each other.
+WORKER_MAX_ATTEMPTS = 1_000_000
+
 
 async def subscribe_to_chats(transport: Transport, name: str, pattern: str, url: str | None) -> None:
     """Creates the subscription, or checks that the existing one is suitable. It never changes one."""
     try:
-        # There is no `max_attempts`. A response counts its own, and a parked chat would leave its answers open.
         await AsyncSubscription(transport, name).create(
             pattern=pattern,
             wake_stream=None if url else f"wake/{name}",
@@ -19,6 +23,7 @@ async def subscribe_to_chats(transport: Transport, name: str, pattern: str, url:
             fork_start="fork_offset",
             concurrency=256,
             lease=10,
+            max_attempts=None if url else WORKER_MAX_ATTEMPTS,
         )
     except Conflict as error:
         if error.code != "SUBSCRIPTION_ALREADY_EXISTS":

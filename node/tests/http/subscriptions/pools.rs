@@ -1,7 +1,9 @@
 //! Several wakes in flight, and streams that fail.
 
+use std::{collections::BTreeMap, time::Duration};
+
 use futures_util::future::join_all;
-use net::clock::Clock;
+use net::{clock::Clock, rt};
 use net_testkit::TestClock;
 use serde_json::{Value, json};
 
@@ -110,6 +112,72 @@ fn a_released_stream_returns_after_its_delay_and_is_parked_with_its_error() {
             json!({ "retried": 1 })
         );
         assert_eq!(status(server, "s").await["status"], "active");
+    });
+}
+
+/// Claims all wakes that are ready after any backoff, a little apart, so that their leases expire one after another.
+async fn claim_all(server: &Server, worker: &str) -> Vec<Value> {
+    rt::sleep(Duration::from_secs(90)).await;
+    let mut wakes = Vec::new();
+    loop {
+        let reply = claim(server, "s", worker).await;
+        if reply.status != 200 {
+            return wakes;
+        }
+        wakes.push(reply.body);
+        rt::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+async fn subscribe_strictly(server: &Server) {
+    let fields = json!({ "pattern": "chat/*", "concurrency": 8, "max_attempts": 1, "lease_ttl_ms": 4000 });
+    subscribe(server, "s", fields).await;
+}
+
+#[test]
+fn the_jobs_of_three_killed_workers_run_in_parallel_and_none_is_blamed() {
+    with_server(async |server: &Server| {
+        subscribe_strictly(server).await;
+        write(server, &["a", "b"]).await;
+        for worker in 0..3 {
+            assert_eq!(claim_all(server, &format!("w{worker}")).await.len(), 2 + worker);
+            // A job that has never been interrupted, and whose lease is the last to expire.
+            write(server, &[&format!("new-{worker}")]).await;
+            claim(server, "s", &format!("w{worker}")).await.expect(200);
+        }
+        assert_eq!(claim_all(server, "survivor").await.len(), 5);
+        assert_eq!(status(server, "s").await["parked_streams"], 0);
+    });
+}
+
+#[test]
+fn a_job_that_kills_its_workers_is_parked_although_new_jobs_keep_arriving() {
+    with_server(async |server: &Server| {
+        subscribe_strictly(server).await;
+        write(server, &["a", "poison", "z"]).await;
+        let mut losses = BTreeMap::<String, u32>::new();
+        for round in 0..15 {
+            if round < 5 {
+                write(server, &[&format!("new-{round}")]).await;
+            }
+            let wakes = claim_all(server, "w").await;
+            let is_killed = wakes.iter().any(|wake| path(wake) == "chat/poison");
+            for wake in &wakes {
+                match is_killed {
+                    true => *losses.entry(path(wake).into()).or_default() += 1,
+                    false => drop(in_wake(server, "s/ack", wake, done(path(wake), 5)).await.expect(200)),
+                }
+            }
+        }
+        let found = status(server, "s").await;
+        assert_eq!(found["deferred_streams"][0]["path"], "chat/poison");
+        assert_eq!(
+            json!([found["pending_streams"], found["parked_streams"]]),
+            json!([1, 1])
+        );
+        assert_eq!(losses.remove("chat/poison"), Some(5));
+        // A response has five attempts by default, so the others still get their answers.
+        assert_eq!(losses.values().max(), Some(&4), "{losses:?}");
     });
 }
 

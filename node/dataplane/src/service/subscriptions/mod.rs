@@ -11,7 +11,7 @@
 //! | `outbox` | notifying subscriptions of changed streams |
 //! | `wakes`, `timers` | issuing and expiring wakes; their timers while the time of a group stands still |
 //! | `unsent` | which webhooks this node may send |
-//! | `disruptions` | whether a failover or an outage may have broken a wake |
+//! | `disruptions`, `lost_workers` | whether a failover, an outage or a deployment may have broken a wake |
 //! | `delivery`, `payload`, `base_url` | delivering wakes; their JSON; the URL for callbacks |
 //! | `response`, `undelivered` | what the response to a webhook acknowledges; why a delivery has failed |
 //! | `keys` | the keys that sign webhooks |
@@ -29,6 +29,7 @@ mod jobs;
 pub mod keys;
 pub mod lease;
 mod lifecycle;
+mod lost_workers;
 mod operator;
 mod outbox;
 mod payload;
@@ -86,6 +87,7 @@ pub struct Subscriptions {
     quotas: Arc<Quotas>,
     turns: turns::Turns,
     unsent: unsent::Unsent,
+    lost_workers: lost_workers::LostWorkers,
     entropy: Arc<dyn Entropy>,
     counters: Counters,
 }
@@ -113,6 +115,7 @@ impl Subscriptions {
             quotas,
             turns: turns::Turns::default(),
             unsent: unsent::Unsent::default(),
+            lost_workers: lost_workers::LostWorkers::default(),
             entropy,
         }
     }

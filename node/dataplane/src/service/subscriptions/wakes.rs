@@ -19,6 +19,7 @@ use super::{
     Subscriptions,
     disruptions::Disruptions,
     error::SubscriptionError,
+    lost_workers::EXPIRY_LATE_MS,
     queries::{Granted, Undelivered},
     router::{Freshness, failure},
 };
@@ -32,9 +33,6 @@ const IDLE_PAUSE: Duration = Duration::from_millis(20);
 /// The shortest interval between two wake events of a subscription. Each costs three log entries and reaches all idle
 /// workers, while busy ones claim without it.
 const EVENT_INTERVAL: Duration = Duration::from_millis(10);
-
-/// A leader that finds an expired lease so late was not running in time, in milliseconds.
-const EXPIRY_LATE_MS: u64 = 1000;
 
 /// How long the groups of a failed wake have to show that they are available.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -106,6 +104,7 @@ impl Subscriptions {
                 let is_interrupted = self.has_endings()
                     && (is_late
                         || !lease.wake.is_delivered
+                        || self.judge_lost_worker(&row, &lease)?
                         || Box::pin(self.is_disrupted(&row, &lease, &disruptions)).await);
                 Box::pin(self.lapse(&lease, is_interrupted)).await?
             }

@@ -10,10 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::ending::Ending;
 use super::op::{Cause, Disposition};
 use super::row::{Lease, Progress};
-use crate::stream::subscription::{Link, RowSource, Subscription, Transaction};
+use crate::stream::subscription::{Link, RowSource, Subscription, Transaction, View};
 
 /// After so many ambiguous losses a stream is a suspect.
 const SUSPECT_AFTER: u32 = 2;
+
+/// A leader excuses the loss of a worker until one of its streams has been interrupted so often.
+const EXCUSED_LOSSES_MAX: u32 = 3;
 
 /// A suspect that waits for another is examined again after one to two times this delay, in milliseconds.
 const SUSPECT_WAIT_MS: u64 = 1000;
@@ -110,6 +113,34 @@ impl Ending<'_> {
 
     fn is_loss(self) -> bool {
         matches!(self, Self::Expired | Self::TimedOut | Self::Rejected(_, Cause::Gateway))
+    }
+}
+
+impl<S: RowSource> View<'_, S> {
+    /// Whether the leader reports the loss of the worker with these wakes as an interruption, so that it makes no suspects.
+    ///
+    /// A rolling deployment can kill the worker that has taken over from a killed one, and all its jobs would then run one
+    /// at a time. A stream that crashes its workers goes on doing so, and becomes a suspect two losses later. The leader
+    /// decides this, because replicas of every version must apply a loss alike.
+    pub fn excuses_loss(&self, subscription: &Subscription, wakes: &[Lease]) -> Result<bool, S::Error> {
+        // The loss of a single wake counts against its stream.
+        if wakes.len() < 2 {
+            return Ok(false);
+        }
+        let mut makes_suspect = false;
+        for wake in wakes {
+            for entry in self.listing(&subscription.id, wake.generation)? {
+                let link = self.link(&subscription.id, &entry.stream)?;
+                let Some(failures) = link.and_then(|link| link.progress?.failures) else {
+                    continue;
+                };
+                if failures.ambiguous >= SUSPECT_AFTER || failures.excused >= EXCUSED_LOSSES_MAX {
+                    return Ok(false);
+                }
+                makes_suspect |= failures.ambiguous + 1 == SUSPECT_AFTER;
+            }
+        }
+        Ok(makes_suspect)
     }
 }
 
