@@ -151,5 +151,7 @@ def test_both_clients_have_the_documented_finish_reasons():
     assert set(re.findall(r"`(\w+)`", "".join(rows))) == _finish_reasons.FAILURES == set(in_typescript)
 
 
-def test_adapter_with_each_version_of_the_ai_sdk(url):
-    check_call([NODE, "--test-reporter=spec", "ai-sdk.test.mjs"], env=os.environ | {"URL": url}, timeout=TIMEOUT)
+def test_adapter_and_transport_of_the_ai_sdk(url):
+    # At once, because the tests of the transport mostly wait.
+    runner = [NODE, "--test", "--test-concurrency=2", "--test-reporter=spec"]
+    check_call([*runner, "ai-sdk.test.mjs", "use-chat.test.mjs"], env=os.environ | {"URL": url}, timeout=TIMEOUT)

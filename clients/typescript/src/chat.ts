@@ -101,13 +101,19 @@ export class Chat {
   }
 
   /** The last turns as they are now. A chat that does not exist has none. */
-  async read({ last = LAST_DEFAULT, signal }: ChatReadOptions = {}): Promise<Turn[]> {
-    const messages = await read(this.#transport, this.name, { last, signal }).catch((error: unknown) => {
+  async read(options: ChatReadOptions = {}): Promise<Turn[]> {
+    const loaded = await Chat.load(this, options);
+    return loaded.map(({ turn }) => turn);
+  }
+
+  /** `read()` with the stored values. It is static because the package exports only the type of an instance. */
+  static async load(chat: Chat, { last = LAST_DEFAULT, signal }: ChatReadOptions): Promise<LoadedTurn[]> {
+    const messages = await read(chat.#transport, chat.name, { last, signal }).catch((error: unknown) => {
       if (!hasCode(error, "stream_not_found")) throw error;
       return [];
     });
-    const turns: Turn[] = [];
-    for await (const { turn } of loadTurns(this.#transport, this.name, messages, signal)) turns.push(turn);
+    const turns: LoadedTurn[] = [];
+    for await (const loaded of loadTurns(chat.#transport, chat.name, messages, signal)) turns.push(loaded);
     return turns;
   }
 

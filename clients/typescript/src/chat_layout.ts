@@ -11,7 +11,7 @@ export interface Question {
 /** An id is one segment of a name, so it cannot reach the answers of another chat. */
 const ID = /^[\w-]{1,128}$/;
 
-const isId = (id: unknown) => typeof id === "string" && ID.test(id);
+export const isId = (id: unknown): boolean => typeof id === "string" && ID.test(id);
 
 /** Any client that may append can store other values in a chat. */
 export function isQuestion(value: unknown): value is Question {

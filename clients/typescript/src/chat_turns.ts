@@ -24,6 +24,8 @@ export interface Turn extends Question, AnswerContent {
 
 export interface LoadedTurn {
   turn: Turn;
+  /** The answer as it is stored. A turn lacks the order of strings and parts. */
+  values: unknown[];
   /** The offset at which the answer continues, unless its stream is missing. */
   offset?: string;
 }
@@ -69,7 +71,8 @@ export async function* loadTurns(transport: Transport, chat: string, messages: M
     const answers = await loadAnswers(transport, page.map(({ value }) => answerStreamOf(chat, value.id)), signal);
     for (const { value: { id, prompt }, next } of page) {
       const { chunks, offset, closeReason } = answers.get(answerStreamOf(chat, id))!;
-      yield { turn: { id, prompt, ...contentOf(chunks.flat()), closeReason, next }, offset };
+      const values = chunks.flat();
+      yield { turn: { id, prompt, ...contentOf(values), closeReason, next }, values, offset };
     }
   }
 }

@@ -1,0 +1,127 @@
+// The application's route for one chat, which the transport of `useChat` calls through chat_route_client.ts.
+//
+//     GET                           the last turns, as JSON
+//     GET ?answer=ID&offset=OFFSET  the updates of an answer, as server-sent events
+//     PUT ?ask=ID                   stores the body as a question
+//     PUT ?stop=ID                  stops its answer
+//
+// Every request can be repeated. The writes are PUT, which a browser does not send from another site without CORS.
+import { Chat, type ChatOptions } from "./chat.js";
+import { joinDeltas } from "./chat_chunks.js";
+import { isId, type Question } from "./chat_layout.js";
+import { requirePositive } from "./error.js";
+import { withHeartbeat } from "./heartbeat.js";
+import type { Holdfast } from "./holdfast.js";
+import type { CloseReason } from "./message.js";
+import { onAbort } from "./waiting.js";
+
+export interface ServeChatOptions extends ChatOptions {
+  /** The number of turns that a page loads. Default: 50. */
+  last?: number;
+  /** A longer question gets 413. Default: 65,536. */
+  maxQuestionBytes?: number;
+}
+
+/** What is stored of an answer, or a piece of that. */
+export interface AnswerValues {
+  values: unknown[];
+  closeReason?: CloseReason;
+}
+
+export type RouteTurn = Question & AnswerValues;
+
+/** A heartbeat has no field. */
+export interface RouteEvent extends Partial<AnswerValues> {
+  /** Another attempt has begun. */
+  discard?: boolean;
+  /** Where the next request continues. It names the attempt, so that request learns of a discard that it has missed. */
+  offset?: string;
+}
+
+/** Shorter than the time limit of a serverless function, so that the page can tell that limit from an outage. */
+const HEARTBEAT_MS = 5000;
+/** The URL is the same for all users. `no-transform` prevents compression, which would buffer the events. */
+const NOT_CACHED = { "cache-control": "no-store, no-transform" };
+
+/** Serves `loadChat()` and its transport. Derive `name` from the signed-in user: nothing else checks access. */
+export async function serveChat(holdfast: Holdfast, name: string, request: Request, options: ServeChatOptions = {}): Promise<Response> {
+  const { subscription, last, maxQuestionBytes = 65_536 } = options;
+  requirePositive({ maxQuestionBytes });
+  const chat = holdfast.chat(name, { subscription });
+  const { method, signal } = request;
+  const parameters = new URL(request.url).searchParams;
+  const action = ["answer", "ask", "stop"].find((action) => parameters.has(action));
+  const allow = action === "ask" || action === "stop" ? "PUT" : "GET";
+  if (method !== allow) return new Response(`this request needs the method ${allow}`, { status: 405, headers: { allow } });
+  if (!action) return turnsOf(chat, last, signal);
+
+  const id = parameters.get(action)!;
+  if (!isId(id)) return new Response('the id of a question must be 1 to 128 letters, digits, "-" or "_"', { status: 400 });
+  if (action === "answer") {
+    const offset = parameters.get("offset");
+    return eventStream((ended) => updatesOf(holdfast, chat.answerStream(id), offset, ended), signal);
+  }
+  // The writes get no signal, so that they also finish if the page is closed right after a click.
+  if (action === "stop") {
+    await chat.stop(id);
+  } else {
+    const prompt = await textOfBody(request, maxQuestionBytes);
+    if (prompt === undefined) return new Response(`the question is longer than ${maxQuestionBytes} bytes`, { status: 413 });
+    await chat.ask(id, prompt);
+  }
+  return new Response(null, { status: 204 });
+}
+
+async function turnsOf(chat: Chat, last: number | undefined, signal: AbortSignal): Promise<Response> {
+  const turns = await Chat.load(chat, { last, signal });
+  const body = turns.map(({ turn: { id, prompt, closeReason }, values }): RouteTurn => {
+    // The page gets an open answer from its beginning when it resumes.
+    return { id, prompt, values: closeReason ? joinDeltas(values) : [], closeReason };
+  });
+  return new Response(JSON.stringify(body), { headers: { ...NOT_CACHED, "content-type": "application/json" } });
+}
+
+async function* updatesOf(holdfast: Holdfast, stream: string, offset: string | null, signal: AbortSignal): AsyncGenerator<RouteEvent, void> {
+  const history = holdfast.history(stream, { from: offset ? { next: offset } : undefined, signal });
+  for await (const { type, messages, closeReason } of history) {
+    const values = joinDeltas(messages.map(({ value }) => value));
+    yield { values, discard: type === "deleted", closeReason, offset: history.position?.next };
+  }
+}
+
+function eventStream(open: (signal: AbortSignal) => AsyncGenerator<RouteEvent, void>, signal: AbortSignal): Response {
+  // Some frameworks report a disconnect by the request's signal, and others by cancelling the body.
+  const disconnected = new AbortController();
+  onAbort(signal, () => disconnected.abort());
+  const events = withHeartbeat(open, {}, HEARTBEAT_MS, disconnected.signal);
+  const encoder = new TextEncoder();
+  const body = new ReadableStream<Uint8Array>({
+    async pull(controller) {
+      const { done, value } = await events.next();
+      if (done) controller.close();
+      else controller.enqueue(encoder.encode(`data: ${JSON.stringify(value)}\n\n`));
+    },
+    async cancel() {
+      disconnected.abort();
+      await events.return();
+    },
+  });
+  return new Response(body, { headers: { ...NOT_CACHED, "content-type": "text/event-stream", "x-accel-buffering": "no" } });
+}
+
+/** Returns nothing as soon as the body exceeds the limit. */
+async function textOfBody({ body }: Request, maxBytes: number): Promise<string | undefined> {
+  if (!body) return "";
+  const reader = body.getReader();
+  const decoder = new TextDecoder();
+  let text = "";
+  for (let bytes = 0; bytes <= maxBytes;) {
+    const { done, value } = await reader.read();
+    if (done) return text + decoder.decode();
+    bytes += value.length;
+    text += decoder.decode(value, { stream: true });
+  }
+  // A cancellation could close the connection before the response is sent.
+  reader.releaseLock();
+  return undefined;
+}
