@@ -7,7 +7,7 @@ const inBrowser = ["**/page.mjs", "node/api/src/http/console/**"];
 
 export default [
   js.configs.recommended,
-  ...typescript.configs.recommended.map((config) => ({ ...config, files: ["**/*.ts"] })),
+  ...typescript.configs.recommended.map((config) => ({ ...config, files: ["**/*.{ts,tsx}"] })),
   { files: inBrowser, languageOptions: { globals: globals.browser } },
   { ignores: inBrowser, languageOptions: { globals: globals.node } },
 ];

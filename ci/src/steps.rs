@@ -99,6 +99,8 @@ pub const STEPS: &[Step] = &[
         .installs(&["ci/ecosystem/run install"]),
     Step::new("recipes", "the recipes for model SDKs and the chat guide, with the released packages and a mock provider", |shell| script(shell, "ci/recipes/run")).needs(SERVER).after(&["tools", "server-packages"]).in_background()
         .installs(&["ci/recipes/run install"]),
+    Step::new("next", "the example with Next.js and useChat in a browser, and the client in the Edge runtime", |shell| script(shell, "ci/next/run")).needs(SERVER).after(&["tools", "recipes"]).in_background()
+        .only_in_full(&["ci/next/", "examples/next-chat/", "clients/typescript/src/"]).installs(&["ci/next/run install"]),
     Step::new("stores", "tiering, the audit and a restore on MinIO and SeaweedFS", stores).needs(SERVER).after(&["monitoring"]).in_background()
         .only_in_full(&["ci/s3/stores", "storage/s3/src/"]).installs(&["ci/s3/stores install"]),
     Step::new("python", "the built Python client: lints, types, installation, tests, and its example in a browser", |shell| script(shell, "ci/python/run")).needs(SERVER).after(&["ecosystem"]).in_background()
@@ -110,10 +112,10 @@ pub const STEPS: &[Step] = &[
     Step::new("client-runtimes", "the same suite in Bun, Deno and workerd", client_runtimes).needs(SERVER).after(&["tools", "clients"]).in_background()
         .only_in_full(&["clients/typescript/src/"]).installs(&["ci/clients/run install bun deno workerd"]),
     // Its browser tests time out on a busy machine, and cannot be changed.
-    Step::new("compatibility", "the guides, examples and clients of earlier releases, and an upgrade from the last one", |shell| script(shell, "ci/compatibility")).needs(SERVER).after(&["tools", "clients", "client-runtimes", "packages", "kubernetes", "stores", "examples", "chat-recovery", "typescript", "python-faults"]).in_background()
+    Step::new("compatibility", "the guides, examples and clients of earlier releases, and an upgrade from the last one", |shell| script(shell, "ci/compatibility")).needs(SERVER).after(&["tools", "clients", "client-runtimes", "packages", "kubernetes", "stores", "examples", "chat-recovery", "typescript", "next", "python-faults"]).in_background()
         .only_in_full(&["ci/compatibility", "ci/releases/", "clients/typescript/src/", "clients/python/src/"]).installs(&["ci/compatibility install"]),
     // It fills disks as fast as it can, so only simulations run beside it.
-    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "chat-recovery", "typescript", "ecosystem", "python", "python-faults", "compatibility"]).in_background()
+    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "chat-recovery", "typescript", "ecosystem", "next", "python", "python-faults", "compatibility"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
         .only_in_full(ENGINE_FILES),
