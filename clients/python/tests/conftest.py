@@ -12,6 +12,10 @@ from holdfast import AsyncHoldfast, Holdfast
 TIMEOUT = 60
 
 
+def pytest_configure(config):
+    config.addinivalue_line("markers", "full: too slow for the default gate; `ci/python/run runtimes` includes it")
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem):
     if inspect.iscoroutinefunction(test := pyfuncitem.obj):

@@ -1,5 +1,6 @@
 import asyncio
 import base64
+import datetime
 import hmac
 import json
 import math
@@ -11,6 +12,9 @@ from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519
 
 SECRET = "the secret of the node that requires access tokens"
 
@@ -22,6 +26,19 @@ def sign(user, scope="read append create subscribe", seconds=600):
     claims = {"iss": "app", "aud": "holdfast", "sub": user, "scope": scope, "exp": math.ceil(time.time()) + seconds}
     text = ".".join(encode(json.dumps(part).encode()) for part in ({"alg": "HS256"}, claims))
     return f"{text}.{encode(hmac.digest(SECRET.encode(), text.encode(), 'sha256'))}"
+
+
+def write_certificate(directory):
+    """Returns the path of a self-signed certificate for localhost, with its key."""
+    key, now = ed25519.Ed25519PrivateKey.generate(), datetime.datetime.now(datetime.timezone.utc)
+    subject, day = x509.Name.from_rfc4514_string("CN=localhost"), datetime.timedelta(days=1)
+    builder = x509.CertificateBuilder(subject, subject, key.public_key(), 1, now - day, now + day)
+    certificate = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), False).sign(key, None)
+    pem = serialization.Encoding.PEM
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    path = directory / "localhost.pem"
+    path.write_bytes(certificate.public_bytes(pem) + private)
+    return path
 
 
 def until(condition):
@@ -82,7 +99,7 @@ class Request(BaseHTTPRequestHandler):
         with suppress(OSError, HTTPException):
             self.server.handle(self)
 
-    do_POST = do_PUT = do_DELETE = do_HEAD = do_GET
+    do_POST = do_PUT = do_PATCH = do_DELETE = do_HEAD = do_GET
 
     @property
     def is_batch(self):
@@ -122,8 +139,10 @@ class Proxy(ThreadingHTTPServer):
 
     request_queue_size = 128
 
-    def __init__(self, target):
+    def __init__(self, target, tls=None):
         super().__init__(("127.0.0.1", 0), Request)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
         self.url, self.target = f"http://127.0.0.1:{self.server_port}", target
         self.requests, self.handle = [], Request.forward
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()

@@ -1,7 +1,6 @@
 """Direct connections behave as httpx does. Tests with the fixture `kind` run with both."""
 
 import asyncio
-import datetime
 import functools
 import gc
 import gzip
@@ -18,10 +17,7 @@ from http.client import parse_headers
 
 import httpx
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ed25519
-from support import until
+from support import until, write_certificate
 
 from holdfast import Holdfast, HoldfastError, InvalidRequest, OutcomeUnknown, Unavailable
 from holdfast._connection import Connection
@@ -248,13 +244,7 @@ def test_redirect_to_a_leader_reveals_the_token_only_to_known_nodes(kind, server
 
 
 def test_tls_verifies_the_certificate_and_the_name(kind, server, tmp_path):
-    key, now = ed25519.Ed25519PrivateKey.generate(), datetime.datetime.now(datetime.timezone.utc)
-    subject, day = x509.Name.from_rfc4514_string("CN=localhost"), datetime.timedelta(days=1)
-    builder = x509.CertificateBuilder(subject, subject, key.public_key(), 1, now - day, now + day)
-    certificate = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), False).sign(key, None)
-    pem = serialization.Encoding.PEM
-    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    (path := tmp_path / "localhost.pem").write_bytes(certificate.public_bytes(pem) + private)
+    path = write_certificate(tmp_path)
     server.tls, trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     for context in server.tls, trusting:
         context.load_cert_chain(path)

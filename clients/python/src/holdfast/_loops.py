@@ -1,7 +1,6 @@
 """The iterators that `history()` and `follow()` return, for both APIs."""
 
 import asyncio
-import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
@@ -9,6 +8,7 @@ from functools import partial
 from typing_extensions import Self
 
 from ._errors import NotFound
+from ._inbox import Inbox
 from ._positions import Position, Update
 from ._reader import Reader
 from ._runtime import Coro, T, callback_loop, require_application_thread, run_blocking, wake
@@ -74,11 +74,12 @@ class _BlockingLoop(_Loop):
                 raise StopIteration
             if self._heartbeat and not self._time_left(started_at):
                 return self._heartbeat[1]
-            ready = threading.Event()
-            if self._reader.subscribe(ready.set, None):
+            ready: Inbox[bool] = Inbox()
+            waiter = partial(ready.put, True)
+            if self._reader.subscribe(waiter, None):
                 try:
-                    if not ready.wait(self._time_left(started_at)):
-                        self._reader.unsubscribe(ready.set)
+                    if not ready.get(self._time_left(started_at)):
+                        self._reader.unsubscribe(waiter)
                 except BaseException:
                     self._reader.disconnect()
                     raise

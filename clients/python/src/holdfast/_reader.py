@@ -17,7 +17,7 @@ from ._errors import DELETED, UNEXPECTED_RESPONSE, AccessDenied, Conflict, Holdf
 from ._events import Events
 from ._feeds import Dismissal, Member
 from ._positions import UNAVAILABLE, Item, Position, Positions, Update
-from ._runtime import Interrupted, Remote, io_loop, log, until
+from ._runtime import Interrupted, Remote, io_loop, log, require_supported_runtime, until
 from ._transport import Transport, operation
 from ._wire import AS_MESSAGES, QUALIFIED, Message, byte_offset, is_json, joined_run, messages_of, present, stream_path
 
@@ -163,6 +163,7 @@ class Reader:
                 self.disconnect()
                 raise session.error
             if not session.loop:
+                require_supported_runtime(application)
                 session.loop = io_loop()
                 Remote(session.loop, self._serve(session), application)
             elif session.loop is not io_loop():

@@ -6,19 +6,20 @@ run there, so they cannot delay a lease renewal or a keep-alive, even if they bl
 
 import asyncio
 import contextvars
-import functools
 import inspect
 import logging
 import os
-import queue
 import sys
 import threading
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from typing import Any, Generic, TypeVar
+from contextlib import contextmanager, nullcontext, suppress
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from . import _greenlets
+from ._errors import HoldfastError
+from ._inbox import Inbox
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
@@ -30,7 +31,7 @@ _GRACE = 1.0
 application_loop = contextvars.ContextVar[asyncio.AbstractEventLoop | None]("application_loop", default=None)
 _Task = tuple[Future[Any], Callable[[], Any]]
 # The callbacks for the thread that waits in `run_blocking`. `None` ends its wait.
-_caller = contextvars.ContextVar["queue.SimpleQueue[_Task | None] | None"]("caller", default=None)
+_caller = contextvars.ContextVar[Inbox[_Task | None] | None]("caller", default=None)
 # An event loop has only weak references to its tasks.
 _tasks: set[asyncio.Task[Any]] = set()
 
@@ -40,28 +41,37 @@ class _DaemonThreads(ThreadPoolExecutor):
 
     def __init__(self) -> None:
         super().__init__()
-        self._calls: queue.SimpleQueue[_Task] = queue.SimpleQueue()
-        self._idle = threading.Semaphore(0)
+        self._idle: deque[Inbox[_Task]] = deque()
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         future = Promise[T]()
-        if not self._idle.acquire(blocking=False):
-            threading.Thread(target=self._serve, name="holdfast-callback", daemon=True).start()
-        self._calls.put((future, lambda: fn(*args, **kwargs)))
+        try:
+            calls = self._idle.pop()
+        except IndexError:
+            calls = Inbox()
+            threading.Thread(target=self._serve, args=[calls], name="holdfast-callback", daemon=True).start()
+        calls.put((future, lambda: fn(*args, **kwargs)))
         return future
 
-    def _serve(self) -> None:
-        while True:
-            self._call(*self._calls.get())
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """The threads outlive an event loop that has used them."""
 
-    def _call(self, future: Future[T], function: Callable[[], T]) -> None:
+    def _serve(self, calls: Inbox[_Task]) -> None:
+        with _greenlets.hidden() if _greenlets.are_threads_green() else nullcontext():
+            while True:
+                self._call_next(calls)
+
+    def _call_next(self, calls: Inbox[_Task]) -> None:
+        call = calls.get()
+        assert call, "the wait has no timeout"
+        future, function = call
         try:
             result = function()
         except BaseException as error:  # noqa: BLE001
-            self._idle.release()
+            self._idle.append(calls)
             future.set_exception(_ordinary(error))
         else:
-            self._idle.release()
+            self._idle.append(calls)
             future.set_result(result)
 
 
@@ -73,7 +83,15 @@ class Promise(Future[T]):
         self.set_running_or_notify_cancel()
 
 
-_loops: dict[int, asyncio.AbstractEventLoop] = {}
+class _IoThread(NamedTuple):
+    loop: asyncio.AbstractEventLoop
+    executor: _DaemonThreads
+    patched_modules: set[str]
+    """What gevent had patched when the thread started."""
+
+
+# By process id.
+_io_threads: dict[int, _IoThread] = {}
 
 
 def _standard_loop() -> asyncio.AbstractEventLoop:
@@ -83,18 +101,57 @@ def _standard_loop() -> asyncio.AbstractEventLoop:
     return asyncio.SelectorEventLoop()
 
 
+def _run_io_thread(started: Promise[None]) -> None:
+    is_green = _greenlets.are_threads_green()
+    try:
+        # Created here, because a selector or socket of gevent belongs to the native thread that has created it.
+        loop = _greenlets.new_loop() if is_green else _standard_loop()
+    except Exception as error:  # noqa: BLE001
+        started.set_exception(error)
+        return
+    own = _IoThread(loop, _DaemonThreads(), _greenlets.patched_modules())
+    loop.set_default_executor(own.executor)
+    # Several first calls may each have started a thread.
+    chosen = _io_threads.setdefault(os.getpid(), own)
+    started.set_result(None)
+    if chosen is not own:
+        loop.close()
+    elif is_green:
+        _greenlets.run_forever(loop)
+    else:
+        loop.run_forever()
+
+
+def _io_thread() -> _IoThread:
+    """Starts it on first use, and again in a forked process."""
+    pid = os.getpid()
+    if pid not in _io_threads:
+        _greenlets.require_host_thread()
+        started = Promise[None]()
+        threading.Thread(target=_run_io_thread, args=[started], name="holdfast-io", daemon=True).start()
+        started.result()
+    return _io_threads[pid]
+
+
 def io_loop() -> asyncio.AbstractEventLoop:
-    """Starts the I/O thread on first use, and again in a forked process."""
-    if (pid := os.getpid()) not in _loops:
-        green = _greenlets.new_loop()
-        loop = green or _standard_loop()
-        loop.set_default_executor(_DaemonThreads())
-        if _loops.setdefault(pid, loop) is loop:
-            run = functools.partial(_greenlets.run_hidden, loop) if green else loop.run_forever
-            threading.Thread(target=run, name="holdfast-io", daemon=True).start()
-        else:
-            loop.close()
-    return _loops[pid]
+    return _io_thread().loop
+
+
+def require_supported_runtime(application: asyncio.AbstractEventLoop | None) -> None:
+    """Precedes each call that would otherwise wait for ever. `application` is the event loop of the caller."""
+    _greenlets.require_no_later_patch(_io_thread().patched_modules)
+    if application:
+        _greenlets.require_cooperative(application)
+
+
+@contextmanager
+def _closed_on_error(coroutine: Coro[Any]) -> Iterator[None]:
+    """Prevents the warning that the coroutine of a rejected call was never awaited."""
+    try:
+        yield
+    except (HoldfastError, RuntimeError):
+        coroutine.close()
+        raise
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
@@ -112,6 +169,7 @@ def callback_loop() -> asyncio.AbstractEventLoop | None:
 def require_application_thread() -> None:
     if running_loop() is io_loop():
         raise RuntimeError("a log handler or finalizer has made a blocking call on the I/O thread")
+    require_supported_runtime(None)
 
 
 @contextmanager
@@ -158,7 +216,10 @@ def spawn(coroutine: Coro[T]) -> asyncio.Task[T]:
 
 async def run_async(coroutine: Coro[T]) -> T:
     """Runs a coroutine on the I/O thread. A cancellation waits for its cleanup."""
-    remote = Remote(io_loop(), coroutine, running_loop())
+    application = running_loop()
+    with _closed_on_error(coroutine):
+        require_supported_runtime(application)
+    remote = Remote(io_loop(), coroutine, application)
     try:
         task = await asyncio.wrap_future(remote.finished)
     except asyncio.CancelledError:
@@ -170,8 +231,9 @@ async def run_async(coroutine: Coro[T]) -> T:
 
 def run_blocking(coroutine: Coro[T]) -> T:
     """Runs a coroutine on the I/O thread. An exception from a signal handler cancels it, and waits for its cleanup."""
-    require_application_thread()
-    callbacks: queue.SimpleQueue[_Task | None] = queue.SimpleQueue()
+    with _closed_on_error(coroutine):
+        require_application_thread()
+    callbacks: Inbox[_Task | None] = Inbox()
 
     async def run() -> T:
         _caller.set(callbacks)
@@ -243,7 +305,7 @@ async def call_back(
     coroutine = result if inspect.iscoroutine(result) else _await(result)
     loop = application_loop.get()
     if loop is None or loop.is_closed():
-        return await call_back(asyncio.run, coroutine, on_cancel=on_cancel)
+        return await call_back(_run_on_new_loop, coroutine, on_cancel=on_cancel)
     remote = Remote(loop, coroutine, loop)
     task = await _wait(asyncio.wrap_future(remote.finished), on_cancel, remote.cancel)
     if task.cancelled():
@@ -253,6 +315,25 @@ async def call_back(
     if error := task.exception():
         raise _ordinary(error)
     return task.result()
+
+
+def _run_on_new_loop(coroutine: Coro[T]) -> T:
+    if _greenlets.is_standard_executor_safe():
+        return asyncio.run(coroutine)
+
+    async def run() -> T:
+        asyncio.get_running_loop().set_default_executor(_io_thread().executor)
+        return await coroutine
+
+    return _greenlets.run(run()) if _greenlets.are_threads_green() else asyncio.run(run())
+
+
+async def in_thread(function: Callable[..., T], *args: Any) -> T:
+    """`asyncio.to_thread` for the event loop of the application."""
+    if _greenlets.is_standard_executor_safe():
+        return await asyncio.to_thread(function, *args)
+    call = _io_thread().executor.submit(contextvars.copy_context().run, function, *args)
+    return await asyncio.wrap_future(call)
 
 
 async def _await(awaitable: Awaitable[T]) -> T:

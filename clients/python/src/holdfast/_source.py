@@ -7,7 +7,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, Asyn
 
 from ._chunks import Chunks
 from ._errors import invalid, require
-from ._runtime import Coro, call_back, log
+from ._runtime import Coro, call_back, in_thread, log
 from ._writer import Pipeline
 
 _Chunked = Iterable[object] | AsyncIterable[object]
@@ -91,7 +91,7 @@ class Copier:
             if isinstance(source, AbstractAsyncContextManager) and not _is_iterable(source):
                 source = await stack.enter_async_context(source)
             if not isinstance(source, AsyncIterable):
-                return await asyncio.to_thread(self._copy_blocking, source, pipeline)
+                return await in_thread(self._copy_blocking, source, pipeline)
             stack.push_async_callback(_close_async, source)
             count = 0
             async for chunk in source:

@@ -18,7 +18,8 @@ from typing_extensions import Self
 from ._batcher import Write
 from ._call import FOREVER, Reply, may_be_executed, unknown_outcome
 from ._errors import Conflict, HoldfastError, NotFound, require
-from ._runtime import Interrupted, Promise, Remote, cancel, io_loop, log, spawn, until
+from ._inbox import result_of
+from ._runtime import Interrupted, Promise, Remote, cancel, io_loop, log, require_supported_runtime, spawn, until
 from ._wire import byte_offset, encode, incarnation_of, is_json, join
 from ._writes import Append, Target
 
@@ -60,7 +61,7 @@ class Receipt:
     def result(self, timeout: float | None = None) -> str:
         """Blocks, as `concurrent.futures.Future.result` does."""
         if settled := self._pipeline.expedite(self._batch):
-            settled.result(timeout)
+            result_of(settled, timeout)
         if isinstance(offset := self._batch.outcome, Exception):
             raise offset
         assert offset, "the batch is settled"
@@ -105,6 +106,7 @@ class Pipeline:
         first_seq: str | None = None,
     ) -> None:
         require(max_buffer_bytes > 0 and max_batch_bytes > 0, "max_buffer_bytes and max_batch_bytes must be positive")
+        require_supported_runtime(application)
         self.error: Exception | None = None
         self.ended = asyncio.Event()
         self.has_stored = False
@@ -160,7 +162,7 @@ class Pipeline:
 
     def put_blocking(self, data: bytes) -> Receipt:
         while not isinstance(result := self._offer(data), Receipt):
-            result.result()
+            result_of(result)
         return result
 
     def check(self) -> None:
@@ -245,6 +247,11 @@ class Pipeline:
                 await until(self.close(), timeout=self._target.transport.timeout)
             except Interrupted:
                 log.error("appends to %s may be lost: the writer was left with %r", self._target.path, error)
+            except HoldfastError as failure:
+                # Code that retries after an error of the writer must not absorb a kill, a gevent.Timeout or an exit.
+                if isinstance(error, Exception):
+                    raise
+                log.error("appends to %s have failed: %s", self._target.path, failure)
 
     async def _close_with_client(self) -> None:
         transport = self._target.transport

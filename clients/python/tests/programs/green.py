@@ -1,27 +1,43 @@
-"""Uses the blocking API as a gevent worker does. Arguments: a URL, an unused name, and when to patch."""
+"""Uses the client as a gevent worker does.
 
+Arguments: a URL, the same node behind TLS, its certificate, an unused name, when to patch, and the options for that.
+"""
+
+import json
 import sys
 
 from gevent import monkey
 
-url, name, patching = sys.argv[1:]
-if patching == "before the import":
-    monkey.patch_all()
+url, secure_url, certificate, name, moment, options = sys.argv[1:]
+
+
+def patch(now: str) -> None:
+    if now == moment:
+        monkey.patch_all(**json.loads(options))
+
+
+patch("before the import")
 
 
 def main() -> None:
     import asyncio
     import os
+    import ssl
     import threading
 
     import gevent
 
-    from holdfast import Holdfast, Job, Message
+    from holdfast import AsyncHoldfast, Holdfast, HoldfastError, Job, Message
 
     client = Holdfast(url)
-    if patching == "after the import":
-        # As in `gunicorn --preload`.
+    # As in `gunicorn --preload`.
+    patch("after the import")
+    if moment == "in the thread pool":
         monkey.patch_all()
+        gevent.get_hub().threadpool.apply(client.stream(name).create)
+    client.respond(name, ["question"], content_type="application/json")
+    patch("after the first call")
+    client.stream(name).info()
 
     def query(value: str) -> str:
         gevent.sleep(0.001)
@@ -29,28 +45,64 @@ def main() -> None:
         assert asyncio._get_running_loop() is None
         return value
 
-    def relay(stream: str) -> None:
-        responder = gevent.spawn(client.respond, stream, map(query, "abc"))
+    async def blocking_source():
+        task = asyncio.current_task()
+        for chunk in "abc":
+            # As a database driver does.
+            gevent.sleep(0.01)
+            assert asyncio.current_task() is task
+            await asyncio.sleep(0.001)
+            yield await asyncio.to_thread(str, chunk)
+
+    def relay(stream: str, source: object) -> None:
+        # The reader comes first, so it must yield to the writer.
+        responder = gevent.spawn(client.respond, stream, source)
         assert "".join(query("".join(update.values)) for update in client.history(stream, heartbeat=0.2)) == "abc"
         assert responder.get().close_reason == "complete"
 
-    gevent.joinall([gevent.spawn(relay, f"{name}/{number}") for number in range(20)], raise_error=True)
-    assert asyncio.run(asyncio.sleep(0.01, "own loop")) == "own loop"
+    sources = [map(query, "abc") for _ in range(5)] + [blocking_source] * 3
+    relays = [gevent.spawn(relay, f"{name}/{number}", source) for number, source in enumerate(sources)]
+    gevent.joinall(relays, raise_error=True)
 
     def handle(message: Message, job: Job) -> None:
         client.respond(f"{name}/answer", lambda: query(message.value))
         stop.set()
 
-    client.respond(name, ["question"], content_type="application/json")
     client.subscription(name).create(streams=[name], wake_stream=f"{name}/wake", start="earliest")
     client.work(name, handle, stop=(stop := threading.Event()))
-    assert client.stream(f"{name}/answer").read() == ["question"]
+    with Holdfast(secure_url, tls=ssl.create_default_context(cafile=certificate)) as secure:
+        assert secure.stream(f"{name}/answer").read() == ["question"]
+
+    numbers = client.stream(f"{name}/numbers")
+    numbers.create()
+    with numbers.writer(max_buffer_bytes=1) as writer:
+        receipts = [writer.append(number) for number in range(3)]
+        assert receipts[-1].result()
+    assert gevent.get_hub().threadpool.apply(numbers.read) == [0, 1, 2]
 
     with gevent.Timeout(0.05, False):
         next(client.history(f"{name}/missing"))
 
+    async def plain_chunks():
+        gevent.sleep(0.01)
+        return map(query, "abc")
+
+    async def use_asyncio() -> None:
+        async with AsyncHoldfast(url) as asynchronous:
+            await asynchronous.respond(f"{name}/asyncio", plain_chunks)
+        assert client.stream(f"{name}/asyncio").read() == ["abc"]
+
+    assert asyncio.run(asyncio.sleep(0.01, "own loop")) == "own loop"
+    try:
+        asyncio.run(use_asyncio())
+    except HoldfastError as error:
+        print(error, flush=True)
+
     child = os.fork()
-    relay(f"{name}/forked{child}")
+    if not child and not monkey.is_module_patched("os"):
+        # Otherwise both processes share the descriptors of gevent's hub.
+        gevent.reinit()
+    relay(f"{name}/forked{child}", blocking_source)
     assert not child or os.waitpid(child, 0)[1] == 0
     client.close()
 
