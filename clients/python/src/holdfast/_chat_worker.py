@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import threading
 from collections.abc import AsyncIterable, Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
@@ -12,7 +13,8 @@ from ._chat_layout import answer_stream_of, bucket_of, is_question
 from ._chat_subscription import subscribe_to_chats
 from ._errors import invalid, require
 from ._job import Job
-from ._runtime import log, run_blocking
+from ._runtime import Interrupted, in_thread, log, run_blocking
+from ._stop import until_overdue, watch_stop
 from ._transport import Transport, operation
 from ._wake import Handler
 from ._wire import Message
@@ -71,7 +73,12 @@ class Answerer:
 
     @operation
     async def subscribe(self) -> None:
-        await subscribe_to_chats(self._transport, self.subscription, self._pattern, self.webhook)
+        """Gives up `timeout` seconds after a stop. The pool then returns at once."""
+        stop = self.pool.get("stop") or threading.Event()
+        stopping = asyncio.Event()
+        subscribing = subscribe_to_chats(self._transport, self.subscription, self._pattern, self.webhook)
+        with watch_stop(stop.is_set, stopping), suppress(Interrupted):
+            await until_overdue(subscribing, stopping, self._transport.timeout)
 
     def async_handler(self, respond: Callable[..., Awaitable[object]]) -> Handler:
         generate = self._generate
@@ -81,7 +88,7 @@ class Answerer:
             async def source() -> object:
                 arguments = await self._arguments(message, job)
                 # A plain function may block.
-                output = generate(*arguments) if is_async else await asyncio.to_thread(generate, *arguments)
+                output = generate(*arguments) if is_async else await in_thread(generate, *arguments)
                 is_deferred = inspect.isawaitable(output) and not isinstance(output, AsyncIterable)
                 return await output if is_deferred else output
 

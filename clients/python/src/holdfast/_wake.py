@@ -7,9 +7,11 @@ import json
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import unquote
+
+import httpx
 
 from . import _json
 from ._call import FOREVER, Call
@@ -17,6 +19,7 @@ from ._errors import DELETED, HoldfastError, InvalidRequest, Park, RetryLater, c
 from ._job import Job, JobState, current_job
 from ._runtime import Interrupted, call_back, cancel, log, spawn, until
 from ._seq import DELAYED, REFUNDED, JobAddress
+from ._stop import until_overdue
 from ._tokens import Token
 from ._transport import Transport
 from ._turns import record_unfinished, take_repeated
@@ -65,6 +68,8 @@ class Handling:
     is_stopping: Callable[[], bool] = lambda: False
     acknowledges: bool = True
     """Whether requests save the progress. Otherwise only the response to the webhook does."""
+    stopping: asyncio.Event = field(default_factory=asyncio.Event)
+    """For the waits that a stop ends. It is set a little later than `is_stopping` becomes true."""
 
     def __post_init__(self) -> None:
         require(_is_handler(self.handler), "handler must be a function that does not yield")
@@ -108,7 +113,7 @@ class Wake:
             if not self._handling.acknowledges:
                 interrupted = (stream for name, stream in self._unfinished.items() if name not in self._failures)
                 record_unfinished(self._path, interrupted)
-            await self._end()
+            await self._end_before_shutdown()
         except asyncio.CancelledError:
             with suppress(Interrupted):
                 await until(self._suspend_jobs(), timeout=min(self._lease / _RENEWALS_PER_LEASE, _MAX_SUSPENSION_TIME))
@@ -179,7 +184,7 @@ class Wake:
                 return False
             query = {"offset": offset, "before": tail, "max_bytes": _PAGE_BYTES, **AS_MESSAGES}
             try:
-                page = await self._transport.send(Call("GET", path, query, headers))
+                page = await self._read(path, query, headers)
             except HoldfastError as error:
                 if error.code != "offset_trimmed":
                     raise
@@ -197,9 +202,14 @@ class Wake:
                     deadline = -FOREVER
             offset = page.headers["stream-next-offset"]
         if stream.get("closed") and self._handling.on_close:
-            end = await self._transport.send(Call("GET", path, {"offset": "now", **QUALIFIED}, headers))
+            end = await self._read(path, {"offset": "now", **QUALIFIED}, headers)
             return await self._call(self._handling.on_close, close_reason_of(end.headers), name, attempt)
         return True
+
+    async def _read(self, path: str, query: dict[str, Any], headers: dict[str, Any]) -> httpx.Response:
+        """Raises `Interrupted` at a stop, after which no handler would get the result."""
+        call = Call("GET", path, query, headers)
+        return await until(self._transport.send(call), self._handling.stopping)
 
     async def _call(self, handler: Callable[[Any, Job], object], argument: object, stream: str, attempt: int) -> bool:
         if self._handling.is_stopping():
@@ -275,6 +285,14 @@ class Wake:
             # The periodic renewals deal with a failure.
             with suppress(HoldfastError):
                 await self._transport.send(self._acknowledgement({}, self._lease / _RENEWALS_PER_LEASE))
+
+    async def _end_before_shutdown(self) -> None:
+        """The report is retried for a whole lease, which may be far longer than a stop can wait."""
+        grace = self._transport.timeout + self._transport.retry_time
+        try:
+            await until_overdue(self._end(), self._handling.stopping, grace)
+        except Interrupted:
+            log.warning("wake %d was not acknowledged before the worker stopped", self._wake["generation"])
 
     async def _end(self) -> None:
         # Only its response acknowledges a webhook, because the receiver may still roll back. The exception is an old

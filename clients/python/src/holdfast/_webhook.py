@@ -66,7 +66,9 @@ class Verifier:
         now = time.monotonic()
         if kid not in self._keys or now - self._loaded_at > _MAX_KEY_AGE:
             if not self._fetch or (self._fetch.done() and now - self._fetched_at > _FETCH_INTERVAL):
-                self._fetch, self._fetched_at = spawn(self._load()), now
+                # It outlives a cancelled caller, but not the client.
+                self._fetch = spawn(self._transport.operate(self._load))
+                self._fetched_at = now
             await asyncio.shield(self._fetch)
         return self._keys.get(kid)
 

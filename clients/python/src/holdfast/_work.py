@@ -11,19 +11,17 @@ import httpx
 from ._call import FOREVER, Call
 from ._errors import DELETED, HoldfastError, StreamClosed, require
 from ._runtime import Interrupted, cancel, spawn, until
+from ._stop import watch_stop
 from ._transport import Transport
 from ._wake import Handling, Wake
 from ._wire import QUALIFIED, stream_path
-
-# The application's stop event belongs to another thread or event loop, so it is polled.
-_STOP_INTERVAL = 0.1
 
 
 class Pool:
     def __init__(self, transport: Transport, path: str, handling: Handling, concurrency: int, worker: str) -> None:
         require(isinstance(concurrency, int) and concurrency > 0, f"concurrency must be positive, not {concurrency!r}")
         self._transport, self._path, self._worker = transport, path, worker
-        self._stopping = asyncio.Event()
+        self._stopping = handling.stopping
         self._handling = replace(handling, is_stopping=lambda: self._stopping.is_set() or handling.is_stopping())
         self._slots = asyncio.Semaphore(concurrency)
         self._wakes: set[asyncio.Task[None]] = set()
@@ -31,10 +29,8 @@ class Pool:
     async def run(self) -> None:
         dispatcher = spawn(self._dispatch())
         try:
-            while not dispatcher.done():
-                if self._handling.is_stopping():
-                    self._stopping.set()
-                await asyncio.wait([dispatcher], timeout=_STOP_INTERVAL)
+            with watch_stop(self._handling.is_stopping, self._stopping):
+                await asyncio.wait([dispatcher])
         except asyncio.CancelledError:
             self._stopping.set()
             for wake in self._wakes:
