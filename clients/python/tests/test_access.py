@@ -61,7 +61,7 @@ def test_invalid_arguments(client, url, stream):
         pytest.raises(InvalidRequest, Holdfast, urls)
     for name in "", "/a", "a/../b", "__ds/subscriptions/a", url, "\ud800", 7:
         pytest.raises(InvalidRequest, client.stream, name)
-    for value in b"bytes", float("nan"), "\ud800":
+    for value in b"bytes", float("nan"):
         pytest.raises(InvalidRequest, stream.append, value)
     pytest.raises(InvalidRequest, Holdfast, url, token="secret\n")
     pytest.raises(InvalidRequest, client.follow, "rooms/a")

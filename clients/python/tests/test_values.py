@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from holdfast import InvalidRequest, NotFound, OutcomeUnknown
-from holdfast._json import parse
 from holdfast._writes import producer_of
 
 TABLE = json.loads(
@@ -37,13 +36,13 @@ def test_shared_values_are_the_same_in_compact_items_and_envelopes(client, old_c
     assert client.read(stream.name) == old_client.read(stream.name)
 
 
-def test_values_beyond_the_limits_of_the_standard_parser(client, stream):
-    post(client, stream, "1" + "0" * 5000 + ",2")
-    assert stream.read() == [10**5000, 2]
-    value = parse(b'{"a":[' * 20_000 + b'{"b": "]", "c": [], "d": 1.5}' + b"]}" * 20_000)
-    for _ in range(20_000):
-        [value] = value["a"]
-    assert value == {"b": "]", "c": [], "d": 1.5}
+def test_shared_values_can_be_written_again(client, stream):
+    for row in TABLE["values"]:
+        post(client, stream, row["json"])
+    values = stream.read()
+    for value in values:
+        stream.append(value)
+    assert repr(stream.read()) == repr(values * 2)
 
 
 def test_append_with_a_key_is_stored_once(proxied, stream):

@@ -5,7 +5,7 @@ from typing import Any
 
 from ._errors import HoldfastError, InvalidRequest, invalid
 from ._parts import PartWatcher
-from ._wire import encode
+from ._wire import encode, well_formed
 
 Encode = Callable[[Any], object]
 
@@ -29,8 +29,7 @@ class Chunks:
         if chunk is None and not self._as_json:
             return b""
         try:
-            # In JSON, the replacement of a lone surrogate is its escape.
-            return self.rest() + encode(chunk, self._as_json, errors="backslashreplace")
+            return self.rest() + encode(chunk, self._as_json)
         except InvalidRequest as error:
             raise invalid(f"{error.message}; pass encode= to convert the chunks") from error
 
@@ -46,4 +45,4 @@ class Chunks:
         except UnicodeEncodeError:
             # A provider that counts in UTF-16 can split a character between two chunks.
             text, self._high_surrogate = (text[:-1], text[-1]) if "\ud800" <= text[-1] < "\udc00" else (text, "")
-            return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace").encode()
+            return well_formed(text).encode()

@@ -14,13 +14,13 @@ A feed handles only the common case. It dismisses a member with any other, which
 
 import asyncio
 import contextvars
-import copy
 import enum
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from . import _json
 from ._errors import HoldfastError
 from ._events import STALL_TIMEOUT, Events, Stalled
 from ._positions import BEGINNING, UNAVAILABLE, Item
@@ -171,7 +171,7 @@ class _Feed:
             member.next = following
             # A consumer may modify its values at once, in another thread, so only the last gets the originals.
             is_copied = member is not members[-1] and isinstance(item.get("data"), list)
-            has_space = member.receive(copy.deepcopy(item) if is_copied else item)
+            has_space = member.receive(_json.copy(item) if is_copied else item)
             if not has_space or item.get("streamClosed"):
                 # A replay is better served by a connection that waits for its consumer.
                 member.dismiss(Dismissal.SLOW if item.get("upToDate") else Dismissal.ALONE)

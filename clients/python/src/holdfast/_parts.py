@@ -1,11 +1,11 @@
 """Recognises the events with which SDKs report a failure instead of raising it. No I/O."""
 
-import json
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
+from . import _json
 from ._finish_reasons import is_failure
 
 # By type. One of the fields must be present, which distinguishes them from an application's own events. They are those
@@ -23,7 +23,7 @@ _FAILURE_AS_SSE = re.compile(r'^data: ?\{"type": ?"(error", ?"errorText"|RUN_ERR
 def _events_of(text: str) -> Iterator[Mapping[str, Any]]:
     for data in _SSE_EVENT.findall(text):
         with suppress(ValueError):
-            yield json.loads(data)
+            yield _json.parse(data.encode(errors="replace"))
 
 
 class PartWatcher:

@@ -9,7 +9,7 @@ from ._call import FOREVER, Call, Reply
 from ._errors import Conflict, FailResponse, HoldfastError, OutcomeUnknown, StreamClosed
 from ._runtime import Interrupted, application_loop, call_back, log, until
 from ._source import Copier
-from ._wire import byte_offset, encode, is_json
+from ._wire import byte_offset, encode, is_json, well_formed
 from ._writer import Pipeline
 from ._writes import UNSUPPORTED, Ending, Target, ending_of
 
@@ -80,9 +80,10 @@ class Response:
             return
         with suppress(HoldfastError):
             await pipeline.flush()
-        # The text may end within a word.
-        if isinstance(message, str) and pipeline.has_stored and not as_json:
-            message = f"\n\n{message}"
+        if isinstance(message, str) and not as_json:
+            # The text may end within a word.
+            separator = "\n\n" if pipeline.has_stored else ""
+            message = separator + well_formed(message)
         data = encode(message, as_json)
         with suppress(HoldfastError):
             await pipeline.put(data)

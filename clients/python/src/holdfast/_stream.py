@@ -10,7 +10,7 @@ from ._loops import read_all
 from ._reader import Reader
 from ._runtime import running_loop
 from ._transport import Transport, operation
-from ._wire import QUALIFIED, byte_offset, encode, is_json, join, stream_path
+from ._wire import QUALIFIED, body_of, byte_offset, encode, is_json, stream_path
 from ._writer import MAX_BATCH_BYTES, MAX_BUFFER_BYTES, AsyncWriter, Pipeline
 from ._writes import Append, Ending, Target, producer_of
 
@@ -46,7 +46,8 @@ class AsyncStream:
         Of several calls with the same `key`, only the first is stored. `seq` must sort after the previous one.
         """
         as_json = is_json(self._content_type)
-        return await Append(self._target(), join([encode(value, as_json)], as_json), producer_of(key), 0, seq).send()
+        body = body_of(encode(value, as_json), as_json)
+        return await Append(self._target(), body, producer_of(key), 0, seq).send()
 
     def writer(
         self, *, max_buffer_bytes: int = MAX_BUFFER_BYTES, max_batch_bytes: int = MAX_BATCH_BYTES

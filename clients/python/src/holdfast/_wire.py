@@ -1,13 +1,13 @@
 """Paths, messages and server-sent events. Nothing here performs I/O."""
 
 import base64
-import json
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any
 from urllib.parse import quote
 
+from . import _json
 from ._errors import invalid, require
 
 JSON = "application/json"
@@ -16,7 +16,6 @@ QUALIFIED = {"offsets": "qualified"}
 AS_MESSAGES = {"envelope": "true", **QUALIFIED}
 
 _EPOCH = datetime.fromtimestamp(0, timezone.utc)
-_encode_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,13 +64,13 @@ def is_json(content_type: str) -> bool:
     return media_type(content_type) == JSON or media_type(content_type).endswith("+json")
 
 
-def encode(value: object, as_json: bool, errors: str = "strict") -> bytes:
+def encode(value: object, as_json: bool) -> bytes:
     try:
         if as_json:
-            return _encode_json(value).encode(errors=errors)
+            return _json.serialize(value)
         if isinstance(value, str):
             return value.encode()
-    except (TypeError, ValueError, RecursionError) as error:
+    except (TypeError, ValueError) as error:
         raise invalid(f"the value cannot be encoded as {JSON if as_json else 'UTF-8'}: {error}") from error
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
@@ -81,6 +80,16 @@ def encode(value: object, as_json: bool, errors: str = "strict") -> bytes:
 def join(values: list[bytes], as_json: bool) -> bytes:
     """The body of an append. The server flattens one level, so a value that is a list stays one message."""
     return b"[%b]" % b",".join(values) if as_json else b"".join(values)
+
+
+def body_of(value: bytes, as_json: bool) -> bytes:
+    """The body of an append of one value. An object is not wrapped, because the array counts as a level of depth."""
+    return value if value.startswith(b"{") else join([value], as_json)
+
+
+def well_formed(text: str) -> str:
+    """Joins surrogate pairs, and replaces lone surrogates with U+FFFD, so that UTF-8 can encode the text."""
+    return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
 
 def segment(text: str) -> str:
