@@ -332,7 +332,8 @@ async def in_thread(function: Callable[..., T], *args: Any) -> T:
     """`asyncio.to_thread` for the event loop of the application."""
     if _greenlets.is_standard_executor_safe():
         return await asyncio.to_thread(function, *args)
-    call = _io_thread().executor.submit(contextvars.copy_context().run, function, *args)
+    context = contextvars.copy_context()
+    call: Future[T] = _io_thread().executor.submit(context.run, function, *args)
     return await asyncio.wrap_future(call)
 
 
