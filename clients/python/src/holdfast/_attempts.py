@@ -95,7 +95,7 @@ class JobAttempt:
     async def _finds_closed(self, send: Callable[[], Coro[object]]) -> bool:
         """Sends a request after `respond()` has returned, in bounded time. A failure costs a delay or an attempt."""
         try:
-            await until(send(), timeout=self._target.transport.timeout)
+            await until(send(), timeout=self._target.transport.settings.timeout)
         except Exception as error:  # noqa: BLE001
             return isinstance(error, StreamClosed)
         return False
@@ -268,7 +268,7 @@ class JobAttempt:
         if self.is_last and self._target.incarnation:
             with suppress(HoldfastError, Interrupted):
                 failure = HoldfastError("job_timeout", cause)
-                return await until(self._give_up(failure), timeout=self._target.transport.timeout)
+                return await until(self._give_up(failure), timeout=self._target.transport.settings.timeout)
         return None
 
     async def _await_ending(self) -> Ending:
@@ -282,7 +282,7 @@ class JobAttempt:
                 found_at = time.monotonic()
             except NotFound:
                 # An attempt recreates the stream at once, so someone else has deleted it.
-                if time.monotonic() - found_at > target.transport.timeout:
+                if time.monotonic() - found_at > target.transport.settings.timeout:
                     raise
             await asyncio.sleep(backoff(polls := polls + 1, _MAX_POLL_INTERVAL))
 

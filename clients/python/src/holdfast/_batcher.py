@@ -12,21 +12,18 @@ import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 import httpx
 
 from . import _batch
 from ._call import FOREVER, Call, Reply, may_be_executed
+from ._cluster import Cluster
 from ._errors import HoldfastError, Unavailable
 from ._pacing import PIPELINE_DEPTH, ClockPacing, Clocks, LoadPacing, read_clocks
 from ._request import Response
 from ._runtime import io_loop, spawn
 from ._tokens import Token
 from ._wire import JSON, QUALIFIED
-
-if TYPE_CHECKING:
-    from ._transport import Transport
 
 Outcome = Reply | Exception
 
@@ -74,8 +71,9 @@ class _Lane:
 
 
 class Batcher:
-    def __init__(self, transport: "Transport", interval: float | None) -> None:
-        self._transport = transport
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        interval = cluster.settings.batch_interval
         self._pacing = LoadPacing() if interval is None else ClockPacing(interval)
         self._support = _batch.Support()
         # Streams without a quorum, and large bodies, have connections of their own so that they delay no token.
@@ -130,7 +128,7 @@ class Batcher:
             # The other tasks that are ready add their writes first.
             self._is_dispatch_queued = True
             loop.call_soon(self._dispatch)
-        expiry = loop.call_later(limit := self._transport.timeout + self._transport.retry_time, expire)
+        expiry = loop.call_later(limit := self._cluster.settings.timeout + self._cluster.settings.retry_time, expire)
         try:
             await settled
             if isinstance(write.outcome, Exception):
@@ -175,7 +173,7 @@ class Batcher:
         if is_prompt and len(requests) < PIPELINE_DEPTH and self._pacing.is_on_its_way(oldest_age):
             return due
         # Otherwise a few rounds with a stuck item each would take all connections for a whole `wait`.
-        return max(due, requests[-1].started_at + min(lane.wait, self._transport.timeout / 2) / lane.connections)
+        return max(due, requests[-1].started_at + min(lane.wait, self._cluster.settings.timeout / 2) / lane.connections)
 
     def _run_round(self, now: Clocks) -> None:
         # Cleared first: a writer that arrives during the loop then announces the next round.
@@ -226,7 +224,7 @@ class Batcher:
     async def _send_single(self, write: Write) -> None:
         result: Reply | HoldfastError
         try:
-            response = await self._transport.attempt(write.call)
+            response = await self._cluster.attempt(write.call)
             result = Reply(response.status_code, response.headers)
         except HoldfastError as error:
             result = error
@@ -234,7 +232,7 @@ class Batcher:
         write.settle(result)
 
     async def _send_batch(self, lane: _Lane, writes: list[Write], size: int) -> None:
-        transport = self._transport
+        cluster = self._cluster
         sent: list[Write] = []
         redirect: HoldfastError | None = None
 
@@ -242,7 +240,7 @@ class Batcher:
             for write in writes:
                 call = write.call
                 try:
-                    transport.tokens.authorize(call.author, token)
+                    cluster.tokens.authorize(call.author, token)
                 except HoldfastError as error:
                     write.settle(error)
                 if write.on_done:
@@ -252,7 +250,7 @@ class Batcher:
                     sent.append(write)
             if not sent:
                 raise asyncio.CancelledError
-            batch.body = _batch.request_body([write.call for write in sent], transport.headers)
+            batch.body = _batch.request_body([write.call for write in sent], cluster.settings.headers)
 
         async def consume(response: Response) -> None:
             nonlocal redirect
@@ -268,13 +266,13 @@ class Batcher:
                 raise httpx.ReadError("the response has ended before its last result")
 
         assert lane.wait, "only a lane with a wait has batches"
-        timeout = min(write.call.timeout or transport.timeout for write in writes)
+        timeout = min(write.call.timeout or cluster.settings.timeout for write in writes)
         query = {"wait_ms": max(round(min(lane.wait, timeout / 2) * 1000), 1), **QUALIFIED}
         batch = Call("POST", _batch.PATH, query, {"content-type": JSON}, prepare=prepare, timeout=timeout)
         batch.consume, batch.streamed_type = consume, _batch.NDJSON
         batch.is_delayed, batch.timeouts = lane is self._delayed, max(write.call.timeouts for write in writes)
         try:
-            await transport.attempt(batch)
+            await cluster.attempt(batch)
             if redirect:
                 # Only a single request can follow a redirect to its leader.
                 raise redirect
@@ -286,7 +284,7 @@ class Batcher:
                     write.settle(error.copy())
                 elif write.on_done:
                     # A proxy may have replaced the response, instead of rejecting the request.
-                    write.call.may_be_executed |= transport.are_urls_confirmed and may_be_executed(error)
+                    write.call.may_be_executed |= cluster.are_urls_confirmed and may_be_executed(error)
                     write.request = write.call.node = None
                     lane.queue.appendleft(write)
                     self._is_urgent = True

@@ -78,7 +78,7 @@ class Answerer:
         stopping = asyncio.Event()
         subscribing = subscribe_to_chats(self._transport, self.subscription, self._pattern, self.webhook)
         with watch_stop(stop.is_set, stopping), suppress(Interrupted):
-            await until_overdue(subscribing, stopping, self._transport.timeout)
+            await until_overdue(subscribing, stopping, self._transport.settings.timeout)
 
     def async_handler(self, respond: Callable[..., Awaitable[object]]) -> Handler:
         generate = self._generate

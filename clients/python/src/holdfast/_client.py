@@ -25,6 +25,7 @@ from ._positions import Position, Update
 from ._reader import Reader
 from ._respond import Response, SingleAttempt
 from ._runtime import io_loop, run_async, running_loop, watch_shutdown
+from ._settings import Settings
 from ._source import Copier, Source
 from ._stream import AsyncStream, StreamInfo
 from ._subscription import AsyncSubscription
@@ -58,9 +59,18 @@ class Client:
         tls: ssl.SSLContext | None = None,
         batch_interval: float | None = None,
     ) -> None:
-        self._transport = Transport(
-            urls, token, timeout, live_timeout, retry_time, wait_for_cluster, poll, headers, tls, batch_interval
+        settings = Settings(
+            urls=[urls] if urls and isinstance(urls, str) else list(urls or ()),
+            timeout=timeout,
+            live_timeout=live_timeout,
+            retry_time=retry_time,
+            wait_for_cluster=wait_for_cluster,
+            poll=poll,
+            headers={name.lower(): value for name, value in (headers or {}).items()},
+            tls=tls,
+            batch_interval=batch_interval,
         )
+        self._transport = Transport(settings, token)
         self._verifier = Verifier(self._transport)
 
 

@@ -4,20 +4,18 @@ import asyncio
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import httpx
 
 from . import _json
 from ._call import FOREVER, Call, backoff, is_outage
+from ._cluster import Cluster
 from ._errors import InvalidRequest
 from ._positions import UNAVAILABLE, Item
 from ._request import Response
 from ._runtime import Coro, Interrupted, cancel, spawn
 from ._wire import AS_MESSAGES, EventParser
-
-if TYPE_CHECKING:
-    from ._transport import Transport
 
 # The server sends the first event at once. If nothing arrives for this long, a proxy may be buffering the response.
 STALL_TIMEOUT = 2
@@ -56,13 +54,13 @@ class Events:
 
     def __init__(
         self,
-        transport: "Transport",
+        cluster: Cluster,
         request: Callable[[bool], tuple[dict[str, Any], dict[str, Any]]],
         receive: Callable[[list[Item], bool], Coro[bool]],
         is_live: bool = True,
     ) -> None:
         self.has_started = False
-        self._transport, self._request, self._receive, self._is_live = transport, request, receive, is_live
+        self._cluster, self._request, self._receive, self._is_live = cluster, request, receive, is_live
         self._mode = "sse"
         self._failures = 0
         self._started_at = 0.0
@@ -72,7 +70,7 @@ class Events:
         self._started_at, silent_ticks, rejected_ticks = time.monotonic(), 0, 0
         # The first poll returns at once, and so tells whether the reader is up to date.
         is_waiting = self._mode != "sse" and self.has_started and self._is_live
-        mode = "sse" if self._started_at >= self._transport.poll_until else "long-poll" if is_waiting else "false"
+        mode = "sse" if self._started_at >= self._cluster.poll_until else "long-poll" if is_waiting else "false"
         self._mode, is_streaming = mode, False
 
         def prepare(_: object) -> None:
@@ -96,7 +94,7 @@ class Events:
         stop = asyncio.Event()
         call = Call("POST", "/v1/follow", is_live=mode != "false", prepare=prepare, consume=consume, stop=stop)
         call.retry_time = FOREVER if self._is_live else None
-        request = spawn(self._transport.receive(call))
+        request = spawn(self._cluster.receive(call))
         try:
             while not request.done():
                 is_watched = is_behind or not is_streaming
@@ -107,7 +105,7 @@ class Events:
                 rejected_ticks += bool(call.error)
                 is_silent, is_rejected = silent_ticks >= _TICKS, call.error and rejected_ticks >= _TICKS
                 if is_buffered := is_silent and mode == "sse" and not is_streaming:
-                    self._transport.poll_until = time.monotonic() + _POLL_PERIOD
+                    self._cluster.poll_until = time.monotonic() + _POLL_PERIOD
                 if is_behind and (is_silent or is_rejected) and (not is_streaming or is_behind()):
                     raise Stalled
                 if is_buffered:
@@ -120,7 +118,7 @@ class Events:
             if error.code != "bad_follow" or mode != "long-poll":
                 raise
             # A node of 0.3.0 cannot be polled.
-            self._transport.poll_until = 0
+            self._cluster.poll_until = 0
         finally:
             await cancel(request)
 
@@ -130,7 +128,7 @@ class Events:
             self._failures = 0
             return
         if self._failures >= _FAILURES_BEFORE_WARNING:
-            self._transport.warn("follow", "responses of /v1/follow keep ending early; see the logs of node and proxy")
+            self._cluster.warn("follow", "responses of /v1/follow keep ending early; see the logs of node and proxy")
         await asyncio.sleep(backoff(self._failures))
         self._failures += 1
 
@@ -164,5 +162,5 @@ class Events:
             raise httpx.DecodingError(f"an event is not JSON: {error}") from None
         for item in items:
             if item.get("error") == UNAVAILABLE:
-                self._transport.warn(UNAVAILABLE, f"waiting for {item['stream']!r}: {item.get('message')}")
+                self._cluster.warn(UNAVAILABLE, f"waiting for {item['stream']!r}: {item.get('message')}")
         return items

@@ -2,8 +2,8 @@
 
 import json
 import ssl
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
 from urllib.parse import quote, urlencode
 
 import httpx
@@ -13,11 +13,9 @@ from ._connection import PIECE_BYTES
 from ._errors import HoldfastError, error_of
 from ._node import Node
 from ._request import Request, Response, as_httpx
+from ._settings import Settings
 from ._tokens import Token
 from ._wire import JSON, encode, media_type, present
-
-if TYPE_CHECKING:
-    from ._transport import Transport
 
 _MAX_ERROR_BYTES = 1 << 20
 _MAX_REDIRECTS = 3
@@ -50,19 +48,22 @@ def root_cause(error: BaseException) -> str:
     return f"{type(error).__name__} {error}".strip()
 
 
-async def exchange(transport: "Transport", node: Node, call: Call, token: Token) -> Response | HoldfastError:
-    """Returns an error response instead of raising it, so that its connection is reused."""
-    headers = transport.headers | ({"authorization": f"Bearer {token.value}"} if token.value else {})
+async def exchange(settings: Settings, nodes: list[Node], node: Node, call: Call, token: Token, on_success: Callable[[], None]) -> Response | HoldfastError:
+    """Returns an error response instead of raising it, so that its connection is reused.
+
+    A redirect carries the credentials only to one of `nodes`. `on_success` precedes the body, which may be endless.
+    """
+    headers = settings.headers | ({"authorization": f"Bearer {token.value}"} if token.value else {})
     headers |= {name.lower(): str(value) for name, value in present(call.headers).items()}
     if isinstance(body := call.body, dict):
         headers["content-type"], body = JSON, encode(body, as_json=True)
     url = node.url + call.path
     if query := urlencode(present(call.query), doseq=True, quote_via=quote):
         url += ("&" if "?" in call.path else "?") + query
-    limit = call.timeout or transport.timeout
+    limit = call.timeout or settings.timeout
     # The progress of an upload through a proxy's buffers is invisible, so each timeout doubles the next one.
     limit = min(limit * 2 ** min(call.timeouts, 20), limit + len(body) / _SLOWEST_LINK)
-    read_limit = transport.live_timeout if call.is_live else limit
+    read_limit = settings.live_timeout if call.is_live else limit
     # These would hold their shared connections for a whole timeout after the client has left a frozen node.
     # A long upload continues, because on a slow link it may be why the other request has timed out.
     is_interruptible = call.is_live or (bool(call.stream or call.consume) and len(call.body) <= PIECE_BYTES)
@@ -71,7 +72,7 @@ async def exchange(transport: "Transport", node: Node, call: Call, token: Token)
         node.record_response()
         if not is_success(call, response):
             return await _read_error(as_httpx(response))
-        transport.are_urls_confirmed = True
+        on_success()
         await (call.consume(response) if call.consume else response.aread())
         return response
 
@@ -81,8 +82,8 @@ async def exchange(transport: "Transport", node: Node, call: Call, token: Token)
         if not isinstance(result, HoldfastError) or not (location := _redirect_of(url, result)):
             break
         url = location
-        if not any(url.startswith(f"{known.url}/") for known in transport.nodes):
-            headers = {name: headers[name] for name in headers.keys() - {"authorization", *transport.headers}}
+        if not any(url.startswith(f"{known.url}/") for known in nodes):
+            headers = {name: headers[name] for name in headers.keys() - {"authorization", *settings.headers}}
     return result
 
 

@@ -18,16 +18,14 @@ import enum
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _json
+from ._cluster import Cluster
 from ._errors import HoldfastError
 from ._events import STALL_TIMEOUT, Events, Stalled
 from ._positions import BEGINNING, UNAVAILABLE, Item
 from ._runtime import spawn
-
-if TYPE_CHECKING:
-    from ._transport import Transport
 
 # The default of `http.follow_streams`.
 _MAX_STREAMS = 256
@@ -74,7 +72,7 @@ class _Feed:
     def __init__(self, feeds: "Feeds", streams: _Streams) -> None:
         self.streams = streams
         self.created_at = time.monotonic()
-        self.events = Events(feeds.transport, self._request, self._receive)
+        self.events = Events(feeds.cluster, self._request, self._receive)
         self._feeds = feeds
         self._behind: set[str] = set()
         self._unwanted: set[str] = set()
@@ -182,8 +180,8 @@ def _spacing(streams: int) -> float:
 
 
 class Feeds:
-    def __init__(self, transport: "Transport") -> None:
-        self.transport = transport
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
         self.running: set[_Feed] = set()
         self.max_streams = _MAX_STREAMS
         self._waiting: dict[Member, None] = {}

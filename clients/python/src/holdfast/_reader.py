@@ -225,7 +225,7 @@ class Reader:
                 return positions.query(), positions.body(is_long_poll)
 
         transport, positions, progress_at = self._transport, self._positions, time.monotonic()
-        events = Events(transport, request, partial(self._receive, session), self._is_live)
+        events = Events(transport.cluster, request, partial(self._receive, session), self._is_live)
         while True:
             with self._lock:
                 if self._token_resets != transport.tokens.resets:
@@ -250,7 +250,7 @@ class Reader:
                 await self._deliver(session, [{"stream": name, "error": "forbidden"} for name in sorted(forbidden)])
             if session.updates > updates:
                 progress_at = time.monotonic()
-            elif not self._is_live and time.monotonic() - progress_at > transport.timeout + transport.retry_time:
+            elif not self._is_live and time.monotonic() - progress_at > transport.settings.timeout + transport.settings.retry_time:
                 raise Unavailable(UNAVAILABLE, f"the node cannot read {min(allowed)!r}; see its log")
             await events.pause(session.updates > updates)
 

@@ -20,7 +20,7 @@ async def reschedule(transport: Transport, job: JobAddress, after_wake: int | No
 
     It raises no error: the caller's own work does not depend on it, and its client may lack the permission.
     """
-    retry_time = min(_RETRY_TIME, transport.retry_time)
+    retry_time = min(_RETRY_TIME, transport.settings.retry_time)
     try:
         path = subscription_path(job.subscription)
         if after_wake is not None:

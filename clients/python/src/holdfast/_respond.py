@@ -171,7 +171,7 @@ class SingleAttempt:
                 reason = "failed"
         except Exception:
             # The exception may be the caller's deadline, such as Celery's time limit.
-            await self._abort(claim, "failed", self._target.transport.retry_time)
+            await self._abort(claim, "failed", self._target.transport.settings.retry_time)
             raise
         return await self._end(reason)
 
@@ -202,7 +202,7 @@ class SingleAttempt:
 
         try:
             with suppress(HoldfastError):
-                await until(close(), timeout=self._target.transport.timeout + extra_time)
+                await until(close(), timeout=self._target.transport.settings.timeout + extra_time)
         except Interrupted:
             log.warning("%s could not be closed as %s, and is left to its idle timeout", self._target.path, reason)
 

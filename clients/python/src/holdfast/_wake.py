@@ -118,7 +118,7 @@ class Wake:
             with suppress(Interrupted):
                 await until(self._suspend_jobs(), timeout=min(self._lease / _RENEWALS_PER_LEASE, _MAX_SUSPENSION_TIME))
             with suppress(Interrupted):
-                await until(self._end(), timeout=self._transport.timeout)
+                await until(self._end(), timeout=self._transport.settings.timeout)
             raise
         finally:
             renewal.cancel()
@@ -247,7 +247,7 @@ class Wake:
             if job._state.has_timed_out and job._state.has_last_attempt:
                 # The response closes its stream as failed and returns, so the job can still be acknowledged.
                 job._interrupt()
-                await asyncio.wait([task], timeout=self._transport.timeout)
+                await asyncio.wait([task], timeout=self._transport.settings.timeout)
             if not task.done():
                 raise Interrupted
             task.result()
@@ -288,7 +288,7 @@ class Wake:
 
     async def _end_before_shutdown(self) -> None:
         """The report is retried for a whole lease, which may be far longer than a stop can wait."""
-        grace = self._transport.timeout + self._transport.retry_time
+        grace = self._transport.settings.timeout + self._transport.settings.retry_time
         try:
             await until_overdue(self._end(), self._handling.stopping, grace)
         except Interrupted:
@@ -342,7 +342,7 @@ class Wake:
             self._path,
             headers={"authorization": f"Bearer {self._wake['callback_token' if self._is_webhook else 'token']}"},
             body=body,
-            timeout=min(self._lease / _RENEWALS_PER_LEASE, self._transport.timeout),
+            timeout=min(self._lease / _RENEWALS_PER_LEASE, self._transport.settings.timeout),
             retry_time=retry_time,
             max_backoff=self._lease / 10,
             is_anonymous=self._is_webhook or not self._is_upgraded,

@@ -36,7 +36,7 @@ class Pool:
             for wake in self._wakes:
                 # Deferred, because a task that is cancelled before its first step cannot release its lease.
                 asyncio.get_running_loop().call_soon(wake.cancel)
-            await asyncio.wait([dispatcher], timeout=self._transport.timeout)
+            await asyncio.wait([dispatcher], timeout=self._transport.settings.timeout)
             await cancel(dispatcher, *self._wakes)
             raise
         dispatcher.result()

@@ -244,7 +244,7 @@ class Pipeline:
             await self.close(flush=False)
         else:
             try:
-                await until(self.close(), timeout=self._target.transport.timeout)
+                await until(self.close(), timeout=self._target.transport.settings.timeout)
             except Interrupted:
                 log.error("appends to %s may be lost: the writer was left with %r", self._target.path, error)
             except HoldfastError as failure:
@@ -256,7 +256,7 @@ class Pipeline:
     async def _close_with_client(self) -> None:
         transport = self._target.transport
         with suppress(Interrupted):
-            await until(self.close(), timeout=transport.timeout + transport.retry_time)
+            await until(self.close(), timeout=transport.settings.timeout + transport.settings.retry_time)
         await self.flush()
 
     async def _run(self, max_silence: float) -> None:
@@ -364,7 +364,7 @@ class Pipeline:
         while self._flights:
             flight = self._flights.pop()
             if not flight.outcome:
-                self._target.transport.record_abort(flight.append.call)
+                self._target.transport.cluster.record_abort(flight.append.call)
             flight.withdraw()
             self._queued.appendleft(flight.batch)
 
@@ -403,7 +403,7 @@ class Pipeline:
                 if not self._flights and (isinstance(error, Conflict | NotFound) or not target.incarnation):
                     return self._fail(error)
                 if not isinstance(error, Conflict | NotFound):
-                    target.transport.warn(error.code, f"cannot keep {target.path} alive: {error}")
+                    target.transport.cluster.warn(error.code, f"cannot keep {target.path} alive: {error}")
             self._acknowledged_at = time.monotonic()
 
 

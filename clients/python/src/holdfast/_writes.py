@@ -59,7 +59,7 @@ class Target:
     def __post_init__(self) -> None:
         self.path = stream_path(self.name)
         self.author = self.transport.author()
-        self.timeout = self.transport.timeout
+        self.timeout = self.transport.settings.timeout
         """Leaves time to try another node before the stream's idle timeout."""
 
     def observe(self, reply: Reply) -> None:
@@ -184,7 +184,7 @@ class Append:
 
     def _prepare(self, _: Token) -> None:
         headers, now = self.call.headers, self.call.sent_at
-        if now < self._target.transport.ordinary_producers_until:
+        if now < self._target.transport.cluster.ordinary_producers_until:
             headers.pop("producer-transient", None)
             headers.pop("producer-retry-age", None)
         elif self._first_sent_at and "producer-transient" in headers:
@@ -199,7 +199,7 @@ class Append:
             return self.accept(await target.transport.write(call, failure))
         except HoldfastError as error:
             if error.code == "upgrade_unfinished" and "producer-transient" in call.headers:
-                target.transport.ordinary_producers_until = time.monotonic() + _UPGRADE_INTERVAL
+                target.transport.cluster.ordinary_producers_until = time.monotonic() + _UPGRADE_INTERVAL
                 return await self.send(retry_time)
             # A closed stream acknowledges the duplicates of transient producers only.
             may_be_duplicate = isinstance(error, StreamClosed) and "producer-transient" not in error.headers
