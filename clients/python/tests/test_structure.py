@@ -54,3 +54,24 @@ def test_imports_have_no_cycle():
 def test_cycle_is_found(source):
     with pytest.raises(graphlib.CycleError):
         check_imports(MODULES | {"_cluster": ast.parse(source)})
+
+
+def combined_steps(tree):
+    """The lines that assign several values, or assign within a larger expression. `if x := f():` is one step."""
+    conditions = {node.test for node in ast.walk(tree) if isinstance(node, ast.If | ast.While)}
+    conditions |= {test.operand for test in conditions if isinstance(test, ast.UnaryOp)}
+    for node in ast.walk(tree):
+        match node:
+            case ast.Assign(targets=[ast.Tuple()], value=ast.Tuple()):
+                yield node.lineno
+            case ast.NamedExpr() if node not in conditions:
+                yield node.lineno
+
+
+def test_statements_take_one_step():
+    assert [f"{name}.py:{line}" for name, tree in MODULES.items() for line in combined_steps(tree)] == []
+
+
+@pytest.mark.parametrize("source", ["a, b = f(), g()", "f(a := g())", "if a and (b := f()): pass"])
+def test_combined_steps_are_found(source):
+    assert list(combined_steps(ast.parse(source))) == [1]

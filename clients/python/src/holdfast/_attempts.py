@@ -53,7 +53,9 @@ def _unsupported() -> Unavailable:
 class JobAttempt:
     def __init__(self, response: Response, job: Job, max_attempts: int | None) -> None:
         require(isinstance(job, Job), f"job must be the second argument of the handler, not {type(job).__name__}")
-        self._response, self._target, self._job = response, response.target, job
+        self._response = response
+        self._target = response.target
+        self._job = job
         self.number = job.attempt
         """It rises once the count of the response is known. The job's own count is a lower bound, which covers the
         attempts of version 0.5.0, failures without a stream, and a death between a discard and the next claim."""
@@ -83,7 +85,8 @@ class JobAttempt:
         return await self._finds_closed(current.keep_alive)
 
     async def suspend(self, stage: str) -> bool:
-        state, target = self._job._state, self._target
+        state = self._job._state
+        target = self._target
         # A later stage would fence the close of an attempt that may still end the response.
         is_ending = not state.interrupted.is_set() or (state.has_timed_out and self.is_last)
         if not self._seq or (state.is_running(self) and is_ending):
@@ -105,7 +108,8 @@ class JobAttempt:
         try:
             return await until(self._attempt(), state.interrupted)
         except Interrupted:
-            if state.has_timed_out and (ending := await self._abort("the job has timed out")):
+            ending = await self._abort("the job has timed out") if state.has_timed_out else None
+            if ending:
                 return ending
             raise HoldfastError("job_interrupted", "the job has timed out, lost its lease or been cancelled") from None
         except asyncio.CancelledError:
@@ -204,19 +208,22 @@ class JobAttempt:
             created = await self._response.create(FOREVER)
             if created.status == 201:
                 return True, None
-            headers, is_usable = created.headers, True
+            headers = created.headers
+            is_usable = True
         except HoldfastError as error:
             if error.code != "stream_exists" or not self._target.incarnation:
                 await self._create_as_failed(error)
                 raise
-            headers, is_usable = error.headers, False
+            headers = error.headers
+            is_usable = False
         # Without its offset, the data that a fork inherits cannot be told from its own.
         sent = {name.lower() for name in self._response.headers}
         is_open_ended_fork = is_usable and "stream-forked-from" in sent and "stream-fork-offset" not in sent
         has_data = self._response.has_data(headers["stream-next-offset"]) and not is_open_ended_fork
         # A wrong name must not delete the application's data. A stream that was replaced meanwhile is an attempt's.
         is_same = headers.get("stream-incarnation") == self._target.incarnation
-        last = last_attempt_of(await self._target.last_seq())
+        last_seq = await self._target.last_seq()
+        last = last_attempt_of(last_seq)
         if has_data and is_same and not last:
             raise Conflict("stream_exists", f"{self._target.path} has data that no attempt has written")
         return is_usable, last
@@ -239,7 +246,8 @@ class JobAttempt:
         except HoldfastError as error:
             # A client without an access token gets 401 for a missing permission.
             is_anonymous = error.status == 401 and "invalid_token" not in error.headers.get("www-authenticate", "")
-            if (code := rejection_code(error)) != "stream_has_forks" and code != "forbidden" and not is_anonymous:
+            code = rejection_code(error)
+            if code not in ("stream_has_forks", "forbidden") and not is_anonymous:
                 raise
             return HoldfastError(str(code), f"the output of an earlier attempt cannot be discarded: {error.message}")
         return None
@@ -273,7 +281,9 @@ class JobAttempt:
 
     async def _await_ending(self) -> Ending:
         """Waits for the later attempt. Failing would preempt it in turn, and returning could lose the question."""
-        target, polls, found_at = self._target, 0, time.monotonic()
+        target = self._target
+        polls = 0
+        found_at = time.monotonic()
         log.warning("another attempt has taken over %r; waiting for its ending", target.name)
         while True:
             try:
@@ -284,14 +294,15 @@ class JobAttempt:
                 # An attempt recreates the stream at once, so someone else has deleted it.
                 if time.monotonic() - found_at > target.transport.settings.timeout:
                     raise
-            await asyncio.sleep(backoff(polls := polls + 1, _MAX_POLL_INTERVAL))
+            polls += 1
+            await asyncio.sleep(backoff(polls, _MAX_POLL_INTERVAL))
 
     async def _poll(self) -> Ending | None:
         target = self._target
         with suppress(AccessDenied):
             call = Call("GET", target.path, {"offset": "now", **QUALIFIED}, retry_time=FOREVER)
-            headers = (await target.transport.send(call)).headers
-            return ending_of(headers) if "stream-closed" in headers else None
+            tail = await target.transport.send(call)
+            return ending_of(tail.headers) if "stream-closed" in tail.headers else None
         # A keep-alive needs no permission to read. It is the second choice, because it postpones the idle timeout.
         target.incarnation = None
         try:

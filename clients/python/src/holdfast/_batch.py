@@ -55,7 +55,8 @@ def parse_results(lines: bytes, items: Sequence[T]) -> Iterator[tuple[T, Reply |
     try:
         for start in range(0, len(complete), _LINES_PER_PARSE):
             for line in json.loads(b"[%b]" % b",".join(complete[start : start + _LINES_PER_PARSE])):
-                status, headers = line["status"], line.get("headers", {})
+                status = line["status"]
+                headers = line.get("headers", {})
                 result = Reply(status, headers) if status < 300 else error_of(PATH, status, headers, line)
                 yield items[line["index"]], result
     except (ValueError, LookupError, TypeError) as error:
@@ -81,10 +82,12 @@ class Support:
     def reject(self, error: HoldfastError) -> None:
         if not self.is_rejected:
             log.info("sending a request per append for %d s, because %s failed: %s", _PROBE_INTERVAL, PATH, error)
-        self._rejection, self._probe_at = error, time.monotonic() + _PROBE_INTERVAL
+        self._rejection = error
+        self._probe_at = time.monotonic() + _PROBE_INTERVAL
 
     def record_batch_success(self) -> None:
-        self._strikes, self._probe_at = 0, 0.0
+        self._strikes = 0
+        self._probe_at = 0.0
 
     def record_batch_failure(self, error: HoldfastError, size: int) -> bool:
         """Returns whether the error concerns only the route, so that the items are sent again in another form."""
@@ -98,7 +101,8 @@ class Support:
             return True
         if is_outage(error) and may_be_executed(error):
             self._strikes += self._has_control_succeeded
-            self.needs_control, self._has_control_succeeded = True, False
+            self.needs_control = True
+            self._has_control_succeeded = False
             if self._strikes >= _MAX_STRIKES:
                 self.reject(error)
         return False
@@ -108,4 +112,5 @@ class Support:
             self._has_control_succeeded = True
         elif self._rejection and (result.status, result.code) == (self._rejection.status, self._rejection.code):
             # Every route fails in this way, as with an expired access token or a proxy without backends.
-            self._rejection, self._probe_at = None, 0.0
+            self._rejection = None
+            self._probe_at = 0.0

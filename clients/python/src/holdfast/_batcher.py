@@ -41,14 +41,18 @@ class Write:
     outcome: Outcome | None = None
 
     def settle(self, outcome: Outcome) -> None:
-        on_done, self.on_done, self.request = self.on_done, None, None
+        on_done = self.on_done
+        self.on_done = None
+        self.request = None
         if on_done:
             self.outcome = outcome
             on_done()
 
     def withdraw(self) -> None:
         """Frees the connection if no other write waits for its response."""
-        request, self.on_done, self.request = self.request, None, None
+        request = self.request
+        self.on_done = None
+        self.request = None
         if request and not any(write.on_done for write in request.writes):
             request.task.cancel()
 
@@ -77,7 +81,9 @@ class Batcher:
         self._pacing = LoadPacing() if interval is None else ClockPacing(interval)
         self._support = _batch.Support()
         # Streams without a quorum, and large bodies, have connections of their own so that they delay no token.
-        self._prompt, self._delayed, self._large = _Lane(4, 0.5), _Lane(2, FOREVER), _Lane(2, None)
+        self._prompt = _Lane(4, 0.5)
+        self._delayed = _Lane(2, FOREVER)
+        self._large = _Lane(2, None)
         self._writers: deque[Callable[[], None]] = deque()
         self._is_notified = self._is_urgent = self._is_dispatch_queued = False
         self._timer: asyncio.TimerHandle | None = None
@@ -106,7 +112,12 @@ class Batcher:
         call = write.call
         call.node = call.token = None
         is_large = len(call.body) > _batch.MAX_ITEM_BYTES or not call.stream
-        (self._delayed if call.is_delayed else self._large if is_large else self._prompt).queue.append(write)
+        if call.is_delayed:
+            self._delayed.queue.append(write)
+        elif is_large:
+            self._large.queue.append(write)
+        else:
+            self._prompt.queue.append(write)
 
     async def attempt(self, call: Call) -> Reply:
         loop = asyncio.get_running_loop()
@@ -120,7 +131,8 @@ class Batcher:
             if not write.request and call.retry_time != FOREVER:
                 write.settle(Unavailable("client_overloaded", f"no connection has become free within {limit} s"))
 
-        self.submit(write := Write(call, on_done, contextvars.copy_context()))
+        write = Write(call, on_done, contextvars.copy_context())
+        self.submit(write)
         # It joins a round that is due anyway. Nobody waits for a periodic keep-alive.
         is_periodic = call.retry_time == FOREVER and "stream-keep-alive" in call.headers
         self._is_urgent |= not (self._writers or is_periodic)
@@ -128,7 +140,8 @@ class Batcher:
             # The other tasks that are ready add their writes first.
             self._is_dispatch_queued = True
             loop.call_soon(self._dispatch)
-        expiry = loop.call_later(limit := self._cluster.settings.timeout + self._cluster.settings.retry_time, expire)
+        limit = self._cluster.settings.timeout + self._cluster.settings.retry_time
+        expiry = loop.call_later(limit, expire)
         try:
             await settled
             if isinstance(write.outcome, Exception):
@@ -144,13 +157,16 @@ class Batcher:
         # An earlier round may have served the urgent writer already.
         self._is_urgent |= is_urgent and bool(self._writers)
         self._is_dispatch_queued = False
-        now, wake_at = read_clocks(), FOREVER
+        now = read_clocks()
+        wake_at = FOREVER
         for lane in self._prompt, self._delayed, self._large:
-            while (due := self._due(lane, now)) <= now.wall:
+            due = self._due(lane, now)
+            while due <= now.wall:
                 if lane is self._prompt:
                     self._run_round(now)
                 else:
                     self._start(lane)
+                due = self._due(lane, now)
             wake_at = min(wake_at, due)
         if self._timer:
             self._timer.cancel()
@@ -180,14 +196,16 @@ class Batcher:
         self._is_notified = self._is_urgent = False
         self._pacing.record_round(now)
         for _ in range(len(self._writers)):
-            self._writers.popleft()()
+            submit = self._writers.popleft()
+            submit()
         self._start(self._prompt)
         # What did not fit has had its wait.
         self._is_urgent = bool(self._prompt.queue)
 
     def _start(self, lane: _Lane) -> None:
         """Starts a request with the oldest writes of a lane."""
-        support, queue = self._support, lane.queue
+        support = self._support
+        queue = lane.queue
         is_single = not lane.wait or support.is_rejected or support.needs_control
         writes: list[Write] = []
         size = 0
@@ -196,16 +214,19 @@ class Batcher:
             grown = size + len(call.body) + _batch.ITEM_OVERHEAD
             if writes and (grown > support.max_bytes or not call.stream):
                 break
-            if (write := queue.popleft()).on_done:
+            write = queue.popleft()
+            if write.on_done:
                 writes.append(write)
-                size, is_single = grown, is_single or grown > support.max_bytes or not call.stream
+                size = grown
+                is_single = is_single or grown > support.max_bytes or not call.stream
         if not writes:
             return
         support.needs_control = False
         # A plain request has no `wait`, so only one may hold a connection of the lane.
         is_single |= len(writes) == 1 and not lane.requests
         sending = self._send_single(writes[0]) if is_single else self._send_batch(lane, writes, size)
-        request = _Request(writes, writes[0].context.copy().run(spawn, sending), time.monotonic())
+        task = writes[0].context.copy().run(spawn, sending)
+        request = _Request(writes, task, time.monotonic())
         for write in writes:
             write.request = request
         lane.requests.append(request)
@@ -216,7 +237,8 @@ class Batcher:
         if lane is self._prompt:
             self._pacing.record_round_trip(time.monotonic() - request.started_at, len(request.writes))
         # Such as an exception of an instrumented httpx. No caller may be left waiting.
-        if not request.task.cancelled() and isinstance(error := request.task.exception(), Exception):
+        error = None if request.task.cancelled() else request.task.exception()
+        if isinstance(error, Exception):
             for write in request.writes:
                 write.settle(error)
         self._dispatch()
@@ -244,7 +266,9 @@ class Batcher:
                 except HoldfastError as error:
                     write.settle(error)
                 if write.on_done:
-                    call.node, call.token, call.sent_at = batch.node, token, batch.sent_at
+                    call.node = batch.node
+                    call.token = token
+                    call.sent_at = batch.sent_at
                     if call.prepare:
                         call.prepare(token)
                     sent.append(write)
@@ -269,8 +293,10 @@ class Batcher:
         timeout = min(write.call.timeout or cluster.settings.timeout for write in writes)
         query = {"wait_ms": max(round(min(lane.wait, timeout / 2) * 1000), 1), **QUALIFIED}
         batch = Call("POST", _batch.PATH, query, {"content-type": JSON}, prepare=prepare, timeout=timeout)
-        batch.consume, batch.streamed_type = consume, _batch.NDJSON
-        batch.is_delayed, batch.timeouts = lane is self._delayed, max(write.call.timeouts for write in writes)
+        batch.consume = consume
+        batch.streamed_type = _batch.NDJSON
+        batch.is_delayed = lane is self._delayed
+        batch.timeouts = max(write.call.timeouts for write in writes)
         try:
             await cluster.attempt(batch)
             if redirect:

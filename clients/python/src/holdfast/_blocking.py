@@ -119,7 +119,10 @@ class Chat:
             await events.aclose()
 
         try:
-            while (event := run_blocking(self._async._transport.operate(advance))) is not None:
+            while True:
+                event = run_blocking(self._async._transport.operate(advance))
+                if event is None:
+                    return
                 yield event
         finally:
             # It must not wait, because the garbage collector may run it on the I/O thread.
@@ -132,7 +135,8 @@ class Holdfast(Client):
     @functools.cached_property
     def _async(self) -> AsyncHoldfast:
         client = AsyncHoldfast.__new__(AsyncHoldfast)
-        client._transport, client._verifier = self._transport, self._verifier
+        client._transport = self._transport
+        client._verifier = self._verifier
         return client
 
     stream = _converted(AsyncHoldfast.stream, Stream)

@@ -30,7 +30,8 @@ class AsyncChat:
     ) -> None:
         bucket = bucket_of(name)
         self.name = name
-        self._transport, self._history = transport, history
+        self._transport = transport
+        self._history = history
         self._job = JobAddress(subscription or bucket, name)
 
     def answer_stream(self, id: str) -> str:
@@ -55,7 +56,8 @@ class AsyncChat:
     @operation
     async def stop(self, id: str) -> Ending:
         """Ends an answer as `cancelled`, whether it is queued, running or between attempts. An earlier ending stays."""
-        ending = await cancel_or_create(Target(self._transport, self.answer_stream(id), "text/plain"), None)
+        answer = Target(self._transport, self.answer_stream(id), "text/plain")
+        ending = await cancel_or_create(answer, None)
         # The cancellation cannot find a job that has failed before it claimed the response.
         if ending.close_reason == "cancelled":
             await reschedule(self._transport, self._job)
@@ -65,12 +67,14 @@ class AsyncChat:
     async def read(self, *, last: int = LAST) -> list[Turn]:
         """The last turns as they are now. A chat that does not exist has none."""
         try:
-            messages = await read_all(Reader(self._transport, [self.name], None, None, last, live=False), self.name)
+            reader = Reader(self._transport, [self.name], None, None, last, live=False)
+            messages = await read_all(reader, self.name)
         except NotFound as error:
             if error.code != "stream_not_found":
                 raise
             return []
-        return [loaded.turn for loaded in await self._load(messages)]
+        turns = await self._load(messages)
+        return [loaded.turn for loaded in turns]
 
     async def follow(
         self, *, last: int = LAST, after: str | None = None, heartbeat: float | None = None
@@ -83,7 +87,8 @@ class AsyncChat:
             async for update in questions:
                 if update.type == "heartbeat":
                     yield {}
-                for loaded in await self._load(update.messages):
+                turns = await self._load(update.messages)
+                for loaded in turns:
                     async with aclosing(self._follow_turn(loaded, heartbeat)) as events:
                         async for event in events:
                             yield event

@@ -13,7 +13,8 @@ async def conversation_of(transport: Transport, chat: str, question: Message, tu
     """The question, preceded by those of the last `turns` turns that have an answer."""
     earlier = await _messages_before(transport, chat, question.offset, turns)
     messages = []
-    for loaded in await load_turns(transport, chat, earlier):
+    loaded_turns = await load_turns(transport, chat, earlier)
+    for loaded in loaded_turns:
         turn = loaded.turn
         # A failed answer may end with a message for the page, which the model has not written.
         if turn.text and turn.close_reason in ("complete", "cancelled"):

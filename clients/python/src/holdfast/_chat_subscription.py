@@ -28,7 +28,8 @@ async def subscribe_to_chats(transport: Transport, name: str, pattern: str, url:
     except Conflict as error:
         if error.code != "SUBSCRIPTION_ALREADY_EXISTS":
             raise
-        existing = (await transport.send(Call("GET", subscription_path(name)))).json()
+        response = await transport.send(Call("GET", subscription_path(name)))
+        existing = response.json()
         # These decide which questions arrive, and where. An operator may tune everything else.
         for field, actual, expected in (
             ("pattern", existing.get("pattern"), pattern),

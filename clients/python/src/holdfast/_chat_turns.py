@@ -79,7 +79,8 @@ async def _load_answers(transport: Transport, streams: list[str]) -> dict[str, _
         # A stream without an item does not exist, so it is not requested again.
         unread.clear()
         for item in items:
-            stream, error = item["stream"], item.get("error")
+            stream = item["stream"]
+            error = item.get("error")
             if error == UNAVAILABLE:
                 raise Unavailable(UNAVAILABLE, f"{stream!r}: {item['message']}")
             if item.get("upToDate") or item.get("streamClosed"):
@@ -90,7 +91,8 @@ async def _load_answers(transport: Transport, streams: list[str]) -> dict[str, _
                 # Another attempt has begun since the previous request.
                 answers[stream] = _Answer()
                 continue
-            answer, data = answers[stream], item.get("data", [])
+            answer = answers[stream]
+            data = item.get("data", [])
             answer.chunks += [data] if isinstance(data, str) else data
             answer.offset = item["streamNextOffset"]
             if item.get("streamClosed"):

@@ -54,9 +54,11 @@ class Answerer:
 
     def __init__(self, transport: Transport, pattern: str, generate: Generate, options: dict[str, Any]) -> None:
         is_webhook = "webhook" in options
-        known = {"webhook", *(AnswerOptions if is_webhook else PoolOptions).__optional_keys__}
+        schema = AnswerOptions if is_webhook else PoolOptions
+        known = {"webhook", *schema.__optional_keys__}
         require(options.keys() <= known, f"answer() takes none of {sorted(options.keys() - known)} here")
-        self._transport, self._pattern = transport, pattern
+        self._transport = transport
+        self._pattern = pattern
         self._generate: Callable[..., Any] = generate
         self._takes_question = _takes_question(generate)
         self.subscription: str = options.get("subscription", bucket_of(pattern))

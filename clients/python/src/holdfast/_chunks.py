@@ -14,7 +14,8 @@ class Chunks:
     def __init__(self, as_json: bool, convert: Encode | None) -> None:
         self.failure: HoldfastError | None = None
         """The first failure that a chunk has reported."""
-        self._as_json, self._convert = as_json, convert
+        self._as_json = as_json
+        self._convert = convert
         self._high_surrogate = ""
         self._parts = PartWatcher()
 
@@ -22,8 +23,10 @@ class Chunks:
         """The result is empty if there is nothing to store."""
         if not self.failure and self._parts.reports_failure(chunk):
             self.failure = HoldfastError("source_failed", f"the source has reported an error: {chunk!r:.500}")
-        if self._convert and chunk is not None and (chunk := self._convert(chunk)) is None:
-            return b""
+        if self._convert and chunk is not None:
+            chunk = self._convert(chunk)
+            if chunk is None:
+                return b""
         if isinstance(chunk, str) and not self._as_json:
             return self._text(chunk)
         if chunk is None and not self._as_json:
@@ -35,7 +38,8 @@ class Chunks:
 
     def rest(self) -> bytes:
         """What remains to be stored if no more text follows."""
-        held, self._high_surrogate = self._high_surrogate, ""
+        held = self._high_surrogate
+        self._high_surrogate = ""
         return "\ufffd".encode() if held else b""
 
     def _text(self, chunk: str) -> bytes:
@@ -44,5 +48,6 @@ class Chunks:
             return text.encode()
         except UnicodeEncodeError:
             # A provider that counts in UTF-16 can split a character between two chunks.
-            text, self._high_surrogate = (text[:-1], text[-1]) if "\ud800" <= text[-1] < "\udc00" else (text, "")
+            self._high_surrogate = text[-1] if "\ud800" <= text[-1] < "\udc00" else ""
+            text = text.removesuffix(self._high_surrogate)
             return well_formed(text).encode()

@@ -142,7 +142,8 @@ class AsyncHoldfast(Client):
             idle_timeout = _IDLE_TIMEOUT if job is None else _IDLE_TIMEOUT_WITH_JOB
         copier = Copier(source, Chunks(is_json(content_type), encode), in_caller=not source_thread)
         # What cancels a blocking call is a signal or a deadline, never a stop.
-        is_blocking, running = running_loop() is io_loop(), job or current_job.get()
+        is_blocking = running_loop() is io_loop()
+        running = job or current_job.get()
 
         def is_aborted_by_caller() -> bool:
             has_job_ended = running is not None and running.cancelled.is_set()
@@ -158,7 +159,8 @@ class AsyncHoldfast(Client):
         # The first call in a forked process has just reset the access token.
         response.target.author = self._transport.author()
         try:
-            return await (SingleAttempt(response) if job is None else JobAttempt(response, job, max_attempts)).run()
+            attempt = SingleAttempt(response) if job is None else JobAttempt(response, job, max_attempts)
+            return await attempt.run()
         finally:
             await response.release()
 
@@ -178,7 +180,8 @@ class AsyncHoldfast(Client):
         self, stream: str, *, last: int | None = None, since: datetime | None = None, snapshot: bool = False
     ) -> list[Message]:
         """Returns the messages so far. It raises `NotFound` if the stream is missing, or if some were trimmed."""
-        return await read_all(Reader(self._transport, [stream], None, None, last, since, snapshot, live=False), stream)
+        reader = Reader(self._transport, [stream], None, None, last, since, snapshot, live=False)
+        return await read_all(reader, stream)
 
     @operation
     async def fork(
@@ -196,18 +199,19 @@ class AsyncHoldfast(Client):
             tail = await self._transport.send(Call("GET", stream_path(source), {"offset": "now", **QUALIFIED}))
             offset = tail.headers["stream-next-offset"]
         fields = {"content-type": None, "stream-forked-from": stream_path(source), "stream-fork-offset": offset}
-        created = await Target(self._transport, target, JSON).create(ttl, None, {**fields, **(headers or {})})
+        fork = Target(self._transport, target, JSON)
+        created = await fork.create(ttl, None, {**fields, **(headers or {})})
         return created.headers["stream-next-offset"]
 
     @operation
     async def snapshot(self, stream: str, offset: str, value: object, *, content_type: str = JSON) -> None:
         """Publishes `value` as the state before `offset`. Readers get the elements of a list as separate messages."""
         require(isinstance(offset, str), f"offset must be a str such as message.next, not {type(offset).__name__}")
-        path, body = stream_path(stream, "snapshot"), encode(value, is_json(content_type))
+        path = stream_path(stream, "snapshot")
+        body = encode(value, is_json(content_type))
         headers = {"content-type": content_type}
-        await self._transport.send(
-            Call("PUT", path, {"offset": offset}, headers, body, author=self._transport.author())
-        )
+        call = Call("PUT", path, {"offset": offset}, headers, body, author=self._transport.author())
+        await self._transport.send(call)
 
     @operation
     async def request(
@@ -289,7 +293,8 @@ class AsyncHoldfast(Client):
         """Passes the messages of a pull-wake subscription to `handler`, at least once, until `stop` is set."""
         handling = Handling(handler, on_close, timeout, turn, (stop or threading.Event()).is_set)
         worker = worker or f"worker-{uuid.uuid4().hex[:8]}"
-        await Pool(self._transport, subscription_path(subscription), handling, concurrency, worker).run()
+        pool = Pool(self._transport, subscription_path(subscription), handling, concurrency, worker)
+        await pool.run()
 
     @operation
     async def verify_webhook(self, subscription: str, signature: str | None, body: bytes | str) -> Webhook:
@@ -323,14 +328,16 @@ class AsyncHoldfast(Client):
         while page["has_more"]:
             page = await self._list(bucket, {"prefix": start, "after": page["next_cursor"]})
             for entry in page["streams"]:
-                name, closed = f"{bucket}/{entry['stream_id']}", entry["status"] == "closed"
+                name = f"{bucket}/{entry['stream_id']}"
+                closed = entry["status"] == "closed"
                 reason = entry.get("close_reason", "complete") if closed else None
                 yield StreamInfo(name, entry["content_type"], closed, reason, entry["tail_offset"])
 
     @operation
     async def _list(self, bucket: str, query: dict[str, Any]) -> Any:
         try:
-            return (await self._transport.send(Call("GET", f"/{segment(bucket)}/streams", query))).json()
+            response = await self._transport.send(Call("GET", f"/{segment(bucket)}/streams", query))
+            return response.json()
         except NotFound as error:
             if error.code != "bucket_not_found":
                 raise

@@ -64,7 +64,8 @@ class Cluster:
 
     def warn(self, cause: str, message: str) -> None:
         """Logs a lasting problem. A thousand calls that have the same one are reported once."""
-        if (now := time.monotonic()) >= self._warned_at.get(cause, -FOREVER) + _WARNING_INTERVAL:
+        now = time.monotonic()
+        if now >= self._warned_at.get(cause, -FOREVER) + _WARNING_INTERVAL:
             self._warned_at[cause] = now
             log.warning("%s", message)
 
@@ -88,14 +89,17 @@ class Cluster:
 
     def record_abort(self, call: Call) -> None:
         """Callers whose deadlines are shorter than `timeout` would otherwise stay at a frozen node for ever."""
-        node, is_long_poll = call.node, call.query.get("live") == "long-poll"
+        node = call.node
+        is_long_poll = call.query.get("live") == "long-poll"
         if node and not call.error and not is_long_poll and node.responded_at < call.sent_at:
             node.silence += time.monotonic() - call.sent_at
             if node.silence >= _MAX_SILENCE:
                 self._leave(node, call)
 
     async def _retry(self, call: Call, attempt: Callable[[Call], Coro[T]], failure: Exception | None) -> T:
-        deadline, failures, started_at = FOREVER, 0, call.sent_at or time.monotonic()
+        deadline = FOREVER
+        failures = 0
+        started_at = call.sent_at or time.monotonic()
         rejected: Token | None = None
         suspect_urls: set[str] = set()
         while True:
@@ -109,7 +113,10 @@ class Cluster:
                     self._use(call.node)
                 return result
             except HoldfastError as error:
-                node, token, call.error, failure = call.node, call.token, error, None
+                node = call.node
+                token = call.token
+                call.error = error
+                failure = None
                 if error.status in (401, 403) and not is_temporary(error) and token:
                     may_renew = not rejected or (token.value != rejected.value and _has_outlived(call, token))
                     if may_renew and self.tokens.reject(token):
@@ -131,7 +138,8 @@ class Cluster:
                         # Nothing has failed yet: the write continues to wait, apart from the others.
                         continue
                 failures += 1
-                delay, now = self._fail_over(call, error, failures), time.monotonic()
+                delay = self._fail_over(call, error, failures)
+                now = time.monotonic()
                 deadline = min(deadline, now + (self.settings.retry_time if call.retry_time is None else call.retry_time))
                 if now + delay >= deadline or (call.may_be_executed and not call.is_idempotent):
                     raise
@@ -147,7 +155,8 @@ class Cluster:
         retry_after = error.headers.get("retry-after", "")
         delay = backoff(failures // len(self._nodes) - 1, call.max_backoff)
         delay = max(delay, float(retry_after) if retry_after.isdecimal() else 0)
-        if not (node := call.node) or error.status == 429:
+        node = call.node
+        if not node or error.status == 429:
             return delay
         if is_timeout(error):
             call.timeouts += 1
@@ -174,7 +183,8 @@ class Cluster:
     def _use(self, node: Node) -> None:
         if node is not self._current:
             spawn(self._current.close())
-        self._current, self._detour = node, None
+        self._current = node
+        self._detour = None
 
     async def attempt(self, call: Call) -> Response:
         """Sends a request once."""
@@ -191,7 +201,9 @@ class Cluster:
 
     async def _attempt_with(self, call: Call, token: Token) -> Response:
         node = self._node_for(call)
-        call.node, call.token, call.sent_at = node, token, time.monotonic()
+        call.node = node
+        call.token = token
+        call.sent_at = time.monotonic()
         if call.prepare:
             call.prepare(token)
         try:

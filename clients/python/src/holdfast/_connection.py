@@ -64,7 +64,8 @@ class Connection(asyncio.Protocol):
             while not opening.done():
                 await self._wait(timeout, httpx.ConnectTimeout)
             opening.result()
-            if self._socket and (socket := self._socket.get_extra_info("socket")):
+            socket = self._socket.get_extra_info("socket") if self._socket else None
+            if socket:
                 for option in options:
                     socket.setsockopt(*option)
         except OSError as error:
@@ -76,10 +77,13 @@ class Connection(asyncio.Protocol):
         self, method: str, target: str, headers: dict[str, str], body: bytes, timeout: float, read_timeout: float
     ) -> h11.Response:
         """Sends a request, and returns the head of its response."""
-        self._is_idle, self._timeout_type = False, None
+        self._is_idle = False
+        self._timeout_type = None
         try:
             head = self._http.send(h11.Request(method=method, target=target, headers=list(headers.items())))
-            data = b"".join((head, self._http.send(h11.Data(body)), self._http.send(h11.EndOfMessage())))
+            content = self._http.send(h11.Data(body))
+            end = self._http.send(h11.EndOfMessage())
+            data = b"".join((head, content, end))
         except h11.LocalProtocolError as error:
             raise httpx.LocalProtocolError(str(error)) from error
         for start in range(0, len(data), PIECE_BYTES):
@@ -92,12 +96,14 @@ class Connection(asyncio.Protocol):
             if self._has_input_ended or self._failure or not self._socket:
                 break
             self._socket.write(data[start : start + PIECE_BYTES])
-        while not isinstance(event := self._next_event(), h11.Response):
+        while True:
+            event = self._next_event()
+            if isinstance(event, h11.Response):
+                return event
             if event is h11.NEED_DATA:
                 await self._wait_for_input(read_timeout)
             elif not isinstance(event, h11.InformationalResponse):
                 raise httpx.RemoteProtocolError("the server has switched to another protocol")
-        return event
 
     async def read(self, timeout: float) -> bytes:
         """Returns all of the body that has arrived since the previous call, and nothing only at its end."""
@@ -184,7 +190,8 @@ class Connection(asyncio.Protocol):
 
     def _set_deadline(self, timeout: float, timeout_type: type[httpx.TimeoutException]) -> None:
         """One timer serves many waits: it is set again when it fires before the current deadline."""
-        self._deadline, self._timeout_type = self._loop.time() + timeout, timeout_type
+        self._deadline = self._loop.time() + timeout
+        self._timeout_type = timeout_type
         if not self._timer or self._deadline < self._timer.when():
             if self._timer:
                 self._timer.cancel()
@@ -194,7 +201,8 @@ class Connection(asyncio.Protocol):
         self._timer = None
         if not self._timeout_type:
             return
-        if (remaining := self._deadline - self._loop.time()) > 0:
+        remaining = self._deadline - self._loop.time()
+        if remaining > 0:
             self._set_deadline(remaining, self._timeout_type)
         else:
             self.close(self._timeout_type(""))
@@ -212,7 +220,8 @@ class Connection(asyncio.Protocol):
         assert self._socket, "the connection is open"
         if self._is_idle:
             # Such as a proxy's 408 before it closes.
-            return self.close()
+            self.close()
+            return
         self._http.receive_data(data)
         was_reading = self._unread_bytes <= _MAX_UNREAD_BYTES
         self._unread_bytes += len(data)
@@ -232,7 +241,8 @@ class Connection(asyncio.Protocol):
         # Only an orderly close may complete a body that has no length. A reset may have cut it.
         if not error and not self._failure and not self._has_input_ended:
             self.eof_received()
-        self._socket, self._has_input_ended = None, True
+        self._socket = None
+        self._has_input_ended = True
         failure = httpx.ReadError(str(error or "the connection is closed"))
         failure.__cause__ = error
         self.close(failure)

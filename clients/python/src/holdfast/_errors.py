@@ -108,14 +108,17 @@ def error_of(url: str, status: int, headers: Mapping[str, str], body: Any) -> Ho
         case {"error": {"code": str(code), "message": str(message)} as details}:
             pass
         case _:
-            code, details = UNEXPECTED_RESPONSE, {}
+            code = UNEXPECTED_RESPONSE
+            details = {}
             content_type = headers.get("content-type", "no content type")
             message = f"the response of {url} ({status}, {content_type}) is not Holdfast's; check the URL"
             if "location" in headers:
                 message += f", which redirects to {headers['location'].partition('?')[0]}"
     default = InvalidRequest if 400 <= status < 429 else Unavailable
     error = (_BY_CODE.get(code) or _BY_STATUS.get(status) or default)(code, message)
-    error.status, error.headers, error.details = status, dict(headers), details
+    error.status = status
+    error.headers = dict(headers)
+    error.details = details
     return error
 
 

@@ -60,18 +60,25 @@ class Events:
         is_live: bool = True,
     ) -> None:
         self.has_started = False
-        self._cluster, self._request, self._receive, self._is_live = cluster, request, receive, is_live
+        self._cluster = cluster
+        self._request = request
+        self._receive = receive
+        self._is_live = is_live
         self._mode = "sse"
         self._failures = 0
         self._started_at = 0.0
 
     async def read(self, is_behind: Callable[[], bool] | None = None) -> None:
         """Delivers one response. With `is_behind`, it raises `Stalled` instead of waiting for a stream."""
-        self._started_at, silent_ticks, rejected_ticks = time.monotonic(), 0, 0
+        self._started_at = time.monotonic()
+        silent_ticks = 0
+        rejected_ticks = 0
         # The first poll returns at once, and so tells whether the reader is up to date.
         is_waiting = self._mode != "sse" and self.has_started and self._is_live
-        mode = "sse" if self._started_at >= self._cluster.poll_until else "long-poll" if is_waiting else "false"
-        self._mode, is_streaming = mode, False
+        poll_mode = "long-poll" if is_waiting else "false"
+        mode = "sse" if self._started_at >= self._cluster.poll_until else poll_mode
+        self._mode = mode
+        is_streaming = False
 
         def prepare(_: object) -> None:
             nonlocal silent_ticks
@@ -85,7 +92,9 @@ class Events:
             async for chunk in response.aiter_bytes():
                 silent_ticks = 0
                 for items in self._deliveries(parser.feed(chunk), is_streaming):
-                    is_first, is_streaming, self.has_started = not is_streaming, True, True
+                    is_first = not is_streaming
+                    is_streaming = True
+                    self.has_started = True
                     # If this response fails, the caller begins anew, with a fresh backoff.
                     stop.set()
                     if not await self._receive(items, is_first):
@@ -103,8 +112,10 @@ class Events:
                     continue
                 silent_ticks += not call.error and mode != "long-poll"
                 rejected_ticks += bool(call.error)
-                is_silent, is_rejected = silent_ticks >= _TICKS, call.error and rejected_ticks >= _TICKS
-                if is_buffered := is_silent and mode == "sse" and not is_streaming:
+                is_silent = silent_ticks >= _TICKS
+                is_rejected = call.error and rejected_ticks >= _TICKS
+                is_buffered = is_silent and mode == "sse" and not is_streaming
+                if is_buffered:
                     self._cluster.poll_until = time.monotonic() + _POLL_PERIOD
                 if is_behind and (is_silent or is_rejected) and (not is_streaming or is_behind()):
                     raise Stalled

@@ -41,9 +41,10 @@ async def _read_error(response: httpx.Response) -> HoldfastError:
 
 def root_cause(error: BaseException) -> str:
     """httpx reports only "All connection attempts failed", and a timeout without any text."""
-    while not isinstance(error, httpx.TimeoutException | ssl.SSLError) and (
-        cause := error.__cause__ or error.__context__
-    ):
+    while not isinstance(error, httpx.TimeoutException | ssl.SSLError):
+        cause = error.__cause__ or error.__context__
+        if not cause:
+            break
         error = getattr(cause, "exceptions", [cause])[0]
     return f"{type(error).__name__} {error}".strip()
 
@@ -55,8 +56,10 @@ async def exchange(settings: Settings, nodes: list[Node], node: Node, call: Call
     """
     headers = settings.headers | ({"authorization": f"Bearer {token.value}"} if token.value else {})
     headers |= {name.lower(): str(value) for name, value in present(call.headers).items()}
-    if isinstance(body := call.body, dict):
-        headers["content-type"], body = JSON, encode(body, as_json=True)
+    body = call.body
+    if isinstance(body, dict):
+        headers["content-type"] = JSON
+        body = encode(body, as_json=True)
     url = node.url + call.path
     if query := urlencode(present(call.query), doseq=True, quote_via=quote):
         url += ("&" if "?" in call.path else "?") + query
@@ -79,7 +82,8 @@ async def exchange(settings: Settings, nodes: list[Node], node: Node, call: Call
     for _ in range(_MAX_REDIRECTS):
         request = Request(call.method, url, headers, body, limit, read_limit, call.is_raw)
         result = await node.send(request, handle, is_interruptible)
-        if not isinstance(result, HoldfastError) or not (location := _redirect_of(url, result)):
+        location = _redirect_of(url, result) if isinstance(result, HoldfastError) else None
+        if not location:
             break
         url = location
         if not any(url.startswith(f"{known.url}/") for known in nodes):

@@ -77,7 +77,8 @@ class _Feed:
         self._behind: set[str] = set()
         self._unwanted: set[str] = set()
         self._has_progress = False
-        for member in (members := self._members()):
+        members = self._members()
+        for member in members:
             member.feed = self
         feeds.running.add(self)
         self._task = members[0].context.copy().run(spawn, self._run())
@@ -100,7 +101,8 @@ class _Feed:
 
     def end(self) -> _Streams:
         """Gives up the members. An event that is still being read reaches none of them."""
-        streams, self.streams = self.streams, {}
+        streams = self.streams
+        self.streams = {}
         self._task.cancel()
         self._feeds.running.discard(self)
         self._feeds.schedule()
@@ -155,7 +157,9 @@ class _Feed:
         return len(self._unwanted) <= len(self.streams)
 
     def _distribute(self, item: Item, members: list[Member]) -> None:
-        stream, error, position = item["stream"], item.get("error"), members[0].next
+        stream = item["stream"]
+        error = item.get("error")
+        position = members[0].next
         if error or item.get("upToDate"):
             self._behind.discard(stream)
         else:
@@ -206,7 +210,8 @@ class Feeds:
             asyncio.get_running_loop().call_later(max(due - time.monotonic(), 0), self._arrange)
 
     def _arrange(self) -> None:
-        self._is_scheduled, self._arranged_at = False, time.monotonic()
+        self._is_scheduled = False
+        self._arranged_at = time.monotonic()
         recent = self._arranged_at - STALL_TIMEOUT
         # Under overload, more loops wait for each new feed.
         if sum(not feed.events.has_started and feed.created_at > recent for feed in self.running) < _MAX_STARTING:

@@ -64,7 +64,8 @@ class JobState:
     @contextmanager
     def track(self, stream: str, attempt: ResponseAttempt) -> Iterator[None]:
         """Surrounds an attempt, which returns only with an ending."""
-        self._open[stream], self._running[attempt] = attempt, asyncio.Event()
+        self._open[stream] = attempt
+        self._running[attempt] = asyncio.Event()
         try:
             yield
         except BaseException as error:
@@ -93,7 +94,9 @@ class JobState:
 
     async def suspend(self, stage: str) -> bool:
         """Precedes the report that the job has failed. Returns whether a response was stopped since its failure."""
-        return any(await asyncio.gather(*(attempt.suspend(stage) for attempt in self._open.values())))
+        suspensions = [attempt.suspend(stage) for attempt in self._open.values()]
+        have_ended = await asyncio.gather(*suspensions)
+        return any(have_ended)
 
 
 @dataclass(frozen=True)

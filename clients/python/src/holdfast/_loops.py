@@ -39,7 +39,8 @@ class _AsyncLoop(_Loop):
             if self._heartbeat and not self._time_left(started_at):
                 return self._heartbeat[1]
             ready: asyncio.Future[None] = asyncio.Future()
-            if self._reader.subscribe(waiter := partial(wake, ready), callback_loop()):
+            waiter = partial(wake, ready)
+            if self._reader.subscribe(waiter, callback_loop()):
                 try:
                     if self._heartbeat:
                         await asyncio.wait([ready], timeout=self._time_left(started_at))
@@ -145,7 +146,8 @@ class AsyncHistory(_OneStream, _AsyncLoop):
 class AsyncFollow(_ManyStreams, _AsyncLoop):
     async def older(self, stream: str, count: int | None = None) -> list[Message]:
         """The messages of a JSON stream that precede the oldest one so far."""
-        return self._reader.take_older(stream, *await self._reader.older(stream, count))
+        page, before, oldest = await self._reader.older(stream, count)
+        return self._reader.take_older(stream, page, before, oldest)
 
 
 class History(_OneStream, _BlockingLoop):

@@ -41,10 +41,13 @@ class Node:
         self.responded_at = 0.0
         self.silence = 0.0
         """How long callers have waited before they gave up, since the last response."""
-        self._tls, self._is_secure = tls, parsed.scheme == "https"
+        self._tls = tls
+        self._is_secure = parsed.scheme == "https"
         self._proxy_variable, self._proxy = _proxy_for(parsed)
-        self._host, self._port = parsed.raw_host.decode(), parsed.port or (443 if self._is_secure else 80)
-        self._authority, self._base_path = parsed.netloc.decode(), parsed.raw_path.decode().rstrip("/")
+        self._host = parsed.raw_host.decode()
+        self._port = parsed.port or (443 if self._is_secure else 80)
+        self._authority = parsed.netloc.decode()
+        self._base_path = parsed.raw_path.decode().rstrip("/")
         self._sets_cookies = False
         self._idle_connections: list[Connection] = []
         self._idle_clients: list[httpx.AsyncClient] = []
@@ -57,7 +60,8 @@ class Node:
         return f" (through the proxy in {self._proxy_variable}; NO_PROXY can exempt the node)" if self._proxy else ""
 
     def record_response(self) -> None:
-        self.responded_at, self.silence = time.monotonic(), 0.0
+        self.responded_at = time.monotonic()
+        self.silence = 0.0
 
     async def send(self, request: Request, handle: Callable[[Response], Coro[T]], is_interruptible: bool) -> T:
         """Passes the response to `handle`. An interruptible request fails as soon as `interrupt` is called."""
@@ -122,20 +126,24 @@ class Node:
 
     def _take_idle_connection(self) -> Connection | None:
         while self._idle_connections:
-            if (connection := self._idle_connections.pop()).is_usable():
+            connection = self._idle_connections.pop()
+            if connection.is_usable():
                 return connection
             connection.close()
         return None
 
     async def _send_with_httpx(self, request: Request, handle: Callable[[Response], Coro[T]]) -> T:
-        headers, body = request.headers, request.body
-        if is_long := len(body) > PIECE_BYTES:
+        headers = request.headers
+        body = request.body
+        is_long = len(body) > PIECE_BYTES
+        if is_long:
             headers = {**headers, "content-length": str(len(body))}
         content = _pieces(body) if is_long else body
         timeout = httpx.Timeout(request.timeout, read=request.read_timeout)
         async with self._client() as client:
             built = client.build_request(request.method, request.url, headers=headers, content=content, timeout=timeout)
-            async with aclosing(await client.send(built, stream=True)) as response:
+            response = await client.send(built, stream=True)
+            async with aclosing(response):
                 return await handle(response)
 
     def _new_client(self) -> httpx.AsyncClient:
@@ -162,7 +170,8 @@ class Node:
 
     async def _run(self, exchange: Coro[T], is_interruptible: bool) -> T:
         """Runs httpx in a task of its own, which can be left before it has ended."""
-        task, ended = spawn(exchange), asyncio.Event()
+        task = spawn(exchange)
+        ended = asyncio.Event()
         task.add_done_callback(lambda _: ended.set())
         if is_interruptible:
             self._interruptible.add(ended.set)

@@ -127,7 +127,8 @@ class Positions:
 
     def advance(self, item: Item) -> Update | None:
         """Moves past an item. Returns an update, unless the item has nothing new."""
-        stream, error = item["stream"], item.get("error")
+        stream = item["stream"]
+        error = item.get("error")
         if error == UNAVAILABLE:
             return None
         if error == "forbidden":
@@ -138,9 +139,12 @@ class Positions:
             if self.prefix is None:
                 self.of[stream] = {"next": BEGINNING}
             return Update("deleted", stream)
-        up_to_date, closed = item.get("upToDate", False), item.get("streamClosed", False)
+        up_to_date = item.get("upToDate", False)
+        closed = item.get("streamClosed", False)
         close_reason = item.get("closeReason", "complete") if closed else None
-        kind: Any = "trimmed" if error else "snapshot" if "state" in item else "messages"
+        kind: Any = "snapshot" if "state" in item else "messages"
+        if error:
+            kind = "trimmed"
         update = Update(kind, stream, _messages(item), up_to_date, closed, close_reason)
         before = self.of.get(stream, {})
         has_changed = (up_to_date, closed) != (self._up_to_date.get(stream), before.get("closed", False))
@@ -151,7 +155,8 @@ class Positions:
 
 
 def _messages(item: Item) -> list[Message]:
-    data, end = item.get("data") or [], item["streamNextOffset"]
+    data = item.get("data") or []
+    end = item["streamNextOffset"]
     if "state" in item:
         return [Message(value, end, end) for value in item["state"]]
     if "sizes" in item:

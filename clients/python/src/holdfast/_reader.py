@@ -69,12 +69,17 @@ class Reader:
         require(not isinstance(streams, str), "streams must be a list of names")
         require(not snapshot or (last is None and since is None), "snapshot excludes last and since")
         start = present({"tail": last, "since": since and since.astimezone(timezone.utc).isoformat()})
-        start = {"offset": "snapshot"} if snapshot else {"offset": "now"} if last == 0 else start
+        if snapshot:
+            start = {"offset": "snapshot"}
+        elif last == 0:
+            start = {"offset": "now"}
         self.is_finished = False
         self.last = last
         self._transport = transport
         self._positions = Positions(streams or (), prefix, saved, start)
-        self._page_size, self._is_live, self._ends_at_close = last or 50, live, ends_at_close
+        self._page_size = last or 50
+        self._is_live = live
+        self._ends_at_close = ends_at_close
         # Reentrant, because the garbage collector can finalize an abandoned loop at any time.
         self._lock = threading.RLock()
         self._session = _Session()
@@ -102,7 +107,8 @@ class Reader:
     def disconnect(self) -> None:
         """Drops the connection and its items. The next `subscribe` continues at the positions."""
         with self._lock:
-            session, self._session = self._session, _Session()
+            session = self._session
+            self._session = _Session()
         if session.loop and session.loop is io_loop():
             session.loop.call_soon_threadsafe(session.ended.set)
 
@@ -117,7 +123,10 @@ class Reader:
                 if not self._positions.is_continued_by(items[0]):
                     self._reject(items[0])
                     break
-                if update := self._positions.gap_before(items[0]) or self._positions.advance(items.popleft()):
+                update = self._positions.gap_before(items[0])
+                if not update:
+                    update = self._positions.advance(items.popleft())
+                if update:
                     if items and self._is_live:
                         update = self._extend(update, items)
                     self._session.updates += 1
@@ -131,7 +140,8 @@ class Reader:
         """Adds the appends that have arrived since. With an update for each, a slow consumer would never catch up."""
         if update.type != "messages" or not update.up_to_date:
             return update
-        messages, is_run = update.messages, False
+        messages = update.messages
+        is_run = False
         while items and _is_live_append(items[0], update.stream) and self._positions.is_continued_by(items[0]):
             item = items.popleft()
             is_run = isinstance(item["data"], str)
@@ -187,7 +197,8 @@ class Reader:
             query = {"tail": count or self._page_size, "before": before, **AS_MESSAGES}
             try:
                 response = await self._transport.send(Call("GET", stream_path(stream), query))
-                start, earliest = response.headers["stream-offset"], response.headers["stream-earliest-offset"]
+                start = response.headers["stream-offset"]
+                earliest = response.headers["stream-earliest-offset"]
                 return messages_of(_json.parse(response.content)), before, None if start == earliest else start
             except HoldfastError as error:
                 if error.code not in ("offset_trimmed", *DELETED):
@@ -203,7 +214,8 @@ class Reader:
             return page
 
     async def _serve(self, session: _Session) -> None:
-        transport, task = self._transport, asyncio.current_task()
+        transport = self._transport
+        task = asyncio.current_task()
         assert task, "a coroutine runs in a task"
         try:
             transport.enter()
@@ -224,7 +236,9 @@ class Reader:
                 session.items.clear()
                 return positions.query(), positions.body(is_long_poll)
 
-        transport, positions, progress_at = self._transport, self._positions, time.monotonic()
+        transport = self._transport
+        positions = self._positions
+        progress_at = time.monotonic()
         events = Events(transport.cluster, request, partial(self._receive, session), self._is_live)
         while True:
             with self._lock:
@@ -282,7 +296,8 @@ class Reader:
         error = items[-1].get("error") if items else None
         with self._lock:
             if session is self._session:
-                (self._positions.begin if is_first else self._positions.record_starts)(items)
+                record = self._positions.begin if is_first else self._positions.record_starts
+                record(items)
             if not self._is_live and (error == "stream_deleted" if items else is_first):
                 raise NotFound("stream_not_found", f"the stream {next(iter(self._positions.of))!r} does not exist")
         start = 0
@@ -302,7 +317,8 @@ class Reader:
     def _push(self, session: _Session, items: list[Item]) -> None:
         with self._lock:
             session.items.extend(items)
-            waiters, session.waiters = session.waiters, set()
+            waiters = session.waiters
+            session.waiters = set()
         for wake in waiters:
             wake()
 
@@ -312,7 +328,8 @@ class Reader:
             if session.waiters:
                 assert not session.items, "an item wakes all waiters"
                 return
-            drained = session.drained = asyncio.Event()
+            drained = asyncio.Event()
+            session.drained = drained
         await drained.wait()
 
     async def _deliver(self, session: _Session, items: list[Item]) -> None:
@@ -322,7 +339,8 @@ class Reader:
 
     async def _load_snapshot(self, item: Item) -> Item | None:
         """Loads the newest snapshot, which may be newer than the item's, or gone."""
-        query, headers = {"offset": "snapshot", **QUALIFIED}, {"stream-incarnation": item["incarnation"]}
+        query = {"offset": "snapshot", **QUALIFIED}
+        headers = {"stream-incarnation": item["incarnation"]}
         try:
             response = await self._transport.send(Call("GET", stream_path(item["stream"]), query, headers))
         except (NotFound, Conflict, AccessDenied):

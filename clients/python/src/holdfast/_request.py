@@ -30,9 +30,12 @@ class DirectResponse(httpx.AsyncByteStream):
         self.status_code = head.status_code
         self.headers: dict[str, str] = {}
         for raw_name, raw_value in head.headers.raw_items():
-            name, value = raw_name.decode().lower(), _decode(raw_value)
+            name = raw_name.decode().lower()
+            value = _decode(raw_value)
             self.headers[name] = f"{self.headers[name]}, {value}" if name in self.headers else value
-        self._request, self._head, self._connection = request, head, connection
+        self._request = request
+        self._head = head
+        self._connection = connection
         self._content: bytes | None = None
 
     def __aiter__(self) -> "DirectResponse":

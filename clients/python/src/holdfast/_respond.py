@@ -75,7 +75,9 @@ class Response:
 
     async def append_message(self, failure: FailResponse) -> None:
         """Appends the message after the output so far. `flush` reports an error of the writer."""
-        pipeline, message, as_json = self.pipeline, failure.output, is_json(self.target.content_type)
+        pipeline = self.pipeline
+        message = failure.output
+        as_json = is_json(self.target.content_type)
         if not pipeline or message is None or message == "":
             return
         with suppress(HoldfastError):
@@ -107,7 +109,8 @@ class SingleAttempt:
     """A response without a job. The first call owns the stream, and closes it whatever happens."""
 
     def __init__(self, response: Response) -> None:
-        self._response, self._target = response, response.target
+        self._response = response
+        self._target = response.target
         self._exists = Conflict("stream_exists", f"{response.target.path} already holds a response")
         self._seq: str | None = None
         """The Stream-Seq of the first append or close, once this call may write."""
@@ -197,7 +200,8 @@ class SingleAttempt:
         async def close() -> None:
             if not self._seq:
                 # Only a repetition tells whether the creation and the claim have succeeded.
-                await self._claim(claim or await self._create())
+                request = claim or await self._create()
+                await self._claim(request)
             await self._end(reason)
 
         try:
@@ -207,7 +211,8 @@ class SingleAttempt:
             log.warning("%s could not be closed as %s, and is left to its idle timeout", self._target.path, reason)
 
     async def _end(self, intended: str) -> Ending:
-        failure, pipeline = await self._response.flush(), self._response.pipeline
+        failure = await self._response.flush()
+        pipeline = self._response.pipeline
         seq = None if (pipeline and pipeline.has_stored) or isinstance(failure, OutcomeUnknown) else self._seq
         match failure:
             case None:

@@ -240,7 +240,10 @@ def run_blocking(coroutine: Coro[T]) -> T:
         return await coroutine
 
     def serve() -> None:
-        while not remote.finished.done() and (callback := callbacks.get()):
+        while not remote.finished.done():
+            callback = callbacks.get()
+            if not callback:
+                return
             future, function = callback
             try:
                 future.set_result(function())
@@ -256,7 +259,8 @@ def run_blocking(coroutine: Coro[T]) -> T:
         # The cleanup may need this thread, to close a source.
         serve()
         raise
-    return remote.finished.result().result()
+    task = remote.finished.result()
+    return task.result()
 
 
 _wakeups: dict[tuple[asyncio.AbstractEventLoop, asyncio.AbstractEventLoop], list[asyncio.Future[None]]] = {}
@@ -288,10 +292,12 @@ async def call_back(
 
     With `in_caller`, that is the thread of the current blocking call, if there is one.
     """
+    caller = _caller.get() if in_caller else None
     if inspect.iscoroutinefunction(function):
         result = function(*args)
-    elif in_caller and (caller := _caller.get()) is not None:
-        caller.put((promise := Promise[Any](), lambda: function(*args)))
+    elif caller is not None:
+        promise = Promise[Any]()
+        caller.put((promise, lambda: function(*args)))
         try:
             result = await asyncio.wrap_future(promise)
         except asyncio.CancelledError:
@@ -299,7 +305,8 @@ async def call_back(
             on_cancel()
             raise
     else:
-        result = await _wait(spawn(asyncio.to_thread(function, *args)), on_cancel)
+        threaded = spawn(asyncio.to_thread(function, *args))
+        result = await _wait(threaded, on_cancel)
     if not inspect.isawaitable(result):
         return result
     coroutine = result if inspect.iscoroutine(result) else _await(result)

@@ -34,7 +34,8 @@ def _close(source: object) -> object:
 
 
 async def _close_async(source: object) -> None:
-    if inspect.isawaitable(closing := _close(source)):
+    closing = _close(source)
+    if inspect.isawaitable(closing):
         await closing
 
 
@@ -42,7 +43,9 @@ class Copier:
     def __init__(self, source: Source, chunks: Chunks, in_caller: bool) -> None:
         kind = type(source).__name__
         require(_is_iterable(source) or callable(source), f"source must be iterable or a function, but is {kind}")
-        self._source, self._chunks, self._in_caller = source, chunks, in_caller
+        self._source = source
+        self._chunks = chunks
+        self._in_caller = in_caller
         self._is_used = False
 
     async def copy(self, pipeline: Pipeline) -> None:
@@ -99,7 +102,8 @@ class Copier:
                     pipeline.check()
                 elif not pipeline.try_put(data):
                     await pipeline.put(data)
-                if (count := count + 1) % _CHUNKS_PER_YIELD == 0:
+                count += 1
+                if count % _CHUNKS_PER_YIELD == 0:
                     await asyncio.sleep(0)
 
     def _copy_blocking(self, source: object, pipeline: Pipeline) -> None:

@@ -47,7 +47,8 @@ class AsyncStream:
         """
         as_json = is_json(self._content_type)
         body = body_of(encode(value, as_json), as_json)
-        return await Append(self._target(), body, producer_of(key), 0, seq).send()
+        append = Append(self._target(), body, producer_of(key), 0, seq)
+        return await append.send()
 
     def writer(
         self, *, max_buffer_bytes: int = MAX_BUFFER_BYTES, max_batch_bytes: int = MAX_BATCH_BYTES
@@ -59,14 +60,17 @@ class AsyncStream:
     async def read(self, *, last: int | None = None) -> list[Any]:
         """Returns all values, or the last ones. Use `history()` for a long or trimmed stream."""
         reader = Reader(self._transport, [self.name], None, None, last, live=False)
-        return [message.value for message in await read_all(reader, self.name)]
+        messages = await read_all(reader, self.name)
+        return [message.value for message in messages]
 
     @operation
     async def info(self) -> StreamInfo:
         """Returns the stream's metadata. Like any read, it renews a TTL."""
         # The error response to a HEAD request has no code, and cannot be told from that of a proxy.
-        headers = (await self._transport.send(Call("GET", self._path, {"offset": "now", **QUALIFIED}))).headers
-        closed, size = "stream-closed" in headers, byte_offset(headers["stream-next-offset"])
+        tail = await self._transport.send(Call("GET", self._path, {"offset": "now", **QUALIFIED}))
+        headers = tail.headers
+        closed = "stream-closed" in headers
+        size = byte_offset(headers["stream-next-offset"])
         return StreamInfo(
             self.name, headers["content-type"], closed, close_reason_of(headers) if closed else None, size
         )

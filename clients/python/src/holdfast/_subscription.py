@@ -57,7 +57,8 @@ class AsyncSubscription:
             "max_attempts": max_attempts,
             "description": description,
         }
-        if ignored := recent.keys() - await self._write("PUT", "", present(fields) | recent):
+        created = await self._write("PUT", "", present(fields) | recent)
+        if ignored := recent.keys() - created:
             field = min(ignored)
             raise Unavailable(
                 "upgrade_unfinished", f"the node has ignored {field}, which needs version {_SINCE[field]}"
@@ -72,7 +73,8 @@ class AsyncSubscription:
     @operation
     async def status(self) -> dict[str, Any]:
         """The backlog, the wakes and the failing streams, as the HTTP API reports them."""
-        return dict((await self._transport.send(Call("GET", f"{self._path}/status"))).json())
+        response = await self._transport.send(Call("GET", f"{self._path}/status"))
+        return dict(response.json())
 
     @operation
     async def pause(self) -> None:

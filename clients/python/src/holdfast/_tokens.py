@@ -26,8 +26,10 @@ class Token:
         with suppress(ValueError, LookupError, TypeError):  # It need not be a JWT.
             claims = json.loads(from_base64url((value or "").split(".")[1]))
             # If a new token has expired by the local clock, only the server can tell when it does.
-            if claims["exp"] > (now := time.time()):
-                self.renew_at, self.expires_at = (now + claims["exp"]) / 2, claims["exp"]
+            now = time.time()
+            if claims["exp"] > now:
+                self.renew_at = (now + claims["exp"]) / 2
+                self.expires_at = claims["exp"]
             self.subject = claims["sub"]
 
 
@@ -50,7 +52,8 @@ class Tokens:
 
     async def get(self, author: Author | None = None) -> Token:
         while True:
-            resets, token = self.resets, await self._current()
+            resets = self.resets
+            token = await self._current()
             if resets == self.resets:
                 break
         self.authorize(author, token)
@@ -61,7 +64,8 @@ class Tokens:
         if author:
             if author.resets != self.resets and author.subject != token.subject:
                 raise AccessDenied("user_changed", "the access token belongs to another user than the write")
-            author.resets, author.subject = self.resets, token.subject
+            author.resets = self.resets
+            author.subject = token.subject
 
     def reject(self, token: Token) -> bool:
         """Discards a token that the server has rejected. Returns whether the source can provide another."""
@@ -76,7 +80,8 @@ class Tokens:
     async def _current(self) -> Token:
         if isinstance(self._source, Token):
             return self._source
-        cached, now = self._cached, time.time()
+        cached = self._cached
+        now = time.time()
         if cached and now < cached.renew_at:
             return cached
         if not self._pending or self._pending.done():
@@ -85,7 +90,8 @@ class Tokens:
             # The renewal continues in the background. If it fails, it is repeated at most once per second.
             cached.renew_at = min(now + 1, cached.expires_at)
             return cached
-        await asyncio.wait([pending := self._pending])
+        pending = self._pending
+        await asyncio.wait([pending])
         return pending.result()
 
     async def _obtain(self, source: Callable[[], object], resets: int) -> Token:

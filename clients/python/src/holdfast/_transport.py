@@ -70,7 +70,8 @@ class Transport:
         try:
             await cancel(*self._operations, *self.readers)
             closing = [close() for close in self.writers.copy()]
-            for error in await asyncio.gather(*closing, return_exceptions=True):
+            errors = await asyncio.gather(*closing, return_exceptions=True)
+            for error in errors:
                 if error:
                     raise error
         finally:
@@ -82,7 +83,8 @@ class Transport:
     async def send(self, call: Call) -> httpx.Response:
         """Returns a successful response, and raises any other."""
         assert not call.consume, "a response that is consumed needs `Cluster.receive`"
-        return as_httpx(await self.cluster.complete(call, self.cluster.attempt, None))
+        response = await self.cluster.complete(call, self.cluster.attempt, None)
+        return as_httpx(response)
 
     async def write(self, call: Call, failure: Exception | None = None) -> Reply:
         """Like `send`, over the connections that writes share. `failure` is that of an attempt by the caller."""

@@ -79,7 +79,9 @@ class Handling:
 
 class Wake:
     def __init__(self, transport: Transport, subscription_path: str, wake: dict[str, Any], handling: Handling) -> None:
-        self._transport, self._wake, self._handling = transport, wake, handling
+        self._transport = transport
+        self._wake = wake
+        self._handling = handling
         self._subscription = unquote(subscription_path.rpartition("/")[2])
         self._is_webhook = "callback_token" in wake
         self._path = f"{subscription_path}/{'callback' if self._is_webhook else 'ack'}"
@@ -176,9 +178,13 @@ class Wake:
 
     async def _handle(self, stream: dict[str, Any], share: float) -> bool:
         """Handles at least one message, and more for `share` seconds. Returns whether the stream is finished."""
-        name, attempt, deadline = stream["path"], stream.get("attempt", 1), time.monotonic() + share
-        path, headers = stream_path(name), {"stream-incarnation": stream.get("incarnation")}
-        offset, tail = stream["acked_offset"], stream["tail_offset"]
+        name = stream["path"]
+        attempt = stream.get("attempt", 1)
+        deadline = time.monotonic() + share
+        path = stream_path(name)
+        headers = {"stream-incarnation": stream.get("incarnation")}
+        offset = stream["acked_offset"]
+        tail = stream["tail_offset"]
         while byte_offset(offset) < byte_offset(tail):
             if self._handling.is_stopping():
                 return False
@@ -189,13 +195,15 @@ class Wake:
                 if error.code != "offset_trimmed":
                     raise
                 log.warning("messages of %r were trimmed before they were handled", name)
-                offset = self._progress[name] = error.headers["stream-earliest-offset"]
+                offset = error.headers["stream-earliest-offset"]
+                self._progress[name] = offset
                 continue
             for message in messages_of(_json.parse(page.content)):
                 is_turn_over = name in self._progress and time.monotonic() >= deadline
                 if is_turn_over or not await self._call(self._handling.handler, message, name, attempt):
                     return False
-                self._progress[name], attempt = message.next, 1
+                self._progress[name] = message.next
+                attempt = 1
                 # Saves the progress now. Otherwise a death in the next job would add to the failures of this one, and
                 # park the stream.
                 if self._jobs[name].was_retried and share != FOREVER:
@@ -214,9 +222,11 @@ class Wake:
     async def _call(self, handler: Callable[[Any, Job], object], argument: object, stream: str, attempt: int) -> bool:
         if self._handling.is_stopping():
             return False
-        wake, timeout = self._wake, self._handling.timeout
+        wake = self._wake
+        timeout = self._handling.timeout
         address = JobAddress(self._subscription, stream)
-        state = self._jobs[stream] = JobState(self._responses, address, self._confirm_delivery)
+        state = JobState(self._responses, address, self._confirm_delivery)
+        self._jobs[stream] = state
         job = Job(
             stream,
             wake["generation"],
@@ -272,9 +282,11 @@ class Wake:
         try:
             while True:
                 await asyncio.sleep(renewed_at + self._lease / _RENEWALS_PER_LEASE - time.monotonic())
-                call, progress = self._acknowledgement({}, FOREVER), dict(self._progress)
+                call = self._acknowledgement({}, FOREVER)
+                progress = dict(self._progress)
                 await until(self._transport.send(call), timeout=renewed_at + self._lease - time.monotonic())
-                renewed_at, self._acknowledged = call.sent_at, progress if self._handling.acknowledges else {}
+                renewed_at = call.sent_at
+                self._acknowledged = progress if self._handling.acknowledges else {}
         except (HoldfastError, Interrupted) as error:
             log.warning("wake %d has lost its lease: %s", self._wake["generation"], str(error) or "it has expired")
             self._lost.set()

@@ -40,12 +40,16 @@ def messages_of(envelopes: list[dict[str, Any]]) -> list[Message]:
 
 def compact_messages(offset: str, values: list[Any], sizes: list[int], times: list[int | None]) -> list[Message]:
     """The messages of a compact item. Each time is in milliseconds since the previous one."""
-    messages, position, incarnation, time = [], byte_offset(offset), incarnation_of(offset), _EPOCH
+    messages = []
+    position = byte_offset(offset)
+    incarnation = incarnation_of(offset)
+    time = _EPOCH
     for value, size, elapsed in zip(values, sizes, times, strict=True):
         position += size
         if elapsed:
             time += timedelta(milliseconds=elapsed)
-        start, offset = offset, f"{position:020}~{incarnation}"
+        start = offset
+        offset = f"{position:020}~{incarnation}"
         messages.append(Message(value, start, offset, None if elapsed is None else time))
     return messages
 
@@ -145,5 +149,6 @@ class EventParser:
             elif not line:
                 if self._data:
                     yield self._type, b"\n".join(self._data)
-                self._type, self._data = b"", []
+                self._type = b""
+                self._data = []
         self._line += rest

@@ -20,7 +20,9 @@ from ._wire import QUALIFIED, stream_path
 class Pool:
     def __init__(self, transport: Transport, path: str, handling: Handling, concurrency: int, worker: str) -> None:
         require(isinstance(concurrency, int) and concurrency > 0, f"concurrency must be positive, not {concurrency!r}")
-        self._transport, self._path, self._worker = transport, path, worker
+        self._transport = transport
+        self._path = path
+        self._worker = worker
         self._stopping = handling.stopping
         self._handling = replace(handling, is_stopping=lambda: self._stopping.is_set() or handling.is_stopping())
         self._slots = asyncio.Semaphore(concurrency)
@@ -44,12 +46,14 @@ class Pool:
     async def _dispatch(self) -> None:
         try:
             with suppress(Interrupted):
-                wake_stream = (await self._get(self._path)).json().get("wake_stream")
+                subscription = await self._get(self._path)
+                wake_stream = subscription.json().get("wake_stream")
                 require(wake_stream, "work() needs a pull-wake subscription, but this one has a webhook")
                 while True:
                     await until(self._slots.acquire(), self._stopping)
                     claim = await self._claim(stream_path(wake_stream))
-                    wake = asyncio.create_task(Wake(self._transport, self._path, claim, self._handling).run())
+                    handling = Wake(self._transport, self._path, claim, self._handling).run()
+                    wake = asyncio.create_task(handling)
                     self._wakes.add(wake)
                     wake.add_done_callback(self._wakes.discard)
                     wake.add_done_callback(lambda _: self._slots.release())
@@ -61,7 +65,8 @@ class Pool:
     async def _claim(self, wake_stream: str) -> Any:
         while True:
             # Read before the claim, so that no later wake event is missed.
-            tail = (await self._get(wake_stream, offset="now", **QUALIFIED)).headers
+            response = await self._get(wake_stream, offset="now", **QUALIFIED)
+            tail = response.headers
             if "stream-closed" in tail:
                 raise StreamClosed("stream_closed", f"the wake stream {wake_stream} is closed")
             if self._handling.is_stopping():
@@ -70,7 +75,8 @@ class Pool:
                 # A claim is not cancelled in flight: its streams would stay blocked until the lease expires.
                 body = {"worker": self._worker, "claim_id": uuid.uuid4().hex}
                 call = Call("POST", f"{self._path}/claim", body=body, retry_time=FOREVER, stop=self._stopping)
-                return (await self._transport.send(call)).json()
+                claimed = await self._transport.send(call)
+                return claimed.json()
             except HoldfastError as error:
                 if error.code not in ("NO_PENDING_WORK", "ALREADY_CLAIMED"):
                     raise

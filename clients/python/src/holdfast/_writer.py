@@ -53,7 +53,9 @@ class Receipt:
     __slots__ = ("_batch", "_end", "_pipeline")
 
     def __init__(self, pipeline: "Pipeline", batch: _Batch) -> None:
-        self._pipeline, self._batch, self._end = pipeline, batch, batch.stream_bytes
+        self._pipeline = pipeline
+        self._batch = batch
+        self._end = batch.stream_bytes
 
     def done(self) -> bool:
         return self._batch.outcome is not None
@@ -62,7 +64,8 @@ class Receipt:
         """Blocks, as `concurrent.futures.Future.result` does."""
         if settled := self._pipeline.expedite(self._batch):
             result_of(settled, timeout)
-        if isinstance(offset := self._batch.outcome, Exception):
+        offset = self._batch.outcome
+        if isinstance(offset, Exception):
             raise offset
         assert offset, "the batch is settled"
         following = self._batch.stream_bytes - self._end if self._batch.has_exact_offset else 0
@@ -88,7 +91,8 @@ class _Flight(Write):
         on_done: Callable[[], None],
     ) -> None:
         super().__init__(append.call, on_done, context)
-        self.batch, self.append = batch, append
+        self.batch = batch
+        self.append = append
         self.is_pipelined = is_pipelined
         """It was sent before its predecessor was acknowledged, so its failure is not final."""
 
@@ -110,9 +114,11 @@ class Pipeline:
         self.error: Exception | None = None
         self.ended = asyncio.Event()
         self.has_stored = False
-        self._target, self._first_seq = target, first_seq
+        self._target = target
+        self._first_seq = first_seq
         self._is_json = is_json(target.content_type)
-        self._max_buffer_bytes, self._max_batch_bytes = max_buffer_bytes, max_batch_bytes
+        self._max_buffer_bytes = max_buffer_bytes
+        self._max_batch_bytes = max_batch_bytes
         self._lock = threading.Lock()
         self._queued: deque[_Batch] = deque()
         self._last: _Batch | None = None
@@ -120,7 +126,8 @@ class Pipeline:
         self._is_sealed = False
         self._space: Promise[None] | None = None
         self._flights: deque[_Flight] = deque()
-        self._producer, self._number = uuid.uuid4().hex, 0
+        self._producer = uuid.uuid4().hex
+        self._number = 0
         self._oldest_has_failed = asyncio.Event()
         self._context: contextvars.Context | None = None
         """Is set once the writer runs on the I/O thread."""
@@ -128,7 +135,8 @@ class Pipeline:
         # The objects of appends in flight trigger most garbage collections of a busy process. So the last append is
         # reused, and these methods are bound once.
         self._spare: Append | None = None
-        self._on_turn, self._on_outcome = self._submit, self._advance
+        self._on_turn = self._submit
+        self._on_outcome = self._advance
         self._loop = io_loop()
         self._finished = Remote(self._loop, self._run(max_silence), application).finished
         _pipelines.add(self)
@@ -156,13 +164,17 @@ class Pipeline:
         return data
 
     async def put(self, data: bytes) -> Receipt:
-        while not isinstance(result := self._offer(data), Receipt):
+        result = self._offer(data)
+        while not isinstance(result, Receipt):
             await asyncio.wrap_future(result)
+            result = self._offer(data)
         return result
 
     def put_blocking(self, data: bytes) -> Receipt:
-        while not isinstance(result := self._offer(data), Receipt):
+        result = self._offer(data)
+        while not isinstance(result, Receipt):
             result_of(result)
+            result = self._offer(data)
         return result
 
     def check(self) -> None:
@@ -191,8 +203,10 @@ class Pipeline:
         if self._buffered >= self._max_buffer_bytes:
             return False
         size = len(data) + _VALUE_OVERHEAD
-        if not self._queued or (batch := self._queued[-1]).memory_bytes + size > self._max_batch_bytes:
-            self._last = batch = _Batch([])
+        batch = self._queued[-1] if self._queued else None
+        if batch is None or batch.memory_bytes + size > self._max_batch_bytes:
+            batch = _Batch([])
+            self._last = batch
             self._queued.append(batch)
             self._notify()
         batch.values.append(data)
@@ -226,7 +240,9 @@ class Pipeline:
 
     async def close(self, flush: bool = True) -> None:
         if self._is_inherited():
-            return await self.flush() if flush else None
+            if flush:
+                await self.flush()
+            return
         self.seal()
         try:
             if flush:
@@ -302,36 +318,43 @@ class Pipeline:
                 self._target.transport.batcher.submit(flight)
 
     def _next_append(self, body: bytes) -> Append:
-        append, self._spare = self._spare, None
+        append = self._spare
+        self._spare = None
         if append:
             append.reuse(body, self._number)
         else:
             append = Append(self._target, body, self._producer, self._number, self._first_seq)
-        self._number, self._first_seq = self._number + 1, None
+        self._number = self._number + 1
+        self._first_seq = None
         return append
 
     def _advance(self) -> None:
         """Only the result of the oldest append counts. Stored appends are therefore a prefix."""
-        while self._flights and (outcome := self._flights[0].outcome):
+        while self._flights and self._flights[0].outcome:
+            outcome = self._flights[0].outcome
             if not isinstance(outcome, Reply):
-                return self._oldest_has_failed.set()
+                self._oldest_has_failed.set()
+                return
             append = self._flights[0].append
             self._spare = append if append.is_reusable() else None
             self._acknowledge(append.accept(outcome))
 
     def _acknowledge(self, offset: str) -> None:
-        self.has_stored, self._acknowledged_at = True, time.monotonic()
+        self.has_stored = True
+        self._acknowledged_at = time.monotonic()
         with self._lock:
             flight = self._flights.popleft()
             batch = flight.batch
             batch.values.clear()
-            batch.has_exact_offset, batch.outcome = flight.append.has_exact_offset, offset
+            batch.has_exact_offset = flight.append.has_exact_offset
+            batch.outcome = offset
             self._buffered -= batch.memory_bytes
             if batch is self._last:
                 # A batch that lived until the next value would outlast garbage collections, and so cause full ones.
                 self._last = None
             self._notify()
-            space, self._space = self._space, None
+            space = self._space
+            self._space = None
         if space:
             space.set_result(None)
         if batch.settled:
@@ -347,12 +370,15 @@ class Pipeline:
             if oldest.is_pipelined and isinstance(failure, HoldfastError):
                 oldest.append.call.may_be_executed |= may_be_executed(failure)
             try:
-                self._acknowledge(await oldest.append.send(FOREVER, None if oldest.is_pipelined else failure))
+                offset = await oldest.append.send(FOREVER, None if oldest.is_pipelined else failure)
+                self._acknowledge(offset)
             except HoldfastError as error:
                 if error.headers.get("producer-expected-seq") != "0":
                     raise
                 # The stream has forgotten this producer while it was idle, and has stored none of these.
-                self._producer, self._number, self._spare = uuid.uuid4().hex, 0, None
+                self._producer = uuid.uuid4().hex
+                self._number = 0
+                self._spare = None
                 with self._lock:
                     self._recall()
                     self._notify()
@@ -388,7 +414,8 @@ class Pipeline:
             interval = min(target.idle_timeout / 3, max_silence) if target.incarnation else _FIRST_KEEP_ALIVE
             if interval == FOREVER:
                 return
-            if (remaining := self._acknowledged_at + interval - time.monotonic()) > 0:
+            remaining = self._acknowledged_at + interval - time.monotonic()
+            if remaining > 0:
                 await asyncio.sleep(remaining)
                 continue
             is_writing = self._flights or self._queued or self._is_sealed
@@ -401,7 +428,8 @@ class Pipeline:
             except HoldfastError as error:
                 # An append in flight may have been stored before the close, so its own response decides.
                 if not self._flights and (isinstance(error, Conflict | NotFound) or not target.incarnation):
-                    return self._fail(error)
+                    self._fail(error)
+                    return
                 if not isinstance(error, Conflict | NotFound):
                     target.transport.cluster.warn(error.code, f"cannot keep {target.path} alive: {error}")
             self._acknowledged_at = time.monotonic()
@@ -417,7 +445,8 @@ _pipelines = weakref.WeakSet[Pipeline]()
 @atexit.register
 def _report_unflushed() -> None:
     for pipeline in _pipelines:
-        if (last := pipeline._last) and last.outcome is None:
+        last = pipeline._last
+        if last and last.outcome is None:
             log.error("appends to %s may be lost: the writer was not closed before the exit", pipeline._target.path)
 
 

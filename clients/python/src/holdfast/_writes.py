@@ -124,7 +124,9 @@ class Target:
 
     async def keep_alive(self, **options: Any) -> None:
         try:
-            self.observe(await self.transport.write(self._call("POST", {"stream-keep-alive": "true"}, **options)))
+            call = self._call("POST", {"stream-keep-alive": "true"}, **options)
+            reply = await self.transport.write(call)
+            self.observe(reply)
         except HoldfastError as error:
             # A cluster without keep-alives has no idle timeouts either.
             if error.code not in UNSUPPORTED:
@@ -139,7 +141,8 @@ class Target:
                 # Unlike a read, this reveals the incarnation to a client that may only append.
                 await self.keep_alive(retry_time=retry_time)
             call = self._call("POST", fields, author=self.author, retry_time=retry_time)
-            return ending_of((await self.transport.write(call)).headers)
+            reply = await self.transport.write(call)
+            return ending_of(reply.headers)
         except StreamClosed as error:
             return ending_of(error.headers)
 
@@ -160,7 +163,8 @@ class Append:
         if target.incarnation:
             headers["stream-incarnation"] = target.incarnation
         if seq is not None:
-            headers["stream-seq"] = seq = str(seq)
+            seq = str(seq)
+            headers["stream-seq"] = seq
         stream = target.name if target.content_type.isascii() and (seq or "").isascii() else None
         self.call = Call(
             "POST", target.path, QUALIFIED, headers, body, stream, target.author, self._prepare, target.timeout
@@ -171,7 +175,8 @@ class Append:
 
     def is_reusable(self) -> bool:
         """Whether a stored append has the request that the next one of its producer needs, except for `reuse`."""
-        call, headers = self.call, self.call.headers
+        call = self.call
+        headers = self.call.headers
         is_usual = "stream-incarnation" in headers and "producer-transient" in headers and "stream-seq" not in headers
         return is_usual and "producer-retry-age" not in headers and not call.may_be_executed
 
@@ -179,11 +184,14 @@ class Append:
         """Turns an append that its first attempt has stored into a later one of its producer."""
         call = self.call
         call.headers["producer-seq"] = str(number)
-        call.body, call.prepare, call.timeout = body, self._prepare, self._target.timeout
+        call.body = body
+        call.prepare = self._prepare
+        call.timeout = self._target.timeout
         self._first_sent_at = 0.0
 
     def _prepare(self, _: Token) -> None:
-        headers, now = self.call.headers, self.call.sent_at
+        headers = self.call.headers
+        now = self.call.sent_at
         if now < self._target.transport.cluster.ordinary_producers_until:
             headers.pop("producer-transient", None)
             headers.pop("producer-retry-age", None)
@@ -193,10 +201,12 @@ class Append:
 
     async def send(self, retry_time: float | None = None, failure: Exception | None = None) -> str:
         """Returns the offset after the append. `failure` is that of a first attempt, if the caller has made it."""
-        target, call = self._target, self.call
+        target = self._target
+        call = self.call
         call.retry_time = retry_time
         try:
-            return self.accept(await target.transport.write(call, failure))
+            reply = await target.transport.write(call, failure)
+            return self.accept(reply)
         except HoldfastError as error:
             if error.code == "upgrade_unfinished" and "producer-transient" in call.headers:
                 target.transport.cluster.ordinary_producers_until = time.monotonic() + _UPGRADE_INTERVAL
@@ -210,7 +220,8 @@ class Append:
     def accept(self, reply: Reply) -> str:
         """Returns the offset after the append."""
         # Breaks a reference cycle, and frees the body of an append that is kept for reuse.
-        self.call.prepare, self.call.body = None, b""
+        self.call.prepare = None
+        self.call.body = b""
         self._target.observe(reply)
         # The duplicate of an ordinary producer gets the current tail.
         self.has_exact_offset = reply.status == 200 or "producer-transient" in reply.headers
