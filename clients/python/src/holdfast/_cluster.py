@@ -140,7 +140,9 @@ class Cluster:
                 failures += 1
                 delay = self._fail_over(call, error, failures)
                 now = time.monotonic()
-                deadline = min(deadline, now + (self.settings.retry_time if call.retry_time is None else call.retry_time))
+                deadline = min(
+                    deadline, now + (self.settings.retry_time if call.retry_time is None else call.retry_time)
+                )
                 if now + delay >= deadline or (call.may_be_executed and not call.is_idempotent):
                     raise
                 if call.is_live and failures == 1 and not is_timeout(error):

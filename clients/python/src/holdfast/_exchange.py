@@ -49,7 +49,9 @@ def root_cause(error: BaseException) -> str:
     return f"{type(error).__name__} {error}".strip()
 
 
-async def exchange(settings: Settings, nodes: list[Node], node: Node, call: Call, token: Token, on_success: Callable[[], None]) -> Response | HoldfastError:
+async def exchange(
+    settings: Settings, nodes: list[Node], node: Node, call: Call, token: Token, on_success: Callable[[], None]
+) -> Response | HoldfastError:
     """Returns an error response instead of raising it, so that its connection is reused.
 
     A redirect carries the credentials only to one of `nodes`. `on_success` precedes the body, which may be endless.

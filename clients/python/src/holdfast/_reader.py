@@ -264,7 +264,10 @@ class Reader:
                 await self._deliver(session, [{"stream": name, "error": "forbidden"} for name in sorted(forbidden)])
             if session.updates > updates:
                 progress_at = time.monotonic()
-            elif not self._is_live and time.monotonic() - progress_at > transport.settings.timeout + transport.settings.retry_time:
+            elif (
+                not self._is_live
+                and time.monotonic() - progress_at > transport.settings.timeout + transport.settings.retry_time
+            ):
                 raise Unavailable(UNAVAILABLE, f"the node cannot read {min(allowed)!r}; see its log")
             await events.pause(session.updates > updates)
 
