@@ -75,12 +75,18 @@ export class JobResponse implements ResponseAttempt {
       }
       // A death would now park the job, and no worker would close the response. Its own count already ends the
       // attempts.
-      if (this.#isLastDelivery && this.#hasCount) await reschedule(client.transport, address, { signal: this.#aborted });
+      if (this.#isLastDelivery && this.#hasCount)
+        await reschedule(client.transport, address, { signal: this.#aborted });
       return await this.#write(acquired);
     } catch (error) {
       if (!isStop(options.signal)) throw error;
       // A stop ends the response, whichever attempt owns it.
-      return await cancelOwn(client.send, name, { contentType: settings.contentType, ttlSeconds: options.ttlSeconds }, call);
+      return await cancelOwn(
+        client.send,
+        name,
+        { contentType: settings.contentType, ttlSeconds: options.ttlSeconds },
+        call,
+      );
     } finally {
       this.#isRunning = false;
     }
@@ -171,15 +177,21 @@ export class JobResponse implements ResponseAttempt {
       if (!headers) throw unsupported("the option job", "0.5.0");
       if ("stream-closed" in headers) return endingOf(headers);
       if (isExhausted) {
-        return await this.#fail(stream, new HoldfastError("response_incomplete", `the last attempt of ${name} has not finished`));
+        return await this.#fail(
+          stream,
+          new HoldfastError("response_incomplete", `the last attempt of ${name} has not finished`),
+        );
       }
       if (isSuitable && !stream.hasData(headers["stream-next-offset"]!)) return stream;
       // Until the next claim, only the server can count this attempt.
       await this.#scope.origin.confirmDelivery();
-      return await stream.request("DELETE", { "stream-discard": "true" }, call).then(() => undefined, (error: unknown) => {
-        if (!hasCode(error, "stream_has_forks", "forbidden") && !isAnonymousDenial(error)) throw error;
-        return this.#fail(stream, error);
-      });
+      return await stream.request("DELETE", { "stream-discard": "true" }, call).then(
+        () => undefined,
+        (error: unknown) => {
+          if (!hasCode(error, "stream_has_forks", "forbidden") && !isAnonymousDenial(error)) throw error;
+          return this.#fail(stream, error);
+        },
+      );
     } catch (error) {
       if (hasCode(error, "stream_closed")) return endingOf(error.headers);
       throw error;
@@ -190,7 +202,10 @@ export class JobResponse implements ResponseAttempt {
   async #create(stream: Lifecycle): Promise<{ tail: string; isSuitable: boolean } | Ending> {
     const { options, settings, call } = this.#responding;
     try {
-      return { tail: await stream.create(settings.contentType, { ...settings.create, exclusive: false }, call), isSuitable: true };
+      return {
+        tail: await stream.create(settings.contentType, { ...settings.create, exclusive: false }, call),
+        isSuitable: true,
+      };
     } catch (error) {
       if (hasCode(error, "stream_exists")) {
         // This reports a close, or obtains the incarnation.
@@ -199,7 +214,11 @@ export class JobResponse implements ResponseAttempt {
       }
       if (!this.isLast || !(error instanceof HoldfastError) || !INVALID_CREATION.includes(error.status)) throw error;
       // Readers need an ending, although the requested stream cannot exist.
-      const fields = { "stream-closed": "true", "stream-close-reason": "failed", "stream-ttl": options.ttlSeconds?.toString() };
+      const fields = {
+        "stream-closed": "true",
+        "stream-close-reason": "failed",
+        "stream-ttl": options.ttlSeconds?.toString(),
+      };
       const { headers } = await stream.request("PUT", { ...fields, "content-type": "text/plain" }, call);
       this.#scope.origin.onError(error);
       return endingOf(headers);
@@ -265,7 +284,8 @@ export class JobResponse implements ResponseAttempt {
     const { client, name, call } = this.#responding;
     const stream = new Lifecycle(client.send, name);
     const { response, error } = await client.transport.send(`${stream.path}&offset=now`, { ...call, persistent: true });
-    if (!error) return response.headers.has("stream-closed") ? endingOf(Object.fromEntries(response.headers)) : undefined;
+    if (!error)
+      return response.headers.has("stream-closed") ? endingOf(Object.fromEntries(response.headers)) : undefined;
     if (!hasCode(error, "forbidden", "unauthorized")) throw error;
     // A keep-alive needs no permission to read. It is the second choice, because it postpones the idle timeout.
     await stream.keepAlive(call);

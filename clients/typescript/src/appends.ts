@@ -61,7 +61,10 @@ export class AppendQueue {
     const { contentType, seq, session } = entries[0]!;
     const unwanted = new AbortController();
     const unlinks = [
-      onAllAborted(entries.map(({ signal }) => signal), () => unwanted.abort()),
+      onAllAborted(
+        entries.map(({ signal }) => signal),
+        () => unwanted.abort(),
+      ),
       onAbort(this.#signal, (reason) => unwanted.abort(reason)),
     ];
     try {
@@ -85,7 +88,9 @@ export class AppendQueue {
 function mergeableCount(entries: Entry[]): number {
   if (entries.length === 1) return 1;
   const { contentType, session } = entries[0]!;
-  const end = entries.findIndex((entry) => entry.contentType !== contentType || entry.session !== session || !isMergeable(entry));
+  const end = entries.findIndex(
+    (entry) => entry.contentType !== contentType || entry.session !== session || !isMergeable(entry),
+  );
   return end < 0 ? entries.length : Math.max(end, 1);
 }
 

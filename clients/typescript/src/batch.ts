@@ -49,7 +49,9 @@ export class Batch {
   readonly #promises: Promise<string>[] = [];
   #body: Data | undefined;
   #settle!: (results: Results | Promise<never>) => void;
-  readonly #results = new Promise<Results>((resolve) => { this.#settle = resolve; });
+  readonly #results = new Promise<Results>((resolve) => {
+    this.#settle = resolve;
+  });
   #settled = 0;
   /** The callbacks of a promise run in order, so one function serves all appends. */
   readonly #nextResult = (results: Results) => results(this.#settled++);

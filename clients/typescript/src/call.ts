@@ -42,4 +42,5 @@ export interface Origin {
 }
 
 /** The end of an attempt. After an error status, it has both a response and an error. */
-export type Result<R = Response> = Origin & ({ response: R; error?: undefined } | { response?: R; error: HoldfastError });
+export type Result<R = Response> = Origin &
+  ({ response: R; error?: undefined } | { response?: R; error: HoldfastError });

@@ -25,8 +25,16 @@ type Creation = Exclude<CancelOptions["create"], false | undefined>;
 /** Each round is lost only to a creation, deletion or attempt of another client. */
 const ROUNDS_MAX = 20;
 
-export async function cancel(transport: Transport, send: Send, name: string, create: CancelOptions["create"], call: Call): Promise<Ending> {
-  return create ? closeOrCreate(send, name, create, call, () => stop(transport, send, name, call)) : stop(transport, send, name, call);
+export async function cancel(
+  transport: Transport,
+  send: Send,
+  name: string,
+  create: CancelOptions["create"],
+  call: Call,
+): Promise<Ending> {
+  return create
+    ? closeOrCreate(send, name, create, call, () => stop(transport, send, name, call))
+    : stop(transport, send, name, call);
 }
 
 /** For the job of the response, which has no delay to end. */
@@ -46,7 +54,8 @@ async function stop(transport: Transport, send: Send, name: string, call: Call):
       if (last?.job) stream.closeSeq = `${seq}!`;
       const ending = await stream.close("cancelled", call);
       // An attempt that has not recorded a delay may have died, in which case its job backs off too.
-      if (last?.job && ending.closeReason === "cancelled") await reschedule(transport, last.job, { signal: call.signal, afterWake: last.delayingWake });
+      if (last?.job && ending.closeReason === "cancelled")
+        await reschedule(transport, last.job, { signal: call.signal, afterWake: last.delayingWake });
       return ending;
     } catch (error) {
       if (hasCode(error, "stream_closed")) return endingOf(error.headers);
@@ -55,7 +64,13 @@ async function stop(transport: Transport, send: Send, name: string, call: Call):
   }
 }
 
-async function closeOrCreate(send: Send, name: string, create: Creation, call: Call, close: () => Promise<Ending>): Promise<Ending> {
+async function closeOrCreate(
+  send: Send,
+  name: string,
+  create: Creation,
+  call: Call,
+  close: () => Promise<Ending>,
+): Promise<Ending> {
   const { contentType = "text/plain", ttlSeconds } = create === true ? {} : create;
   const fields = {
     "content-type": contentType,

@@ -144,10 +144,14 @@ export class Chat {
     yield { question: { id, prompt } };
     if (offset) yield { answer: { ...answer, discard: false } };
     if (answer.closeReason) return;
-    for await (const { type, messages, closeReason } of this.#client.history(this.answerStream(id), { from: positionAt(offset), signal })) {
+    for await (const { type, messages, closeReason } of this.#client.history(this.answerStream(id), {
+      from: positionAt(offset),
+      signal,
+    })) {
       const discard = type === "deleted";
       const content = contentOf(messages.map(({ value }) => value));
-      if (messages.length > 0 || discard || closeReason) yield { answer: { id, ...content, discard, closeReason, next } };
+      if (messages.length > 0 || discard || closeReason)
+        yield { answer: { id, ...content, discard, closeReason, next } };
     }
   }
 }

@@ -26,7 +26,8 @@ const STRINGS = "holdfast-text";
 /** An id of a question has no colon. */
 export const answerIdOf = (question: string): string => `${question}:answer`;
 
-export const isFailure = (closeReason: CloseReason): boolean => closeReason !== "complete" && closeReason !== "cancelled";
+export const isFailure = (closeReason: CloseReason): boolean =>
+  closeReason !== "complete" && closeReason !== "cancelled";
 
 /** The chunks of one attempt. */
 export class AttemptChunks {

@@ -20,7 +20,9 @@ export async function conversationOf(
 ): Promise<ChatMessage[]> {
   const earlier = await messagesBefore(transport, chat, question.offset, turns, signal);
   const messages: ChatMessage[] = [];
-  for await (const { turn: { prompt, text, closeReason } } of loadTurns(transport, chat, earlier, signal)) {
+  for await (const {
+    turn: { prompt, text, closeReason },
+  } of loadTurns(transport, chat, earlier, signal)) {
     // A failed answer may end with a message for the page, which the model has not written.
     const isUsable = closeReason === "complete" || closeReason === "cancelled";
     if (isUsable && text) messages.push({ role: "user", content: prompt }, { role: "assistant", content: text });
@@ -30,7 +32,13 @@ export async function conversationOf(
 }
 
 /** Unlike `read()`, this does not depend on the length of the chat, or on the questions that are queued. */
-async function messagesBefore(transport: Transport, chat: string, before: string, count: number, signal: AbortSignal): Promise<Message[]> {
+async function messagesBefore(
+  transport: Transport,
+  chat: string,
+  before: string,
+  count: number,
+  signal: AbortSignal,
+): Promise<Message[]> {
   if (count === 0 || isBeginning(before)) return [];
   const call = { persistent: true, retryMs: transport.retryMs, signal };
   const pages: Message[][] = [];

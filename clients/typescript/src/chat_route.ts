@@ -44,7 +44,12 @@ const HEARTBEAT_MS = 5000;
 const NOT_CACHED = { "cache-control": "no-store, no-transform" };
 
 /** Serves `loadChat()` and its transport. Derive `name` from the signed-in user: nothing else checks access. */
-export async function serveChat(holdfast: Holdfast, name: string, request: Request, options: ServeChatOptions = {}): Promise<Response> {
+export async function serveChat(
+  holdfast: Holdfast,
+  name: string,
+  request: Request,
+  options: ServeChatOptions = {},
+): Promise<Response> {
   const { subscription, last, maxQuestionBytes = 65_536 } = options;
   requirePositive({ maxQuestionBytes });
   const chat = holdfast.chat(name, { subscription });
@@ -52,11 +57,13 @@ export async function serveChat(holdfast: Holdfast, name: string, request: Reque
   const parameters = new URL(request.url).searchParams;
   const action = ["answer", "ask", "stop"].find((action) => parameters.has(action));
   const allow = action === "ask" || action === "stop" ? "PUT" : "GET";
-  if (method !== allow) return new Response(`this request needs the method ${allow}`, { status: 405, headers: { allow } });
+  if (method !== allow)
+    return new Response(`this request needs the method ${allow}`, { status: 405, headers: { allow } });
   if (!action) return turnsOf(chat, last, signal);
 
   const id = parameters.get(action)!;
-  if (!isId(id)) return new Response('the id of a question must be 1 to 128 letters, digits, "-" or "_"', { status: 400 });
+  if (!isId(id))
+    return new Response('the id of a question must be 1 to 128 letters, digits, "-" or "_"', { status: 400 });
   if (action === "answer") {
     const offset = parameters.get("offset");
     return eventStream((ended) => updatesOf(holdfast, chat.answerStream(id), offset, ended), signal);
@@ -66,7 +73,8 @@ export async function serveChat(holdfast: Holdfast, name: string, request: Reque
     await chat.stop(id);
   } else {
     const prompt = await textOfBody(request, maxQuestionBytes);
-    if (prompt === undefined) return new Response(`the question is longer than ${maxQuestionBytes} bytes`, { status: 413 });
+    if (prompt === undefined)
+      return new Response(`the question is longer than ${maxQuestionBytes} bytes`, { status: 413 });
     await chat.ask(id, prompt);
   }
   return new Response(null, { status: 204 });
@@ -81,7 +89,12 @@ async function turnsOf(chat: Chat, last: number | undefined, signal: AbortSignal
   return new Response(JSON.stringify(body), { headers: { ...NOT_CACHED, "content-type": "application/json" } });
 }
 
-async function* updatesOf(holdfast: Holdfast, stream: string, offset: string | null, signal: AbortSignal): AsyncGenerator<RouteEvent, void> {
+async function* updatesOf(
+  holdfast: Holdfast,
+  stream: string,
+  offset: string | null,
+  signal: AbortSignal,
+): AsyncGenerator<RouteEvent, void> {
   const history = holdfast.history(stream, { from: offset ? { next: offset } : undefined, signal });
   for await (const { type, messages, closeReason } of history) {
     const values = joinDeltas(messages.map(({ value }) => value));
@@ -106,7 +119,9 @@ function eventStream(open: (signal: AbortSignal) => AsyncGenerator<RouteEvent, v
       await events.return();
     },
   });
-  return new Response(body, { headers: { ...NOT_CACHED, "content-type": "text/event-stream", "x-accel-buffering": "no" } });
+  return new Response(body, {
+    headers: { ...NOT_CACHED, "content-type": "text/event-stream", "x-accel-buffering": "no" },
+  });
 }
 
 /** Returns nothing as soon as the body exceeds the limit. */

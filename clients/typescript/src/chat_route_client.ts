@@ -25,7 +25,10 @@ export class RouteClient {
   readonly #url: string;
   readonly #options: Required<RouteOptions>;
 
-  constructor(url: string, { fetch = (url, init) => globalThis.fetch(url, init), retryMs = 60_000, timeoutMs = 20_000 }: RouteOptions) {
+  constructor(
+    url: string,
+    { fetch = (url, init) => globalThis.fetch(url, init), retryMs = 60_000, timeoutMs = 20_000 }: RouteOptions,
+  ) {
     requirePositive({ retryMs, timeoutMs });
     this.#url = url;
     this.#options = { fetch, retryMs, timeoutMs };
@@ -133,7 +136,8 @@ class Outage {
     if (error instanceof Rejection) throw error;
     if (this.#failures === 0) this.#deadline = performance.now() + this.#retryMs;
     // The SDK takes a TypeError that mentions the network for a disconnect, and resumes when the page is next visible.
-    if (performance.now() >= this.#deadline) throw new TypeError(`network error: ${messageOf(error)}`, { cause: error });
+    if (performance.now() >= this.#deadline)
+      throw new TypeError(`network error: ${messageOf(error)}`, { cause: error });
     await sleep(backoffMs(this.#failures++), signal);
     throwIfAborted(signal);
   }

@@ -46,11 +46,15 @@ interface PageQuestion extends Question {
 }
 
 /** Loads the last turns of the chat that `serveChat()` serves at this URL, and creates its transport. */
-export async function loadChat<Message, SdkChunk>(url: string, options: LoadChatOptions<Message, SdkChunk>): Promise<LoadedChat<Message, SdkChunk>> {
+export async function loadChat<Message, SdkChunk>(
+  url: string,
+  options: LoadChatOptions<Message, SdkChunk>,
+): Promise<LoadedChat<Message, SdkChunk>> {
   const build = (chunks: Chunk[]) => messageOfChunks(chunks, options.readUIMessageStream);
   // An SDK without this chunk ignores it, and would show the text of all attempts.
   const probe = await build([{ type: "text-start", id: "probe" }, { type: "reset-step" }]);
-  if ((probe as PageMessage).parts.length > 0) throw new TypeError("loadChat() needs version 7 of the AI SDK, with the chunk reset-step");
+  if ((probe as PageMessage).parts.length > 0)
+    throw new TypeError("loadChat() needs version 7 of the AI SDK, with the chunk reset-step");
 
   const route = new RouteClient(url, options);
   const turns = await route.turns(options.signal);
@@ -74,7 +78,10 @@ function chunksOfTurn({ id, values, closeReason }: RouteTurn): Chunk[] {
   return [{ type: "start", messageId: answerIdOf(id) }, ...content, ...ending];
 }
 
-async function messageOfChunks<Message, SdkChunk>(chunks: Chunk[], read: LoadChatOptions<Message, SdkChunk>["readUIMessageStream"]): Promise<Message> {
+async function messageOfChunks<Message, SdkChunk>(
+  chunks: Chunk[],
+  read: LoadChatOptions<Message, SdkChunk>["readUIMessageStream"],
+): Promise<Message> {
   const stream = new ReadableStream<SdkChunk>({
     start(controller) {
       for (const chunk of chunks) controller.enqueue(chunk as SdkChunk);
@@ -111,7 +118,8 @@ export class HoldfastChatTransport<SdkChunk> {
     // For a question that may not have arrived, `regenerate()` is the usual retry.
     const isRegenerated = trigger === "regenerate-message" && known?.isStored;
     const isEdited = known && known.prompt !== prompt;
-    if (isRegenerated || isEdited) throw new Error("a stored question cannot be regenerated or edited; send a new message instead");
+    if (isRegenerated || isEdited)
+      throw new Error("a stored question cannot be regenerated or edited; send a new message instead");
     rejectRequestOptions(options);
     const question = known ?? { id, prompt, isStored: false, isOpen: true };
     this.#questions.set(id, question);
@@ -132,18 +140,21 @@ export class HoldfastChatTransport<SdkChunk> {
     const ended = new AbortController();
     onAbort(signal, (reason) => ended.abort(reason));
     const chunks = this.#chunksOf(questions, ended.signal);
-    return new ReadableStream<SdkChunk>({
-      async pull(controller) {
-        const { done, value } = await chunks.next();
-        if (done) controller.close();
-        else controller.enqueue(value as SdkChunk);
+    return new ReadableStream<SdkChunk>(
+      {
+        async pull(controller) {
+          const { done, value } = await chunks.next();
+          if (done) controller.close();
+          else controller.enqueue(value as SdkChunk);
+        },
+        async cancel() {
+          // `return` waits for a pending `next`, which the abort ends.
+          ended.abort();
+          await chunks.return();
+        },
       },
-      async cancel() {
-        // `return` waits for a pending `next`, which the abort ends.
-        ended.abort();
-        await chunks.return();
-      },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 
   async *#chunksOf(questions: PageQuestion[], signal: AbortSignal): AsyncGenerator<Chunk, void> {
@@ -181,12 +192,14 @@ export class HoldfastChatTransport<SdkChunk> {
 }
 
 function questionOf(message: PageMessage | undefined): Question {
-  if (message?.role !== "user") throw new Error("only a user's message can be sent; tools must run in the worker, without approval");
+  if (message?.role !== "user")
+    throw new Error("only a user's message can be sent; tools must run in the worker, without approval");
   const other = message.parts.find(({ type }) => type !== "text");
   if (other) throw new Error(`a question can have only text, not a part of the type ${other.type}`);
   return { id: message.id, prompt: message.parts.map(({ text }) => text).join("\n") };
 }
 
 function rejectRequestOptions({ headers, body }: RequestOptions): void {
-  if (headers || body) throw new Error("a question has no headers or body of its own; use the option fetch of loadChat()");
+  if (headers || body)
+    throw new Error("a question has no headers or body of its own; use the option fetch of loadChat()");
 }

@@ -64,12 +64,24 @@ function textOfChunk(chunk: unknown): string {
 }
 
 /** Yields a turn for each question among the messages, in their order. */
-export async function* loadTurns(transport: Transport, chat: string, messages: Message[], signal?: AbortSignal): AsyncGenerator<LoadedTurn, void> {
+export async function* loadTurns(
+  transport: Transport,
+  chat: string,
+  messages: Message[],
+  signal?: AbortSignal,
+): AsyncGenerator<LoadedTurn, void> {
   const questions = messages.filter((message): message is Message<Question> => isQuestion(message.value));
   for (let start = 0; start < questions.length; start += STREAMS_MAX) {
     const page = questions.slice(start, start + STREAMS_MAX);
-    const answers = await loadAnswers(transport, page.map(({ value }) => answerStreamOf(chat, value.id)), signal);
-    for (const { value: { id, prompt }, next } of page) {
+    const answers = await loadAnswers(
+      transport,
+      page.map(({ value }) => answerStreamOf(chat, value.id)),
+      signal,
+    );
+    for (const {
+      value: { id, prompt },
+      next,
+    } of page) {
       const { chunks, offset, closeReason } = answers.get(answerStreamOf(chat, id))!;
       const values = chunks.flat();
       yield { turn: { id, prompt, ...contentOf(values), closeReason, next }, values, offset };
@@ -77,7 +89,11 @@ export async function* loadTurns(transport: Transport, chat: string, messages: M
   }
 }
 
-async function loadAnswers(transport: Transport, streams: string[], signal?: AbortSignal): Promise<Map<string, Answer>> {
+async function loadAnswers(
+  transport: Transport,
+  streams: string[],
+  signal?: AbortSignal,
+): Promise<Map<string, Answer>> {
   const answers = new Map<string, Answer>(streams.map((stream) => [stream, { chunks: [] }]));
   for (let unread = streams; unread.length > 0;) {
     const offsets = Object.fromEntries(unread.map((stream) => [stream, answers.get(stream)!.offset ?? null]));
@@ -104,19 +120,33 @@ async function loadAnswers(transport: Transport, streams: string[], signal?: Abo
 }
 
 /** Reads one event. Unlike `follow()`, this fails once the cluster has been unreachable for `retryMs`. */
-async function poll(transport: Transport, streams: Record<string, string | null>, signal?: AbortSignal): Promise<PlainItem[]> {
+async function poll(
+  transport: Transport,
+  streams: Record<string, string | null>,
+  signal?: AbortSignal,
+): Promise<PlainItem[]> {
   const path = `/v1/follow${query({ live: "false", offsets: "qualified", errors: "inline" })}`;
   const { retryMs } = transport;
   const deadline = performance.now() + retryMs;
   for (let failures = 0; ; failures++) {
-    const response = await transport.request(path, { json: { streams }, idempotent: true, persistent: true, retryMs, signal });
+    const response = await transport.request(path, {
+      json: { streams },
+      idempotent: true,
+      persistent: true,
+      retryMs,
+      signal,
+    });
     // The transport does not repeat a request whose events are cut off.
     const text = await response.text().catch(() => "");
     throwIfAborted(signal);
     // The text after the last line break is incomplete.
-    const data = text.split("\n").slice(0, -1).find((line) => line.startsWith("data:"));
+    const data = text
+      .split("\n")
+      .slice(0, -1)
+      .find((line) => line.startsWith("data:"));
     if (data) return JSON.parse(data.slice("data:".length)) as PlainItem[];
-    if (performance.now() >= deadline) throw new HoldfastError(UNEXPECTED_RESPONSE, "the responses of /v1/follow end before their event");
+    if (performance.now() >= deadline)
+      throw new HoldfastError(UNEXPECTED_RESPONSE, "the responses of /v1/follow end before their event");
     await sleep(backoffMs(failures), signal);
   }
 }

@@ -25,7 +25,8 @@ type Output = ReturnType<Extract<Source<unknown>, (signal: AbortSignal) => unkno
 /** Calls the model. `messages` ends with the question. The result is that of a source of `respond()`. */
 export type Generate = (messages: ChatMessage[], signal: AbortSignal, question: QuestionContext) => Output;
 
-export interface AnswerOptions extends Pick<WorkOptions, "worker" | "signal" | "onError">, Pick<RespondOptions, "contentType" | "maxAttempts"> {
+export interface AnswerOptions
+  extends Pick<WorkOptions, "worker" | "signal" | "onError">, Pick<RespondOptions, "contentType" | "maxAttempts"> {
   /** The id of the subscription. Default: the name of the pattern's bucket. */
   subscription?: string;
   /** The most earlier turns in the conversation. Default: 10. */
@@ -77,17 +78,24 @@ export async function answer(
   return undefined;
 }
 
-function handlerOf(client: Client, transport: Transport, generate: Generate, options: AnswerOptions): JobHandler<unknown> {
+function handlerOf(
+  client: Client,
+  transport: Transport,
+  generate: Generate,
+  options: AnswerOptions,
+): JobHandler<unknown> {
   const { turns = 10, contentType, maxAttempts, onError = logError } = options;
   // In a job, these errors would recur for ever.
   if (typeof generate !== "function") throw new TypeError(`generate must be a function, not ${typeof generate}`);
-  if (!Number.isInteger(turns) || turns < 0) throw new RangeError(`turns must be an integer of at least 0, not ${turns}`);
+  if (!Number.isInteger(turns) || turns < 0)
+    throw new RangeError(`turns must be an integer of at least 0, not ${turns}`);
   if (maxAttempts !== undefined) requirePositive({ maxAttempts });
   return async (message, job) => {
     const { value, offset } = message;
     const chat = job.stream;
     // No retry could answer it, and the later questions must not wait.
-    if (!isQuestion(value)) return onError(new TypeError(`skipped the message at ${offset}, which is not a question`), chat);
+    if (!isQuestion(value))
+      return onError(new TypeError(`skipped the message at ${offset}, which is not a question`), chat);
     // The reads are part of the source, so that their errors count as attempts and finally end the answer.
     const source = async (signal: AbortSignal) => {
       const messages = await conversationOf(transport, chat, { ...message, value }, turns, signal);
@@ -97,7 +105,12 @@ function handlerOf(client: Client, transport: Transport, generate: Generate, opt
   };
 }
 
-function receiverOf(client: Client, subscription: string, handler: JobHandler<unknown>, options: WebhookOptions): Receiver {
+function receiverOf(
+  client: Client,
+  subscription: string,
+  handler: JobHandler<unknown>,
+  options: WebhookOptions,
+): Receiver {
   return async (request) => {
     const signature = request.headers.get("webhook-signature");
     let webhook: Webhook;

@@ -96,7 +96,11 @@ export class Connection {
       if (this.#isOutdated) request.abort();
     };
     try {
-      for await (const items of feed.read({ select: () => selectionOf([...served]), signal: request.signal, onRetry })) {
+      for await (const items of feed.read({
+        select: () => selectionOf([...served]),
+        signal: request.signal,
+        onRetry,
+      })) {
         if (request.signal.aborted) return;
         const hasSettled = this.#dispatch(items) || !this.#isEstablished;
         [this.#isEstablished, this.#hasFailed] = [true, false];

@@ -56,8 +56,10 @@ export function redirectError(
   const { status } = response;
   const isWrite = method !== undefined && !["GET", "HEAD"].includes(method);
   // Only the response to a read has `Stream-Offset`, and `GET /v1/follow` needs other parameters.
-  const isRead = response.headers.has("stream-offset") || status === 405 || (status === 400 && url.includes("/v1/follow"));
-  const hasLostToken = status === 401 && headers.has("authorization") && new URL(url).origin !== new URL(response.url).origin;
+  const isRead =
+    response.headers.has("stream-offset") || status === 405 || (status === 400 && url.includes("/v1/follow"));
+  const hasLostToken =
+    status === 401 && headers.has("authorization") && new URL(url).origin !== new URL(response.url).origin;
   if (!(isWrite && isRead) && !hasLostToken) return undefined;
   const effect = hasLostToken ? "drops the access token" : `turns ${method} into GET`;
   const message = `the redirect from ${url} to ${response.url} ${effect}; set urls to the final address`;

@@ -29,7 +29,8 @@ export class DirectPath {
   #isBuiltIn = false;
 
   dispatcherFor(node: number): Dispatcher | undefined {
-    if (!API_VERSION || performance.now() < (this.#usableAt[node] ?? Infinity) || !this.#hasBuiltInFetch()) return undefined;
+    if (!API_VERSION || performance.now() < (this.#usableAt[node] ?? Infinity) || !this.#hasBuiltInFetch())
+      return undefined;
     return (globalThis as { [GLOBAL_DISPATCHER]?: Dispatcher })[GLOBAL_DISPATCHER];
   }
 
@@ -48,7 +49,8 @@ export class DirectPath {
     if (fetch !== this.#knownFetch) {
       this.#knownFetch = fetch;
       // The source of a wrapper, a proxy or a bound function does not name this internal module.
-      this.#isBuiltIn = typeof fetch === "function" && Function.prototype.toString.call(fetch).includes("internal/deps/undici/undici");
+      this.#isBuiltIn =
+        typeof fetch === "function" && Function.prototype.toString.call(fetch).includes("internal/deps/undici/undici");
     }
     return this.#isBuiltIn;
   }
@@ -103,7 +105,10 @@ export class Exchange implements BodyReader {
   }
 
   async read(): Promise<{ done: false; value: Uint8Array<ArrayBuffer> } | { done: true }> {
-    while (this.#chunks.length === 0 && !this.#end) await new Promise<void>((resolve) => { this.#wake = resolve; });
+    while (this.#chunks.length === 0 && !this.#end)
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
     const value = this.#chunks.shift();
     if (value) return { done: false, value };
     if (this.#end!.error) throw this.#end!.error;
@@ -122,8 +127,10 @@ export class Exchange implements BodyReader {
 
   #handler2(attempt: Attempt): object {
     return {
-      onRequestStart: (controller: { abort(reason: unknown): void }) => this.#onStart(attempt, (reason) => controller.abort(reason)),
-      onResponseStart: (_: unknown, status: number, parsed: ParsedHeaders) => this.#onHead(status, fieldsOfParsed(parsed)),
+      onRequestStart: (controller: { abort(reason: unknown): void }) =>
+        this.#onStart(attempt, (reason) => controller.abort(reason)),
+      onResponseStart: (_: unknown, status: number, parsed: ParsedHeaders) =>
+        this.#onHead(status, fieldsOfParsed(parsed)),
       onResponseData: (_: unknown, chunk: Uint8Array<ArrayBuffer>) => this.#onData(chunk),
       onResponseEnd: () => this.#onEnd({}),
       onResponseError: (_: unknown, error: unknown) => this.#onError(error),

@@ -28,7 +28,8 @@ export const UNEXPECTED_RESPONSE = "unexpected_response";
 /** Consumes the body of an error response. */
 export async function errorOf(response: Response, url: string, redirect?: string): Promise<HoldfastError> {
   const { status, headers } = response;
-  const json = (await response.json().catch(() => undefined)) as { error?: { code?: string; message?: string } } | undefined;
+  const json = (await response.json().catch(() => undefined)) as
+    { error?: { code?: string; message?: string } } | undefined;
   // Some gateways have errors of the same shape, with the status as their code.
   const isOwn = typeof json?.error?.code === "string" && /^[a-z_]+$/i.test(json.error.code);
   const source = redirect ? `${redirect}, to which ${url} redirects` : url;

@@ -16,7 +16,12 @@ export class FailResponse extends Error {
 }
 
 /** Appends the message after the output so far. Rejects if either cannot be stored. */
-export async function appendMessage({ output }: FailResponse, writer: Writer, stream: Lifecycle, contentType: string): Promise<void> {
+export async function appendMessage(
+  { output }: FailResponse,
+  writer: Writer,
+  stream: Lifecycle,
+  contentType: string,
+): Promise<void> {
   await writer.flush();
   if (output === undefined || output === "") return;
   // The writer forgets `firstSeq` once it has stored a chunk, which may end within a word.

@@ -90,7 +90,11 @@ export class HttpFeed implements Feed {
     const connection = new AbortController();
     const unlink = onAbort(signal, () => connection.abort());
     try {
-      const response = await this.#request(selection, "false", { persistent: true, retryMs: 0, signal: connection.signal });
+      const response = await this.#request(selection, "false", {
+        persistent: true,
+        retryMs: 0,
+        signal: connection.signal,
+      });
       return (await this.#events(selection, "false", response).next()).value ?? [];
     } finally {
       unlink();
@@ -103,10 +107,13 @@ export class HttpFeed implements Feed {
     const connection = new AbortController();
     const unlink = onAbort(call.signal, () => connection.abort());
     const watch = <T>(promise: Promise<T>): Promise<T> => {
-      const limit = setTimeout(() => {
-        this.#isPolling = true;
-        connection.abort();
-      }, Math.min(STALL_MS, this.#transport.timeoutMs));
+      const limit = setTimeout(
+        () => {
+          this.#isPolling = true;
+          connection.abort();
+        },
+        Math.min(STALL_MS, this.#transport.timeoutMs),
+      );
       return promise.finally(() => clearTimeout(limit));
     };
     try {
@@ -125,7 +132,10 @@ export class HttpFeed implements Feed {
     if (!this.#mayStream || !this.#isPolling || signal.aborted || performance.now() < this.#probeAt) return;
     this.#probeAt = performance.now() + PROBE_INTERVAL_MS;
     const events = this.#stream(select(), { retryMs: 0, signal });
-    const isStreaming = await events.next().then(({ done }) => !done, () => false);
+    const isStreaming = await events.next().then(
+      ({ done }) => !done,
+      () => false,
+    );
     await events.return();
     if (isStreaming) this.#isPolling = false;
     if (isStreaming || signal.aborted) this.#probeAt = 0;
@@ -150,7 +160,11 @@ export class HttpFeed implements Feed {
     return this.#transport.request(path, { ...call, json, idempotent: true, interruptible: true });
   }
 
-  async *#events({ streams }: Selection, mode: Mode, ...source: Parameters<typeof serverEvents>): AsyncGenerator<FeedEvent, void> {
+  async *#events(
+    { streams }: Selection,
+    mode: Mode,
+    ...source: Parameters<typeof serverEvents>
+  ): AsyncGenerator<FeedEvent, void> {
     // A long-poll follows a request that has reported the streams at `MISSING`.
     const mayBeMissing = (position?: Cursor) => !position || (position.next === MISSING.next && mode !== "long-poll");
     const unseen = new Set(streams.flatMap(([name, position]) => (mayBeMissing(position) ? name : [])));

@@ -94,7 +94,8 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
 
   constructor(transport: Transport, feed: Feed, options: FollowOptions) {
     const { streams, prefix, from } = options;
-    if ((streams === undefined) === (prefix === undefined)) throw new TypeError("follow() needs either streams or prefix");
+    if ((streams === undefined) === (prefix === undefined))
+      throw new TypeError("follow() needs either streams or prefix");
     if (typeof streams === "string") throw new TypeError("streams must be a list of names");
     validateStart(options);
     this.#transport = transport;
@@ -110,7 +111,9 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   /** A copy of the positions after the last update that was yielded, for `from`. Undefined until the start is known. */
   get positions(): Positions | undefined {
     if (!this.#hasStarted) return undefined;
-    return Object.fromEntries([...this.#streams].flatMap(([name, { position }]) => (position ? [[name, position]] : [])));
+    return Object.fromEntries(
+      [...this.#streams].flatMap(([name, { position }]) => (position ? [[name, position]] : [])),
+    );
   }
 
   /** Follows another stream: from a saved position, or else as `last` and `since` say. Has no effect if it is followed already. */
@@ -240,7 +243,12 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     }
   }
 
-  #lookUp<R>(stream: string, key: string, signal: AbortSignal, request: (call: Call) => Promise<R>): Promise<R | typeof DEFERRED> {
+  #lookUp<R>(
+    stream: string,
+    key: string,
+    signal: AbortSignal,
+    request: (call: Call) => Promise<R>,
+  ): Promise<R | typeof DEFERRED> {
     const isAlone = this.#options.prefix === undefined && this.#streams.size === 1;
     return this.#lookups.run({ stream, key, signal, waitMs: isAlone ? Infinity : LOOKUP_WAIT_MS }, request);
   }
@@ -248,7 +256,8 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   /** The next request asks for the missing data. If the response skips it again, the loop fails. */
   #rejectGap({ stream, offset }: Item): void {
     const gap = `${stream} from ${this.#streams.get(stream)?.position?.next ?? MISSING.next}`;
-    if (gap === this.#lastGap) throw new HoldfastError(UNEXPECTED_RESPONSE, `a read of ${gap} has skipped to ${offset}`);
+    if (gap === this.#lastGap)
+      throw new HoldfastError(UNEXPECTED_RESPONSE, `a read of ${gap} has skipped to ${offset}`);
     this.#lastGap = gap;
   }
 
@@ -310,7 +319,8 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     }
     const followed = this.#streams.get(stream) ?? {};
     const messages = messagesOf<T>(item);
-    const isNew = messages.length > 0 || upToDate !== followed.upToDate || closed !== (followed.position?.closed ?? false);
+    const isNew =
+      messages.length > 0 || upToDate !== followed.upToDate || closed !== (followed.position?.closed ?? false);
     followed.position = { next, oldest: error ? undefined : followed.position?.oldest, closed };
     followed.upToDate = upToDate;
     this.#streams.set(stream, followed);
@@ -349,7 +359,8 @@ export function validateStart({ snapshot, last, since }: ReadOptions): void {
 
 /** A value of another shape would match no stream, and every message would be delivered again. */
 function requirePositions(from: Positions): Positions {
-  const isRecord = typeof from === "object" && !(Symbol.iterator in from) && !("then" in from && typeof from.then === "function");
+  const isRecord =
+    typeof from === "object" && !(Symbol.iterator in from) && !("then" in from && typeof from.then === "function");
   if (isRecord && typeof from.next !== "string") return from;
   throw new TypeError("from must be the positions of an earlier follow(): an object with a position for each stream");
 }

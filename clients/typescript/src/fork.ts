@@ -14,13 +14,22 @@ export interface ForkOptions {
   signal?: AbortSignal;
 }
 
-export async function fork(transport: Transport, source: string, target: string, options: ForkOptions): Promise<{ offset: string }> {
+export async function fork(
+  transport: Transport,
+  source: string,
+  target: string,
+  options: ForkOptions,
+): Promise<{ offset: string }> {
   // An offset in this place would be ignored, and the fork would get all data.
-  if (typeof options !== "object") throw new TypeError("the third argument of fork() must be an object, such as { offset }");
+  if (typeof options !== "object")
+    throw new TypeError("the third argument of fork() must be an object, such as { offset }");
   const call = { persistent: true, retryMs: transport.retryMs, session: transport.session, signal: options.signal };
   // The tail is fixed first: if the source grows, a retry would otherwise ask for another fork, and conflict.
   const tail = async () => {
-    const { headers } = await transport.request(streamPath(source) + query({ offset: "now", offsets: "qualified" }), call);
+    const { headers } = await transport.request(
+      streamPath(source) + query({ offset: "now", offsets: "qualified" }),
+      call,
+    );
     return headers.get("stream-next-offset")!;
   };
   const fields = {

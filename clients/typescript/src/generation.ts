@@ -18,11 +18,15 @@ interface Step {
 }
 
 export function notUnderstood(detail: string): TypeError {
-  return new TypeError(`the source is not a result of the AI SDK's streamText(): ${detail}; pass an iterable of its text instead`);
+  return new TypeError(
+    `the source is not a result of the AI SDK's streamText(): ${detail}; pass an iterable of its text instead`,
+  );
 }
 
 export function retried(): HoldfastError {
-  return incomplete("the AI SDK has retried a step whose output was already written; use the option job instead of streamRetries");
+  return incomplete(
+    "the AI SDK has retried a step whose output was already written; use the option job instead of streamRetries",
+  );
 }
 
 export class Generation {
@@ -70,7 +74,10 @@ export class Generation {
     const steps = await (result as { steps?: PromiseLike<readonly Step[]> }).steps;
     if (!Array.isArray(steps) || !steps.every((step: Step) => step.content)) return undefined;
     const content = steps.flatMap((step: Step) => step.content ?? []);
-    return content.filter(({ type }) => types.includes(type as OutputType)).map(({ text }) => text).join("");
+    return content
+      .filter(({ type }) => types.includes(type as OutputType))
+      .map(({ text }) => text)
+      .join("");
   }
 
   #failureOfFinish(part: Part): unknown {

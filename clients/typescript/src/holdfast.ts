@@ -26,7 +26,14 @@ import { openStream, type Stream, type StreamOptions } from "./stream.js";
 import { Subscription } from "./subscription.js";
 import { type HoldfastOptions, Transport } from "./transport.js";
 import type { JobHandler } from "./wake.js";
-import { handleWebhook, verifyWebhook, type Webhook, type WebhookOptions, type WebhookRequest, type WebhookResult } from "./webhook.js";
+import {
+  handleWebhook,
+  verifyWebhook,
+  type Webhook,
+  type WebhookOptions,
+  type WebhookRequest,
+  type WebhookResult,
+} from "./webhook.js";
 import { work, type WorkOptions } from "./work.js";
 import { sendAlone } from "./write.js";
 import { Writer, type WriterOptions, type Writing } from "./writer.js";
@@ -165,7 +172,11 @@ export class Holdfast {
   }
 
   /** Handles the pending messages of a verified webhook, and returns the body for the response. */
-  handleWebhook<T = unknown>(webhook: Webhook, handler: JobHandler<T>, options: WebhookOptions = {}): Promise<WebhookResult> {
+  handleWebhook<T = unknown>(
+    webhook: Webhook,
+    handler: JobHandler<T>,
+    options: WebhookOptions = {},
+  ): Promise<WebhookResult> {
     return handleWebhook(this.#transport, webhook, handler, options);
   }
 }

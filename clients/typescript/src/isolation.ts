@@ -68,7 +68,10 @@ class Reading {
   async *events(): AsyncGenerator<FeedEvent, void> {
     const unlink = onAbort(this.#request.signal, () => this.#end());
     this.#isolate((position, stream) => this.#owner.suspects.has(keyOf(stream, position)));
-    this.#readMain().then(() => this.#end(), (error: unknown) => this.#end(error));
+    this.#readMain().then(
+      () => this.#end(),
+      (error: unknown) => this.#end(error),
+    );
     try {
       for (;;) {
         await this.#changed.until(() => this.#queue.length > 0 || this.#ended.signal.aborted);
@@ -119,9 +122,11 @@ class Reading {
     while (!this.#ended.signal.aborted) {
       const { signal } = (this.#main = new AbortController());
       this.#isMainEmpty = select().streams.length === 0;
-      await (this.#isMainEmpty ? sleep(Infinity, signal) : this.#readResponse(select, signal)).catch((error: unknown) => {
-        if (!signal.aborted) throw error;
-      });
+      await (this.#isMainEmpty ? sleep(Infinity, signal) : this.#readResponse(select, signal)).catch(
+        (error: unknown) => {
+          if (!signal.aborted) throw error;
+        },
+      );
       if (!signal.aborted) return;
     }
   }
@@ -169,7 +174,8 @@ class Reading {
       suspects.set(key, performance.now());
       try {
         const event = await this.#owner.poll(selection, signal);
-        if (event.every(isStuck)) throw new HoldfastError("stream_unavailable", `${stream} cannot be read`, { status: 503 });
+        if (event.every(isStuck))
+          throw new HoldfastError("stream_unavailable", `${stream} cannot be read`, { status: 503 });
         suspects.delete(key);
         await this.#deliver(event);
         if (event.some((item) => isAbsence(item) || item.upToDate || item.streamClosed)) break;

@@ -60,7 +60,8 @@ let lastSecond = { startMs: NaN, prefix: "" };
 /** As `toISOString`, which costs as much as all other work for a message. Most messages share their second with the previous one. */
 function formatTime(ms: number): string {
   const startMs = Math.floor(ms / 1000) * 1000;
-  if (startMs !== lastSecond.startMs) lastSecond = { startMs, prefix: new Date(startMs).toISOString().slice(0, -"000Z".length) };
+  if (startMs !== lastSecond.startMs)
+    lastSecond = { startMs, prefix: new Date(startMs).toISOString().slice(0, -"000Z".length) };
   return lastSecond.prefix + `${ms - startMs}Z`.padStart("000Z".length, "0");
 }
 

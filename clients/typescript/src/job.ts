@@ -74,7 +74,12 @@ export function failureOf(stream: string, cause: unknown): Failure {
 }
 
 /** At the time limit, this aborts the job's signal and stops waiting for it. */
-export async function runJob(job: (signal: AbortSignal) => unknown, lease: AbortSignal, ms: number, scope: Scope): Promise<unknown> {
+export async function runJob(
+  job: (signal: AbortSignal) => unknown,
+  lease: AbortSignal,
+  ms: number,
+  scope: Scope,
+): Promise<unknown> {
   if (ms === Infinity) return job(lease);
   const controller = new AbortController();
   markInterruption(controller.signal);

@@ -28,7 +28,13 @@ export class KeepAlive {
   /** Present also while a keep-alive is in flight. */
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(transport: Transport, stream: Lifecycle, call: Call, maxIntervalMs: number, onEnd: (error: HoldfastError) => void) {
+  constructor(
+    transport: Transport,
+    stream: Lifecycle,
+    call: Call,
+    maxIntervalMs: number,
+    onEnd: (error: HoldfastError) => void,
+  ) {
     this.#transport = transport;
     this.#stream = stream;
     this.#call = { ...call, signal: this.#stopped.signal };
@@ -61,7 +67,10 @@ export class KeepAlive {
     this.#timer = undefined;
     if (this.#intervalMs === Infinity || this.#stopped.signal.aborted) return;
     const restMs = () => Math.max(0, this.#activeAt + this.#intervalMs - performance.now());
-    this.#timer = setTimeout(() => (restMs() > 1 ? this.#schedule() : void this.#send()), Math.min(restMs(), INTERVAL_MAX_MS));
+    this.#timer = setTimeout(
+      () => (restMs() > 1 ? this.#schedule() : void this.#send()),
+      Math.min(restMs(), INTERVAL_MAX_MS),
+    );
     // A process that has nothing else to do may exit.
     (this.#timer as { unref?: () => void }).unref?.();
   }
@@ -71,7 +80,8 @@ export class KeepAlive {
     const stream = this.#mustAsk ? new Lifecycle(this.#stream.send, this.#stream.name) : this.#stream;
     const timeoutMs = requestTimeoutMs(this.#transport, stream.idleTimeoutMs);
     try {
-      if (!(await stream.keepAlive({ ...this.#call, retryMs: this.#intervalMs, timeoutMs }))) this.#maxIntervalMs = Infinity;
+      if (!(await stream.keepAlive({ ...this.#call, retryMs: this.#intervalMs, timeoutMs })))
+        this.#maxIntervalMs = Infinity;
       if (this.#mustAsk) this.#stream.idleTimeoutMs = stream.idleTimeoutMs;
       this.#hasAsked = true;
       this.#confirmedAt = performance.now();

@@ -37,9 +37,11 @@ export class SigningKeys {
     try {
       const response = await this.#transport.request(JWKS_PATH, { anonymous: true });
       const { keys } = (await response.json()) as { keys: (JsonWebKey & { kid: string })[] };
-      const imported = keys.filter(({ crv }) => crv === "Ed25519").map(async ({ kid, kty, crv, x }) => {
-        return [kid, await crypto.subtle.importKey("jwk", { kty, crv, x }, "Ed25519", false, ["verify"])] as const;
-      });
+      const imported = keys
+        .filter(({ crv }) => crv === "Ed25519")
+        .map(async ({ kid, kty, crv, x }) => {
+          return [kid, await crypto.subtle.importKey("jwk", { kty, crv, x }, "Ed25519", false, ["verify"])] as const;
+        });
       this.#keys = new Map(await Promise.all(imported));
       this.#loadedAt = Date.now();
       this.#last = { startedAt };

@@ -125,7 +125,8 @@ export class Lease {
     try {
       await this.#acknowledge(acks, fields, { signal, retryMs: this.#intervalMs }).catch(() =>
         // An offset cannot be checked while its stream is unavailable. Without it, messages are only repeated.
-        this.#acknowledge([], fields, { signal, retryMs: this.ttlMs }));
+        this.#acknowledge([], fields, { signal, retryMs: this.ttlMs }),
+      );
     } catch (error) {
       // Retries may end early, as for a long `Retry-After`. Until the lease has expired, a fixed `done` would
       // acknowledge the unhandled messages.
@@ -140,7 +141,9 @@ export class Lease {
     const lose = (reason: unknown) => this.abandon(reason);
     while (!signal.aborted) {
       const expiry = timer(this.ttlMs);
-      void expiry.promise.then(() => lose(new HoldfastError("lease_expired", `wake ${this.#claim.generation} was not renewed in time`)));
+      void expiry.promise.then(() =>
+        lose(new HoldfastError("lease_expired", `wake ${this.#claim.generation} was not renewed in time`)),
+      );
       await sleep(this.#intervalMs, signal);
       await this.#acknowledge(this.#isProvisional ? [] : this.progress, {}, { signal }).catch(lose);
       expiry.cancel();

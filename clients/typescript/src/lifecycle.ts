@@ -99,7 +99,9 @@ export class Lifecycle implements Target {
       const isOutdated = !this.incarnation && !(await this.keepAlive(call));
       if (isOutdated && reason !== "complete") throw unsupported(`the close reason ${reason}`);
       const fields = { "stream-closed": "true", "stream-close-reason": reason === "complete" ? undefined : reason };
-      ending = endingOf((await this.request("POST", { ...fields, "stream-seq": this.closeSeq ?? this.firstSeq }, call)).headers);
+      ending = endingOf(
+        (await this.request("POST", { ...fields, "stream-seq": this.closeSeq ?? this.firstSeq }, call)).headers,
+      );
     } catch (error) {
       if (!hasCode(error, "stream_closed")) throw this.explain(error);
       ending = endingOf(error.headers);
@@ -159,7 +161,9 @@ export async function sendClose(transport: Transport, path: string, call: Call):
     headers.set("stream-incarnation", incarnation);
   }
   let mayBeClosed = false;
-  const onRetry = (error: HoldfastError) => { mayBeClosed ||= mayHaveExecuted(error); };
+  const onRetry = (error: HoldfastError) => {
+    mayBeClosed ||= mayHaveExecuted(error);
+  };
   const result = await transport.send(path, { ...call, init: { ...call.init, headers }, idempotent: true, onRetry });
   if (!result.error || result.error.code === "outcome_unknown") return result;
   const isUnknown = mayBeClosed || outcomeOf(result.error) === "unknown";

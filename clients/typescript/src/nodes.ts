@@ -50,6 +50,7 @@ export class Nodes {
 
 function baseUrl(text: string): string {
   const url = new URL(text);
-  if (!["http:", "https:"].includes(url.protocol)) throw new TypeError(`${text} does not begin with http:// or https://`);
+  if (!["http:", "https:"].includes(url.protocol))
+    throw new TypeError(`${text} does not begin with http:// or https://`);
   return url.origin + url.pathname.replace(/\/+$/, "");
 }

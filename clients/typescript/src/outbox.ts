@@ -11,7 +11,17 @@ import { AppendRoute } from "./route.js";
 import { afterThisTask, afterThisTurn, whenConnectionIsFree } from "./runtime.js";
 import type { Call, Origin, Result, Transport } from "./transport.js";
 import { onAllAborted, Trigger } from "./waiting.js";
-import { attemptAlone, canBeItem, errorOfLine, itemOf, type Line, type Reply, type Send, type Target, type Write } from "./write.js";
+import {
+  attemptAlone,
+  canBeItem,
+  errorOfLine,
+  itemOf,
+  type Line,
+  type Reply,
+  type Send,
+  type Target,
+  type Write,
+} from "./write.js";
 
 interface Entry {
   write: Write;
@@ -112,7 +122,8 @@ export class Outbox {
 
   /** An aborted write is not sent again, but its promise may settle only with its request. */
   readonly send: Send = (write, call) => {
-    const attempt = () => new Promise<Result<Reply>>((resolve, reject) => this.#enqueue({ write, call, resolve, reject }));
+    const attempt = () =>
+      new Promise<Result<Reply>>((resolve, reject) => this.#enqueue({ write, call, resolve, reject }));
     return this.#transport.retry({ method: write.method, path: write.target.path, idempotent: true }, call, attempt);
   };
 
@@ -198,7 +209,8 @@ export class Outbox {
       // A request has the access token of one user.
       const isOtherUser = entries.length > 0 && call.session !== entries[0]!.call.session;
       if (call.signal?.aborted) entry.reject(call.signal.reason);
-      else if (entry.isSingle || isOtherUser || entries.length === ITEMS_MAX || characters > maxCharacters) rest.push(entry);
+      else if (entry.isSingle || isOtherUser || entries.length === ITEMS_MAX || characters > maxCharacters)
+        rest.push(entry);
       else {
         // The batch may have grown in the queue.
         const item = (write.batch?.bytes ?? 0) > ITEM_BYTES_MAX ? undefined : itemOf(write);
@@ -261,7 +273,8 @@ export class Outbox {
     const onLine = (text: string, origin: Origin) => {
       const line = JSON.parse(text) as Line;
       // The slow lane would report the length of an outage.
-      if (!hasStored && line.status < 300 && lane === this.#shared) this.#load?.recordRoundTrip(performance.now() - startedAt);
+      if (!hasStored && line.status < 300 && lane === this.#shared)
+        this.#load?.recordRoundTrip(performance.now() - startedAt);
       hasStored ||= line.status < 300;
       const entry = unsettled[line.index];
       if (entry) this.#settle(lane, entry, line, origin);
@@ -269,8 +282,18 @@ export class Outbox {
     };
     const request = { method: "POST", headers: { "content-type": "application/json" }, body: `{"items":[${items}]}` };
     const unwanted = new Trigger();
-    const call = { persistent: true, interruptible: true, session: entries[0]!.call.session, timeoutMs, onLine, signal: unwanted };
-    const unlink = onAllAborted(entries.map(({ call }) => call.signal), () => unsettled.some(Boolean) && unwanted.abort());
+    const call = {
+      persistent: true,
+      interruptible: true,
+      session: entries[0]!.call.session,
+      timeoutMs,
+      onLine,
+      signal: unwanted,
+    };
+    const unlink = onAllAborted(
+      entries.map(({ call }) => call.signal),
+      () => unsettled.some(Boolean) && unwanted.abort(),
+    );
     const { node, token, error } = await this.#transport.sender.attemptWrite(path, request, call).finally(unlink);
     const rest = unsettled.filter((entry) => entry !== undefined);
     if (rest.length === 0) return this.#route.recordSuccess();

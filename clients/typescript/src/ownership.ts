@@ -16,7 +16,12 @@ const UNSUPPORTED = ["empty_body", "upgrade_unfinished"];
 /** Returns nothing if the cluster does not support claims. */
 export async function claim(stream: Lifecycle, rank: string, call: Call): Promise<Reply | undefined> {
   // With a producer, a retry is a duplicate instead of a conflict.
-  const producer = { "producer-id": randomId(), "producer-epoch": "0", "producer-seq": "0", "producer-transient": "true" };
+  const producer = {
+    "producer-id": randomId(),
+    "producer-epoch": "0",
+    "producer-seq": "0",
+    "producer-transient": "true",
+  };
   try {
     const reply = await stream.request("POST", { ...producer, "stream-claim": "true", "stream-seq": rank }, call);
     stream.firstSeq = rank + STAGES.firstAppend;
@@ -30,11 +35,14 @@ export async function claim(stream: Lifecycle, rank: string, call: Call): Promis
 /** The last `Stream-Seq`, or an empty string. Nothing is stored: the conflict that names it precedes `If-Match`, which always fails. */
 export async function readLastSeq(stream: Lifecycle, call: Call): Promise<string> {
   const probe = { "stream-claim": "true", "stream-seq": PLAIN_RANK, "if-match": '"none"' };
-  return stream.request("POST", probe, call).then(() => "", (error: unknown) => {
-    const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
-    if (!hasCode(cause, "stream_seq_conflict", "precondition_failed", ...UNSUPPORTED)) throw error;
-    return lastSeqOf(cause);
-  });
+  return stream.request("POST", probe, call).then(
+    () => "",
+    (error: unknown) => {
+      const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
+      if (!hasCode(cause, "stream_seq_conflict", "precondition_failed", ...UNSUPPORTED)) throw error;
+      return lastSeqOf(cause);
+    },
+  );
 }
 
 /** The `Stream-Seq` that a conflict names. */
@@ -43,7 +51,12 @@ export function lastSeqOf({ json }: HoldfastError): string {
 }
 
 /** Creates and claims the stream of a response without attempts. Returns its ending if it was stopped beforehand. */
-export async function own(stream: Lifecycle, contentType: string, create: CreateOptions, call: Call): Promise<Ending | undefined> {
+export async function own(
+  stream: Lifecycle,
+  contentType: string,
+  create: CreateOptions,
+  call: Call,
+): Promise<Ending | undefined> {
   try {
     await stream.create(contentType, create, call);
     const headers = (await claim(stream, PLAIN_RANK, call))?.headers;

@@ -18,7 +18,11 @@ export interface Part {
 }
 
 /** The failures of OpenAI's Responses API and of AG-UI: a type, and a field that tells it from an application's event. */
-const OTHER_FAILURES = [["response.failed", "response"], ["error", "sequence_number"], ["RUN_ERROR", "message"]] as const;
+const OTHER_FAILURES = [
+  ["response.failed", "response"],
+  ["error", "sequence_number"],
+  ["RUN_ERROR", "message"],
+] as const;
 
 /** Whether this is a `finish` whose reason the SDK uses both for a truncated stream and for a reason that it does not know. */
 export function hasUnknownReason({ type, finishReason }: Part): boolean {
@@ -33,7 +37,9 @@ export function failureOf(part: Part): unknown {
   const { finishReason, rawFinishReason } = part;
   if (!hasUnknownReason(part)) return failureOfReason(rawFinishReason || finishReason) ?? failureOfReason(finishReason);
   if ("rawFinishReason" in part) return failureOfReason(rawFinishReason);
-  return incomplete(`the finish reason is ${finishReason}, so the answer may be truncated; see acceptUnknownFinishReason in @holdfast/client/ai-sdk`);
+  return incomplete(
+    `the finish reason is ${finishReason}, so the answer may be truncated; see acceptUnknownFinishReason in @holdfast/client/ai-sdk`,
+  );
 }
 
 /** Finds a failure in the parts of `fullStream`, of a UI message stream, or of the server-sent events of that. */

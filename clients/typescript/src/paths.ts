@@ -2,7 +2,10 @@
 
 /** @throws TypeError for a name that would address something else once the URL is normalized. */
 export function streamPath(stream: string, route: "stream" | "snapshot" = "stream"): string {
-  return `/v1/${route}/${stream.split("/").map((part) => segment(part, stream)).join("/")}`;
+  return `/v1/${route}/${stream
+    .split("/")
+    .map((part) => segment(part, stream))
+    .join("/")}`;
 }
 
 export function subscriptionPath(id: string): string {
@@ -15,11 +18,14 @@ export function listingPath(bucket: string): string {
 
 /** A query string without the parameters that are `undefined`. */
 export function query(parameters: Record<string, string | number | boolean | undefined>): string {
-  const pairs = Object.entries(parameters).flatMap(([name, value]) => (value === undefined ? [] : `${name}=${encodeURIComponent(value)}`));
+  const pairs = Object.entries(parameters).flatMap(([name, value]) =>
+    value === undefined ? [] : `${name}=${encodeURIComponent(value)}`,
+  );
   return `?${pairs.join("&")}`;
 }
 
 function segment(text: string, name: string): string {
-  if (["", ".", ".."].includes(text)) throw new TypeError(`the name ${JSON.stringify(name)} has an empty, "." or ".." segment`);
+  if (["", ".", ".."].includes(text))
+    throw new TypeError(`the name ${JSON.stringify(name)} has an empty, "." or ".." segment`);
   return encodeURIComponent(text);
 }

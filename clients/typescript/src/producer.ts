@@ -56,7 +56,9 @@ export class Producers {
         "producer-retry-age": isTransient && append.mayBeStored ? String(ageSeconds) : undefined,
       };
     };
-    const onRetry = (error: HoldfastError) => { append.mayBeStored ||= mayHaveExecuted(error); };
+    const onRetry = (error: HoldfastError) => {
+      append.mayBeStored ||= mayHaveExecuted(error);
+    };
     const result = await transmit(headers, { needsUpgrade: isTransient, onRetry });
     const { error } = result;
     if (!error) return result;
@@ -89,14 +91,19 @@ export class Producers {
       const headers = new Headers(call.init?.headers);
       // With this header, the transport knows that it may repeat the request.
       headers.set("producer-id", append.id);
-      const amend: Call["amend"] = (request) => headersOf(fields()).forEach((value, name) => request.headers.set(name, value));
+      const amend: Call["amend"] = (request) =>
+        headersOf(fields()).forEach((value, name) => request.headers.set(name, value));
       return this.#transport.send(path, { ...call, ...retries, init: { ...call.init, headers }, amend });
     });
     const { response, error } = result;
     if (error?.status === 403) {
-      return { error, response: response ?? new Response(JSON.stringify(error.json), { status: 403, headers: error.headers }) };
+      return {
+        error,
+        response: response ?? new Response(JSON.stringify(error.json), { status: 403, headers: error.headers }),
+      };
     }
-    const isPage = !error && response.headers.get("content-type")?.startsWith("text/html") && !isFromCluster("POST", path, response);
+    const isPage =
+      !error && response.headers.get("content-type")?.startsWith("text/html") && !isFromCluster("POST", path, response);
     return isPage ? { error: unknownOutcome(`POST ${path}`, "a proxy has responded with a page") } : result;
   }
 }

@@ -29,14 +29,28 @@ export interface UseHistoryResult<T> extends HistoryState<T> {
 
 export type UseHistoryOptions = Pick<ReadOptions, "last" | "since" | "snapshot">;
 
-const LOADING: HistoryState<never> = { status: "loading", messages: [], connected: false, trimmed: false, hasOlder: false };
+const LOADING: HistoryState<never> = {
+  status: "loading",
+  messages: [],
+  connected: false,
+  trimmed: false,
+  hasOlder: false,
+};
 const MISSING: HistoryState<never> = { ...LOADING, status: "missing" };
 
-function reduce<T>(state: HistoryState<T>, { type, messages, upToDate, closed, closeReason }: Update<T>): HistoryState<T> {
+function reduce<T>(
+  state: HistoryState<T>,
+  { type, messages, upToDate, closed, closeReason }: Update<T>,
+): HistoryState<T> {
   if (type === "deleted") return { ...MISSING, connected: state.connected };
   const status = closed ? "ended" : upToDate || state.status === "live" ? "live" : "loading";
   if (type !== "messages") return { ...state, status, closeReason, messages, trimmed: type === "trimmed" };
-  return { ...state, status, closeReason, messages: messages.length > 0 ? state.messages.concat(messages) : state.messages };
+  return {
+    ...state,
+    status,
+    closeReason,
+    messages: messages.length > 0 ? state.messages.concat(messages) : state.messages,
+  };
 }
 
 /** Reads a stream while the component is mounted. Without a name, the status is `missing`. */
@@ -46,7 +60,10 @@ export function useHistory<T = unknown>(
   { last, since, snapshot }: UseHistoryOptions = {},
 ): UseHistoryResult<T> {
   // Its identity stands for the arguments, so that no render shows the messages of the previous stream.
-  const run = useMemo<{ loadOlder?: UseHistoryResult<T>["loadOlder"] }>(() => ({}), [holdfast, stream, last, since?.getTime(), snapshot]);
+  const run = useMemo<{ loadOlder?: UseHistoryResult<T>["loadOlder"] }>(
+    () => ({}),
+    [holdfast, stream, last, since?.getTime(), snapshot],
+  );
   const [published, publish] = useState<{ run: object; state: HistoryState<T> }>();
 
   useEffect(() => {

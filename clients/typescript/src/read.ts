@@ -20,7 +20,8 @@ export async function read(transport: Transport, stream: string, options: ReadOn
     try {
       return await readIncarnation(transport, stream, options);
     } catch (error) {
-      if (restarts === RESTARTS_MAX || !hasCode(error, "incarnation_mismatch", "stream_recreated", "offset_trimmed")) throw error;
+      if (restarts === RESTARTS_MAX || !hasCode(error, "incarnation_mismatch", "stream_recreated", "offset_trimmed"))
+        throw error;
     }
   }
 }
@@ -39,11 +40,17 @@ async function readIncarnation(transport: Transport, stream: string, options: Re
   const pages = [snapshot?.messages ?? []];
   // Offsets sort as text.
   for (let next = last === 0 ? before : snapshot?.next; next === undefined || next < before;) {
-    const response = await get({ ...(next ? { offset: next } : { tail: last, since: since?.toISOString() }), before, envelope });
+    const response = await get({
+      ...(next ? { offset: next } : { tail: last, since: since?.toISOString() }),
+      before,
+      envelope,
+    });
     const offset = response.headers.get("stream-offset")!;
     const startsLate = !next && last === undefined && !since && !isBeginning(offset);
     if (startsLate && (await causeOfLateStart(transport, stream, offset, call)) !== "retention") {
-      const remedy = options.snapshot ? ", and it has no snapshot; publish one, or pass last or since" : "; pass snapshot, last or since";
+      const remedy = options.snapshot
+        ? ", and it has no snapshot; publish one, or pass last or since"
+        : "; pass snapshot, last or since";
       const message = `the beginning of ${stream} is trimmed${remedy}`;
       throw new HoldfastError("offset_trimmed", message, { status: 410 });
     }

@@ -13,7 +13,12 @@ import { Pump, type Source } from "./source.js";
 import { abortable, afterAbort, GRACE_MS, onAbort, withGrace } from "./waiting.js";
 import { Writer, type Writing } from "./writer.js";
 
-export async function respond(client: Writing, name: string, source: Source<unknown>, options: RespondOptions): Promise<Ending> {
+export async function respond(
+  client: Writing,
+  name: string,
+  source: Source<unknown>,
+  options: RespondOptions,
+): Promise<Ending> {
   const { transport } = client;
   const { job } = options;
   if (!job && options.maxAttempts !== undefined) throw new TypeError("maxAttempts needs the option job");
@@ -35,16 +40,21 @@ export async function respond(client: Writing, name: string, source: Source<unkn
   const call = { interruptible: true, session: transport.session, signal: givenUp.signal, timeoutMs };
   const responding = { client, name, options, settings, pump, call };
   let attempt: JobResponse | undefined;
-  const run = async () => (job ? (attempt = new JobResponse(responding, job, aborted.signal)).run() : respondOnce(responding));
+  const run = async () =>
+    job ? (attempt = new JobResponse(responding, job, aborted.signal)).run() : respondOnce(responding);
   const ended = run().finally(() => {
     for (const unlink of unlinks) unlink();
     pump.stop();
     givenUp.abort();
   });
-  const result = withGrace(aborted.signal, (late) => abortable(ended, late).catch((error: unknown) => {
-    // An interrupted attempt leaves its stream open, so it has no close whose outcome could be unknown.
-    throw (late.aborted || isGivenUp) && (!job || isStop(options.signal)) ? unknownOutcome(`the close of ${name}`, error) : error;
-  }));
+  const result = withGrace(aborted.signal, (late) =>
+    abortable(ended, late).catch((error: unknown) => {
+      // An interrupted attempt leaves its stream open, so it has no close whose outcome could be unknown.
+      throw (late.aborted || isGivenUp) && (!job || isStop(options.signal))
+        ? unknownOutcome(`the close of ${name}`, error)
+        : error;
+    }),
+  );
   return job && attempt ? scopeOf(job).track(name, attempt, result) : result;
 }
 

@@ -17,15 +17,25 @@ interface StreamOptions extends FinishOptions {
  * The chunks of `result.toUIMessageStream(options)`. The stream fails after its last chunk unless the provider has finished.
  * Store it as `application/json`.
  */
-export function uiMessagesOf<Options, Chunk>(result: MessageResult<Options, Chunk>, options?: Options & FinishOptions): ReadableStream<Chunk>;
+export function uiMessagesOf<Options, Chunk>(
+  result: MessageResult<Options, Chunk>,
+  options?: Options & FinishOptions,
+): ReadableStream<Chunk>;
 /** Applies the option to a UI message stream whose result is not available, such as that of `createAgentUIStream()`. */
-export function uiMessagesOf<Chunk>(stream: ReadableStream<Chunk>, options: { acceptUnknownFinishReason: true }): ReadableStream<Chunk>;
-export function uiMessagesOf(source: MessageResult<StreamOptions, Part> | ReadableStream<Part>, options: StreamOptions = {}): ReadableStream<Part> {
+export function uiMessagesOf<Chunk>(
+  stream: ReadableStream<Chunk>,
+  options: { acceptUnknownFinishReason: true },
+): ReadableStream<Chunk>;
+export function uiMessagesOf(
+  source: MessageResult<StreamOptions, Part> | ReadableStream<Part>,
+  options: StreamOptions = {},
+): ReadableStream<Part> {
   if (typeof (source as MessageResult<StreamOptions, Part>)?.toUIMessageStream === "function") {
     return messagesOfResult(source as MessageResult<StreamOptions, Part>, options);
   }
   if (typeof (source as ReadableStream)?.getReader !== "function") throw notUnderstood("it has no toUIMessageStream()");
-  if (!options.acceptUnknownFinishReason) throw new TypeError("a stream has no raw finish reason; pass the result of streamText() instead");
+  if (!options.acceptUnknownFinishReason)
+    throw new TypeError("a stream has no raw finish reason; pass the result of streamText() instead");
   return relay(source as ReadableStream<Part>, withoutUnknownReason);
 }
 
@@ -46,11 +56,15 @@ function messagesOfResult(result: MessageResult<StreamOptions, Part>, options: S
       return sdkOptions.messageMetadata?.({ part });
     },
   });
-  return relay(chunks, (chunk) => (generation.failure ? chunk : withoutUnknownReason(chunk)), async () => {
-    generation.requireFinished();
-    const kept = await generation.keptOutput(result, ["text", "reasoning"]);
-    if (kept !== undefined && kept.length < shown) throw retried();
-  });
+  return relay(
+    chunks,
+    (chunk) => (generation.failure ? chunk : withoutUnknownReason(chunk)),
+    async () => {
+      generation.requireFinished();
+      const kept = await generation.keptOutput(result, ["text", "reasoning"]);
+      if (kept !== undefined && kept.length < shown) throw retried();
+    },
+  );
 }
 
 /** The reason is optional. Without it, `respond()` accepts the chunk, also after a merge or as a server-sent event. */
@@ -62,15 +76,22 @@ function withoutUnknownReason(chunk: Part): Part {
 }
 
 /** It does not read ahead, because the error of `verify` would discard the queued chunks. */
-function relay(chunks: ReadableStream<Part>, convert: (chunk: Part) => Part, verify?: () => Promise<void>): ReadableStream<Part> {
+function relay(
+  chunks: ReadableStream<Part>,
+  convert: (chunk: Part) => Part,
+  verify?: () => Promise<void>,
+): ReadableStream<Part> {
   const reader = chunks.getReader();
-  return new ReadableStream<Part>({
-    async pull(controller) {
-      const { done, value } = await reader.read();
-      if (!done) return controller.enqueue(convert(value));
-      await verify?.();
-      controller.close();
+  return new ReadableStream<Part>(
+    {
+      async pull(controller) {
+        const { done, value } = await reader.read();
+        if (!done) return controller.enqueue(convert(value));
+        await verify?.();
+        controller.close();
+      },
+      cancel: (reason) => reader.cancel(reason),
     },
-    cancel: (reason) => reader.cancel(reason),
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
 }

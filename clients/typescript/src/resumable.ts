@@ -41,9 +41,21 @@ export interface ResumableStreamContext {
 }
 
 export function createResumableStreamContext(options: CreateResumableStreamContextOptions): ResumableStreamContext {
-  const { holdfast, waitUntil, keyPrefix = "resumable-stream", ttlSeconds = 86_400, onError = logError, signal } = options;
+  const {
+    holdfast,
+    waitUntil,
+    keyPrefix = "resumable-stream",
+    ttlSeconds = 86_400,
+    onError = logError,
+    signal,
+  } = options;
   if (!holdfast) throw new TypeError("the option holdfast is missing; pass new Holdfast({ urls })");
-  const settings = { contentType: "application/json", ttlSeconds, idleTimeoutSeconds: options.idleTimeoutSeconds, signal };
+  const settings = {
+    contentType: "application/json",
+    ttlSeconds,
+    idleTimeoutSeconds: options.idleTimeoutSeconds,
+    signal,
+  };
   const nameOf = (id: string) => `${keyPrefix}/${id}`;
 
   /** The headers of the response, or nothing if the stream does not exist. */
@@ -62,7 +74,8 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
     const writer = holdfast.writer(name, { ...settingsOf(settings), signal: givenUp.signal });
     // A writer retries without limit, but the request of a user waits for this call.
     const limitMs = holdfast[REQUEST_LIMIT_MS];
-    const expire = () => givenUp.abort(new HoldfastError("unreachable", `${name} was not created within ${limitMs} ms`));
+    const expire = () =>
+      givenUp.abort(new HoldfastError("unreachable", `${name} was not created within ${limitMs} ms`));
     const limit = startTimer(expire, limitMs);
     const unlink = onAbort(signal, (reason) => givenUp.abort(reason));
     // Of concurrent calls, only one stores this empty chunk, and calls the model.
@@ -98,15 +111,17 @@ export function createResumableStreamContext(options: CreateResumableStreamConte
 
   return {
     resumeExistingStream,
-    resumableStream: (id, makeStream, skipCharacters) => start(id, makeStream).catch(async (error: unknown) => {
-      if (!hasCode(error, "stream_exists", "stream_closed")) throw error;
-      return (await resumeExistingStream(id, skipCharacters)) ?? null;
-    }),
-    createNewResumableStream: (id, makeStream) => start(id, makeStream).catch(async (error: unknown) => {
-      if (!hasCode(error, "stream_exists")) throw error;
-      await request("DELETE", id);
-      return start(id, makeStream);
-    }),
+    resumableStream: (id, makeStream, skipCharacters) =>
+      start(id, makeStream).catch(async (error: unknown) => {
+        if (!hasCode(error, "stream_exists", "stream_closed")) throw error;
+        return (await resumeExistingStream(id, skipCharacters)) ?? null;
+      }),
+    createNewResumableStream: (id, makeStream) =>
+      start(id, makeStream).catch(async (error: unknown) => {
+        if (!hasCode(error, "stream_exists")) throw error;
+        await request("DELETE", id);
+        return start(id, makeStream);
+      }),
     async hasExistingStream(id) {
       const headers = await request("GET", id);
       if (!headers) return null;
@@ -131,20 +146,23 @@ function read(holdfast: Holdfast, stream: string, next: string, skip: number, si
       if (closeReason === "failed" || closeReason === "abandoned") throw incomplete(closeReason);
     }
   })();
-  return new ReadableStream<string>({
-    async pull(controller) {
-      const unlink = onAbort(signal, () => ended.abort());
-      const { done, value } = await chunks.next().finally(unlink);
-      if (isCancelled) return;
-      // An aborted read must not pass for the end of the response.
-      if (done) throwIfAborted(signal);
-      if (done) controller.close();
-      else controller.enqueue(value);
+  return new ReadableStream<string>(
+    {
+      async pull(controller) {
+        const unlink = onAbort(signal, () => ended.abort());
+        const { done, value } = await chunks.next().finally(unlink);
+        if (isCancelled) return;
+        // An aborted read must not pass for the end of the response.
+        if (done) throwIfAborted(signal);
+        if (done) controller.close();
+        else controller.enqueue(value);
+      },
+      async cancel() {
+        isCancelled = true;
+        ended.abort();
+        await chunks.return();
+      },
     },
-    async cancel() {
-      isCancelled = true;
-      ended.abort();
-      await chunks.return();
-    },
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
 }

@@ -33,7 +33,10 @@ export class AppendRoute {
   }
 
   recordTooLarge(characters: number): void {
-    this.#reduced = { characters: Math.min(this.maxCharacters, characters / 2), until: performance.now() + RETRY_AFTER_MS };
+    this.#reduced = {
+      characters: Math.min(this.maxCharacters, characters / 2),
+      until: performance.now() + RETRY_AFTER_MS,
+    };
   }
 
   /** The cluster has responded to a single request. */

@@ -103,9 +103,10 @@ export class Sender {
         return { response: head, node };
       }
       const onFailure = () => attempt.isInterrupted || nodes.leave(node, attempt.isStopped);
-      const response = isEventStream(head) && head.body?.getReader
-        ? attempt.stream(head, liveTimeoutMs, onFailure)
-        : await attempt.buffer(head, waitMs);
+      const response =
+        isEventStream(head) && head.body?.getReader
+          ? attempt.stream(head, liveTimeoutMs, onFailure)
+          : await attempt.buffer(head, waitMs);
       nodes.recordResponse(node);
       const redirected = redirectError(url, request, head);
       if (redirected) return { error: redirected };
@@ -137,7 +138,12 @@ export class Sender {
     return this.#options.fetch ? undefined : this.#direct.dispatcherFor(this.#nodes.current);
   }
 
-  async #dispatchWrite(dispatcher: Dispatcher, path: string, request: PlainRequest, call: Call): Promise<Result<Reply>> {
+  async #dispatchWrite(
+    dispatcher: Dispatcher,
+    path: string,
+    request: PlainRequest,
+    call: Call,
+  ): Promise<Result<Reply>> {
     const nodes = this.#nodes;
     const node = nodes.current;
     const { signal, timeoutMs = this.#client.timeoutMs } = call;
@@ -156,7 +162,8 @@ export class Sender {
     try {
       const exchange = new Exchange(dispatcher, url, { method, headers, body }, attempt);
       const reply = await this.#uplink.wait(attempt, exchange.head, { body, timeoutMs });
-      if (!needsFetch(reply)) return await this.#receive(attempt, exchange, reply, { node, path, method, call, token, failure });
+      if (!needsFetch(reply))
+        return await this.#receive(attempt, exchange, reply, { node, path, method, call, token, failure });
     } catch (cause) {
       // This frees the connection if the body is unread.
       attempt.abort(cause);
@@ -206,20 +213,30 @@ export class Sender {
       authorization.token = session.last;
     }
     if (call.session && !session.hasUserOf(call.session)) {
-      return { session, failure: { error: new HoldfastError("user_changed", "the user who began this write has signed out", { url }) } };
+      return {
+        session,
+        failure: { error: new HoldfastError("user_changed", "the user who began this write has signed out", { url }) },
+      };
     }
     return authorization;
   }
 
   #begin(node: number, path: string, { signal, interruptible }: Call): Attempt {
     const attempts = this.#nodes.interruptible;
-    const entry: { attempt: Attempt; node: number } = { attempt: new Attempt(signal, () => attempts.delete(entry)), node };
+    const entry: { attempt: Attempt; node: number } = {
+      attempt: new Attempt(signal, () => attempts.delete(entry)),
+      node,
+    };
     if (interruptible || isLongPoll(path)) attempts.add(entry);
     return entry.attempt;
   }
 
   /** Tells a success from an error, and from a response that is not the cluster's. */
-  async #judge(response: Response, { node, path, method, call, token, failure }: Sent, redirect?: string): Promise<Result> {
+  async #judge(
+    response: Response,
+    { node, path, method, call, token, failure }: Sent,
+    redirect?: string,
+  ): Promise<Result> {
     const isGenuine = response.ok && !call.onLine && isFromCluster(method, path, response);
     const isSuccess = call.persistent ? isGenuine : response.ok;
     const error = isSuccess ? undefined : await errorOf(response.clone(), this.#nodes.urls[node] + path, redirect);

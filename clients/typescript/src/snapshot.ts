@@ -18,14 +18,23 @@ export async function publishSnapshot(
   stream: string,
   offset: string,
   value: unknown,
-  { signal, contentType = value instanceof Uint8Array ? "application/octet-stream" : "application/json" }: SnapshotOptions,
+  {
+    signal,
+    contentType = value instanceof Uint8Array ? "application/octet-stream" : "application/json",
+  }: SnapshotOptions,
 ): Promise<void> {
   // Unlike an append, a snapshot may be empty.
   const isEncoded = value instanceof Uint8Array || (typeof value === "string" && !holdsJson(contentType));
   const body = bytesOf(isEncoded ? value : dataOf(value, holdsJson(contentType)));
   const init = { method: "PUT", headers: { "content-type": contentType }, body };
   const { retryMs, session } = transport;
-  await transport.request(streamPath(stream, "snapshot") + query({ offset }), { init, persistent: true, retryMs, session, signal });
+  await transport.request(streamPath(stream, "snapshot") + query({ offset }), {
+    init,
+    persistent: true,
+    retryMs,
+    session,
+    signal,
+  });
 }
 
 /** Returns nothing if the incarnation of this qualified offset no longer has a snapshot. */

@@ -25,7 +25,8 @@ export class Pump {
   constructor(source: Source<unknown>, takesValues: boolean) {
     const { signal } = this.#stop;
     let opened: Promise<ReturnType<typeof open>> | undefined;
-    this.#open = () => (opened ??= (async () => open(typeof source === "function" ? await source(signal) : source, signal))());
+    this.#open = () =>
+      (opened ??= (async () => open(typeof source === "function" ? await source(signal) : source, signal))());
     this.#takesValues = takesValues;
     // Any source but a function may be running already, so `stop` must be able to cancel it. `copyTo` gets the error.
     if (typeof source !== "function") this.#open().catch(() => {});

@@ -40,20 +40,27 @@ const KEY_PREFIX = "key:";
 const PRODUCER_ID_BYTES = 256;
 
 export function openStream({ transport, producers }: Writing, url: string, options: StreamOptions): Stream {
-  const open = (send: Send, overrides?: StreamOptions) => new DurableStream({
-    contentType: "application/json",
-    ...options,
-    ...overrides,
-    url,
-    batching: false,
-    fetch: (input, init) => transport.fetch(input, init, send),
-    // The official client's own retries would repeat an append whose result is unknown.
-    backoffOptions: { ...BackoffDefaults, maxRetries: 0 },
-  });
+  const open = (send: Send, overrides?: StreamOptions) =>
+    new DurableStream({
+      contentType: "application/json",
+      ...options,
+      ...overrides,
+      url,
+      batching: false,
+      fetch: (input, init) => transport.fetch(input, init, send),
+      // The official client's own retries would repeat an append whose result is unknown.
+      backoffOptions: { ...BackoffDefaults, maxRetries: 0 },
+    });
   const sendPlain: Send = (path, call) => producers.sendPlain(path, call);
   /** The user may change while a call waits, so each is bound to the session in which it began. */
-  const bound = (send: Send, session: Session): Send => (path, call) => send(path, { ...call, session });
-  const poster = (send: Send): Post => (data, { session, ...fields }) => open(bound(send, session), { warnOnHttp: false }).append(data, fields);
+  const bound =
+    (send: Send, session: Session): Send =>
+    (path, call) =>
+      send(path, { ...call, session });
+  const poster =
+    (send: Send): Post =>
+    (data, { session, ...fields }) =>
+      open(bound(send, session), { warnOnHttp: false }).append(data, fields);
   const stream: Stream = open(sendPlain);
   const active = new RequestSet<Appends>();
   const defaultType = "contentType" in options ? options.contentType : "application/json";
@@ -62,7 +69,10 @@ export function openStream({ transport, producers }: Writing, url: string, optio
     if (key === undefined && options.batching !== false) return shared;
     // A key must cover only its own append.
     const append = key === undefined ? undefined : { id: producerIdOf(key), epoch: 0, seq: 0 };
-    return new AppendQueue(poster(append ? (path, call) => producers.sendRequest(path, append, call) : sendPlain), options.signal);
+    return new AppendQueue(
+      poster(append ? (path, call) => producers.sendRequest(path, append, call) : sendPlain),
+      options.signal,
+    );
   }
 
   /** Waits for the appends so far, and returns a handle for a write that must not overtake them. */
@@ -77,10 +87,18 @@ export function openStream({ transport, producers }: Writing, url: string, optio
 
   stream.append = async (body, given) => {
     const { key, contentType, seq, signal } = given ?? {};
-    const fields = { contentType: contentType ?? defaultType ?? stream.contentType, seq, signal, session: transport.session };
+    const fields = {
+      contentType: contentType ?? defaultType ?? stream.contentType,
+      seq,
+      signal,
+      session: transport.session,
+    };
     const isPromise = typeof (body as Partial<PromiseLike<unknown>> | null)?.then === "function";
     const data = requireData(isPromise ? await abortable(Promise.resolve(body), signal ?? options.signal) : body);
-    const appends = active.firstOr(() => ({ queue: new AppendQueue(poster(sendPlain), options.signal), unsettled: new Set() }));
+    const appends = active.firstOr(() => ({
+      queue: new AppendQueue(poster(sendPlain), options.signal),
+      unsettled: new Set(),
+    }));
     const stored = queueFor(key, appends.queue).append(data, fields);
     appends.unsettled.add(stored);
     return stored.finally(() => {
@@ -95,7 +113,10 @@ export function openStream({ transport, producers }: Writing, url: string, optio
   };
   stream.writable = (given) => {
     const send = bound((path, call) => transport.send(path, call), transport.session);
-    return writableOf(stream, (input, init) => transport.fetch(input, init, send), { ...given, signal: given?.signal ?? options.signal });
+    return writableOf(stream, (input, init) => transport.fetch(input, init, send), {
+      ...given,
+      signal: given?.signal ?? options.signal,
+    });
   };
   return stream;
 }
@@ -107,7 +128,9 @@ function requireData(body: unknown): Data {
   // Unlike `instanceof`, the tag also identifies a buffer of another realm, as under Jest.
   const type = Object.prototype.toString.call(body).slice("[object ".length, -1);
   if (type.endsWith("ArrayBuffer")) return new Uint8Array(body as ArrayBuffer).slice();
-  throw new TypeError(`append() takes a string or a Uint8Array, not ${type}; for a JSON stream, pass JSON.stringify(value)`);
+  throw new TypeError(
+    `append() takes a string or a Uint8Array, not ${type}; for a JSON stream, pass JSON.stringify(value)`,
+  );
 }
 
 /** The Python client derives the same id. */
@@ -115,5 +138,7 @@ function producerIdOf(key: string): string {
   if (typeof key !== "string" || key === "") throw new TypeError("key must be a string that is not empty");
   const id = KEY_PREFIX + encodeURIComponent(key);
   if (id.length <= PRODUCER_ID_BYTES) return id;
-  throw new RangeError(`key exceeds ${PRODUCER_ID_BYTES - KEY_PREFIX.length} bytes when percent-encoded; use a hash of it`);
+  throw new RangeError(
+    `key exceeds ${PRODUCER_ID_BYTES - KEY_PREFIX.length} bytes when percent-encoded; use a hash of it`,
+  );
 }

@@ -67,9 +67,11 @@ export class Subscription {
     const { type = config.webhook ? "webhook" : "pull-wake", wake_stream, start, fork_start, wake_on_close } = config;
     if (wake_stream) {
       const call = { retryMs: this.#transport.retryMs, signal: this.#signal };
-      await new Lifecycle(sendAlone(this.#transport), wake_stream).create("application/json", WAKE_STREAM, call).catch((error) => {
-        if (!hasCode(error, "stream_exists", "forbidden")) throw error;
-      });
+      await new Lifecycle(sendAlone(this.#transport), wake_stream)
+        .create("application/json", WAKE_STREAM, call)
+        .catch((error) => {
+          if (!hasCode(error, "stream_exists", "forbidden")) throw error;
+        });
     }
     const created = (await (await this.#request("PUT", "", { ...config, type })).json()) as SubscriptionConfig;
     if (start === "earliest" && created.start !== start) throw unsupported("start");

@@ -135,7 +135,8 @@ export class Transport {
       if (!error) return result;
       // An idle long-poll can outlast one token after another. That is no reason to doubt the next.
       const wasAccepted = isLongPoll(path) && performance.now() - startedAt >= ACCEPTED_AFTER_MS;
-      if (error.code === "unauthorized" && (wasAccepted || (token && token.expiresAt <= Date.now()))) isTokenRenewed = false;
+      if (error.code === "unauthorized" && (wasAccepted || (token && token.expiresAt <= Date.now())))
+        isTokenRenewed = false;
       if (isDenial(error) && token && this.#session.reject(token, error.code === "unauthorized") && !isTokenRenewed) {
         isTokenRenewed = true;
         continue;
@@ -160,7 +161,11 @@ export class Transport {
       const mayBeWrongUrl = isPage && !this.#nodes.hasReachedCluster && outcomeOf(error) === "permanent";
       if (mayBeWrongUrl && error.status < 300 && !isNextUntried) return result;
       const deadline = failedAt + (mayBeWrongUrl ? Math.min(retryMs, this.retryMs) : retryMs);
-      if ((mayBeExecuted && !idempotent) || misconfigured >= this.urls.length || performance.now() + delayMs >= deadline) {
+      if (
+        (mayBeExecuted && !idempotent) ||
+        misconfigured >= this.urls.length ||
+        performance.now() + delayMs >= deadline
+      ) {
         if (!mayBeExecuted || error.code === "outcome_unknown") return result;
         return { error: unknownOutcome(`${method} ${path}`, error) };
       }

@@ -60,7 +60,9 @@ export function onAllAborted(signals: (Signal | null | undefined)[], listener: (
 /** Settles as the promise does, or rejects when the signal aborts. */
 export async function abortable<T>(promise: Promise<T>, signal: Signal | null | undefined): Promise<T> {
   let unlink: (() => void) | undefined;
-  const aborted = new Promise<never>((_, reject) => { unlink = onAbort(signal, reject); });
+  const aborted = new Promise<never>((_, reject) => {
+    unlink = onAbort(signal, reject);
+  });
   try {
     return await Promise.race([aborted, promise]);
   } finally {
@@ -78,7 +80,11 @@ export async function sleep(ms: number, signal: Signal | null | undefined): Prom
 export const GRACE_MS = 5000;
 
 /** Calls `listener` this long after the signal aborts. Returns a function that cancels that. */
-export function afterAbort(signal: AbortSignal | undefined, ms: number, listener: (reason: unknown) => void): () => void {
+export function afterAbort(
+  signal: AbortSignal | undefined,
+  ms: number,
+  listener: (reason: unknown) => void,
+): () => void {
   let limit: ReturnType<typeof timer> | undefined;
   const unlink = onAbort(signal, (reason) => void (limit = timer(ms)).promise.then(() => listener(reason)));
   return () => {
@@ -88,7 +94,10 @@ export function afterAbort(signal: AbortSignal | undefined, ms: number, listener
 }
 
 /** Runs a task with a signal that aborts `GRACE_MS` after `signal` does, or after the start if it has already. */
-export async function withGrace<T>(signal: AbortSignal | undefined, task: (late: AbortSignal) => Promise<T>): Promise<T> {
+export async function withGrace<T>(
+  signal: AbortSignal | undefined,
+  task: (late: AbortSignal) => Promise<T>,
+): Promise<T> {
   const late = new AbortController();
   const unlink = afterAbort(signal, GRACE_MS, (reason) => late.abort(reason));
   try {
@@ -108,7 +117,9 @@ export function startTimer(task: () => void, ms: number): ReturnType<typeof setT
 
 export function timer(ms: number): { promise: Promise<void>; cancel: () => void } {
   let fire!: () => void;
-  const promise = new Promise<void>((resolve) => { fire = resolve; });
+  const promise = new Promise<void>((resolve) => {
+    fire = resolve;
+  });
   // Outside the executor, so that a failure is thrown. A rejection would pass for an abort, and retries would spin.
   const handle = startTimer(fire, ms);
   return { promise, cancel: () => clearTimeout(handle) };

@@ -60,7 +60,10 @@ const YIELD_INTERVAL_MS = 20;
 
 export const logError: ErrorListener = (error, stream) => console.error(`${stream ?? "wake"}: ${messageOf(error)}`);
 
-export function validateHandling(handler: unknown, { onClose, timeoutMs = Infinity, turnMs = Infinity }: HandlingOptions): void {
+export function validateHandling(
+  handler: unknown,
+  { onClose, timeoutMs = Infinity, turnMs = Infinity }: HandlingOptions,
+): void {
   requirePositive({ timeoutMs, turnMs });
   requireHandler("handler", handler);
   if (onClose) requireHandler("onClose", onClose);
@@ -70,7 +73,8 @@ export function validateHandling(handler: unknown, { onClose, timeoutMs = Infini
 const isGenerator = (value: unknown) => Object.prototype.toString.call(value).includes("Generator");
 
 function requireHandler(name: string, handler: unknown): void {
-  if (typeof handler !== "function" || isGenerator(handler)) throw new TypeError(`${name} must be a function that does not yield`);
+  if (typeof handler !== "function" || isGenerator(handler))
+    throw new TypeError(`${name} must be a function that does not yield`);
 }
 
 /** Resolves if the work of a job is done. */
@@ -91,7 +95,10 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
   const nextRank = () => wake.fence && `${wake.fence}.${String(responses++).padStart(6, "0")}`;
   // In an outage, reads must not delay a shutdown for the whole lease.
   const reads = new AbortController();
-  const unlinks = [onAbort(signal, (reason) => reads.abort(reason)), afterAbort(shutdown, GRACE_MS, () => reads.abort())];
+  const unlinks = [
+    onAbort(signal, (reason) => reads.abort(reason)),
+    afterAbort(shutdown, GRACE_MS, () => reads.abort()),
+  ];
   // Older nodes count a wake without progress as a failure, so a shutdown takes effect only after a message.
   const isStopped = () => reads.signal.aborted || (hasProgress && shutdown?.aborted);
   const failedJobs = new Map<string, { scope: Scope; stage: Suspension }>();
@@ -115,7 +122,12 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
     let shareEndAt: number | undefined;
     let isReading = true;
     try {
-      for await (const { message, closeReason, next, isLast } of readPending<T>(transport, pending, handling, reads.signal)) {
+      for await (const { message, closeReason, next, isLast } of readPending<T>(
+        transport,
+        pending,
+        handling,
+        reads.signal,
+      )) {
         if (signal.aborted) return "unfinished";
         shareEndAt ??= performance.now() + shareMs;
         isReading = false;

@@ -53,22 +53,32 @@ const RESULT_BYTES_MAX = 60_000;
 /** The webhooks that have a provisional result. A receiver may handle one again, and its success must replace that. */
 const prepared = new WeakSet<Webhook>();
 
-export async function verifyWebhook(keys: SigningKeys, { subscription, signature: header, body }: WebhookRequest): Promise<Webhook> {
+export async function verifyWebhook(
+  keys: SigningKeys,
+  { subscription, signature: header, body }: WebhookRequest,
+): Promise<Webhook> {
   const bytes = bytesOf(body);
   const invalid = (reason: string) => new HoldfastError("invalid_webhook", reason, { status: 401 });
   const [, time, kid, signature] = SIGNATURE.exec(String(header)) ?? [];
   if (!time || !kid || !signature) throw invalid("Webhook-Signature is missing or malformed");
-  if (Math.abs(Date.now() / 1000 - Number(time)) > TOLERANCE_S) throw invalid(`the timestamp is more than ${TOLERANCE_S} s from the current time`);
+  if (Math.abs(Date.now() / 1000 - Number(time)) > TOLERANCE_S)
+    throw invalid(`the timestamp is more than ${TOLERANCE_S} s from the current time`);
   const key = await keys.get(kid);
   if (!key) throw invalid("the signing key is unknown");
   const signed = await new Blob([`${time}.`, bytes]).arrayBuffer();
-  if (!(await crypto.subtle.verify("Ed25519", key, fromBase64(signature), signed))) throw invalid("the signature does not match the body");
+  if (!(await crypto.subtle.verify("Ed25519", key, fromBase64(signature), signed)))
+    throw invalid("the signature does not match the body");
   const webhook = JSON.parse(new TextDecoder().decode(bytes)) as Webhook;
   if (webhook.subscription_id !== subscription) throw invalid("the webhook belongs to another subscription");
   return webhook;
 }
 
-export async function handleWebhook<T>(transport: Transport, webhook: Webhook, handler: JobHandler<T>, options: WebhookOptions): Promise<WebhookResult> {
+export async function handleWebhook<T>(
+  transport: Transport,
+  webhook: Webhook,
+  handler: JobHandler<T>,
+  options: WebhookOptions,
+): Promise<WebhookResult> {
   const { signal, onError = logError } = options;
   validateHandling(handler, options);
   const claim = { ...webhook, token: webhook.callback_token };
@@ -93,7 +103,10 @@ export async function handleWebhook<T>(transport: Transport, webhook: Webhook, h
       // With `acks` alone, a receiver that builds its own response would acknowledge the unhandled messages.
       failed.push(...unfinished);
       const names = new Set(unfinished.map(({ stream }) => stream));
-      recordUnfinished(webhook.subscription_id, webhook.streams.filter(({ path }) => names.has(path)));
+      recordUnfinished(
+        webhook.subscription_id,
+        webhook.streams.filter(({ path }) => names.has(path)),
+      );
     } else if (unfinished.length > 0) await lease.end(failed, signal).catch(giveUp);
     const partial = new Set(failed.map(({ stream }) => stream));
     const acks = webhook.response_acks ? lease.progress.filter(({ stream }) => partial.has(stream)) : [];
@@ -121,7 +134,8 @@ function withinLimit(result: WebhookResult): WebhookResult {
   if (fits({ ...result, failed })) return { ...result, failed };
   // A failure without a stream applies to all that are not listed.
   const others = { error: "the response is too large", interrupted: true, delay_ms: 0 } as Failure;
-  while (!fits({ done: true, failed, acks })) [failed, acks] = [failed.slice(0, failed.length / 2), acks.slice(0, acks.length / 2)];
+  while (!fits({ done: true, failed, acks }))
+    [failed, acks] = [failed.slice(0, failed.length / 2), acks.slice(0, acks.length / 2)];
   return { done: true, failed: [...failed, others], acks };
 }
 

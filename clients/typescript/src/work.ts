@@ -18,9 +18,15 @@ export interface WorkOptions extends HandlingOptions {
   signal?: AbortSignal;
 }
 
-export async function work<T>(transport: Transport, subscription: string, handler: JobHandler<T>, options: WorkOptions): Promise<void> {
+export async function work<T>(
+  transport: Transport,
+  subscription: string,
+  handler: JobHandler<T>,
+  options: WorkOptions,
+): Promise<void> {
   const { concurrency = 1, worker = `worker-${Math.random().toString(36).slice(2, 10)}`, onError = logError } = options;
-  if (!Number.isInteger(concurrency) || concurrency < 1) throw new RangeError(`concurrency must be a positive integer, not ${concurrency}`);
+  if (!Number.isInteger(concurrency) || concurrency < 1)
+    throw new RangeError(`concurrency must be a positive integer, not ${concurrency}`);
   validateHandling(handler, options);
   const path = subscriptionPath(subscription);
   const stop = new AbortController();
@@ -52,12 +58,17 @@ export async function work<T>(transport: Transport, subscription: string, handle
     while (!stop.signal.aborted) {
       const claim = await claimOrWait(transport, path, wakeStream, worker, stop.signal);
       if (!claim) continue;
-      const task = serve(claim).catch(fail).finally(() => {
-        running.delete(task);
-        onSlotFree();
-      });
+      const task = serve(claim)
+        .catch(fail)
+        .finally(() => {
+          running.delete(task);
+          onSlotFree();
+        });
       running.add(task);
-      if (running.size === concurrency) await new Promise<void>((resolve) => { onSlotFree = resolve; });
+      if (running.size === concurrency)
+        await new Promise<void>((resolve) => {
+          onSlotFree = resolve;
+        });
     }
   } catch (error) {
     if (!stop.signal.aborted) fail(error);
@@ -75,7 +86,13 @@ async function wakeStreamOf(transport: Transport, path: string, signal: AbortSig
 }
 
 /** Claims a wake. If there is none, it waits for a wake event or the end of a long-poll, and returns nothing. */
-async function claimOrWait(transport: Transport, path: string, wakeStream: string, worker: string, signal: AbortSignal): Promise<Claim | undefined> {
+async function claimOrWait(
+  transport: Transport,
+  path: string,
+  wakeStream: string,
+  worker: string,
+  signal: AbortSignal,
+): Promise<Claim | undefined> {
   const waiting = { persistent: true, interruptible: true, signal };
   const read = (parameters: Record<string, string>) =>
     transport.request(streamPath(wakeStream) + query({ ...parameters, offsets: "qualified" }), waiting);

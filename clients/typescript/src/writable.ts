@@ -7,10 +7,16 @@ import { randomId } from "./producer.js";
 
 type Options = NonNullable<Parameters<DurableStream["writable"]>[0]>;
 
-export function writableOf(stream: DurableStream, send: typeof fetch, options: Options): WritableStream<Uint8Array | string> {
+export function writableOf(
+  stream: DurableStream,
+  send: typeof fetch,
+  options: Options,
+): WritableStream<Uint8Array | string> {
   const { producerId, headers, lingerMs, maxBatchBytes, signal, onError } = options;
   let fail: (error: Error) => void;
-  const failed = new Promise<never>((_, reject) => { fail = reject; });
+  const failed = new Promise<never>((_, reject) => {
+    fail = reject;
+  });
   const producer = new IdempotentProducer(stream, producerId ?? `writable-${randomId()}`, {
     autoClaim: true,
     fetch: send,

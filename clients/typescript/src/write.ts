@@ -62,7 +62,9 @@ export async function attemptAlone({ sender }: Transport, write: Write, call: Ca
   const { target, method, headers, batch } = write;
   const request = { method, headers: headers(), body: batch && bytesOf(batch.seal()) };
   // `fetch` has rules for headers such as `Host`, which the application may have set.
-  return canBeItem(write) ? sender.attemptWrite(target.path, request, call) : sender.fetchWrite(target.path, request, call);
+  return canBeItem(write)
+    ? sender.attemptWrite(target.path, request, call)
+    : sender.fetchWrite(target.path, request, call);
 }
 
 /** For calls with a deadline, which must not queue behind writers. */

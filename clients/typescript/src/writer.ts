@@ -56,7 +56,8 @@ const ENTRY_BYTES = 16;
 const AWAITED_STREAK = 3;
 const RESOLVED = Promise.resolve();
 
-const ofOtherRequest = () => new TypeError("in workerd, a writer belongs to the request that has created it; create one per request");
+const ofOtherRequest = () =>
+  new TypeError("in workerd, a writer belongs to the request that has created it; create one per request");
 
 const newProducer = () => ({ id: randomId(), epoch: 0, seq: 0, abandon: new Trigger() });
 
@@ -106,7 +107,9 @@ export class Writer<T = unknown> {
     });
     this.#contentType = contentType;
     this.#isJson = options.json || isJson(contentType);
-    this.#unlink = onAbort(signal, (reason) => this.#fail(reason, unknownOutcome(`an append to ${stream.name}`, reason)));
+    this.#unlink = onAbort(signal, (reason) =>
+      this.#fail(reason, unknownOutcome(`an append to ${stream.name}`, reason)),
+    );
     if (create) void this.#create(create === true ? {} : create);
     else this.#keepAlive.restart();
   }
@@ -231,7 +234,14 @@ export class Writer<T = unknown> {
       if (this.#unsent.length === 1 && this.#shouldGather()) return;
       if (this.#client.intervalMs > 0) this.#startPause();
       const { id, epoch, abandon } = this.#producer;
-      const sent = { id, epoch, seq: this.#producer.seq++, abandon, batch: this.#unsent.shift()!, queuedAt: performance.now() };
+      const sent = {
+        id,
+        epoch,
+        seq: this.#producer.seq++,
+        abandon,
+        batch: this.#unsent.shift()!,
+        queuedAt: performance.now(),
+      };
       this.#inFlight.push(sent);
       this.#send(sent).catch((error: unknown) => {
         if (!sent.abandon.aborted) this.#fail(error, unknownOutcome("an append", error));
@@ -267,7 +277,13 @@ export class Writer<T = unknown> {
     };
     const urgency = sent.seq === 0 ? "first" : this.#awaitedStreak >= AWAITED_STREAK ? "awaited" : undefined;
     const transmit = (fields: () => Fields, { needsUpgrade, onRetry }: Call) => {
-      const write: Write = { target, method: "POST", headers: () => Object.assign(fields(), own), batch: sent.batch, urgency };
+      const write: Write = {
+        target,
+        method: "POST",
+        headers: () => Object.assign(fields(), own),
+        batch: sent.batch,
+        urgency,
+      };
       const { persistent, interruptible, session } = this.#call;
       const timeoutMs = requestTimeoutMs(transport, target.idleTimeoutMs);
       return target.send(write, { persistent, interruptible, session, signal, timeoutMs, needsUpgrade, onRetry });
