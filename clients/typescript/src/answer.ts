@@ -75,8 +75,9 @@ export class JobResponse implements ResponseAttempt {
       }
       // A death would now park the job, and no worker would close the response. Its own count already ends the
       // attempts.
-      if (this.#isLastDelivery && this.#hasCount)
+      if (this.#isLastDelivery && this.#hasCount) {
         await reschedule(client.transport, address, { signal: this.#aborted });
+      }
       return await this.#write(acquired);
     } catch (error) {
       if (!isStop(options.signal)) throw error;
@@ -123,7 +124,8 @@ export class JobResponse implements ResponseAttempt {
 
   /** Returns an empty stream that this attempt owns, or the ending of the response. */
   async #acquire(rank: string): Promise<Lifecycle | Ending> {
-    for (let races = 0; ;) {
+    let races = 0;
+    for (;;) {
       if (!this.#hasFinalTimeout()) throwIfAborted(this.#aborted);
       try {
         const acquired = await this.#claim(rank);
@@ -135,7 +137,8 @@ export class JobResponse implements ResponseAttempt {
           if (fenceOf(lastSeqOf(error)) === fenceOf(rank)) throw this.#repeatedWake();
           return this.#awaitEnding(error);
         }
-        if (!hasCode(error, ...REPLACED) || ++races > RACES_MAX) throw error;
+        if (!hasCode(error, ...REPLACED) || races === RACES_MAX) throw error;
+        races++;
         await sleep(backoffMs(0), this.#aborted);
         throwIfAborted(this.#aborted);
       }
@@ -284,8 +287,9 @@ export class JobResponse implements ResponseAttempt {
     const { client, name, call } = this.#responding;
     const stream = new Lifecycle(client.send, name);
     const { response, error } = await client.transport.send(`${stream.path}&offset=now`, { ...call, persistent: true });
-    if (!error)
+    if (!error) {
       return response.headers.has("stream-closed") ? endingOf(Object.fromEntries(response.headers)) : undefined;
+    }
     if (!hasCode(error, "forbidden", "unauthorized")) throw error;
     // A keep-alive needs no permission to read. It is the second choice, because it postpones the idle timeout.
     await stream.keepAlive(call);

@@ -90,8 +90,9 @@ export class Attempt {
   /** Passes on each complete line of the body as it arrives. */
   async lines(response: Response, idleMs: number, onLine: (line: string) => void): Promise<void> {
     const lines = new Lines(onLine);
-    if (response.body?.getReader)
+    if (response.body?.getReader) {
       return this.receive(this.#readerOf(response), idleMs, (chunk) => lines.addBytes(chunk));
+    }
     lines.add(await this.within(idleMs, response.text()));
     this.#end();
   }
@@ -101,8 +102,12 @@ export class Attempt {
     // One timer for the whole body, which may arrive in as many chunks as it has lines.
     let receivedAt = performance.now();
     const readAll = async () => {
-      for (let chunk; !(chunk = await reader.read()).done && !this.isStopped; receivedAt = performance.now())
+      for (;;) {
+        const chunk = await reader.read();
+        if (chunk.done || this.isStopped) return;
         onChunk(chunk.value);
+        receivedAt = performance.now();
+      }
     };
     await this.within(idleMs, readAll(), () => receivedAt);
     this.#end();

@@ -54,7 +54,11 @@ export class Batch {
   });
   #settled = 0;
   /** The callbacks of a promise run in order, so one function serves all appends. */
-  readonly #nextResult = (results: Results) => results(this.#settled++);
+  readonly #nextResult = (results: Results) => {
+    const index = this.#settled;
+    this.#settled++;
+    return results(index);
+  };
 
   constructor(isJson: boolean) {
     this.#isJson = isJson;
@@ -89,7 +93,8 @@ export class Batch {
 
   /** Returns the body of the append. Nothing may be added afterwards. */
   seal(): Data {
-    return (this.#body ??= this.#join());
+    this.#body ??= this.#join();
+    return this.#body;
   }
 
   /** `offsetBefore` gets the number of bytes that follow an append in this batch. */

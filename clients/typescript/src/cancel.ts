@@ -54,8 +54,9 @@ async function stop(transport: Transport, send: Send, name: string, call: Call):
       if (last?.job) stream.closeSeq = `${seq}!`;
       const ending = await stream.close("cancelled", call);
       // An attempt that has not recorded a delay may have died, in which case its job backs off too.
-      if (last?.job && ending.closeReason === "cancelled")
+      if (last?.job && ending.closeReason === "cancelled") {
         await reschedule(transport, last.job, { signal: call.signal, afterWake: last.delayingWake });
+      }
       return ending;
     } catch (error) {
       if (hasCode(error, "stream_closed")) return endingOf(error.headers);

@@ -150,8 +150,9 @@ export class Chat {
     })) {
       const discard = type === "deleted";
       const content = contentOf(messages.map(({ value }) => value));
-      if (messages.length > 0 || discard || closeReason)
+      if (messages.length > 0 || discard || closeReason) {
         yield { answer: { id, ...content, discard, closeReason, next } };
+      }
     }
   }
 }

@@ -23,16 +23,18 @@ export function isQuestion(value: unknown): value is Question {
 export function bucketOf(name: string): string {
   // A wildcard there would match the answers too.
   const bucket = /^([^/*]+)\/./.exec(name)?.[1];
-  if (!bucket)
+  if (!bucket) {
     throw new TypeError(`${JSON.stringify(name)} must begin with the name of a bucket and a slash, such as chats/`);
+  }
   streamPath(name);
   return bucket;
 }
 
 /** Each bucket of chats has its own bucket of answers, so that equal names in two of them share no answer. */
 export function answerStreamOf(chat: string, id: string): string {
-  if (!isId(id))
+  if (!isId(id)) {
     throw new TypeError(`the id of a question must be 1 to 128 letters, digits, "-" or "_", not ${JSON.stringify(id)}`);
+  }
   const bucket = bucketOf(chat);
   const answers = bucket === "chats" ? "answers" : `${bucket}-answers`;
   return `${answers}${chat.slice(bucket.length)}/${id}`;

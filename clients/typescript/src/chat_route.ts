@@ -57,13 +57,15 @@ export async function serveChat(
   const parameters = new URL(request.url).searchParams;
   const action = ["answer", "ask", "stop"].find((action) => parameters.has(action));
   const allow = action === "ask" || action === "stop" ? "PUT" : "GET";
-  if (method !== allow)
+  if (method !== allow) {
     return new Response(`this request needs the method ${allow}`, { status: 405, headers: { allow } });
+  }
   if (!action) return turnsOf(chat, last, signal);
 
   const id = parameters.get(action)!;
-  if (!isId(id))
+  if (!isId(id)) {
     return new Response('the id of a question must be 1 to 128 letters, digits, "-" or "_"', { status: 400 });
+  }
   if (action === "answer") {
     const offset = parameters.get("offset");
     return eventStream((ended) => updatesOf(holdfast, chat.answerStream(id), offset, ended), signal);
@@ -73,8 +75,9 @@ export async function serveChat(
     await chat.stop(id);
   } else {
     const prompt = await textOfBody(request, maxQuestionBytes);
-    if (prompt === undefined)
+    if (prompt === undefined) {
       return new Response(`the question is longer than ${maxQuestionBytes} bytes`, { status: 413 });
+    }
     await chat.ask(id, prompt);
   }
   return new Response(null, { status: 204 });

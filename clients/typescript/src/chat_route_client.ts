@@ -136,9 +136,12 @@ class Outage {
     if (error instanceof Rejection) throw error;
     if (this.#failures === 0) this.#deadline = performance.now() + this.#retryMs;
     // The SDK takes a TypeError that mentions the network for a disconnect, and resumes when the page is next visible.
-    if (performance.now() >= this.#deadline)
+    if (performance.now() >= this.#deadline) {
       throw new TypeError(`network error: ${messageOf(error)}`, { cause: error });
-    await sleep(backoffMs(this.#failures++), signal);
+    }
+    const delayMs = backoffMs(this.#failures);
+    this.#failures++;
+    await sleep(delayMs, signal);
     throwIfAborted(signal);
   }
 }

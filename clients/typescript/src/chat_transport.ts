@@ -53,8 +53,9 @@ export async function loadChat<Message, SdkChunk>(
   const build = (chunks: Chunk[]) => messageOfChunks(chunks, options.readUIMessageStream);
   // An SDK without this chunk ignores it, and would show the text of all attempts.
   const probe = await build([{ type: "text-start", id: "probe" }, { type: "reset-step" }]);
-  if ((probe as PageMessage).parts.length > 0)
+  if ((probe as PageMessage).parts.length > 0) {
     throw new TypeError("loadChat() needs version 7 of the AI SDK, with the chunk reset-step");
+  }
 
   const route = new RouteClient(url, options);
   const turns = await route.turns(options.signal);
@@ -118,8 +119,9 @@ export class HoldfastChatTransport<SdkChunk> {
     // For a question that may not have arrived, `regenerate()` is the usual retry.
     const isRegenerated = trigger === "regenerate-message" && known?.isStored;
     const isEdited = known && known.prompt !== prompt;
-    if (isRegenerated || isEdited)
+    if (isRegenerated || isEdited) {
       throw new Error("a stored question cannot be regenerated or edited; send a new message instead");
+    }
     rejectRequestOptions(options);
     const question = known ?? { id, prompt, isStored: false, isOpen: true };
     this.#questions.set(id, question);
@@ -192,14 +194,16 @@ export class HoldfastChatTransport<SdkChunk> {
 }
 
 function questionOf(message: PageMessage | undefined): Question {
-  if (message?.role !== "user")
+  if (message?.role !== "user") {
     throw new Error("only a user's message can be sent; tools must run in the worker, without approval");
+  }
   const other = message.parts.find(({ type }) => type !== "text");
   if (other) throw new Error(`a question can have only text, not a part of the type ${other.type}`);
   return { id: message.id, prompt: message.parts.map(({ text }) => text).join("\n") };
 }
 
 function rejectRequestOptions({ headers, body }: RequestOptions): void {
-  if (headers || body)
+  if (headers || body) {
     throw new Error("a question has no headers or body of its own; use the option fetch of loadChat()");
+  }
 }

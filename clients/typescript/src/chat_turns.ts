@@ -145,8 +145,9 @@ async function poll(
       .slice(0, -1)
       .find((line) => line.startsWith("data:"));
     if (data) return JSON.parse(data.slice("data:".length)) as PlainItem[];
-    if (performance.now() >= deadline)
+    if (performance.now() >= deadline) {
       throw new HoldfastError(UNEXPECTED_RESPONSE, "the responses of /v1/follow end before their event");
+    }
     await sleep(backoffMs(failures), signal);
   }
 }

@@ -87,15 +87,17 @@ function handlerOf(
   const { turns = 10, contentType, maxAttempts, onError = logError } = options;
   // In a job, these errors would recur for ever.
   if (typeof generate !== "function") throw new TypeError(`generate must be a function, not ${typeof generate}`);
-  if (!Number.isInteger(turns) || turns < 0)
+  if (!Number.isInteger(turns) || turns < 0) {
     throw new RangeError(`turns must be an integer of at least 0, not ${turns}`);
+  }
   if (maxAttempts !== undefined) requirePositive({ maxAttempts });
   return async (message, job) => {
     const { value, offset } = message;
     const chat = job.stream;
     // No retry could answer it, and the later questions must not wait.
-    if (!isQuestion(value))
+    if (!isQuestion(value)) {
       return onError(new TypeError(`skipped the message at ${offset}, which is not a question`), chat);
+    }
     // The reads are part of the source, so that their errors count as attempts and finally end the answer.
     const source = async (signal: AbortSignal) => {
       const messages = await conversationOf(transport, chat, { ...message, value }, turns, signal);

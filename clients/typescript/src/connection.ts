@@ -55,7 +55,8 @@ export class Connection {
   /** Both must be established: the readers of one would otherwise wait for whatever delays the other. */
   canAbsorb(other: Connection): boolean {
     const sizes = [this.readers.size, other.readers.size];
-    const [smaller, larger] = [Math.min(...sizes), Math.max(...sizes)];
+    const smaller = Math.min(...sizes);
+    const larger = Math.max(...sizes);
     const isWorthwhile = smaller + larger <= SMALL || (2 * smaller > SMALL && smaller * MERGE_RATIO > larger);
     return this.#isEstablished && other.#isEstablished && isWorthwhile && this.#canServe([...other.readers]);
   }
@@ -81,10 +82,15 @@ export class Connection {
   /** Serves the current readers until it must reconnect, or the response ends. */
   async serve(feed: Feed, { onSettled, onReaderLimit }: ConnectionListener): Promise<void> {
     if (this.isMergeable) this.bisection = undefined;
-    const request = (this.#request = new AbortController());
-    const served = (this.#served = new Set(this.readers));
-    this.#isEstablished = this.#hasFailed = this.#isOutdated = false;
-    this.#departed = this.#wastedBytes = 0;
+    const request = new AbortController();
+    const served = new Set(this.readers);
+    this.#request = request;
+    this.#served = served;
+    this.#isEstablished = false;
+    this.#hasFailed = false;
+    this.#isOutdated = false;
+    this.#departed = 0;
+    this.#wastedBytes = 0;
     const onRetry = (error: HoldfastError) => {
       if (error.code === "rate_limited" && error.message.includes("live readers")) {
         onReaderLimit();
@@ -103,7 +109,8 @@ export class Connection {
       })) {
         if (request.signal.aborted) return;
         const hasSettled = this.#dispatch(items) || !this.#isEstablished;
-        [this.#isEstablished, this.#hasFailed] = [true, false];
+        this.#isEstablished = true;
+        this.#hasFailed = false;
         if (hasSettled) onSettled();
         await this.demand.until(() => this.#isOutdated || [...served].some(({ isWaiting }) => isWaiting));
         if (this.#isOutdated) return;

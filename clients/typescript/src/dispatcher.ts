@@ -29,8 +29,9 @@ export class DirectPath {
   #isBuiltIn = false;
 
   dispatcherFor(node: number): Dispatcher | undefined {
-    if (!API_VERSION || performance.now() < (this.#usableAt[node] ?? Infinity) || !this.#hasBuiltInFetch())
+    if (!API_VERSION || performance.now() < (this.#usableAt[node] ?? Infinity) || !this.#hasBuiltInFetch()) {
       return undefined;
+    }
     return (globalThis as { [GLOBAL_DISPATCHER]?: Dispatcher })[GLOBAL_DISPATCHER];
   }
 
@@ -105,10 +106,11 @@ export class Exchange implements BodyReader {
   }
 
   async read(): Promise<{ done: false; value: Uint8Array<ArrayBuffer> } | { done: true }> {
-    while (this.#chunks.length === 0 && !this.#end)
+    while (this.#chunks.length === 0 && !this.#end) {
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
+    }
     const value = this.#chunks.shift();
     if (value) return { done: false, value };
     if (this.#end!.error) throw this.#end!.error;
@@ -140,7 +142,9 @@ export class Exchange implements BodyReader {
   /** Called once there is a connection. If the attempt was aborted before that, nothing is sent. */
   #onStart(attempt: Attempt, abort: (reason: unknown) => void): void {
     // The dispatcher expects an error, but an application may abort with any value.
-    attempt.onAbort((cause) => this.#end || abort(new Error("aborted", { cause })));
+    attempt.onAbort((cause) => {
+      if (!this.#end) abort(new Error("aborted", { cause }));
+    });
   }
 
   /** In version 1, a result of false would pause the response. */

@@ -94,8 +94,9 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
 
   constructor(transport: Transport, feed: Feed, options: FollowOptions) {
     const { streams, prefix, from } = options;
-    if ((streams === undefined) === (prefix === undefined))
+    if ((streams === undefined) === (prefix === undefined)) {
       throw new TypeError("follow() needs either streams or prefix");
+    }
     if (typeof streams === "string") throw new TypeError("streams must be a list of names");
     validateStart(options);
     this.#transport = transport;
@@ -170,8 +171,11 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     // After a sleep or a change of network, the connection may be dead without an error, or in a long backoff.
     const unlinkResume = onResume(() => this.#connection?.abort());
     try {
-      for (let failures = 0, failingSince = performance.now(); !signal?.aborted;) {
-        const connection = (this.#connection = new AbortController());
+      let failures = 0;
+      let failingSince = performance.now();
+      while (!signal?.aborted) {
+        const connection = new AbortController();
+        this.#connection = connection;
         const startedAt = performance.now();
         try {
           yield* this.#read(connection.signal);
@@ -179,13 +183,16 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
         } catch (error) {
           if (!connection.signal.aborted) yield* this.#omitForbidden(error);
         }
-        if (performance.now() - startedAt >= LIFETIME_MIN_MS) [failures, failingSince] = [0, performance.now()];
-        else if (!connection.signal.aborted) {
+        if (performance.now() - startedAt >= LIFETIME_MIN_MS) {
+          failures = 0;
+          failingSince = performance.now();
+        } else if (!connection.signal.aborted) {
           if (failures >= SHORT_RESPONSES_MAX) {
             const error = new HoldfastError("stream_unavailable", "the responses of /v1/follow keep ending at once");
             this.#transport.reportRetry(error, performance.now() - failingSince);
           }
-          await sleep(backoffMs(failures++), connection.signal);
+          await sleep(backoffMs(failures), connection.signal);
+          failures++;
         }
         connection.abort();
       }
@@ -256,8 +263,9 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   /** The next request asks for the missing data. If the response skips it again, the loop fails. */
   #rejectGap({ stream, offset }: Item): void {
     const gap = `${stream} from ${this.#streams.get(stream)?.position?.next ?? MISSING.next}`;
-    if (gap === this.#lastGap)
+    if (gap === this.#lastGap) {
       throw new HoldfastError(UNEXPECTED_RESPONSE, `a read of ${gap} has skipped to ${offset}`);
+    }
     this.#lastGap = gap;
   }
 

@@ -21,8 +21,9 @@ export async function fork(
   options: ForkOptions,
 ): Promise<{ offset: string }> {
   // An offset in this place would be ignored, and the fork would get all data.
-  if (typeof options !== "object")
+  if (typeof options !== "object") {
     throw new TypeError("the third argument of fork() must be an object, such as { offset }");
+  }
   const call = { persistent: true, retryMs: transport.retryMs, session: transport.session, signal: options.signal };
   // The tail is fixed first: if the source grows, a retry would otherwise ask for another fork, and conflict.
   const tail = async () => {

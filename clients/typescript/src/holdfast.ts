@@ -53,7 +53,8 @@ export class Holdfast {
     const { live = "auto", batchIntervalMs } = options;
     if (live !== "auto" && live !== "poll") throw new TypeError(`live must be "auto" or "poll", not ${live}`);
     if (batchIntervalMs !== undefined) validateInterval(batchIntervalMs);
-    const transport = (this.#transport = new Transport(options));
+    const transport = new Transport(options);
+    this.#transport = transport;
     this.#keys = new SigningKeys(transport);
     const producers = new Producers(transport);
     this.#httpFeed = new HttpFeed(transport, live === "auto");

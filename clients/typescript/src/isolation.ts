@@ -120,7 +120,8 @@ class Reading {
   async #readMain(): Promise<void> {
     const select = () => this.#select((stream) => !this.#isolated.has(stream));
     while (!this.#ended.signal.aborted) {
-      const { signal } = (this.#main = new AbortController());
+      this.#main = new AbortController();
+      const { signal } = this.#main;
       this.#isMainEmpty = select().streams.length === 0;
       await (this.#isMainEmpty ? sleep(Infinity, signal) : this.#readResponse(select, signal)).catch(
         (error: unknown) => {
@@ -141,7 +142,10 @@ class Reading {
       clearTimeout(stall);
       if (hasCode(error, "cold_unreachable", "read_failed")) this.#isolate(isBehind);
       // Any stream may be in the group without a quorum. The first failure may be that of the node.
-      if (error.code === "no_leader" && ++quorumFailures > 1) this.#isolate(() => true);
+      if (error.code === "no_leader") {
+        quorumFailures++;
+        if (quorumFailures > 1) this.#isolate(() => true);
+      }
       this.#request.onRetry(error);
     };
     try {
@@ -167,27 +171,33 @@ class Reading {
   async #catchUp(stream: string): Promise<void> {
     const { signal } = this.#ended;
     const { suspects, transport } = this.#owner;
-    for (let failures = 0, progressedAt = performance.now(); !signal.aborted;) {
+    let failures = 0;
+    let progressedAt = performance.now();
+    while (!signal.aborted) {
       const selection = this.#select((name) => name === stream);
       if (selection.streams.length === 0) return;
       const key = keyOf(...selection.streams[0]!);
       suspects.set(key, performance.now());
       try {
         const event = await this.#owner.poll(selection, signal);
-        if (event.every(isStuck))
+        if (event.every(isStuck)) {
           throw new HoldfastError("stream_unavailable", `${stream} cannot be read`, { status: 503 });
+        }
         suspects.delete(key);
         await this.#deliver(event);
         if (event.some((item) => isAbsence(item) || item.upToDate || item.streamClosed)) break;
-        [failures, progressedAt] = [0, performance.now()];
+        failures = 0;
+        progressedAt = performance.now();
       } catch (error) {
         if (!(error instanceof HoldfastError) || (outcomeOf(error) === "permanent" && !isProxyPage(error))) throw error;
         transport.reportRetry(error, performance.now() - progressedAt);
         if (this.#isMainEmpty) this.#request.onRetry(error);
-        await sleep(backoffMs(failures++), signal);
+        await sleep(backoffMs(failures), signal);
+        failures++;
       }
     }
-    if (this.#recovered.push(stream) > 1) return;
+    this.#recovered.push(stream);
+    if (this.#recovered.length > 1) return;
     await sleep(RETURN_DELAY_MS, signal);
     for (const name of this.#recovered.splice(0)) this.#isolated.delete(name);
     this.#main.abort();

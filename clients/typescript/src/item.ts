@@ -47,11 +47,16 @@ export function parseEvent(json: string): FeedEvent {
 
 function expand({ data, times, offset: start }: Item & Compact, sizes: number[]): Message[] {
   const offsetBefore = offsetsBefore(start);
-  let [next, bytes, ms] = [start, 0, 0];
+  let next = start;
+  let bytes = 0;
+  let ms = 0;
   return (data as unknown[]).map((value, index) => {
-    const [offset, elapsedMs] = [next, times?.[index] ?? null];
-    next = offsetBefore(-(bytes += sizes[index]!));
-    return { offset, time: elapsedMs === null ? null : formatTime((ms += elapsedMs)), value, next };
+    const offset = next;
+    const elapsedMs = times?.[index] ?? null;
+    bytes += sizes[index]!;
+    ms += elapsedMs ?? 0;
+    next = offsetBefore(-bytes);
+    return { offset, time: elapsedMs === null ? null : formatTime(ms), value, next };
   });
 }
 
@@ -60,8 +65,9 @@ let lastSecond = { startMs: NaN, prefix: "" };
 /** As `toISOString`, which costs as much as all other work for a message. Most messages share their second with the previous one. */
 function formatTime(ms: number): string {
   const startMs = Math.floor(ms / 1000) * 1000;
-  if (startMs !== lastSecond.startMs)
+  if (startMs !== lastSecond.startMs) {
     lastSecond = { startMs, prefix: new Date(startMs).toISOString().slice(0, -"000Z".length) };
+  }
   return lastSecond.prefix + `${ms - startMs}Z`.padStart("000Z".length, "0");
 }
 

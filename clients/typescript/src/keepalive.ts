@@ -44,7 +44,8 @@ export class KeepAlive {
 
   /** Counts the silence from this time. A running timer is left alone, because this is called for every token. */
   restart(now = performance.now()): void {
-    this.#activeAt = this.#confirmedAt = now;
+    this.#activeAt = now;
+    this.#confirmedAt = now;
     if (this.#timer === undefined) this.#schedule();
   }
 
@@ -67,10 +68,11 @@ export class KeepAlive {
     this.#timer = undefined;
     if (this.#intervalMs === Infinity || this.#stopped.signal.aborted) return;
     const restMs = () => Math.max(0, this.#activeAt + this.#intervalMs - performance.now());
-    this.#timer = setTimeout(
-      () => (restMs() > 1 ? this.#schedule() : void this.#send()),
-      Math.min(restMs(), INTERVAL_MAX_MS),
-    );
+    const onTimer = () => {
+      if (restMs() > 1) this.#schedule();
+      else void this.#send();
+    };
+    this.#timer = setTimeout(onTimer, Math.min(restMs(), INTERVAL_MAX_MS));
     // A process that has nothing else to do may exit.
     (this.#timer as { unref?: () => void }).unref?.();
   }
@@ -80,8 +82,8 @@ export class KeepAlive {
     const stream = this.#mustAsk ? new Lifecycle(this.#stream.send, this.#stream.name) : this.#stream;
     const timeoutMs = requestTimeoutMs(this.#transport, stream.idleTimeoutMs);
     try {
-      if (!(await stream.keepAlive({ ...this.#call, retryMs: this.#intervalMs, timeoutMs })))
-        this.#maxIntervalMs = Infinity;
+      const isSupported = await stream.keepAlive({ ...this.#call, retryMs: this.#intervalMs, timeoutMs });
+      if (!isSupported) this.#maxIntervalMs = Infinity;
       if (this.#mustAsk) this.#stream.idleTimeoutMs = stream.idleTimeoutMs;
       this.#hasAsked = true;
       this.#confirmedAt = performance.now();

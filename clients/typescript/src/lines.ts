@@ -17,7 +17,10 @@ export class Lines {
   addBytes(bytes: Uint8Array): void {
     // A chunk that ends with a line ends with a whole character. It needs no decoder with state, which is expensive to
     // create.
-    if (!this.#decoder && bytes.at(-1) === NEWLINE) return this.add((stateless ??= new TextDecoder()).decode(bytes));
+    if (!this.#decoder && bytes.at(-1) === NEWLINE) {
+      stateless ??= new TextDecoder();
+      return this.add(stateless.decode(bytes));
+    }
     this.#decoder ??= new TextDecoder();
     this.add(this.#decoder.decode(bytes, { stream: true }));
   }

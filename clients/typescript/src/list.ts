@@ -32,7 +32,8 @@ export async function* list(transport: Transport, prefix: string, signal?: Abort
   for (let page: Page | undefined; page?.has_more ?? true;) {
     const path = listingPath(bucket) + query({ prefix: rest.join("/"), after: page?.next_cursor });
     try {
-      page = (await (await transport.request(path, { signal })).json()) as Page;
+      const response = await transport.request(path, { signal });
+      page = (await response.json()) as Page;
     } catch (error) {
       // A bucket is created with its first stream.
       if (hasCode(error, "bucket_not_found")) return;

@@ -43,7 +43,8 @@ export function isGap(position: string, offset: string): boolean {
 /** Returns a function that subtracts a number of bytes from this qualified offset. */
 export function offsetsBefore(qualified: string): (bytes: number) => string {
   const digits = qualified.indexOf("~");
-  const [end, suffix] = [parseInt(qualified, 10), qualified.slice(digits)];
+  const end = parseInt(qualified, 10);
+  const suffix = qualified.slice(digits);
   return (bytes) => String(end - bytes).padStart(digits, "0") + suffix;
 }
 

@@ -50,7 +50,8 @@ export class Nodes {
 
 function baseUrl(text: string): string {
   const url = new URL(text);
-  if (!["http:", "https:"].includes(url.protocol))
+  if (!["http:", "https:"].includes(url.protocol)) {
     throw new TypeError(`${text} does not begin with http:// or https://`);
+  }
   return url.origin + url.pathname.replace(/\/+$/, "");
 }

@@ -136,15 +136,17 @@ export class Outbox {
     // The requests of a full direct lane may be long uploads, or wait for an unavailable group.
     const isAlone = now >= this.#sharingUntil && this.#direct.requests < this.#direct.maxRequests;
     entry.isSingle = isAlone || !canBeItem(entry.write) || (batch?.bytes ?? 0) > ITEM_BYTES_MAX;
-    this.#push(target.isSlow ? this.#slow : entry.isSingle ? this.#direct : this.#shared, entry);
+    const usualLane = entry.isSingle ? this.#direct : this.#shared;
+    this.#push(target.isSlow ? this.#slow : usualLane, entry);
   }
 
   #push(lane: Lane, entry: Entry): void {
     const { urgency } = entry.write;
     lane.hasFirst ||= urgency === "first";
     lane.hasAwaited ||= urgency === "awaited";
+    lane.queue.push(entry);
     // A lane that was not empty already waits for the timer, or for the end of a request.
-    if ((lane.queue.push(entry) > 1 && !urgency) || this.#isDispatchQueued) return;
+    if ((lane.queue.length > 1 && !urgency) || this.#isDispatchQueued) return;
     this.#isDispatchQueued = true;
     const dispatch = () => {
       this.#isDispatchQueued = false;
@@ -201,7 +203,9 @@ export class Outbox {
 
   /** Removes the entries of one request from a lane. */
   #take(lane: Lane): { entries: Entry[]; items: string[] } {
-    const [entries, items, rest]: [Entry[], string[], Entry[]] = [[], [], []];
+    const entries: Entry[] = [];
+    const items: string[] = [];
+    const rest: Entry[] = [];
     const { maxCharacters } = this.#route;
     let characters = 0;
     for (const entry of lane.queue) {
@@ -209,15 +213,18 @@ export class Outbox {
       // A request has the access token of one user.
       const isOtherUser = entries.length > 0 && call.session !== entries[0]!.call.session;
       if (call.signal?.aborted) entry.reject(call.signal.reason);
-      else if (entry.isSingle || isOtherUser || entries.length === ITEMS_MAX || characters > maxCharacters)
+      else if (entry.isSingle || isOtherUser || entries.length === ITEMS_MAX || characters > maxCharacters) {
         rest.push(entry);
-      else {
+      } else {
         // The batch may have grown in the queue.
         const item = (write.batch?.bytes ?? 0) > ITEM_BYTES_MAX ? undefined : itemOf(write);
         if (!item || item.length > maxCharacters) {
           entry.isSingle = true;
           (lane === this.#slow ? rest : this.#direct.queue).push(entry);
-        } else if ((characters += item.length) > maxCharacters) rest.push(entry);
+          continue;
+        }
+        characters += item.length;
+        if (characters > maxCharacters) rest.push(entry);
         else {
           entries.push(entry);
           items.push(item);
@@ -227,7 +234,8 @@ export class Outbox {
     if (lane.pacing === this.#load) this.#load.recordRequest(items.length);
     lane.queue = rest;
     lane.hasBacklog = rest.length > 0;
-    lane.hasFirst = lane.hasAwaited = false;
+    lane.hasFirst = false;
+    lane.hasAwaited = false;
     lane.sentAt = performance.now();
     lane.sentItems = items.length;
     return { entries, items };
@@ -273,8 +281,9 @@ export class Outbox {
     const onLine = (text: string, origin: Origin) => {
       const line = JSON.parse(text) as Line;
       // The slow lane would report the length of an outage.
-      if (!hasStored && line.status < 300 && lane === this.#shared)
+      if (!hasStored && line.status < 300 && lane === this.#shared) {
         this.#load?.recordRoundTrip(performance.now() - startedAt);
+      }
       hasStored ||= line.status < 300;
       const entry = unsettled[line.index];
       if (entry) this.#settle(lane, entry, line, origin);
@@ -290,10 +299,10 @@ export class Outbox {
       onLine,
       signal: unwanted,
     };
-    const unlink = onAllAborted(
-      entries.map(({ call }) => call.signal),
-      () => unsettled.some(Boolean) && unwanted.abort(),
-    );
+    const signals = entries.map(({ call }) => call.signal);
+    const unlink = onAllAborted(signals, () => {
+      if (unsettled.some(Boolean)) unwanted.abort();
+    });
     const { node, token, error } = await this.#transport.sender.attemptWrite(path, request, call).finally(unlink);
     const rest = unsettled.filter((entry) => entry !== undefined);
     if (rest.length === 0) return this.#route.recordSuccess();

@@ -72,7 +72,10 @@ export class PartWatcher {
       this.#failure ??= incomplete(`the source has reported ${part.type}`);
     }
     this.#followsStart = part.type === "start";
-    if (part.type === "start-step") this.#hasStep = this.#isInStep = true;
+    if (part.type === "start-step") {
+      this.#hasStep = true;
+      this.#isInStep = true;
+    }
     if (part.type === "finish-step" || part.type === "finish") this.#isInStep = false;
   }
 }

@@ -25,7 +25,8 @@ export function query(parameters: Record<string, string | number | boolean | und
 }
 
 function segment(text: string, name: string): string {
-  if (["", ".", ".."].includes(text))
+  if (["", ".", ".."].includes(text)) {
     throw new TypeError(`the name ${JSON.stringify(name)} has an empty, "." or ".." segment`);
+  }
   return encodeURIComponent(text);
 }

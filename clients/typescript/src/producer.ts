@@ -47,7 +47,8 @@ export class Producers {
     const isTransient = this.#transientAt === 0 || performance.now() >= this.#transientAt;
     const headers = () => {
       const now = Date.now();
-      const ageSeconds = Math.ceil(Math.abs(now - (append.firstSentAt ??= now)) / 1000);
+      append.firstSentAt ??= now;
+      const ageSeconds = Math.ceil(Math.abs(now - append.firstSentAt) / 1000);
       return {
         "producer-id": append.id,
         "producer-epoch": String(append.epoch),

@@ -43,7 +43,8 @@ function reduce<T>(
   { type, messages, upToDate, closed, closeReason }: Update<T>,
 ): HistoryState<T> {
   if (type === "deleted") return { ...MISSING, connected: state.connected };
-  const status = closed ? "ended" : upToDate || state.status === "live" ? "live" : "loading";
+  const openStatus = upToDate || state.status === "live" ? "live" : "loading";
+  const status = closed ? "ended" : openStatus;
   if (type !== "messages") return { ...state, status, closeReason, messages, trimmed: type === "trimmed" };
   return {
     ...state,
@@ -99,5 +100,6 @@ export function useHistory<T = unknown>(
   }, [run]);
 
   const loadOlder = useCallback(async (count?: number) => run.loadOlder?.(count), [run]);
-  return { ...(published?.run === run ? published.state : stream ? LOADING : MISSING), loadOlder };
+  const initial = stream ? LOADING : MISSING;
+  return { ...(published?.run === run ? published.state : initial), loadOlder };
 }

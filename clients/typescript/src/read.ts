@@ -20,8 +20,9 @@ export async function read(transport: Transport, stream: string, options: ReadOn
     try {
       return await readIncarnation(transport, stream, options);
     } catch (error) {
-      if (restarts === RESTARTS_MAX || !hasCode(error, "incarnation_mismatch", "stream_recreated", "offset_trimmed"))
+      if (restarts === RESTARTS_MAX || !hasCode(error, "incarnation_mismatch", "stream_recreated", "offset_trimmed")) {
         throw error;
+      }
     }
   }
 }
@@ -33,7 +34,8 @@ async function readIncarnation(transport: Transport, stream: string, options: Re
     transport.request(streamPath(stream) + query({ offsets: "qualified", ...parameters }), call);
   // This fixes the end, so that a fast writer cannot prolong the read, and tells whether the stream has envelopes.
   const { headers } = await get({ offset: "now" });
-  const [before, type] = [headers.get("stream-next-offset")!, headers.get("content-type") ?? ""];
+  const before = headers.get("stream-next-offset")!;
+  const type = headers.get("content-type") ?? "";
   const envelope = isJson(type) || headers.get("stream-mode") === "json" || undefined;
   const decoder = /^text\//i.test(type) ? new TextDecoder("utf-8", { ignoreBOM: true }) : undefined;
   const snapshot = options.snapshot ? await loadSnapshot(transport, stream, before, call) : undefined;

@@ -24,7 +24,8 @@ export async function respond(
   if (!job && options.maxAttempts !== undefined) throw new TypeError("maxAttempts needs the option job");
   const settings = settingsOf(options);
   const pump = new Pump(source, isJson(settings.contentType));
-  const [aborted, givenUp] = [new AbortController(), new AbortController()];
+  const aborted = new AbortController();
+  const givenUp = new AbortController();
   let isGivenUp = false;
   const unlinks = [
     onAbort(options.signal, (reason) => aborted.abort(reason)),
@@ -40,8 +41,11 @@ export async function respond(
   const call = { interruptible: true, session: transport.session, signal: givenUp.signal, timeoutMs };
   const responding = { client, name, options, settings, pump, call };
   let attempt: JobResponse | undefined;
-  const run = async () =>
-    job ? (attempt = new JobResponse(responding, job, aborted.signal)).run() : respondOnce(responding);
+  const run = async () => {
+    if (!job) return respondOnce(responding);
+    attempt = new JobResponse(responding, job, aborted.signal);
+    return attempt.run();
+  };
   const ended = run().finally(() => {
     for (const unlink of unlinks) unlink();
     pump.stop();

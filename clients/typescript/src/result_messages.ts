@@ -34,8 +34,9 @@ export function uiMessagesOf(
     return messagesOfResult(source as MessageResult<StreamOptions, Part>, options);
   }
   if (typeof (source as ReadableStream)?.getReader !== "function") throw notUnderstood("it has no toUIMessageStream()");
-  if (!options.acceptUnknownFinishReason)
+  if (!options.acceptUnknownFinishReason) {
     throw new TypeError("a stream has no raw finish reason; pass the result of streamText() instead");
+  }
   return relay(source as ReadableStream<Part>, withoutUnknownReason);
 }
 
@@ -43,7 +44,8 @@ function messagesOfResult(result: MessageResult<StreamOptions, Part>, options: S
   const { acceptUnknownFinishReason, ...sdkOptions } = options;
   const generation = new Generation({ acceptUnknownFinishReason });
   // The length of the text and reasoning that a reader shows: now, and at the beginning of the step.
-  let [shown, shownBeforeStep] = [0, 0];
+  let shown = 0;
+  let shownBeforeStep = 0;
   const chunks = result.toUIMessageStream({
     ...sdkOptions,
     // The SDK calls this for each part before it converts it. A second stream would not work with a single-consumer

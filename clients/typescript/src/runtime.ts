@@ -9,7 +9,9 @@ export function canShareRequests(): boolean {
 /** Calls `listener` when a browser comes online or a page becomes visible. Returns a function that removes it. */
 export function onResume(listener: () => void): () => void {
   const { document } = globalThis as { document?: Document };
-  const onVisibility = () => document?.visibilityState === "visible" && listener();
+  const onVisibility = () => {
+    if (document?.visibilityState === "visible") listener();
+  };
   // Only browsers report whether they are online. workerd warns of listeners that are added during a request.
   const network = globalThis.navigator?.onLine === undefined && !document ? undefined : globalThis;
   network?.addEventListener?.("online", listener);

@@ -102,7 +102,9 @@ export class Sender {
         nodes.recordResponse(node);
         return { response: head, node };
       }
-      const onFailure = () => attempt.isInterrupted || nodes.leave(node, attempt.isStopped);
+      const onFailure = () => {
+        if (!attempt.isInterrupted) nodes.leave(node, attempt.isStopped);
+      };
       const response =
         isEventStream(head) && head.body?.getReader
           ? attempt.stream(head, liveTimeoutMs, onFailure)
@@ -162,8 +164,9 @@ export class Sender {
     try {
       const exchange = new Exchange(dispatcher, url, { method, headers, body }, attempt);
       const reply = await this.#uplink.wait(attempt, exchange.head, { body, timeoutMs });
-      if (!needsFetch(reply))
+      if (!needsFetch(reply)) {
         return await this.#receive(attempt, exchange, reply, { node, path, method, call, token, failure });
+      }
     } catch (cause) {
       // This frees the connection if the body is unread.
       attempt.abort(cause);

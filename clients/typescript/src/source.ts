@@ -25,8 +25,14 @@ export class Pump {
   constructor(source: Source<unknown>, takesValues: boolean) {
     const { signal } = this.#stop;
     let opened: Promise<ReturnType<typeof open>> | undefined;
-    this.#open = () =>
-      (opened ??= (async () => open(typeof source === "function" ? await source(signal) : source, signal))());
+    const start = async () => {
+      const output = typeof source === "function" ? await source(signal) : source;
+      return open(output, signal);
+    };
+    this.#open = () => {
+      opened ??= start();
+      return opened;
+    };
     this.#takesValues = takesValues;
     // Any source but a function may be running already, so `stop` must be able to cancel it. `copyTo` gets the error.
     if (typeof source !== "function") this.#open().catch(() => {});

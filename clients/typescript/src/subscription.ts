@@ -73,7 +73,8 @@ export class Subscription {
           if (!hasCode(error, "stream_exists", "forbidden")) throw error;
         });
     }
-    const created = (await (await this.#request("PUT", "", { ...config, type })).json()) as SubscriptionConfig;
+    const response = await this.#request("PUT", "", { ...config, type });
+    const created = (await response.json()) as SubscriptionConfig;
     if (start === "earliest" && created.start !== start) throw unsupported("start");
     if (fork_start === "fork_offset" && created.fork_start !== fork_start) throw unsupported("fork_start", "0.5.0");
     if (wake_on_close && !created.wake_on_close) throw unsupported("wake_on_close");
@@ -85,7 +86,8 @@ export class Subscription {
   }
 
   async status(): Promise<SubscriptionStatus> {
-    return (await (await this.#request("GET", "/status")).json()) as SubscriptionStatus;
+    const response = await this.#request("GET", "/status");
+    return (await response.json()) as SubscriptionStatus;
   }
 
   /** Stops new wakes. Those in flight continue. */

@@ -77,7 +77,8 @@ export class Session {
     // If the local clock says that a new token has expired, only the server can tell when it does.
     const expiresAt = exp * 1000 > now ? exp * 1000 : Infinity;
     this.#user ||= sub ?? value ?? "";
-    this.#token = this.last = { value, expiresAt, renewAt: (now + expiresAt) / 2 };
+    this.#token = { value, expiresAt, renewAt: (now + expiresAt) / 2 };
+    this.last = this.#token;
     return this.#token;
   }
 }

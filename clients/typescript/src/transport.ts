@@ -135,8 +135,9 @@ export class Transport {
       if (!error) return result;
       // An idle long-poll can outlast one token after another. That is no reason to doubt the next.
       const wasAccepted = isLongPoll(path) && performance.now() - startedAt >= ACCEPTED_AFTER_MS;
-      if (error.code === "unauthorized" && (wasAccepted || (token && token.expiresAt <= Date.now())))
+      if (error.code === "unauthorized" && (wasAccepted || (token && token.expiresAt <= Date.now()))) {
         isTokenRenewed = false;
+      }
       if (isDenial(error) && token && this.#session.reject(token, error.code === "unauthorized") && !isTokenRenewed) {
         isTokenRenewed = true;
         continue;

@@ -86,7 +86,10 @@ export function afterAbort(
   listener: (reason: unknown) => void,
 ): () => void {
   let limit: ReturnType<typeof timer> | undefined;
-  const unlink = onAbort(signal, (reason) => void (limit = timer(ms)).promise.then(() => listener(reason)));
+  const unlink = onAbort(signal, (reason) => {
+    limit = timer(ms);
+    void limit.promise.then(() => listener(reason));
+  });
   return () => {
     unlink();
     limit?.cancel();

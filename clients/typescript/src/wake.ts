@@ -73,8 +73,9 @@ export function validateHandling(
 const isGenerator = (value: unknown) => Object.prototype.toString.call(value).includes("Generator");
 
 function requireHandler(name: string, handler: unknown): void {
-  if (typeof handler !== "function" || isGenerator(handler))
+  if (typeof handler !== "function" || isGenerator(handler)) {
     throw new TypeError(`${name} must be a function that does not yield`);
+  }
 }
 
 /** Resolves if the work of a job is done. */
@@ -92,7 +93,12 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
   let yieldedAt = performance.now();
   let hasProgress = false;
   let responses = 0;
-  const nextRank = () => wake.fence && `${wake.fence}.${String(responses++).padStart(6, "0")}`;
+  const nextRank = () => {
+    if (!wake.fence) return undefined;
+    const index = String(responses).padStart(6, "0");
+    responses++;
+    return `${wake.fence}.${index}`;
+  };
   // In an outage, reads must not delay a shutdown for the whole lease.
   const reads = new AbortController();
   const unlinks = [
@@ -115,7 +121,8 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
     const context = { stream: pending.path, generation: wake.generation, attempt: pending.attempt ?? 1 };
     let scope = new Scope(origin);
     function run(handle: (job: Job) => unknown): Promise<unknown> {
-      const own = (scope = new Scope(origin));
+      const own = new Scope(origin);
+      scope = own;
       const fields = { ...context, [SCOPE]: own };
       return runJob((signal) => complete(handle({ ...fields, signal }), own), signal, timeoutMs, own);
     }
@@ -138,7 +145,8 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
         // Saves the progress now. Otherwise a death in the next job would add to the failures of this one, and park the
         // stream.
         if (scope.wasRetried && shareMs !== Infinity) shareEndAt = 0;
-        isReading = hasProgress = true;
+        isReading = true;
+        hasProgress = true;
         context.attempt = 1;
         lease.advance(pending.path, next);
         if (performance.now() - yieldedAt >= YIELD_INTERVAL_MS) {

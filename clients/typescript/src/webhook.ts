@@ -61,13 +61,15 @@ export async function verifyWebhook(
   const invalid = (reason: string) => new HoldfastError("invalid_webhook", reason, { status: 401 });
   const [, time, kid, signature] = SIGNATURE.exec(String(header)) ?? [];
   if (!time || !kid || !signature) throw invalid("Webhook-Signature is missing or malformed");
-  if (Math.abs(Date.now() / 1000 - Number(time)) > TOLERANCE_S)
+  if (Math.abs(Date.now() / 1000 - Number(time)) > TOLERANCE_S) {
     throw invalid(`the timestamp is more than ${TOLERANCE_S} s from the current time`);
+  }
   const key = await keys.get(kid);
   if (!key) throw invalid("the signing key is unknown");
   const signed = await new Blob([`${time}.`, bytes]).arrayBuffer();
-  if (!(await crypto.subtle.verify("Ed25519", key, fromBase64(signature), signed)))
+  if (!(await crypto.subtle.verify("Ed25519", key, fromBase64(signature), signed))) {
     throw invalid("the signature does not match the body");
+  }
   const webhook = JSON.parse(new TextDecoder().decode(bytes)) as Webhook;
   if (webhook.subscription_id !== subscription) throw invalid("the webhook belongs to another subscription");
   return webhook;
@@ -134,8 +136,10 @@ function withinLimit(result: WebhookResult): WebhookResult {
   if (fits({ ...result, failed })) return { ...result, failed };
   // A failure without a stream applies to all that are not listed.
   const others = { error: "the response is too large", interrupted: true, delay_ms: 0 } as Failure;
-  while (!fits({ done: true, failed, acks }))
-    [failed, acks] = [failed.slice(0, failed.length / 2), acks.slice(0, acks.length / 2)];
+  while (!fits({ done: true, failed, acks })) {
+    failed = failed.slice(0, failed.length / 2);
+    acks = acks.slice(0, acks.length / 2);
+  }
   return { done: true, failed: [...failed, others], acks };
 }
 

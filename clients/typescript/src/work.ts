@@ -25,8 +25,9 @@ export async function work<T>(
   options: WorkOptions,
 ): Promise<void> {
   const { concurrency = 1, worker = `worker-${Math.random().toString(36).slice(2, 10)}`, onError = logError } = options;
-  if (!Number.isInteger(concurrency) || concurrency < 1)
+  if (!Number.isInteger(concurrency) || concurrency < 1) {
     throw new RangeError(`concurrency must be a positive integer, not ${concurrency}`);
+  }
   validateHandling(handler, options);
   const path = subscriptionPath(subscription);
   const stop = new AbortController();
@@ -65,10 +66,11 @@ export async function work<T>(
           onSlotFree();
         });
       running.add(task);
-      if (running.size === concurrency)
+      if (running.size === concurrency) {
         await new Promise<void>((resolve) => {
           onSlotFree = resolve;
         });
+      }
     }
   } catch (error) {
     if (!stop.signal.aborted) fail(error);

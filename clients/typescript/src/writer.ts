@@ -139,7 +139,9 @@ export class Writer<T = unknown> {
       if (this.#bufferedBytes >= this.#limits.maxBufferBytes) {
         throw new HoldfastError("buffer_full", "maxBufferBytes is reached; await writer.ready before each append");
       }
-      return (this.#last = this.#enqueue(dataOf(value, this.#isJson)));
+      const stored = this.#enqueue(dataOf(value, this.#isJson));
+      this.#last = stored;
+      return stored;
     } catch (error) {
       this.#refuse(error);
       return ignorable(Promise.reject(error));
@@ -212,7 +214,8 @@ export class Writer<T = unknown> {
     if (!batch) this.#awaitedStreak = performance.now() - this.#acknowledgedAt < 1 ? this.#awaitedStreak + 1 : 0;
     if (!batch || batch.isSealed || batch.bytes + data.length > this.#limits.maxBatchBytes) {
       void RESOLVED.then(() => this.#sendBatches());
-      this.#unsent.push((batch = new Batch(this.#isJson)));
+      batch = new Batch(this.#isJson);
+      this.#unsent.push(batch);
     }
     const before = batch.bytes;
     const promise = batch.add(data);
@@ -233,15 +236,10 @@ export class Writer<T = unknown> {
       // A batch that has a successor is full.
       if (this.#unsent.length === 1 && this.#shouldGather()) return;
       if (this.#client.intervalMs > 0) this.#startPause();
-      const { id, epoch, abandon } = this.#producer;
-      const sent = {
-        id,
-        epoch,
-        seq: this.#producer.seq++,
-        abandon,
-        batch: this.#unsent.shift()!,
-        queuedAt: performance.now(),
-      };
+      const { id, epoch, seq, abandon } = this.#producer;
+      const batch = this.#unsent.shift()!;
+      const sent = { id, epoch, seq, abandon, batch, queuedAt: performance.now() };
+      this.#producer.seq++;
       this.#inFlight.push(sent);
       this.#send(sent).catch((error: unknown) => {
         if (!sent.abandon.aborted) this.#fail(error, unknownOutcome("an append", error));
@@ -275,7 +273,8 @@ export class Writer<T = unknown> {
       "stream-incarnation": target.incarnation,
       "stream-seq": sent.seq === 0 ? target.firstSeq : undefined,
     };
-    const urgency = sent.seq === 0 ? "first" : this.#awaitedStreak >= AWAITED_STREAK ? "awaited" : undefined;
+    const laterUrgency = this.#awaitedStreak >= AWAITED_STREAK ? "awaited" : undefined;
+    const urgency = sent.seq === 0 ? "first" : laterUrgency;
     const transmit = (fields: () => Fields, { needsUpgrade, onRetry }: Call) => {
       const write: Write = {
         target,
@@ -304,7 +303,8 @@ export class Writer<T = unknown> {
     this.#stream.firstSeq = undefined;
     this.#inFlight.shift();
     this.#bufferedBytes -= batch.bytes + batch.count * ENTRY_BYTES;
-    this.#keepAlive.restart((this.#acknowledgedAt = performance.now()));
+    this.#acknowledgedAt = performance.now();
+    this.#keepAlive.restart(this.#acknowledgedAt);
     const end = response.headers["stream-next-offset"]!;
     batch.resolve(batch.count > 1 && hasExactOffset(response) ? offsetsBefore(end) : () => end);
     this.#advance();
