@@ -1,7 +1,8 @@
-// One attempt of a response that belongs to a job. An attempt that fails leaves the stream open, and the job is retried.
-// The next claims the stream with a higher rank, which fences the first append and the close of all earlier attempts.
-// If one has appended, it discards the stream and creates it anew: that fences the rest, and tells readers to start over.
-// The claim also has the number of the attempt, so the response counts its attempts however they end: see seq.ts.
+// One attempt of a response that belongs to a job. An attempt that fails leaves the stream open, and the job is
+// retried. The next claims the stream with a higher rank, which fences the first append and the close of all earlier
+// attempts. If one has appended, it discards the stream and creates it anew: that fences the rest, and tells readers to
+// start over. The claim also has the number of the attempt, so the response counts its attempts however they end: see
+// seq.ts.
 import { cancelOwn } from "./cancel.js";
 import { hasCode, HoldfastError, requirePositive, unsupported } from "./error.js";
 import { appendMessage, FailResponse } from "./failure.js";
@@ -107,7 +108,9 @@ export class JobResponse implements ResponseAttempt {
     return this.#findsClosed((call) => claim(stream, seq + STAGES[stage], call));
   }
 
-  /** Sends a request after `respond()` has returned, in bounded time. Other failures only cost a delay or an attempt. */
+  /**
+   * Sends a request after `respond()` has returned, in bounded time. Other failures only cost a delay or an attempt.
+   */
   async #findsClosed(send: (call: Call) => Promise<unknown>): Promise<boolean> {
     const expired = new AbortController();
     const limit = timer(GRACE_MS);
@@ -145,7 +148,9 @@ export class JobResponse implements ResponseAttempt {
     }
   }
 
-  /** A proxy may repeat a webhook whose receiver has crashed. Waiting would renew the lease, so no wake would follow. */
+  /**
+   * A proxy may repeat a webhook whose receiver has crashed. Waiting would renew the lease, so no wake would follow.
+   */
   #repeatedWake(): HoldfastError {
     const message = `${this.#responding.name} has another attempt of the same wake; a proxy may have repeated the webhook`;
     return new HoldfastError("stream_exists", message, { status: 409 });
@@ -259,8 +264,9 @@ export class JobResponse implements ResponseAttempt {
   }
 
   /**
-   * Waits for the attempt that has superseded this one. Returning could lose the question, and after a failure the retry
-   * would preempt that attempt in turn. It never claims again: any rank wins between another's discard and its claim.
+   * Waits for the attempt that has superseded this one. Returning could lose the question, and after a failure the
+   * retry would preempt that attempt in turn. It never claims again: any rank wins between another's discard and its
+   * claim.
    */
   async #awaitEnding(cause: HoldfastError): Promise<Ending> {
     if (cause.code === "stream_closed") return endingOf(cause.headers);

@@ -45,7 +45,10 @@ export class Attempt {
     return controller.signal;
   }
 
-  /** Waits for a promise until the attempt is aborted. The attempt is over if it fails or makes no progress for this long. */
+  /**
+   * Waits for a promise until the attempt is aborted. The attempt is over if it fails or makes no progress for this
+   * long.
+   */
   within<T>(ms: number, promise: Promise<T>, progressedAt = () => -Infinity): Promise<T> {
     return new Promise((resolve, reject) => {
       const expire = () => {

@@ -15,7 +15,9 @@ import type { Call, Transport } from "./transport.js";
 import type { Send } from "./write.js";
 
 export interface CancelOptions {
-  /** A missing stream is created as cancelled, so that its response never begins. Default content type: `text/plain`. */
+  /**
+   * A missing stream is created as cancelled, so that its response never begins. Default content type: `text/plain`.
+   */
   create?: boolean | { contentType?: string; ttlSeconds?: number };
   signal?: AbortSignal;
 }

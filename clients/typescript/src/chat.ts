@@ -77,7 +77,9 @@ export class Chat {
     return answerStreamOf(this.name, id);
   }
 
-  /** Stores a question, and creates the chat if necessary. Of several calls with one id, only the first has an effect. */
+  /**
+   * Stores a question, and creates the chat if necessary. Of several calls with one id, only the first has an effect.
+   */
   async ask(id: string, prompt: string, { signal }: { signal?: AbortSignal } = {}): Promise<void> {
     // Rejects an id that could get no answer.
     this.answerStream(id);
@@ -91,7 +93,10 @@ export class Chat {
     await this.#client.stream(this.name).append(JSON.stringify({ id, prompt }), { key: id, signal });
   }
 
-  /** Ends the answer to a question as `cancelled`, whether it is queued, running or between attempts. An earlier ending stays. */
+  /**
+   * Ends the answer to a question as `cancelled`, whether it is queued, running or between attempts. An earlier ending
+   * stays.
+   */
   async stop(id: string, { signal }: { signal?: AbortSignal } = {}): Promise<Ending> {
     const ending = await this.#client.cancel(this.answerStream(id), { create: true, signal });
     // `cancel()` cannot find a job that has failed before it claimed the response.
@@ -117,7 +122,10 @@ export class Chat {
     return turns;
   }
 
-  /** Yields the last questions and then new ones, each followed by the updates of its answer. `signal` ends it without an error. */
+  /**
+   * Yields the last questions and then new ones, each followed by the updates of its answer. `signal` ends it without
+   * an error.
+   */
   follow(options: ChatFollowOptions = {}): AsyncGenerator<ChatEvent, void> {
     const { heartbeatMs, signal } = options;
     if (heartbeatMs === undefined) return this.#events(options);

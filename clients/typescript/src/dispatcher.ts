@@ -44,7 +44,10 @@ export class DirectPath {
     this.#usableAt[node] = performance.now() + FETCH_FOR_MS;
   }
 
-  /** A mock or an instrumented `fetch` must see every request. It may be installed before this module is loaded, or at any later time. */
+  /**
+   * A mock or an instrumented `fetch` must see every request. It may be installed before this module is loaded, or at
+   * any later time.
+   */
   #hasBuiltInFetch(): boolean {
     const { fetch } = globalThis;
     if (fetch !== this.#knownFetch) {
@@ -80,7 +83,9 @@ export function plainHeaders(fields: Fields, accessToken: string | undefined): F
 type RawHeaders = { toString(encoding: "latin1"): string }[];
 type ParsedHeaders = Record<string, string | string[] | undefined>;
 
-/** One request. It is the handler for both versions of the dispatcher's interface, and fails with the errors of `fetch`. */
+/**
+ * One request. It is the handler for both versions of the dispatcher's interface, and fails with the errors of `fetch`.
+ */
 export class Exchange implements BodyReader {
   readonly head: Promise<Reply>;
   #resolveHead!: (reply: Reply) => void;

@@ -9,7 +9,9 @@ interface Details {
   cause?: unknown;
 }
 
-/** An error response of the server, or a failure that the package has detected. `status` is 0 if there was no response. */
+/**
+ * An error response of the server, or a failure that the package has detected. `status` is 0 if there was no response.
+ */
 export class HoldfastError extends FetchError {
   /** A code of docs/errors.md, or one of those in this package's README. */
   readonly code: string;

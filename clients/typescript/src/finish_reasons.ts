@@ -42,7 +42,10 @@ export function failureOfReason(reason: string | null | undefined): HoldfastErro
     : undefined;
 }
 
-/** Throws `response_incomplete` if the provider's finish reason is missing, or reports a failure. Call it at the end of a source. */
+/**
+ * Throws `response_incomplete` if the provider's finish reason is missing, or reports a failure. Call it at the end of
+ * a source.
+ */
 export function requireFinished(reason: string | null | undefined): void {
   const failure = failureOfReason(reason);
   if (failure) throw failure;

@@ -117,7 +117,10 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     );
   }
 
-  /** Follows another stream: from a saved position, or else as `last` and `since` say. Has no effect if it is followed already. */
+  /**
+   * Follows another stream: from a saved position, or else as `last` and `since` say. Has no effect if it is followed
+   * already.
+   */
   add(stream: string, from?: Position): void {
     this.#requireList();
     if (this.#streams.has(stream) && !this.#omitted.has(stream)) return;
@@ -141,7 +144,8 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
 
   /**
    * The messages of a JSON stream that precede the oldest one delivered, in stream order.
-   * The result is empty if there are none, before the stream's first update, and while another call for the stream is in flight.
+   * The result is empty if there are none, before the stream's first update, and while another call for the stream is
+   * in flight.
    */
   async older(stream: string, count = this.#options.last || PAGE_DEFAULT): Promise<Message<T>[]> {
     const followed = this.#streams.get(stream);

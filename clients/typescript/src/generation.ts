@@ -5,8 +5,8 @@ import { failureOf, hasUnknownReason, type Part } from "./parts.js";
 
 export interface FinishOptions {
   /**
-   * Version 5 of the SDK, and a UI message stream of any version, can report a truncated answer in the same way as a finish
-   * reason that the SDK does not know. Both fail by default. With this option, both are `complete`.
+   * Version 5 of the SDK, and a UI message stream of any version, can report a truncated answer in the same way as a
+   * finish reason that the SDK does not know. Both fail by default. With this option, both are `complete`.
    */
   acceptUnknownFinishReason?: boolean;
 }
@@ -65,8 +65,9 @@ export class Generation {
   }
 
   /**
-   * The output that the SDK has kept as the answer, or undefined if the result does not tell. Call it after the last part.
-   * With `streamRetries`, no part marks a retry: the only evidence is that the steps omit the output of the failed call.
+   * The output that the SDK has kept as the answer, or undefined if the result does not tell. Call it after the last
+   * part. With `streamRetries`, no part marks a retry: the only evidence is that the steps omit the output of the
+   * failed call.
    */
   async keptOutput(result: object, types: readonly OutputType[]): Promise<string | undefined> {
     // A transform has stopped the stream, and the SDK has not recorded the last step.

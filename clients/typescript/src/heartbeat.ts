@@ -1,7 +1,10 @@
 // Fills the silences of a sequence, so that proxies keep its connection open.
 import { onAbort, timer } from "./waiting.js";
 
-/** Yields the items of a generator, and `heartbeat` after each `ms` without one. The generator must end when its signal aborts. */
+/**
+ * Yields the items of a generator, and `heartbeat` after each `ms` without one. The generator must end when its signal
+ * aborts.
+ */
 export async function* withHeartbeat<T>(
   open: (signal: AbortSignal) => AsyncGenerator<T, void>,
   heartbeat: T,

@@ -9,7 +9,10 @@ export interface HistoryOptions extends ReadOptions {
   from?: Position;
 }
 
-/** The updates of one stream. The iteration waits for a stream that does not exist, and ends after the last message of a closed one. */
+/**
+ * The updates of one stream. The iteration waits for a stream that does not exist, and ends after the last message of a
+ * closed one.
+ */
 export class History<T = unknown> implements AsyncIterable<Update<T>> {
   readonly #stream: string;
   readonly #follow: Follow<T>;

@@ -131,7 +131,10 @@ export class Holdfast {
     return new Chat(this, this.#transport, name, options);
   }
 
-  /** Subscribes a webhook to the chats that match a pattern, and resolves with its receiver, which answers their questions. */
+  /**
+   * Subscribes a webhook to the chats that match a pattern, and resolves with its receiver, which answers their
+   * questions.
+   */
   answer(pattern: string, generate: Generate, options: AnswerWebhookOptions): Promise<Receiver>;
   /** Subscribes to the chats that match a pattern, and answers their questions until `signal` aborts. */
   answer(pattern: string, generate: Generate, options?: AnswerOptions): Promise<void>;
@@ -159,14 +162,18 @@ export class Holdfast {
     return new Follow(this.#transport, this.#sharedFeeds?.follow ?? this.#newFeed(), options);
   }
 
-  /** Handles the messages of a pull-wake subscription until `signal` aborts. Rejects after a permanent error, once all handlers have returned. */
+  /**
+   * Handles the messages of a pull-wake subscription until `signal` aborts. Rejects after a permanent error, once all
+   * handlers have returned.
+   */
   work<T = unknown>(subscription: string, handler: JobHandler<T>, options: WorkOptions = {}): Promise<void> {
     return work(this.#transport, subscription, handler, options);
   }
 
   /**
    * Returns the body of a webhook that the cluster has recently signed for this subscription.
-   * @throws HoldfastError with the code `invalid_webhook` for any other request, or with another code if the keys are unavailable.
+   * @throws HoldfastError with the code `invalid_webhook` for any other request, or with another code if the keys are
+   * unavailable.
    */
   verifyWebhook(request: WebhookRequest): Promise<Webhook> {
     return verifyWebhook(this.#keys, request);

@@ -62,7 +62,10 @@ function expand({ data, times, offset: start }: Item & Compact, sizes: number[])
 
 let lastSecond = { startMs: NaN, prefix: "" };
 
-/** As `toISOString`, which costs as much as all other work for a message. Most messages share their second with the previous one. */
+/**
+ * As `toISOString`, which costs as much as all other work for a message. Most messages share their second with the
+ * previous one.
+ */
 function formatTime(ms: number): string {
   const startMs = Math.floor(ms / 1000) * 1000;
   if (startMs !== lastSecond.startMs) {

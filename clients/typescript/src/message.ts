@@ -1,6 +1,9 @@
 // Messages, and their qualified offsets: `OFFSET~INCARNATION`.
 
-/** A message of a JSON stream. In other streams, it is a run of data whose `value` is a string for `text/*`, and otherwise a `Uint8Array`. */
+/**
+ * A message of a JSON stream. In other streams, it is a run of data whose `value` is a string for `text/*`, and
+ * otherwise a `Uint8Array`.
+ */
 export interface Message<T = unknown> {
   value: T;
   /** The qualified offset at which the message starts. It identifies the message within its stream. */

@@ -1,6 +1,8 @@
-// Sends the writes of all writers of a client in a bounded number of requests. Each attempt queues in one of three lanes:
+// Sends the writes of all writers of a client in a bounded number of requests. Each attempt queues in one of three
+// lanes:
 //   direct   single requests: for the only active stream, and for writes that cannot be items
-//   shared   `POST /v1/append`, as often as the pacing allows. The server gives up slow items early, to free the request
+//   shared   `POST /v1/append`, as often as the pacing allows. The server gives up slow items early, to free the
+//            request
 //   slow     the same with a long wait, for streams whose group is slow or unavailable, so that they delay no others
 // While that route does not work, the last two lanes send single requests too.
 import { unreachable } from "./diagnosis.js";
@@ -113,7 +115,10 @@ export class Outbox {
     this.#slow = new Lane(clock, 2, 5000);
   }
 
-  /** Whether a stream should send a batch that is not full, although one that it has sent at this time is unacknowledged. */
+  /**
+   * Whether a stream should send a batch that is not full, although one that it has sent at this time is
+   * unacknowledged.
+   */
   mayOverlap(sentAt: number): boolean {
     const now = performance.now();
     // Beside other streams, overload must give larger items instead of more.

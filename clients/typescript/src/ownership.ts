@@ -32,7 +32,10 @@ export async function claim(stream: Lifecycle, rank: string, call: Call): Promis
   }
 }
 
-/** The last `Stream-Seq`, or an empty string. Nothing is stored: the conflict that names it precedes `If-Match`, which always fails. */
+/**
+ * The last `Stream-Seq`, or an empty string. Nothing is stored: the conflict that names it precedes `If-Match`, which
+ * always fails.
+ */
 export async function readLastSeq(stream: Lifecycle, call: Call): Promise<string> {
   const probe = { "stream-claim": "true", "stream-seq": PLAIN_RANK, "if-match": '"none"' };
   return stream.request("POST", probe, call).then(

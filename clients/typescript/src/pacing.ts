@@ -23,7 +23,10 @@ export interface Pacing {
 
 /** The interval of a busy process. */
 export const BUSY_INTERVAL_MS = 20;
-/** An item costs both sides far more than a token in it. So a request with many items stretches the next interval, up to twofold. */
+/**
+ * An item costs both sides far more than a token in it. So a request with many items stretches the next interval, up to
+ * twofold.
+ */
 const PAUSE_PER_ITEM_MS = 0.25;
 const STRETCH_MAX = 2;
 
@@ -57,9 +60,10 @@ export class ClockPacing implements Pacing {
 }
 
 /**
- * The pause for a rate of items: none for 10 responses of 40 tokens per second, 1 ms for 200, 3 ms for 500, and that of a
- * busy process for 1,000. The linear term keeps the fixed cost of the requests below that of their items. The cubic one
- * spares a server, whose load the client cannot see: a pause as long as that between tokens merges them into fewer items.
+ * The pause for a rate of items: none for 10 responses of 40 tokens per second, 1 ms for 200, 3 ms for 500, and that of
+ * a busy process for 1,000. The linear term keeps the fixed cost of the requests below that of their items. The cubic
+ * one spares a server, whose load the client cannot see: a pause as long as that between tokens merges them into fewer
+ * items.
  */
 function pauseForRate(itemsPerMs: number): number {
   return Math.max(itemsPerMs / 7, (itemsPerMs / 13.5) ** 3);
@@ -87,7 +91,10 @@ export class LoadPacing implements Pacing {
   readonly #recent = { items: 0, activeMs: 0 };
   #activeMs = eventLoopActiveMs();
   #recordedAt = performance.now();
-  /** The shortest round trips of this period and the previous one. A minimum excludes the time in the queues of a busy server. */
+  /**
+   * The shortest round trips of this period and the previous one. A minimum excludes the time in the queues of a busy
+   * server.
+   */
   #roundTrips = { current: Infinity, previous: Infinity, endsAt: 0 };
 
   constructor(usesFetch: () => boolean) {

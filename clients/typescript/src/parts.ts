@@ -17,14 +17,19 @@ export interface Part {
   rawValue?: { choices?: { finish_reason?: string | null }[] } | null;
 }
 
-/** The failures of OpenAI's Responses API and of AG-UI: a type, and a field that tells it from an application's event. */
+/**
+ * The failures of OpenAI's Responses API and of AG-UI: a type, and a field that tells it from an application's event.
+ */
 const OTHER_FAILURES = [
   ["response.failed", "response"],
   ["error", "sequence_number"],
   ["RUN_ERROR", "message"],
 ] as const;
 
-/** Whether this is a `finish` whose reason the SDK uses both for a truncated stream and for a reason that it does not know. */
+/**
+ * Whether this is a `finish` whose reason the SDK uses both for a truncated stream and for a reason that it does not
+ * know.
+ */
 export function hasUnknownReason({ type, finishReason }: Part): boolean {
   return type === "finish" && (finishReason === "other" || finishReason === "unknown");
 }

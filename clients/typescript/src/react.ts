@@ -8,7 +8,10 @@ import type { Holdfast } from "./holdfast.js";
 import type { CloseReason, Message } from "./message.js";
 
 export interface HistoryState<T> {
-  /** `loading`: not yet up to date. `missing`: the hook waits for the stream. `ended`: it is closed, and read to its end. */
+  /**
+   * `loading`: not yet up to date. `missing`: the hook waits for the stream. `ended`: it is closed, and read to its
+   * end.
+   */
   status: "loading" | "missing" | "live" | "ended" | "error";
   messages: Message<T>[];
   /** With `ended`. */

@@ -8,15 +8,25 @@ import type { WriterOptions, Writing } from "./writer.js";
 export interface RespondOptions extends Omit<CreateOptions, "exclusive"> {
   /** Default: `text/plain`. */
   contentType?: string;
-  /** The stream closes as `abandoned` when this client has been gone for this long. Default: 60, or 3,600 with `job`. `null`: never. */
+  /**
+   * The stream closes as `abandoned` when this client has been gone for this long. Default: 60, or 3,600 with `job`.
+   * `null`: never.
+   */
   idleTimeoutSeconds?: number | null;
-  /** Aborts the source, and closes the stream as `cancelled`; or as `abandoned` after a timeout, lost lease or shutdown. */
+  /**
+   * Aborts the source, and closes the stream as `cancelled`; or as `abandoned` after a timeout, lost lease or shutdown.
+   */
   signal?: AbortSignal;
   /** Called once the stream exists. */
   onCreated?: () => void;
-  /** The context of the handler. A failure then leaves the stream open, and the retry of the job replaces the output. */
+  /**
+   * The context of the handler. A failure then leaves the stream open, and the retry of the job replaces the output.
+   */
   job?: HandlerContext;
-  /** With `job`: the most attempts of this response, after which it closes as `failed`. Default: 5. At most the subscription's `max_attempts`. */
+  /**
+   * With `job`: the most attempts of this response, after which it closes as `failed`. Default: 5. At most the
+   * subscription's `max_attempts`.
+   */
   maxAttempts?: number;
 }
 

@@ -14,8 +14,8 @@ interface StreamOptions extends FinishOptions {
 }
 
 /**
- * The chunks of `result.toUIMessageStream(options)`. The stream fails after its last chunk unless the provider has finished.
- * Store it as `application/json`.
+ * The chunks of `result.toUIMessageStream(options)`. The stream fails after its last chunk unless the provider has
+ * finished. Store it as `application/json`.
  */
 export function uiMessagesOf<Options, Chunk>(
   result: MessageResult<Options, Chunk>,

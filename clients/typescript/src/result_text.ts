@@ -26,8 +26,9 @@ export async function* textOf(result: TextResult, options: FinishOptions = {}): 
 }
 
 /**
- * Written text cannot be retracted. A second text part within a step is either more of the answer or a retry of the step,
- * and the SDK tells which only at the end. Its text is therefore withheld for as long as it repeats that of the step.
+ * Written text cannot be retracted. A second text part within a step is either more of the answer or a retry of the
+ * step, and the SDK tells which only at the end. Its text is therefore withheld for as long as it repeats that of the
+ * step.
  */
 class Transcript {
   #written = "";

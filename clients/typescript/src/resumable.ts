@@ -27,7 +27,9 @@ export interface CreateResumableStreamContextOptions extends Pick<RespondOptions
 
 type Text = ReadableStream<string>;
 
-/** The signal aborts when the response is cancelled. Cancelling the stream does not stop a model whose output is teed. */
+/**
+ * The signal aborts when the response is cancelled. Cancelling the stream does not stop a model whose output is teed.
+ */
 type MakeStream = (signal: AbortSignal) => Text;
 
 export interface ResumableStreamContext {

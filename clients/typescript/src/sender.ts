@@ -125,7 +125,9 @@ export class Sender {
     }
   }
 
-  /** As `attempt`, for a write whose headers are all the protocol's. It bypasses `fetch` where the result is the same. */
+  /**
+   * As `attempt`, for a write whose headers are all the protocol's. It bypasses `fetch` where the result is the same.
+   */
   attemptWrite(path: string, request: PlainRequest, call: Call): Promise<Result<Reply>> {
     const dispatcher = this.#dispatcher();
     return dispatcher ? this.#dispatchWrite(dispatcher, path, request, call) : this.fetchWrite(path, request, call);

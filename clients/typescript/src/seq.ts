@@ -42,7 +42,9 @@ const FORMAT = /^(f[0-9a-f]{40}\.\d*)(?:\.(\d{1,9})\.(?:([^:;]+):([^:;]+))?;(.*)
 export const fenceOf = (seq: string): string => seq.split(".")[0]!;
 const encode = (name: string) => name.split("/").map(encodeURIComponent).join("/");
 
-/** The `Stream-Seq` of an attempt's claim, to which its other writes add their stage. It omits names that do not fit. */
+/**
+ * The `Stream-Seq` of an attempt's claim, to which its other writes add their stage. It omits names that do not fit.
+ */
 export function claimSeqOf(rank: string, number: number, job: JobAddress): string {
   const named = `${rank}.${number}.${encode(job.subscription)}:${encode(job.stream)};`;
   return named.length <= CLAIM_BYTES_MAX ? named : `${rank}.${number}.;`;

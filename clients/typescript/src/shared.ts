@@ -39,7 +39,9 @@ export class SharedFeed implements Feed {
     reader.moveTo([...this.#connections].find((connection) => connection.accepts(reader)) ?? this.#open());
   }
 
-  /** A reader that joins during a request misses its event, which may move the others to positions that it cannot share. */
+  /**
+   * A reader that joins during a request misses its event, which may move the others to positions that it cannot share.
+   */
   #separate(connection: Connection): void {
     const kept: Reader[] = [];
     for (const reader of [...connection.readers]) {

@@ -8,7 +8,10 @@ export type Chunks<T> = Iterable<T> | AsyncIterable<T> | ReadableStream<T>;
 
 type Output<T> = Chunks<T> | TextResult;
 
-/** A function is called once the response owns its stream. Its signal aborts when the response ends before the source does. */
+/**
+ * A function is called once the response owns its stream. Its signal aborts when the response ends before the source
+ * does.
+ */
 export type Source<T> = Output<T> | ((signal: AbortSignal) => Output<T> | PromiseLike<Output<T>>);
 
 interface Step {

@@ -17,7 +17,10 @@ export interface HoldfastOptions {
   token?: TokenSource;
   /** How long a node may take to respond, or pause within a response. Default: 10,000. */
   timeoutMs?: number;
-  /** The same for a live read. It must exceed the server's `http.long_poll_timeout` and `http.sse_heartbeat`. Default: 45,000. */
+  /**
+   * The same for a live read. It must exceed the server's `http.long_poll_timeout` and `http.sse_heartbeat`. Default:
+   * 45,000.
+   */
   liveTimeoutMs?: number;
   /** `auto`, the default: live reads poll only while responses do not stream. `poll`: they always do. */
   live?: "auto" | "poll";

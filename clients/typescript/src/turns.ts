@@ -1,5 +1,6 @@
-// Notices webhook receivers that do not accept a partly handled wake: they roll back if `failed` has an entry, or omit `acks`.
-// The stream then comes again at the same offset. Another turn would never advance it, so that wake has no time limit.
+// Notices webhook receivers that do not accept a partly handled wake: they roll back if `failed` has an entry, or omit
+// `acks`. The stream then comes again at the same offset. Another turn would never advance it, so that wake has no time
+// limit.
 import type { WakeStream } from "./lease.js";
 
 /** Forgetting a stream costs only another repetition. */

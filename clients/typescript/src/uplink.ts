@@ -1,5 +1,6 @@
 // Gives uploads time on a slow link. `fetch` does not report their progress, so a slow link looks like a frozen node.
-// The first timeout is blamed on the node. After it, requests get time for all bytes in flight, until an upload is fast.
+// The first timeout is blamed on the node. After it, requests get time for all bytes in flight, until an upload is
+// fast.
 import type { Attempt } from "./attempt.js";
 import { RequestSet } from "./request_scope.js";
 

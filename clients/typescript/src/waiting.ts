@@ -1,8 +1,10 @@
-// Timers and abort signals. `AbortSignal.any` is avoided: in Node.js 20, a long-lived signal retains an entry for each use of it.
+// Timers and abort signals. `AbortSignal.any` is avoided: in Node.js 20, a long-lived signal retains an entry for each
+// use of it.
 
 /**
- * An `AbortController` and its signal in one, for the paths that every token takes. In Node.js, it takes microseconds to
- * create a real one or to listen to it. Only the functions of this file accept it, so it must not reach an application.
+ * An `AbortController` and its signal in one, for the paths that every token takes. In Node.js, it takes microseconds
+ * to create a real one or to listen to it. Only the functions of this file accept it, so it must not reach an
+ * application.
  */
 export class Trigger {
   aborted = false;

@@ -11,7 +11,10 @@ import { handleWake, type HandlingOptions, type JobHandler, logError, validateHa
 import { onAbort, throwIfAborted } from "./waiting.js";
 
 export interface WebhookRequest {
-  /** The id of the subscription that this receiver serves. One key signs for all subscriptions, including those of other clients. */
+  /**
+   * The id of the subscription that this receiver serves. One key signs for all subscriptions, including those of other
+   * clients.
+   */
   subscription: string;
   /** The value of the header `Webhook-Signature`. */
   signature: string | string[] | null | undefined;

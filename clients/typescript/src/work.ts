@@ -10,7 +10,10 @@ import { handleWake, type HandlingOptions, type JobHandler, logError, validateHa
 import { onAbort, withGrace } from "./waiting.js";
 
 export interface WorkOptions extends HandlingOptions {
-  /** The most wakes that this pool handles at once. The subscription's `concurrency` limits all pools together. Default: 1. */
+  /**
+   * The most wakes that this pool handles at once. The subscription's `concurrency` limits all pools together. Default:
+   * 1.
+   */
   concurrency?: number;
   /** The name that the subscription's status shows. Default: a random one. */
   worker?: string;

@@ -22,7 +22,9 @@ export interface Write {
   headers: () => Fields;
   /** It grows until it is first sent. */
   batch?: Batch;
-  /** `first`: a reader waits for the response to begin or end. `awaited`: the application waits before it appends more. */
+  /**
+   * `first`: a reader waits for the response to begin or end. `awaited`: the application waits before it appends more.
+   */
   urgency?: "first" | "awaited";
 }
 

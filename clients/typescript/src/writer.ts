@@ -101,7 +101,8 @@ export class Writer<T = unknown> {
     // A keep-alive must not precede every batch. The idle timeout may still require that.
     const silenceMs = Math.max(keepAliveMs, 2 * client.intervalMs);
     this.#keepAlive = new KeepAlive(client.transport, stream, this.#call, silenceMs, (error) => {
-      // A writer that is ending may have closed the stream itself, and the data may be that of a first append in flight.
+      // A writer that is ending may have closed the stream itself, and the data may be that of a first append in
+      // flight.
       const isAmbiguous = this.#state !== "open" || (stream.firstSeq !== undefined && this.#inFlight.length > 0);
       if (!isAmbiguous) this.#refuse(stream.explain(error));
     });
