@@ -3,8 +3,8 @@
 # With `--build-arg LTO=0`, the build takes less than half the time, and the server needs more CPU.
 FROM docker.io/library/rust:1.95-bookworm AS build
 WORKDIR /source
-COPY ci/prepare ci/
-RUN ci/prepare
+COPY ci/build/prepare ci/build/
+RUN ci/build/prepare
 COPY . .
 ARG LTO=1
 RUN binary=$(ci/serve --build-only) && install --strip "$binary" /usr/bin/holdfast && rm -rf target

@@ -37,7 +37,7 @@ jobs:
       - name: The wheel installs on glibc 2.34
         if: runner.os == 'Linux'
         run: ls target/package/*manylinux_2_34_*.whl
-      - run: ci/server-packages/run target/package
+      - run: ci/release/wheel-and-npm/run target/package
       - uses: actions/upload-artifact@v5
         with:
           name: holdfast-${{ matrix.platform }}

@@ -1,10 +1,11 @@
-// Controls the servers of `cargo xtask servers` from a script that it runs. ci/src/servers/control.rs describes the requests.
+// Controls the servers of `cargo xtask servers` from a script that it runs. ci/xtask/src/servers/control.rs describes
+// the requests.
 import { createConnection } from "node:net";
 import { json } from "node:stream/consumers";
 
 async function call(request) {
   const path = process.env.TEST_SERVER_CONTROL;
-  if (!path) throw new Error("TEST_SERVER_CONTROL is not set: run this script with ci/servers");
+  if (!path) throw new Error("TEST_SERVER_CONTROL is not set: run this script with ci/harness/servers");
   const { ok, error } = await json(createConnection(path).end(JSON.stringify(request)));
   if (error) throw new Error(error);
   return ok;

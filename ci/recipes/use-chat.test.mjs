@@ -1,5 +1,5 @@
 // The transport for `useChat`, judged by the state of the SDK's `AbstractChat`, on which the hook is built.
-// ci/next tests the hook itself, with processes that are killed.
+// ci/suites/next-chat tests the hook itself, with processes that are killed.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";

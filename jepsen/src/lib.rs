@@ -64,9 +64,9 @@
 //! rand = "0.10"
 //! ```
 //!
-//! `ci/reference/run` checks the protocol's reference server with the clients of the example. That server omits the space after
-//! `data:` in events, so a line of text that begins with a space loses it. [`checker::read_integrity`] reports this
-//! correctly; the job ignores it with [`client::Client::bare_events`].
+//! `ci/suites/checkers/reference-server` checks the protocol's reference server with the clients of the example. That
+//! server omits the space after `data:` in events, so a line of text that begins with a space loses it.
+//! [`checker::read_integrity`] reports this correctly; the job ignores it with [`client::Client::bare_events`].
 //!
 //! # How the checkers are tested
 //!

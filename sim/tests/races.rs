@@ -1,6 +1,6 @@
 //! What it takes to find a race: five seeded ones, with each way in which the engine can vary the order of tasks. The
-//! table is printed by `cargo test --features sim --test races -- --nocapture`, with other engines by `ci/engines
-//! --test races -- --nocapture`.
+//! table is printed by `cargo test --features sim --test races -- --nocapture`, with other engines by `cargo xtask
+//! engines --test races -- --nocapture`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};

@@ -1,5 +1,5 @@
 // Checks that code written against the declarations of an earlier TypeScript package compiles with the current ones.
-//   node declarations.mjs OLD NEW    two directories of ci/typescript/build
+//   node declarations.mjs OLD NEW    two directories of ci/suites/typescript-client/build
 // The old tests use only some exports, so this generates a program that uses all of them.
 import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";

@@ -6,7 +6,7 @@ mypy checks only the calls that the old programs make. This finds every name, me
 import sys
 from pathlib import Path
 
-import griffe  # type: ignore[import-not-found]  # Only ci/compatibility installs it.
+import griffe  # type: ignore[import-not-found]  # Only ci/release/compatibility/run installs it.
 
 PACKAGES = {"holdfast": "clients/python/src", "holdfast_server": "packaging/python"}
 

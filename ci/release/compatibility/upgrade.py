@@ -23,7 +23,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 # Only ends a test that hangs.
 TIMEOUT = 300
 # Enough for all four groups to be likely to have one.
@@ -356,7 +356,7 @@ def main(old: Path, new: Path, directory: Path) -> None:
         del os.environ[name]
     os.environ["S3_SECRET"] = "test"
     [s3] = free_addresses(1)
-    with process(directory / "s3.log", ROOT / "ci/s3/moto", s3.split(":")[1], "tied"):
+    with process(directory / "s3.log", ROOT / "ci/harness/s3/moto", s3.split(":")[1], "tied"):
         until("the S3 bucket exists", lambda: (it := request(s3, "PUT", "/streams", headers={})) and it.status == 200)
         check_upgrade(old, new, directory, s3)
 

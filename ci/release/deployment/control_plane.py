@@ -1,4 +1,4 @@
-"""etcd, the API server and the controller manager, inside the namespaces of ci/packages/control-plane."""
+"""etcd, the API server and the controller manager, inside the namespaces of ci/release/deployment/control-plane."""
 
 import functools
 import json

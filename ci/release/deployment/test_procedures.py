@@ -195,7 +195,7 @@ class Procedures(unittest.TestCase):
                 self.execute(node, MOVE_ASIDE)
 
     def test_restore_in_maintenance_mode(self):
-        spawn("ci/s3/moto 9000")
+        spawn("ci/harness/s3/moto 9000")
         creation = urllib.request.Request(f"{STORE}/streams", method="PUT")
         until("the S3 bucket exists", lambda: urllib.request.urlopen(creation))
         values = f"s3.bucket=streams,s3.endpoint={STORE},s3.region=us-east-1,s3.addressing=path,s3.secretName=s3"

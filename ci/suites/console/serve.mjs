@@ -1,5 +1,5 @@
 // Serves the console's files from the working copy, and forwards everything else to a node: changes are seen when the page is reloaded.
-//   node ci/console/serve.mjs [NODE [PORT]]     default: 127.0.0.1:4437, and port 4480
+//   node ci/suites/console/serve.mjs [NODE [PORT]]     default: 127.0.0.1:4437, and port 4480
 import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import { join } from "node:path";
@@ -34,6 +34,6 @@ export function serve(node, port, folder) {
 
 if (process.argv[1] === import.meta.filename) {
   const [node = "127.0.0.1:4437", port = "4480"] = process.argv.slice(2);
-  await serve(node, Number(port), join(import.meta.dirname, "../../node/api/src/http/console"));
+  await serve(node, Number(port), join(import.meta.dirname, "../../../node/api/src/http/console"));
   console.log(`http://127.0.0.1:${port}/ shows the console of ${node}`);
 }

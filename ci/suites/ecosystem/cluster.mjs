@@ -1,4 +1,4 @@
-// The cluster that ci/ecosystem/run has started: three storage nodes, and an edge node that is never killed.
+// The cluster that ci/suites/ecosystem/run has started: three storage nodes, and an edge node that is never killed.
 import { setTimeout as sleep } from "node:timers/promises";
 import { Server } from "./client.mjs";
 

@@ -21,7 +21,7 @@ const ROOMS = ["ann", "ben", "eve"];
 async function startObjectStore(root, env) {
   const port = await freePort();
   const endpoint = `http://127.0.0.1:${port}`;
-  new Program(`ci/s3/moto ${port}`, root, env);
+  new Program(`ci/harness/s3/moto ${port}`, root, env);
   await until(() => fetch(`${endpoint}/streams`, { method: "PUT" }).then(({ ok }) => ok, () => false), TIMEOUT_S);
   const secret = fileURLToPath(new URL("s3-secret", import.meta.url));
   writeFileSync(secret, "test", { mode: 0o600 });

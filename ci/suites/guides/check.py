@@ -15,7 +15,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+DOCS = Path(__file__).resolve().parents[3] / "docs"
 PORTS = range(4437, 4442)
 TIMEOUT_SECONDS = 120
 START_NODE = "holdfast serve 2>node.log &\nuntil holdfast health; do kill -0 $!; sleep 0.1; done\n"

@@ -1,6 +1,6 @@
 """Checks alert rules, dashboard and manual against each other, and with a real Prometheus that scrapes a cluster with faults.
 
-`ci/monitoring/run` calls it with the variables PROGRAM (the binary of a node) and WORK (an empty folder). Prints what it checked, and
+`ci/suites/monitoring/run` calls it with the variables PROGRAM (the binary of a node) and WORK (an empty folder). Prints what it checked, and
 ends with exit code 1 and a sentence at the first thing that is wrong.
 """
 
@@ -35,7 +35,7 @@ def say(text):
 
 
 def fail(text):
-    sys.exit(f"ci/monitoring/run: {text}")
+    sys.exit(f"ci/suites/monitoring/run: {text}")
 
 
 def ask(url, method="GET", body=None, headers={}, context=None):
@@ -126,7 +126,7 @@ def create_token(name, rights):
 
 
 def harness(**request):
-    """Sends a request to the harness, which starts and kills the nodes: see ci/src/servers/control.rs."""
+    """Sends a request to the harness, which starts and kills the nodes: see ci/xtask/src/servers/control.rs."""
     with socket.socket(socket.AF_UNIX) as control:
         control.connect(os.environ["TEST_SERVER_CONTROL"])
         control.sendall(json.dumps(request).encode())
@@ -294,11 +294,11 @@ def main():
     dashboard = json.loads(Path("monitoring/dashboard.json").read_text())
     port = free_port()
     bucket = f"http://127.0.0.1:{port}"
-    store = start("bucket", ["ci/s3/moto", str(port)])
+    store = start("bucket", ["ci/harness/s3/moto", str(port)])
     wait_for("the server of the bucket", lambda: ask(f"{bucket}/bucket", "PUT") or True)
 
     python = Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "s3/venv/bin/python"
-    subprocess.run([python, "ci/s3/certificates.py", WORK], check=True)
+    subprocess.run([python, "ci/harness/s3/certificates.py", WORK], check=True)
     token = create_token("check", "read,append,create,metrics")
     nodes = start_cluster(bucket, token)
     wait_for("the cluster", lambda: nodes[0].ask("/readyz/cluster"))

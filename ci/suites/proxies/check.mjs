@@ -182,7 +182,7 @@ async function follow(base) {
  */
 async function openPage(name, origin, below) {
   const page = `${origin}/v1/stream/demo/${name}.html`;
-  await call("PUT", page, { headers: { "content-type": "text/html" }, body: readFileSync(`ci/proxies/${name}.html`) });
+  await call("PUT", page, { headers: { "content-type": "text/html" }, body: readFileSync(`ci/suites/proxies/${name}.html`) });
   await call("PUT", `${below}/result`, { headers: { "content-type": "application/json" } });
   const flags = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
     "--disable-component-update", "--disable-sync", "--remote-debugging-port=0", `--user-data-dir=${folder(`browser-${name}`)}`];

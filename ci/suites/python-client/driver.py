@@ -1,4 +1,4 @@
-"""The driver of ci/clients for the asyncio API or, with --blocking, the blocking one."""
+"""The driver of ci/suites/client-faults for the asyncio API or, with --blocking, the blocking one."""
 
 import asyncio
 import itertools

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import uvicorn
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "examples/fastapi-chat"))
+sys.path.insert(0, str(Path(__file__).parents[3] / "examples/fastapi-chat"))
 import app
 
 model = app.model

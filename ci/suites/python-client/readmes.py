@@ -14,7 +14,7 @@ import httpx
 
 from holdfast import AsyncHoldfast
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 URLS = os.environ["TEST_SERVER_URLS"].split()
 WORDS = [f"{number} " for number in range(100)]
 

@@ -40,7 +40,7 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
     reuse_dependencies(shell, &target)?;
     let shell = shell
         .with("CARGO_TARGET_DIR", &target)
-        .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/coverage/rustc"));
+        .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/build/coverage/rustc"));
     let simulated = simulate(&shell, &target, arguments)?;
     let files = simulated
         .files()
@@ -109,7 +109,10 @@ fn simulate(shell: &Shell, target: &Path, arguments: &Arguments) -> Result<Lines
     let lines = profile.lines(&simulator)?;
     for layer in layers::LAYERS {
         let is_instrumented = lines.files().any(|file| file.starts_with(layer));
-        ensure!(is_instrumented, "{layer} is not instrumented; see ci/coverage/rustc");
+        ensure!(
+            is_instrumented,
+            "{layer} is not instrumented; see ci/build/coverage/rustc"
+        );
     }
     Ok(lines)
 }

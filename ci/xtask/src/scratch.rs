@@ -1,7 +1,7 @@
 //! A scratch copy of the sources, which can be changed and compiled without touching the working copy.
 //!
 //! It is compiled for all engines of the simulator: turmoil by its feature, madsim by `--cfg madsim`. Only the simulator and madsim get
-//! that flag (see `ci/madsim/`), so that the dependencies are reused from the test build.
+//! that flag (see `ci/build/madsim/`), so that the dependencies are reused from the test build.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
@@ -128,8 +128,8 @@ impl Scratch {
         words.extend(arguments);
         self.shell
             .with("CARGO_INCREMENTAL", "1")
-            .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/madsim/workspace"))
-            .with("RUSTC_WRAPPER", root().join("ci/madsim/enable"))
+            .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/build/madsim/workspace"))
+            .with("RUSTC_WRAPPER", root().join("ci/build/madsim/enable"))
             .run(&words)
     }
 

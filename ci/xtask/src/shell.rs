@@ -20,7 +20,7 @@ pub struct UsageError(pub String);
 #[must_use]
 pub fn root() -> &'static Path {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
-    manifest.parent().expect("ci/ is in the workspace")
+    manifest.ancestors().nth(2).expect("the package is ci/xtask")
 }
 
 /// Cargo's target directory.

@@ -16,7 +16,7 @@ pub enum Level {
     Default,
     /// With `--full`, or with `--since` if one of its inputs has changed.
     Full,
-    /// Never: it is a part of another step.
+    /// Never: it is a part of another step, or is run by hand.
     ByName,
 }
 

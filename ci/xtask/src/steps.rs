@@ -18,8 +18,8 @@ pub const QUICK: [&str; 6] = ["format", "tidy", "patches", "unit", "http", "dire
 const SERVER: &[&str] = &["build-server"];
 const BOTH_BUILDS: &[&str] = &["build", "build-server"];
 const ENGINE_FILES: &[&str] = &[
-    "ci/madsim/",
-    "ci/src/engines.rs",
+    "ci/build/madsim/",
+    "ci/xtask/src/engines.rs",
     "sim/src/adapter/",
     "scenarios/tests/engines.rs",
 ];
@@ -41,7 +41,7 @@ pub const STEPS: &[Step] = &[
     Step::new("directed", "directed simulations, unoptimised", directed).only_by_name(),
     Step::new("determinism", "a seed gives the same run in two processes", determinism).needs(&["build"]),
     Step::new("build-server", "the server and its tests compile without lints", builds::server).in_background()
-        .installs(&["ci/prepare clang", "OPT=0 ci/rocksdb"]),
+        .installs(&["ci/build/prepare clang", "OPT=0 ci/rocksdb"]),
     Step::new("test", "the README's test command, with the slow tests", readme_tests).needs(&["build"]).after(SERVER).in_background(),
     Step::new("engines-smoke", "a few simulations on turmoil and madsim", builds::engines_smoke).needs(&["build"]).after(SERVER).in_background()
         .only_in_full(ENGINE_FILES),
@@ -49,78 +49,79 @@ pub const STEPS: &[Step] = &[
         .only_in_full(&["sim/src/", "scenarios/src/", "scenarios/tests/smoke.rs"]),
     Step::new("fresh-seeds", "one seed per scenario, different for each commit", fresh_seeds).needs(&["build"]).after(&["test"]).in_background()
         .only_in_full(&[]),
-    Step::new("opinion", "an independent checker agrees on linearizability", opinion).needs(&["build"]),
+    Step::new("linearizability", "an independent checker agrees on linearizability", linearizability).needs(&["build"]),
     Step::new("build-engines", "the simulator compiles for turmoil and madsim", build_engines).after(&["engines-smoke"]).in_background()
         .only_in_full(&[]),
     Step::new("processes", "the CLI, RocksDB and S3 contracts, and real servers that are killed", processes).needs(SERVER).after(&["tools"])
-        .installs(&["ci/s3/moto install"]),
+        .installs(&["ci/harness/s3/moto install"]),
     Step::new("sdk-and-rocks", "simulations with the AWS SDK and with RocksDB", sdk_and_rocks).needs(SERVER).in_background()
         .only_in_full(&["sim/src/s3/", "sim/src/index/reference.rs", "sim/tests/s3/", "sim/tests/rocks_", "scenarios/tests/sdk.rs", "scenarios/tests/rocks_", "storage/s3/src/", "storage/rocks/src/"]),
     Step::new("cross", "the workspace compiles for other platforms", cross).after(&["tools", "test"]).in_background()
         .only_in_full(&["ci/cross/", "ci/rocksdb", "Cargo.lock"]).installs(&["ci/cross/run install"]),
     Step::new("doc-links", "rustdoc resolves every link in the documentation of the crates", doc_links).after(&["tools", "test", "cross"]).in_background()
-        .only_in_full(&[]).installs(&["ci/prepare"]),
+        .only_in_full(&[]).installs(&["ci/build/prepare"]),
     Step::new("quick-build", "the server of `cargo run` links with its reduced RocksDB", quick_build).after(&["tools", "test", "doc-links"]).in_background()
-        .only_in_full(&["ci/rocksdb", "ci/serve", "storage/rocks/src/", "Cargo.lock"]).installs(&["ci/prepare"]),
+        .only_in_full(&["ci/rocksdb", "ci/serve", "ci/build/serve.toml", "storage/rocks/src/", "Cargo.lock"]).installs(&["ci/build/prepare"]),
     Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"])
-        .installs(&["ci/prepare browser"]),
-    Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/first-steps")).needs(SERVER),
-    Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/guides/run")).needs(SERVER),
+        .installs(&["ci/build/prepare browser"]),
+    Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/suites/guides/first-steps")).needs(SERVER),
+    Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/suites/guides/run")).needs(SERVER),
     Step::new("lint-scripts", "ESLint, ShellCheck, ruff and mypy", lint_scripts).after(&["tools"])
-        .installs(&["ci/lint/run install"]),
-    Step::new("conformance", "the official suite on one node, on a cluster, through an edge node, and during a failure", |shell| script(shell, "ci/conformance/run")).needs(SERVER).in_background()
-        .installs(&["ci/conformance/run install"]),
-    Step::new("openapi", "a server matches its OpenAPI description", |shell| script(shell, "ci/openapi/run")).needs(SERVER).in_background()
-        .installs(&["ci/openapi/run install"]),
-    Step::new("proxies", "nginx, Caddy and a browser's EventSource", |shell| script(shell, "ci/proxies/run")).needs(SERVER).in_background()
-        .installs(&["ci/prepare proxies"]),
+        .installs(&["ci/suites/lint/run install"]),
+    Step::new("conformance", "the official suite on one node, on a cluster, through an edge node, and during a failure", |shell| script(shell, "ci/suites/conformance/run")).needs(SERVER).in_background()
+        .installs(&["ci/suites/conformance/run install"]),
+    Step::new("openapi", "a server matches its OpenAPI description", |shell| script(shell, "ci/suites/openapi/run")).needs(SERVER).in_background()
+        .installs(&["ci/suites/openapi/run install"]),
+    Step::new("proxies", "nginx, Caddy and a browser's EventSource", |shell| script(shell, "ci/suites/proxies/run")).needs(SERVER).in_background()
+        .installs(&["ci/build/prepare proxies"]),
     Step::new("differential", "Holdfast and the reference server agree, except for listed differences", differential).needs(SERVER).in_background()
         .installs(&["ci/differential/run install"]),
     Step::new("reference", "the checkers accept the reference server", reference).needs(&["build"]),
-    Step::new("console", "the console, in a browser", |shell| script(shell, "ci/console/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .installs(&["ci/console/run install"]),
-    Step::new("packages", "packages under systemd, and containers", |shell| script(shell, "ci/packages/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .only_in_full(&["ci/package", "packaging/", "Dockerfile", "docs/sizing.md", "docs/tls.md"]).installs(&["ci/prepare packages", "ci/package install", "ci/packages/debian"]),
-    Step::new("kubernetes", "the Helm chart and the manifest on a real control plane", |shell| script(shell, "ci/packages/control-plane")).needs(SERVER).after(&["packages"]).in_background()
-        .only_in_full(&["ci/packages/", "packaging/"]).installs(&["ci/packages/control-plane install"]),
-    Step::new("server-packages", "the wheel and the npm package of the server, and their test helpers", |shell| script(shell, "ci/server-packages/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+    Step::new("console", "the console, in a browser", |shell| script(shell, "ci/suites/console/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+        .installs(&["ci/suites/console/run install"]),
+    Step::new("packages", "packages under systemd, and containers", |shell| script(shell, "ci/release/deployment/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+        .only_in_full(&["ci/package", "ci/release/deployment/", "packaging/", "Dockerfile", "docs/sizing.md", "docs/tls.md"]).installs(&["ci/build/prepare packages", "ci/package install", "ci/release/deployment/debian"]),
+    Step::new("kubernetes", "the Helm chart and the manifest on a real control plane", |shell| script(shell, "ci/release/deployment/control-plane")).needs(SERVER).after(&["packages"]).in_background()
+        .only_in_full(&["ci/release/deployment/", "packaging/"]).installs(&["ci/release/deployment/control-plane install"]),
+    Step::new("server-packages", "the wheel and the npm package of the server, and their test helpers", |shell| script(shell, "ci/release/wheel-and-npm/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .installs(&["ci/server-packages/build install"]),
-    Step::new("monitoring", "alert rules and dashboard, with Prometheus", |shell| script(shell, "ci/monitoring/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .installs(&["ci/monitoring/run install"]),
-    Step::new("examples", "examples, clients and guides", |shell| script(shell, "ci/examples/run")).needs(SERVER).after(&["console"]).in_background()
-        .installs(&["ci/examples/run install"]),
+    Step::new("monitoring", "alert rules and dashboard, with Prometheus", |shell| script(shell, "ci/suites/monitoring/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+        .installs(&["ci/suites/monitoring/run install"]),
+    Step::new("examples", "examples, clients and guides", |shell| script(shell, "ci/suites/examples/run")).needs(SERVER).after(&["console"]).in_background()
+        .installs(&["ci/suites/examples/run install"]),
     Step::new("chat-recovery", "the example chat-workers across an undo, a rollback and a move", chat_recovery)
         .needs(SERVER).after(&["examples"]).in_background()
-        .only_in_full(&["ci/examples/recovery.mjs", "examples/chat-workers/"])
-        .installs(&["ci/examples/run install", "ci/s3/moto install"]),
-    Step::new("typescript", "the packed TypeScript client with three nodes that are killed, in Node.js and a browser", |shell| script(shell, "ci/typescript/run")).needs(SERVER).after(&["examples"]).in_background()
-        .installs(&["ci/typescript/run install"]),
-    Step::new("ecosystem", "the official state package, and the requests of Electric Agents and the official proxy", |shell| script(shell, "ci/ecosystem/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .installs(&["ci/ecosystem/run install"]),
+        .only_in_full(&["ci/suites/examples/recovery.mjs", "examples/chat-workers/"])
+        .installs(&["ci/suites/examples/run install", "ci/harness/s3/moto install"]),
+    Step::new("typescript", "the packed TypeScript client with three nodes that are killed, in Node.js and a browser", |shell| script(shell, "ci/suites/typescript-client/run")).needs(SERVER).after(&["examples"]).in_background()
+        .installs(&["ci/suites/typescript-client/run install"]),
+    Step::new("ecosystem", "the official state package, and the requests of Electric Agents and the official proxy", |shell| script(shell, "ci/suites/ecosystem/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+        .installs(&["ci/suites/ecosystem/run install"]),
     Step::new("recipes", "the recipes for model SDKs and the chat guide, with the released packages and a mock provider", |shell| script(shell, "ci/recipes/run")).needs(SERVER).after(&["tools", "server-packages"]).in_background()
         .installs(&["ci/recipes/run install"]),
-    Step::new("next", "the example with Next.js and useChat in a browser, and the client in the Edge runtime", |shell| script(shell, "ci/next/run")).needs(SERVER).after(&["tools", "recipes"]).in_background()
-        .only_in_full(&["ci/next/", "examples/next-chat/", "clients/typescript/src/"]).installs(&["ci/next/run install"]),
+    Step::new("next", "the example with Next.js and useChat in a browser, and the client in the Edge runtime", |shell| script(shell, "ci/suites/next-chat/run")).needs(SERVER).after(&["tools", "recipes"]).in_background()
+        .only_in_full(&["ci/suites/next-chat/", "examples/next-chat/", "clients/typescript/src/"]).installs(&["ci/suites/next-chat/run install"]),
     Step::new("stores", "tiering, the audit and a restore on MinIO and SeaweedFS", stores).needs(SERVER).after(&["monitoring"]).in_background()
-        .only_in_full(&["ci/s3/stores", "storage/s3/src/"]).installs(&["ci/s3/stores install"]),
-    Step::new("python", "the built Python client: lints, types, installation, tests, and its example in a browser", |shell| script(shell, "ci/python/run")).needs(SERVER).after(&["ecosystem"]).in_background()
-        .installs(&["ci/python/run install"]),
-    Step::new("python-faults", "both APIs of the Python client and its README in the black-box suite", |shell| with_server(shell)?.run(&["ci/python/run", "faults"])).needs(SERVER).after(&["python"]).in_background()
-        .only_in_full(&["clients/python/", "ci/python/", "ci/clients/"]).installs(&["ci/python/run install"]),
-    Step::new("clients", "the black-box suite: the TypeScript client and the READMEs under faults, in Node.js and a browser", |shell| script(shell, "ci/clients/run")).needs(SERVER).after(&["tools", "monitoring", "ecosystem", "server-packages"]).in_background()
-        .installs(&["ci/clients/run install"]),
+        .only_in_full(&["ci/suites/object-stores/", "storage/s3/src/"]).installs(&["ci/suites/object-stores/run install"]),
+    Step::new("ceph", "the S3 contract and restores on Ceph", |shell| with_rocksdb(shell)?.run(&["ci/suites/ceph/run"])).only_by_name(),
+    Step::new("python", "the built Python client: lints, types, installation, tests, and its example in a browser", |shell| script(shell, "ci/suites/python-client/run")).needs(SERVER).after(&["ecosystem"]).in_background()
+        .installs(&["ci/suites/python-client/run install"]),
+    Step::new("python-faults", "both APIs of the Python client and its README in the black-box suite", |shell| with_server(shell)?.run(&["ci/suites/python-client/run", "faults"])).needs(SERVER).after(&["python"]).in_background()
+        .only_in_full(&["clients/python/", "ci/suites/python-client/", "ci/suites/client-faults/"]).installs(&["ci/suites/python-client/run install"]),
+    Step::new("clients", "the black-box suite: the TypeScript client and the READMEs under faults, in Node.js and a browser", |shell| script(shell, "ci/suites/client-faults/run")).needs(SERVER).after(&["tools", "monitoring", "ecosystem", "server-packages"]).in_background()
+        .installs(&["ci/suites/client-faults/run install"]),
     Step::new("client-runtimes", "the same suite in Bun, Deno and workerd", client_runtimes).needs(SERVER).after(&["tools", "clients"]).in_background()
-        .only_in_full(&["clients/typescript/src/"]).installs(&["ci/clients/run install bun deno workerd"]),
+        .only_in_full(&["clients/typescript/src/"]).installs(&["ci/suites/client-faults/run install bun deno workerd"]),
     // Its browser tests time out on a busy machine, and cannot be changed.
-    Step::new("compatibility", "the guides, examples and clients of earlier releases, and an upgrade from the last one", |shell| script(shell, "ci/compatibility")).needs(SERVER).after(&["tools", "clients", "client-runtimes", "packages", "kubernetes", "stores", "examples", "chat-recovery", "typescript", "next", "python-faults"]).in_background()
-        .only_in_full(&["ci/compatibility", "ci/releases/", "clients/typescript/src/", "clients/python/src/"]).installs(&["ci/compatibility install"]),
+    Step::new("compatibility", "the guides, examples and clients of earlier releases, and an upgrade from the last one", |shell| script(shell, "ci/release/compatibility/run")).needs(SERVER).after(&["tools", "clients", "client-runtimes", "packages", "kubernetes", "stores", "examples", "chat-recovery", "typescript", "next", "python-faults"]).in_background()
+        .only_in_full(&["ci/release/compatibility/", "clients/typescript/src/", "clients/python/src/"]).installs(&["ci/release/compatibility/run install"]),
     // It fills disks as fast as it can, so only simulations run beside it.
     Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "chat-recovery", "typescript", "ecosystem", "next", "python", "python-faults", "compatibility"]).in_background()
-        .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
+        .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/build/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
         .only_in_full(ENGINE_FILES),
     Step::new("planted", "the simulator finds two seeded bugs, different for each commit", |shell| planted::few(&shell.nice(19))).after(&["build-engines"])
-        .only_in_full(&["ci/src/planted.rs", "ci/src/bugs.rs", "ci/src/scratch.rs"]),
+        .only_in_full(&["ci/xtask/src/planted.rs", "ci/xtask/src/bugs.rs", "ci/xtask/src/scratch.rs"]),
 ];
 
 /// The test with which the step `determinism` precedes all others.
@@ -133,7 +134,7 @@ fn test(shell: &Shell, arguments: &[&str]) -> Result<()> {
 
 /// The same with incremental compilation. It shares the dependencies with the gate's build.
 fn quick_test(shell: &Shell, arguments: &[&str]) -> Result<()> {
-    let shell = shell.with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/clippy-quick"));
+    let shell = shell.with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/build/clippy-quick"));
     test(&shell.with("CARGO_INCREMENTAL", "1"), arguments)
 }
 
@@ -171,7 +172,7 @@ fn advisories(shell: &Shell) -> Result<()> {
 fn workflows(shell: &Shell) -> Result<()> {
     let (status, _) = shell.capture(&["sh", "-c", "command -v actionlint || command -v micromamba"])?;
     ensure!(status.success(), Skipped("needs actionlint or micromamba"));
-    shell.run(&["ci/lint/workflows"])
+    shell.run(&["ci/suites/lint/workflows"])
 }
 
 /// Alone, it installs what all steps need.
@@ -188,10 +189,10 @@ fn fresh_seeds(shell: &Shell) -> Result<()> {
         .run(&[word(&built("sim"))?, "sweep", "--fresh=1", "--timeout=900"])
 }
 
-fn opinion(shell: &Shell) -> Result<()> {
+fn linearizability(shell: &Shell) -> Result<()> {
     let shell = shell.with("SIM", built("sim"));
     let shell = shell.with("OPINION", built("examples/second_opinion"));
-    shell.run(&["ci/opinion/run"])
+    shell.run(&["ci/suites/checkers/linearizability"])
 }
 
 fn build_engines(shell: &Shell) -> Result<()> {
@@ -218,11 +219,11 @@ fn script(shell: &Shell, path: &str) -> Result<()> {
 fn lint_scripts(shell: &Shell) -> Result<()> {
     shell
         .with("CARGO_TARGET_DIR", builds::whole_target())
-        .run(&["ci/lint/run"])
+        .run(&["ci/suites/lint/run"])
 }
 
 fn client_runtimes(shell: &Shell) -> Result<()> {
-    with_server(shell)?.run(&["ci/clients/run", "--seed", "2", "bun", "deno", "workerd"])
+    with_server(shell)?.run(&["ci/suites/client-faults/run", "--seed", "2", "bun", "deno", "workerd"])
 }
 
 fn cross(shell: &Shell) -> Result<()> {
@@ -252,13 +253,13 @@ fn reports(shell: &Shell) -> Result<()> {
     let shell = shell.with("CARGO_TARGET_DIR", builds::whole_target());
     let shell = shell.with("SIM", built("sim"));
     let shell = shell.with("CHECKER", built("examples/judge_a_history"));
-    shell.run(&["ci/picture/run"])
+    shell.run(&["ci/suites/checkers/report-pages"])
 }
 
 fn reference(shell: &Shell) -> Result<()> {
     let shell = shell.with("CARGO_TARGET_DIR", builds::whole_target());
     let shell = shell.with("CHECKER", built("examples/judge_a_server"));
-    shell.run(&["ci/reference/run"])
+    shell.run(&["ci/suites/checkers/reference-server"])
 }
 
 fn differential(shell: &Shell) -> Result<()> {
@@ -271,11 +272,11 @@ fn differential(shell: &Shell) -> Result<()> {
 fn stores(shell: &Shell) -> Result<()> {
     let shell = with_server(shell)?;
     let shell = shell.with("KILL9", builds::test_binary(&shell, "--test", "kill9")?);
-    shell.run(&["ci/s3/stores"])
+    shell.run(&["ci/suites/object-stores/run"])
 }
 
 fn chat_recovery(shell: &Shell) -> Result<()> {
-    with_server(shell)?.run(&["ci/examples/run", "chat-recovery"])
+    with_server(shell)?.run(&["ci/suites/examples/run", "chat-recovery"])
 }
 
 fn cluster(shell: &Shell) -> Result<()> {

@@ -13,7 +13,7 @@ TIMEOUT = 60
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "full: too slow for the default gate; `ci/python/run runtimes` includes it")
+    config.addinivalue_line("markers", "full: too slow for the default gate; the step python-faults includes it")
 
 
 @pytest.hookimpl(tryfirst=True)

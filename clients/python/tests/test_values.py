@@ -9,7 +9,7 @@ from holdfast import InvalidRequest, NotFound, OutcomeUnknown
 from holdfast._writes import producer_of
 
 TABLE = json.loads(
-    (Path(__file__).parents[3] / "ci/clients/values.json").read_bytes(),
+    (Path(__file__).parents[3] / "ci/suites/client-faults/values.json").read_bytes(),
     object_hook=lambda fields: bytes(fields["$bytes"]) if "$bytes" in fields else fields,
 )
 

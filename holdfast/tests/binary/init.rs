@@ -1,4 +1,4 @@
-//! `holdfast cluster init`. `ci/guides/run` starts the cluster that it writes.
+//! `holdfast cluster init`. `ci/suites/guides/run` starts the cluster that it writes.
 
 use std::{
     collections::BTreeMap,

@@ -1,5 +1,5 @@
 //! Contract of the S3 cold store, against the server moto, which the tests start and stop, or against another one that the
-//! environment names (`ci/ceph/run`).
+//! environment names (`ci/suites/ceph/run`).
 #![expect(
     clippy::disallowed_methods,
     reason = "a test with a real server, outside of a simulation"

@@ -13,8 +13,8 @@ use std::process::{Command, ExitCode};
 pub fn root() -> PathBuf {
     // The path at compile time is stale if the repository has been moved.
     let package = env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-    let root = Path::new(&package).ancestors().nth(2);
-    root.expect("the package is ci/launcher").to_owned()
+    let root = Path::new(&package).ancestors().nth(3);
+    root.expect("the package is ci/build/launcher").to_owned()
 }
 
 /// A command without the variables that `cargo run` sets. The build script of ring watches them, and would run again.

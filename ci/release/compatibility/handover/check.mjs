@@ -1,6 +1,7 @@
 // Checks that a current worker finishes an answer that a worker of an earlier release began before it was killed.
 //   node check.mjs PYTHON OLD_TYPESCRIPT NEW_TYPESCRIPT OLD_PYTHON NEW_PYTHON
-// It runs in the root of the checkout. The packages are directories of ci/typescript/build, and Python's `src`.
+// It runs in the root of the checkout. The packages are directories of ci/suites/typescript-client/build, and Python's
+// `src`.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";

@@ -11,7 +11,7 @@ use super::trial::Trial;
 use crate::shell::root;
 
 /// The file that lists equivalent mutants.
-pub(super) const EQUIVALENTS: &str = "ci/src/mutants/equivalent.toml";
+pub(super) const EQUIVALENTS: &str = "ci/xtask/src/mutants/equivalent.toml";
 
 /// The keys of equivalent mutants, each with the reason.
 pub(super) struct Equivalents(BTreeMap<String, String>);

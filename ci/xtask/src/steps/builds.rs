@@ -45,7 +45,7 @@ pub fn gate_shell() -> Shell {
         .with("CARGO_INCREMENTAL", "0")
         .with("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1")
         .with("CARGO_PROFILE_DEV_DEBUG", "0")
-        .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/clippy"))
+        .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/build/clippy"))
         .with("XTASK", target().join("xtask/xtask"))
         .with("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__")
 }
@@ -112,12 +112,14 @@ pub(super) fn engines_smoke(shell: &Shell) -> Result<()> {
     let mut words = vec!["cargo", "test", TESTED, "--features=turmoil", "--test=engines"];
     words.extend(unoptimised.iter().map(String::as_str));
     words.extend(["--", "--skip=half", "--skip=minimised"]);
-    shell.with("RUSTC_WRAPPER", root().join("ci/madsim/enable")).run(&words)
+    shell
+        .with("RUSTC_WRAPPER", root().join("ci/build/madsim/enable"))
+        .run(&words)
 }
 
 pub(super) fn server(shell: &Shell) -> Result<()> {
     reuse_dependencies(shell, &whole_target())?;
-    shell.run(&["ci/prepare"])?;
+    shell.run(&["ci/build/prepare"])?;
     let others = ["--quiet", "--bench", "server", "--test", "differential"];
     // Here and not in their step, during which other steps need the lock of the target directory.
     let simulations = if shell.steps.contains(&"sdk-and-rocks") {

@@ -3,13 +3,8 @@
 
 use std::{collections::BTreeSet, fs, path::Path};
 
+use ci::shell::root;
 use serde_json::Value;
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("ci/ lies in the workspace")
-}
 
 #[expect(
     clippy::disallowed_methods,

@@ -80,7 +80,7 @@ fn other_builds_can_reuse_the_libraries_of_the_test_build() {
     let tested = crates(&["--features=sim,slow-tests", edges]);
     assert!(tested.keys().any(|name| name.starts_with("openraft v")));
     let mut with_madsim = Command::new(env!("CARGO"));
-    with_madsim.env("RUSTC_WRAPPER", ci::shell::root().join("ci/madsim/enable"));
+    with_madsim.env("RUSTC_WRAPPER", ci::shell::root().join("ci/build/madsim/enable"));
     let engines = crates_with(&mut with_madsim, &["--features=sim,slow-tests,turmoil", edges]);
     assert!(engines.keys().any(|name| name.starts_with("madsim v")));
     let mut builds = vec![
@@ -108,6 +108,6 @@ fn other_builds_can_reuse_the_libraries_of_the_test_build() {
     }
     assert!(
         missing.is_empty(),
-        "enable these in ci/features/Cargo.toml: {missing:#?}"
+        "enable these in ci/build/features/Cargo.toml: {missing:#?}"
     );
 }

@@ -19,12 +19,12 @@ use std::{
 };
 
 use ci::layers::LAYERS;
-use ci::shell::Shell;
+use ci::shell::{Shell, root};
 
 /// Each crate outside of `node` with the crates that it may depend on.
 const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("storage", &[]),
-    ("storage/rocks", &["storage", "ci/compilers"]),
+    ("storage/rocks", &["storage", "ci/build/compilers"]),
     ("storage/s3", &["storage"]),
     ("net", &["net/testkit"]),
     ("net/testkit", &["net"]),
@@ -49,11 +49,11 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("sim", &["net", "node", "storage", "storage/rocks", "storage/s3"]),
     ("jepsen", &["ci/harness"]),
     ("scenarios", &["jepsen", "net", "node", "node/transfer", "sim"]),
-    ("ci", &["ci/harness"]),
+    ("ci/xtask", &["ci/harness"]),
     ("ci/harness", &[]),
-    ("ci/compilers", &[]),
-    ("ci/features", &[]),
-    ("ci/launcher", &[]),
+    ("ci/build/compilers", &[]),
+    ("ci/build/features", &[]),
+    ("ci/build/launcher", &[]),
 ];
 
 /// The layers, and `node` above them.
@@ -69,7 +69,7 @@ fn dependency_rules() -> BTreeMap<&'static str, Vec<&'static str>> {
         let outside: &[&str] = match layer {
             "node/model" => &[],
             "node" => &["net", "net/testkit", "storage", "node/testkit"],
-            _ => &["ci/features", "net", "net/testkit", "storage"],
+            _ => &["ci/build/features", "net", "net/testkit", "storage"],
         };
         rules.insert(layer, [outside, &LAYERS[..height]].concat());
     }
@@ -92,13 +92,6 @@ fn product() -> Vec<&'static str> {
 /// They and the simulator, which must be as deterministic.
 fn product_and_sim() -> Vec<&'static str> {
     [product(), vec!["sim"]].concat()
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("ci/ lies in the workspace")
-        .to_path_buf()
 }
 
 /// The files that the next commit may contain, relative to the root.
@@ -467,7 +460,7 @@ fn the_code_has_no_unfinished_parts() {
     let mut broken = Vec::new();
     for package in dependency_rules().into_keys() {
         for path in rust_files(&root().join(package)) {
-            if relative(&path) == "ci/tests/integration/tidy.rs" {
+            if relative(&path) == "ci/xtask/tests/integration/tidy.rs" {
                 continue;
             }
             let text = fs::read_to_string(&path).expect("a readable file");
@@ -517,7 +510,7 @@ fn every_ignored_test_is_run_by_something_else() {
         for path in rust_files(&root().join(package)) {
             let name = relative(&path);
             // This file has the attribute in strings.
-            if name == "ci/tests/integration/tidy.rs" {
+            if name == "ci/xtask/tests/integration/tidy.rs" {
                 continue;
             }
             let text: String = code(&path).split_whitespace().collect::<Vec<_>>().join(" ");

@@ -3,7 +3,8 @@
 //! Every error body is JSON: `{"error":{"code":"stream_closed","message":"one sentence saying what to do",…fields}}`. The
 //! codes are stable: clients switch on them, so a code is never renamed and never gets a second meaning.
 //!
-//! [`ErrorCode`] defines each once, with the text of `docs/errors.md`, which `ci/tests/integration/documents.rs` compares.
+//! [`ErrorCode`] defines each once, with the text of `docs/errors.md`, which `ci/xtask/tests/integration/documents.rs`
+//! compares.
 
 use std::borrow::Cow;
 

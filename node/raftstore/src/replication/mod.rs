@@ -2,7 +2,8 @@
 //! uses openraft.
 //!
 //! # Layers
-//! A module uses only those in the rows below it. `ci/tests/integration/tidy/layers.rs` rejects cycles, also within each folder.
+//! A module uses only those in the rows below it. `ci/xtask/tests/integration/tidy/layers.rs` rejects cycles, also
+//! within each folder.
 //!
 //! | layer | modules | what they do |
 //! |---|---|---|

@@ -19,7 +19,7 @@ use crate::ports::free_port;
 static RUNNING: Mutex<Weak<Moto>> = Mutex::new(Weak::new());
 
 /// The endpoint of another store, with the bucket `bucket`, the key `key` and the secret `secret-key`: see
-/// `ci/ceph/run`.
+/// `ci/suites/ceph/run`.
 const ENDPOINT: &str = "TEST_S3_ENDPOINT";
 
 /// The prefix there, so that runs don't interfere.
@@ -53,7 +53,7 @@ impl Moto {
         moto
     }
 
-    /// A separate server with TLS, which writes its certificates to `folder` (see `ci/s3/moto`).
+    /// A separate server with TLS, which writes its certificates to `folder` (see `ci/harness/s3/moto`).
     pub(crate) fn by_tls(folder: &Path) -> Moto {
         Moto::start(Some(folder))
     }
@@ -68,7 +68,7 @@ impl Moto {
         // Several packages include this file.
         let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
         let script = above
-            .map(|folder| folder.join("ci/s3/moto"))
+            .map(|folder| folder.join("ci/harness/s3/moto"))
             .find(|script| script.exists());
         let script = script.expect("the workspace has this script");
         let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("moto-{port}.log"));

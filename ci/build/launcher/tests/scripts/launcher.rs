@@ -90,7 +90,7 @@ fn the_launcher_and_the_script_run_the_same_build() {
         .env("CARGO_PKG_NAME", "launcher")
         .env("CARGO_MANIFEST_DIR", env!("CARGO_MANIFEST_DIR"));
     assert_eq!(variables(&mut launcher), direct);
-    let build = "cargo build --profile release --package holdfast --config ci/serve.toml";
+    let build = "cargo build --profile release --package holdfast --config ci/build/serve.toml";
     assert_eq!(machine.calls("cargo build"), [build; 2]);
 }
 

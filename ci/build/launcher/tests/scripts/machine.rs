@@ -12,7 +12,7 @@ const TOOLS: &str = "awk basename bash cat cksum cut dirname env getconf grep he
 pub(crate) const SOURCES: [&str; 4] = ["db/c.cc", "util/crc32c.cc", "env/io_posix.cc", "tools/ldb_cmd.cc"];
 
 pub(crate) fn repository(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(path)
 }
 
 /// The standard output of a command, which must succeed.
@@ -68,7 +68,7 @@ impl Machine {
     pub(crate) fn stand_in(&self, name: &str, script: &str) {
         self.write(&format!("{name}.sh"), script);
         if !self.path(name).exists() {
-            symlink(repository("ci/launcher/tests/scripts/stand-in"), self.path(name)).unwrap();
+            symlink(repository("ci/build/launcher/tests/scripts/stand-in"), self.path(name)).unwrap();
         }
     }
 

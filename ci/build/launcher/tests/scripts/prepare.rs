@@ -1,4 +1,4 @@
-//! `ci/prepare` on a machine without clang.
+//! `ci/build/prepare` on a machine without clang.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -14,7 +14,7 @@ fn prepare(manager: &str, user: u32) -> (Machine, Command) {
     machine.stand_in(&format!("bin/{manager}"), "echo progress");
     machine.stand_in("bin/id", &format!("echo {user}"));
     machine.stand_in("bin/sudo", "");
-    let mut command = machine.command(repository("ci/prepare"));
+    let mut command = machine.command(repository("ci/build/prepare"));
     command.arg("clang");
     (machine, command)
 }

@@ -5,7 +5,10 @@ use std::fs;
 use super::{assert_none, repository_files, root};
 
 /// Files whose paths are those of earlier releases, or examples.
-const UNCHECKED: &[&str] = &["ci/releases/corrected/", "ci/tests/integration/tidy/paths.rs"];
+const UNCHECKED: &[&str] = &[
+    "ci/release/compatibility/corrected/",
+    "ci/xtask/tests/integration/tidy/paths.rs",
+];
 
 /// What precedes a path of an earlier release in the check of compatibility.
 const IN_EARLIER_RELEASE: &[&str] = &["run_previous ", "$previous/", "$previous\"/", "$source/"];
