@@ -109,10 +109,12 @@ def test_buffering_proxy_causes_polling_without_a_busy_loop(holdfast_server, pro
     proxied.respond("closed", "a")
     follow = proxied.follow(["closed", "later"])
     assert take(follow, 1) == ["a"]
-    threading.Timer(1.5, proxied.respond, ["later", "b"]).start()
+    responder = threading.Timer(1.5, proxied.respond, ["later", "b"])
+    responder.start()
     assert take(follow, 1) == ["b"]
     assert 1 <= sum("long-poll" in request.path for request in proxy.requests) <= 3
     until(lambda: proxied.stream("later").info().closed)
+    responder.join()
 
 
 def test_live_read_leaves_a_node_at_which_another_request_times_out(proxy, url, stream):
