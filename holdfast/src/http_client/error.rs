@@ -1,10 +1,12 @@
 //! Errors of the HTTP client. No message contains credentials.
 
-use std::time::Duration;
+use std::{error::Error, io, time::Duration};
 
 use rustls::CertificateError;
 
-use super::{BoxError, redirect::REDIRECTS_MAX, root_cause, tls_error, verifier::TrustError};
+use super::{redirect::REDIRECTS_MAX, verifier::TrustError};
+
+pub(super) type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Why a request has no complete response.
 #[derive(Debug, thiserror::Error)]
@@ -40,4 +42,20 @@ fn cause(error: &BoxError) -> String {
         }
         _ => root_cause(error.as_ref()).to_string(),
     }
+}
+
+pub(crate) fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+    std::iter::successors(Some(error), |&error| error.source())
+        .last()
+        .unwrap_or(error)
+}
+
+/// The TLS error behind a failed request, if there is one.
+pub(crate) fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
+    let mut cause = root_cause(error);
+    // `io::Error::source` skips the error that it wraps.
+    while let Some(wrapped) = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        cause = wrapped;
+    }
+    cause.downcast_ref()
 }

@@ -19,7 +19,10 @@ use net::rt;
 use rustls::ClientConfig;
 use tower_service::Service;
 
-use super::{BoxError, host_and_port, redirect, root_cause};
+use super::{
+    error::{BoxError, root_cause},
+    host_and_port, redirect,
+};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

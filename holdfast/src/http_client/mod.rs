@@ -15,7 +15,7 @@ pub(crate) mod redirect;
 mod tests;
 pub(crate) mod verifier;
 
-use std::{error::Error, io, time::Duration};
+use std::time::Duration;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -24,12 +24,10 @@ use net::rt::{self, Mutex};
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 
-pub(crate) use error::RequestError;
+pub(crate) use error::{RequestError, root_cause, tls_error};
 pub(crate) use node_transfer::client::headers;
 pub(crate) use node_transfer::client::target::{host_and_port, origin, parse_url};
 pub(crate) use proxy::Proxies;
-
-type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The `User-Agent` of all requests.
 pub(crate) const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
@@ -138,20 +136,4 @@ fn basic_credentials(url: &Uri) -> Option<HeaderValue> {
     let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(decoded))).ok()?;
     value.set_sensitive(true);
     Some(value)
-}
-
-pub(crate) fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
-    std::iter::successors(Some(error), |&error| error.source())
-        .last()
-        .unwrap_or(error)
-}
-
-/// The TLS error behind a failed request, if there is one.
-pub(crate) fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
-    let mut cause = root_cause(error);
-    // `io::Error::source` skips the error that it wraps.
-    while let Some(wrapped) = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
-        cause = wrapped;
-    }
-    cause.downcast_ref()
 }

@@ -107,3 +107,11 @@ pub(super) fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
 pub(super) fn contains(bytes: &[u8], part: &[u8]) -> bool {
     bytes.windows(part.len()).any(|window| window == part)
 }
+
+/// The kinds of blocks, for an error message.
+pub(super) fn labels(blocks: &[Block]) -> String {
+    let mut labels: Vec<&str> = blocks.iter().map(|block| block.label.as_str()).collect();
+    labels.sort_unstable();
+    labels.dedup();
+    labels.join(" and ")
+}

@@ -43,7 +43,7 @@ pub(crate) fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, Defect>
             label: block.label.clone(),
         },
         None => Defect::NoKey {
-            labels: super::labels(&blocks),
+            labels: container::labels(&blocks),
         },
     })
 }

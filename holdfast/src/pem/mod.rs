@@ -25,7 +25,7 @@ use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
 use crate::reload::read_file;
 pub(crate) use chain::{is_issuer, is_self_issued};
-use container::{Block, Container};
+use container::{Block, Container, labels};
 use error::Defect;
 pub(crate) use error::PemError;
 pub(crate) use key::private_key;
@@ -122,12 +122,4 @@ pub(crate) fn key_pair(certificate: Named<'_>, key: Named<'_>) -> Result<KeyPair
     }
     let chain = chain::order(&parsed, leaf).into_iter().map(|at| found[at].clone());
     Ok((chain.collect(), key))
-}
-
-/// The kinds of blocks, for an error message.
-fn labels(blocks: &[Block]) -> String {
-    let mut labels: Vec<&str> = blocks.iter().map(|block| block.label.as_str()).collect();
-    labels.sort_unstable();
-    labels.dedup();
-    labels.join(" and ")
 }

@@ -4,18 +4,22 @@ use std::sync::Arc;
 
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
-    crypto::{CryptoProvider, ring},
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use super::{NODE_PROTOCOL, PeerConfigs, error::TlsError, validation::Validated};
+use super::{
+    error::TlsError,
+    validation::{Validated, provider},
+};
+
+/// The protocol of connections between nodes, by its name in the TLS handshake.
+pub(super) const NODE_PROTOCOL: &[u8] = b"holdfast-node/1";
+
+/// The configurations of the two sides of a connection between nodes.
+pub(super) type PeerConfigs = (Arc<ServerConfig>, Arc<ClientConfig>);
 
 /// What clients can speak over TLS.
 const CLIENT_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
-
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
 
 /// The configuration for clients. With `admits_uncertified`, the handshake succeeds without a client certificate.
 pub(super) fn for_clients(own: &Validated, admits_uncertified: bool) -> Result<Arc<ServerConfig>, TlsError> {

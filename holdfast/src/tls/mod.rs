@@ -18,19 +18,14 @@ use net::{
     rt::{Mutex, TcpStream},
 };
 use node::config::{ClientCaExempt, Cluster, Config, PlainConnections};
-use rustls::{CertificateError, ClientConfig, ServerConfig, pki_types::ServerName, server::Acceptor};
+use rustls::{CertificateError, ServerConfig, pki_types::ServerName, server::Acceptor};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use crate::{Failure, reload::Source, settings::resolved_verbatim};
+use configs::{NODE_PROTOCOL, PeerConfigs};
 use error::TlsError;
 use shared_secret::{SecretKeys, Secrets};
 use validation::{Files, Validated};
-
-/// The protocol of connections between nodes, by its name in the TLS handshake.
-const NODE_PROTOCOL: &[u8] = b"holdfast-node/1";
-
-/// The configurations of the two sides of a connection between nodes.
-type PeerConfigs = (Arc<ServerConfig>, Arc<ClientConfig>);
 
 /// TLS of a node.
 struct Tls {

@@ -1,19 +1,19 @@
 //! `holdfast export` and `holdfast import`.
 
-use std::{
-    io::{self, IsTerminal},
-    path::{Path, PathBuf},
-};
+use std::path::PathBuf;
 
 use clap::Args;
 use node_transfer::{
-    Failure, Notice, Plan, Selection, ServerSource, Source, Transfer,
-    archive::{Archive, ArchiveWriter, OnDamage, is_stdin, is_stdout},
+    Failure, Notice, Plan, Selection, ServerSource, Transfer,
+    archive::{Archive, ArchiveWriter, OnDamage, is_stdin},
     erasure,
     text::counted,
 };
 
-use super::{NAMES_HELP, STREAMS_HELP, TargetArgs, TransferArgs, VERIFY_HELP, select, summarize};
+use super::{
+    NAMES_HELP, STREAMS_HELP, TargetArgs, TransferArgs, VERIFY_HELP, select, summarize,
+    target::{create, write},
+};
 use crate::cli::{ConfirmArgs, IoStreams, ServerArgs, Variables, client::Server};
 
 /// Arguments of `holdfast export`.
@@ -148,42 +148,4 @@ impl ImportArgs {
         }
         transfer.import(archive, &remote).await
     }
-}
-
-/// Writes a past state of streams to an archive, unless that would drop data from it.
-pub(super) async fn write(
-    file: &Path,
-    exported_ms: Option<u64>,
-    source: impl Source,
-    transfer: &Transfer,
-    io: &mut IoStreams,
-) -> Result<(), Failure> {
-    let archive = create(file, exported_ms, transfer, io)?;
-    transfer.run(source, &archive).await?;
-    archive.check_nothing_lost()?;
-    if transfer.dry_run { Ok(()) } else { archive.finish() }
-}
-
-/// If the archive takes the standard output, all that is printed later goes to standard error.
-#[expect(clippy::disallowed_methods, reason = "a file of the user")]
-fn create<'a>(
-    file: &Path,
-    exported_ms: Option<u64>,
-    transfer: &'a Transfer,
-    io: &mut IoStreams,
-) -> Result<ArchiveWriter<'a>, Failure> {
-    // What is written to a pipe cannot be taken back.
-    if transfer.dry_run && (is_stdout(file) || (file.exists() && !file.is_file() && !file.is_dir())) {
-        return ArchiveWriter::to_pipe(Box::new(io::sink()), exported_ms, &transfer.report);
-    }
-    if !is_stdout(file) {
-        return ArchiveWriter::create(file, exported_ms, &transfer.report);
-    }
-    if io.is_interactive && io::stdout().is_terminal() {
-        return Err(Failure::misused(
-            "standard output is a terminal: redirect it, or name a file",
-        ));
-    }
-    let stdout = std::mem::replace(&mut io.stdout, Box::new(io::stderr()));
-    ArchiveWriter::to_pipe(stdout, exported_ms, &transfer.report)
 }

@@ -6,7 +6,7 @@ use net::clock::SystemClock;
 use node::replication::Salvaged;
 use node_transfer::{Failure, Selection, Transfer, backup::Undo};
 
-use super::{archive, summarize};
+use super::{summarize, target};
 use crate::cli::{IoStreams, console::StandardError};
 
 /// Writes the intact streams to an archive, and then names what it lacks.
@@ -21,7 +21,7 @@ pub(crate) async fn save_salvaged(
 ) -> Result<(), Failure> {
     let transfer = Transfer::new(Selection::All, Arc::new(SystemClock), StandardError::share(json, io));
     let (undo, losses) = Undo::salvage(salvaged, &transfer).await?;
-    archive::write(file, None, undo.source(&transfer)?, &transfer, io).await?;
+    target::write(file, None, undo.source(&transfer)?, &transfer, io).await?;
     for loss in &losses {
         transfer.report.fail(loss);
     }
