@@ -22,11 +22,6 @@ pub async fn resolve(addr: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-pub(super) fn parse(addr: &str) -> io::Result<SocketAddr> {
-    addr.parse()
-        .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("invalid address `{addr}`")))
-}
-
 /// The result of the first attempt that succeeds. The others are cancelled.
 pub(super) async fn first_success<T, F: Future<Output = io::Result<T>>>(
     addresses: &[SocketAddr],
@@ -74,7 +69,7 @@ mod tests {
     use std::future::pending;
 
     use super::*;
-    use crate::rt::block_on;
+    use crate::rt::{block_on, engine::parse};
 
     fn addresses(text: &str) -> Vec<SocketAddr> {
         text.split_whitespace().map(|addr| parse(addr).unwrap()).collect()

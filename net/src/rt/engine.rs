@@ -79,7 +79,7 @@ pub trait Engine: Send + Sync {
 
     /// The addresses of `host:port`. By default the host must be an IP address.
     fn resolve(&self, addr: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
-        Box::pin(std::future::ready(super::dial::parse(addr).map(|addr| vec![addr])))
+        Box::pin(std::future::ready(parse(addr).map(|addr| vec![addr])))
     }
 
     /// Connects to an address.
@@ -150,6 +150,20 @@ pub(crate) fn with<T>(use_engine: impl FnOnce(Option<&Arc<dyn Engine>>) -> T) ->
     ENGINE.with(|current| use_engine(current.borrow().as_ref()))
 }
 
+impl Quantum {
+    /// The size to use.
+    #[must_use]
+    pub fn get(&self) -> usize {
+        with(|engine| engine.map_or(self.max, |engine| engine.quantum(self)))
+    }
+
+    /// The same as a `u64`.
+    #[must_use]
+    pub fn get_u64(&self) -> u64 {
+        self.get() as u64
+    }
+}
+
 /// Leaves the engine when it is dropped.
 #[must_use = "the engine is left when the guard is dropped"]
 pub struct Guard {
@@ -169,4 +183,10 @@ impl fmt::Debug for Guard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Guard")
     }
+}
+
+/// Parses `IP:port`, without name resolution.
+pub(super) fn parse(addr: &str) -> io::Result<SocketAddr> {
+    addr.parse()
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("invalid address `{addr}`")))
 }

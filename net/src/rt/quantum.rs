@@ -3,8 +3,6 @@
 use std::ops::RangeInclusive;
 use std::panic::Location;
 
-use super::engine;
-
 /// The size of a page, batch or piece, in items or bytes.
 ///
 /// Every size in its range gives the same results, and the largest is the most efficient, so tokio uses that. Another engine may choose
@@ -12,7 +10,7 @@ use super::engine;
 #[derive(Clone, Copy, Debug)]
 pub struct Quantum {
     min: usize,
-    max: usize,
+    pub(super) max: usize,
     file: &'static str,
 }
 
@@ -26,18 +24,6 @@ impl Quantum {
             max: *sizes.end(),
             file: Location::caller().file(),
         }
-    }
-
-    /// The size to use.
-    #[must_use]
-    pub fn get(&self) -> usize {
-        engine::with(|engine| engine.map_or(self.max, |engine| engine.quantum(self)))
-    }
-
-    /// The same as a `u64`.
-    #[must_use]
-    pub fn get_u64(&self) -> u64 {
-        self.get() as u64
     }
 
     /// The valid sizes.

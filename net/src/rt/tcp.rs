@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::either::Either::{self, Left, Right};
 
-use super::dial::{first_success, parse, resolve};
-use super::engine::{self, Conn, Listener};
+use super::dial::{first_success, resolve};
+use super::engine::{self, Conn, Listener, parse};
 use super::{forward_writes, timeout, tokio_backend};
 
 /// A listening socket.

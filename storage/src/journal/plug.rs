@@ -7,29 +7,6 @@ use std::sync::atomic::Ordering;
 
 use super::Journal;
 
-/// So many appends are plugged after one that found another waiting for its sync.
-const PLUGGED_APPENDS: u8 = 16;
-
-/// Whether appends have overlapped recently.
-#[derive(Default)]
-pub(super) struct Overlap {
-    appends_left: u8,
-}
-
-impl Overlap {
-    /// Records an append, and whether another one was waiting for its sync.
-    pub(super) fn record(&mut self, has_sibling: bool) {
-        self.appends_left = match has_sibling {
-            true => PLUGGED_APPENDS,
-            false => self.appends_left.saturating_sub(1),
-        };
-    }
-
-    pub(super) fn is_recent(&self) -> bool {
-        self.appends_left > 0
-    }
-}
-
 /// Wakes the commit loop when it is dropped. A journal has at most one at a time.
 pub struct Plug(Journal);
 

@@ -17,9 +17,7 @@ use super::{
     corruption::ENDS_CHECKPOINT,
     error::JournalError,
     format::{RECORD_HEADER_LEN, REPEATED, RecordHeader, SEGMENT_HEADER_LEN},
-    plug::Overlap,
     record::{Position, Record, RecordKind, RecordLocation},
-    rewrite::Rewrite,
     sync_stats::SyncStats,
 };
 
@@ -105,6 +103,35 @@ pub(super) struct Tail {
     pub(super) capacity: u64,
     /// Whether the last record is a [`RecordKind::Seal`] that began its batch: it proves that everything before was synced.
     pub(super) sealed: bool,
+}
+
+/// So many appends are plugged after one that found another waiting for its sync.
+const PLUGGED_APPENDS: u8 = 16;
+
+/// Whether appends have overlapped recently.
+#[derive(Default)]
+pub(super) struct Overlap {
+    appends_left: u8,
+}
+
+impl Overlap {
+    /// Records an append, and whether another one was waiting for its sync.
+    pub(super) fn record(&mut self, has_sibling: bool) {
+        self.appends_left = match has_sibling {
+            true => PLUGGED_APPENDS,
+            false => self.appends_left.saturating_sub(1),
+        };
+    }
+
+    pub(super) fn is_recent(&self) -> bool {
+        self.appends_left > 0
+    }
+}
+
+/// Bytes that wait for the commit loop to write them in place.
+pub(super) struct Rewrite {
+    pub(super) pieces: Vec<(Position, Bytes)>,
+    pub(super) done: Callback,
 }
 
 /// The state behind the lock.

@@ -13,15 +13,9 @@ use super::{
     Journal, Shared,
     error::{JournalError, WithContext, is_full},
     format::{self, RECORD_HEADER_LEN, RecordHeader, padding},
-    queue::Callback,
+    queue::Rewrite,
     record::{Position, RecordLocation},
 };
-
-/// Bytes that wait for the commit loop to write them in place.
-pub(super) struct Rewrite {
-    pieces: Vec<(Position, Bytes)>,
-    pub(super) done: Callback,
-}
 
 /// A payload as it is stored and checksummed: followed by its padding.
 pub fn with_padding(payload: &[u8]) -> Bytes {
