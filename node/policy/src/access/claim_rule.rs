@@ -7,7 +7,6 @@ use toml::Value;
 use super::{
     claims::Claims,
     grant::{Grant, Right},
-    rules::scope_texts,
     rules_error::EntryError,
     template::Template,
 };
@@ -138,4 +137,19 @@ pub(super) fn collisions(rules: &[ClaimRule]) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// The value of `on` for all streams.
+pub(super) const ALL: &str = "all";
+
+/// The entries of `on`; `None` for all streams.
+pub(super) fn scope_texts(on: &Value) -> Result<Option<Vec<&str>>, EntryError> {
+    match on {
+        Value::String(word) if word.eq_ignore_ascii_case(ALL) => Ok(None),
+        Value::Array(list) if !list.is_empty() => {
+            let texts = list.iter().map(|text| text.as_str().ok_or(EntryError::ScopeList));
+            texts.collect::<Result<_, _>>().map(Some)
+        }
+        _ => Err(EntryError::ScopeList),
+    }
 }

@@ -22,7 +22,7 @@ use serde::Deserialize;
 use toml::Value;
 
 use super::{
-    claim_rule::{self, ClaimRule},
+    claim_rule::{self, ALL, ClaimRule, scope_texts},
     grant::{Grant, Right},
     limits::{Account, Limits},
     policy::{self, Policy},
@@ -105,9 +105,6 @@ table_with_limits!(Token { name: String, sha256: String, expires: Option<Value>,
 table_with_limits!(Anonymous { on: Value, rights: Vec<String> });
 table_with_limits!(Bucket { name: String });
 table_with_limits!(Jwt { rule: Option<Vec<claim_rule::Table>> });
-
-/// The value of `on` for all streams.
-const ALL: &str = "all";
 
 impl Rules {
     /// Parses a file.
@@ -282,18 +279,6 @@ impl NewToken<'_> {
             expires.unwrap_or_default(),
             Value::from(rights)
         )
-    }
-}
-
-/// The entries of `on`; `None` for all streams.
-pub(super) fn scope_texts(on: &Value) -> Result<Option<Vec<&str>>, EntryError> {
-    match on {
-        Value::String(word) if word.eq_ignore_ascii_case(ALL) => Ok(None),
-        Value::Array(list) if !list.is_empty() => {
-            let texts = list.iter().map(|text| text.as_str().ok_or(EntryError::ScopeList));
-            texts.collect::<Result<_, _>>().map(Some)
-        }
-        _ => Err(EntryError::ScopeList),
     }
 }
 

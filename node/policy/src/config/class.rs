@@ -1,36 +1,9 @@
-//! Classes of settings: how far the nodes of a cluster must agree on each.
+//! Comparison of settings between the nodes of a cluster, according to their [`Class`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{ColdBackend, Config, settings::SETTINGS, unit::parse_duration};
-
-/// How far the nodes of a cluster must agree on a setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
-    /// Each node has its own value.
-    Local,
-    /// Nodes should agree, but different values are safe, so it can be changed by a rolling restart.
-    Rolling,
-    /// Nodes must agree.
-    Same,
-    /// A duration: nodes must agree on whether it is zero. Otherwise as [`Class::Rolling`].
-    SameSwitch,
-    /// It selects the object store, on which nodes must agree. That is verified by its content, since a store can have many names.
-    SameStore,
-}
-
-impl Class {
-    /// As in the documentation.
-    #[cfg(test)]
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Local => "local",
-            Self::Rolling => "rolling",
-            Self::Same | Self::SameSwitch | Self::SameStore => "must agree",
-        }
-    }
-}
+use super::{ColdBackend, Config, setting::Class, settings::SETTINGS, unit::parse_duration};
 
 impl Config {
     /// The settings that are compared between the nodes of a cluster, as written in the file. Secrets are never sent.

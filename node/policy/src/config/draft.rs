@@ -13,8 +13,8 @@ use super::{
     setting::{Setting, VARIABLE_PREFIX},
     settings::SETTINGS,
     suggest::suggestion,
-    translate::Peer,
-    ursula, validate,
+    ursula::{self, Peer},
+    validate,
 };
 
 #[derive(Default)]

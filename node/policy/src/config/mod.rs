@@ -8,7 +8,7 @@
 //! | `settings` | the table of all settings, from which everything else follows |
 //! | `setting`, `format`, `choices`, `unit` | what a row of the table is made of |
 //! | `time` | points in time, as people write them |
-//! | `class` | how far the nodes of a cluster must agree on a setting |
+//! | `class` | comparison of settings between the nodes of a cluster |
 //! | `draft`, `suggest` | reading the sources; the nearest name for a wrong one |
 //! | `validate` | rules between settings |
 //! | `addresses` | addresses as people write them, and those that cannot work together |

@@ -15,9 +15,8 @@ use super::{
         CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogFormat, NodeRole, OnSnapshot, PlainConnections,
         ReadConsistency, S3Addressing, S3Encryption, WriteRouting,
     },
-    class::Class,
     format::{Boolean, List, Number, OneOf, Optional, Secret, Size, Text, Time},
-    setting::{Field, Section, Setting},
+    setting::{Class, Field, Section, Setting},
     unit::{GIB, KIB, MIB, TIB, days, hours, mins, ms, secs},
 };
 

@@ -3,17 +3,16 @@
 use node_model::ids::NodeId;
 use toml::de::DeValue;
 
-use super::{S3Addressing, draft::Draft, format::Input, problem::Location, ursula::Meaning};
+use super::{
+    S3Addressing,
+    draft::Draft,
+    format::Input,
+    problem::Location,
+    ursula::{Meaning, Peer},
+};
 
 /// The name of a cluster that a file of Ursula defines, where clusters have none.
 const CLUSTER_NAME: &str = "ursula";
-
-/// A node of the cluster in `raft.peers`.
-pub(super) struct Peer {
-    node_id: NodeId,
-    /// Host and port.
-    address: String,
-}
 
 impl Draft {
     /// Reads the value of `key`, whose meaning stands under `name`: the key itself, or a section.

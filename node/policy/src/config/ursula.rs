@@ -2,6 +2,7 @@
 
 use super::{setting, settings::SETTINGS};
 use Meaning::{Nothing, Peers, Setting};
+use node_model::ids::NodeId;
 
 /// The Holdfast equivalent of an Ursula setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +148,13 @@ pub(super) fn variable(name: &str) -> Option<&'static setting::Setting> {
 pub(super) fn word(setting: &str, word: &str) -> Option<&'static str> {
     let found = WORDS.iter().find(|(of, theirs, _)| *of == setting && *theirs == word);
     found.map(|(_, _, own)| *own)
+}
+
+/// A node of the cluster in `raft.peers`.
+pub(super) struct Peer {
+    pub(super) node_id: NodeId,
+    /// Host and port.
+    pub(super) address: String,
 }
 
 #[cfg(test)]

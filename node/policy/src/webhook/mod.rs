@@ -2,7 +2,7 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `sender`, `reply`, `slots` | one delivery attempt; its response; the limits on attempts in flight |
+//! | `sender`, `reply`, `slots` | one delivery attempt; its response or error; the limits on attempts in flight |
 //! | `transport` | name resolution and TLS, which the environment supplies |
 //! | `policy`, `address`, `url` | the address policy, as pure functions |
 //! | `key_ring`, `signature` | signing keys and their rotation; the signature header and the JWKS |
@@ -20,8 +20,8 @@ mod url;
 pub use address::{InvalidNetwork, Network};
 pub use key_ring::{KeyRing, Rotation};
 pub use policy::AddressPolicy;
-pub use reply::{Reply, RetryAfter};
-pub use sender::{DeliveryError, Sender};
+pub use reply::{DeliveryError, Reply, RetryAfter};
+pub use sender::Sender;
 pub use signature::{InvalidSignature, Jwk, Jwks};
 pub use slots::{DeliveryLimits, Slot};
 pub use transport::{LoopbackWebhooks, Webhooks};

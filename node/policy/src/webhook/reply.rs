@@ -1,8 +1,8 @@
-//! The response to a webhook.
+//! The result of a delivery attempt: the response of the receiver, or an error.
 
 use std::{
-    io::Read,
-    time::{SystemTime, UNIX_EPOCH},
+    io::{self, Read},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
@@ -11,10 +11,13 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde_json::Value;
 
-use super::sender::DeliveryError;
+use super::url::UrlRejected;
 
 /// For the head of a response, and for its body before and after decoding.
 pub(super) const RESPONSE_BYTES_MAX: usize = 64 * 1024;
+
+/// For the connection to each address, and for the TLS handshake.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A 2xx response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,6 +69,78 @@ impl RetryAfter {
             Self::Delay(delay_ms) => delay_ms,
             Self::At(at_ms) => at_ms.saturating_sub(now_ms),
         }
+    }
+}
+
+/// Why an attempt failed. Messages are shown to clients, so they contain nothing that the receiver sent except its status code.
+#[derive(Debug, thiserror::Error)]
+pub enum DeliveryError {
+    /// The address policy does not allow the host.
+    #[error(transparent)]
+    Rejected(#[from] UrlRejected),
+    /// The host has no address.
+    #[error("cannot resolve the webhook host: {0}")]
+    Resolve(io::Error),
+    /// No address accepted the connection.
+    #[error("cannot connect to the receiver: {}", .0.kind())]
+    Connect(io::Error),
+    /// The TLS handshake failed.
+    #[error("TLS handshake with the receiver failed: {0}")]
+    Tls(io::Error),
+    /// The connection or the TLS handshake took too long.
+    #[error("no connection to the receiver within {} s", CONNECT_TIMEOUT.as_secs())]
+    ConnectTimeout,
+    /// The connection was closed, or the response is not HTTP.
+    #[error("no valid response from the receiver: {0}")]
+    Http(#[from] hyper::Error),
+    /// The request cannot be encoded.
+    #[error("invalid webhook request: {0}")]
+    Request(#[from] http::Error),
+    /// The status is not 2xx.
+    #[error("receiver responded with status {status}")]
+    Status {
+        /// The status code.
+        status: u16,
+        /// When the receiver wants the next request.
+        retry_after: Option<RetryAfter>,
+    },
+    /// The body of the response cannot be decoded.
+    #[error("response of the receiver is corrupt, or has another Content-Encoding than gzip or deflate")]
+    Encoding,
+    /// The body of the response is too large.
+    #[error("response of the receiver exceeds {} KiB", RESPONSE_BYTES_MAX / 1024)]
+    ResponseTooLarge,
+}
+
+impl DeliveryError {
+    /// Whether the receiver takes no requests now, whatever their content.
+    #[must_use]
+    pub fn is_unavailable(&self) -> bool {
+        match self {
+            Self::Rejected(_)
+            | Self::Resolve(_)
+            | Self::Connect(_)
+            | Self::Tls(_)
+            | Self::ConnectTimeout
+            | Self::Request(_) => true,
+            Self::Status { status, retry_after } => *status == 429 || retry_after.is_some(),
+            Self::Http(_) | Self::Encoding | Self::ResponseTooLarge => false,
+        }
+    }
+
+    /// Whether it is typical of a receiver that has crashed, or of a proxy or platform whose application is down.
+    #[must_use]
+    pub fn may_be_outage(&self) -> bool {
+        match self {
+            Self::Status { status, .. } => matches!(status, 300..=399 | 401 | 403..=405 | 408 | 502..),
+            _ => matches!(self, Self::Http(_)),
+        }
+    }
+
+    /// Whether the receiver has rejected the request for its size.
+    #[must_use]
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, Self::Status { status: 413, .. })
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Redirects are not followed and proxies are not used, because either would bypass the policy.
 
-use std::{future, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{future, io, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use http::{Request, header};
@@ -15,86 +15,11 @@ use net::{
 
 use super::{
     policy::AddressPolicy,
-    reply::{self, RESPONSE_BYTES_MAX, Reply, RetryAfter},
+    reply::{self, CONNECT_TIMEOUT, DeliveryError, RESPONSE_BYTES_MAX, Reply},
     slots::{DeliveryLimits, Slot, Slots},
     transport::Webhooks,
     url::{Host, UrlRejected, WebhookUrl},
 };
-
-/// For the connection to each address, and for the TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Why an attempt failed. Messages are shown to clients, so they contain nothing that the receiver sent except its status code.
-#[derive(Debug, thiserror::Error)]
-pub enum DeliveryError {
-    /// The address policy does not allow the host.
-    #[error(transparent)]
-    Rejected(#[from] UrlRejected),
-    /// The host has no address.
-    #[error("cannot resolve the webhook host: {0}")]
-    Resolve(io::Error),
-    /// No address accepted the connection.
-    #[error("cannot connect to the receiver: {}", .0.kind())]
-    Connect(io::Error),
-    /// The TLS handshake failed.
-    #[error("TLS handshake with the receiver failed: {0}")]
-    Tls(io::Error),
-    /// The connection or the TLS handshake took too long.
-    #[error("no connection to the receiver within {} s", CONNECT_TIMEOUT.as_secs())]
-    ConnectTimeout,
-    /// The connection was closed, or the response is not HTTP.
-    #[error("no valid response from the receiver: {0}")]
-    Http(#[from] hyper::Error),
-    /// The request cannot be encoded.
-    #[error("invalid webhook request: {0}")]
-    Request(#[from] http::Error),
-    /// The status is not 2xx.
-    #[error("receiver responded with status {status}")]
-    Status {
-        /// The status code.
-        status: u16,
-        /// When the receiver wants the next request.
-        retry_after: Option<RetryAfter>,
-    },
-    /// The body of the response cannot be decoded.
-    #[error("response of the receiver is corrupt, or has another Content-Encoding than gzip or deflate")]
-    Encoding,
-    /// The body of the response is too large.
-    #[error("response of the receiver exceeds {} KiB", RESPONSE_BYTES_MAX / 1024)]
-    ResponseTooLarge,
-}
-
-impl DeliveryError {
-    /// Whether the receiver takes no requests now, whatever their content.
-    #[must_use]
-    pub fn is_unavailable(&self) -> bool {
-        match self {
-            Self::Rejected(_)
-            | Self::Resolve(_)
-            | Self::Connect(_)
-            | Self::Tls(_)
-            | Self::ConnectTimeout
-            | Self::Request(_) => true,
-            Self::Status { status, retry_after } => *status == 429 || retry_after.is_some(),
-            Self::Http(_) | Self::Encoding | Self::ResponseTooLarge => false,
-        }
-    }
-
-    /// Whether it is typical of a receiver that has crashed, or of a proxy or platform whose application is down.
-    #[must_use]
-    pub fn may_be_outage(&self) -> bool {
-        match self {
-            Self::Status { status, .. } => matches!(status, 300..=399 | 401 | 403..=405 | 408 | 502..),
-            _ => matches!(self, Self::Http(_)),
-        }
-    }
-
-    /// Whether the receiver has rejected the request for its size.
-    #[must_use]
-    pub fn is_too_large(&self) -> bool {
-        matches!(self, Self::Status { status: 413, .. })
-    }
-}
 
 /// Sends the webhooks of a node.
 pub struct Sender {

@@ -1,6 +1,9 @@
 //! Attempts against receivers that each test starts on loopback.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    time::Duration,
+};
 
 use futures_util::{
     FutureExt,
