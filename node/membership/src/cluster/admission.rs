@@ -1,88 +1,26 @@
 //! Admission: nodes that ask to join, and what a node makes of a new roster.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-    time::Duration,
-};
+use std::{collections::BTreeMap, io};
 
 use net::rt::Instant;
-use node_model::ids::{MemberId, NodeId};
+use node_model::ids::NodeId;
 use node_policy::config::NodeRole;
 
 use super::{
     ClusterMembership,
     extension::HelloExtension,
     identity_file::Identity,
-    object_stores::{DeclaredStore, StoreName},
+    join_requests::{JoinRequest, Screening},
+    object_stores::StoreName,
     rejection::not_admitted,
     roster::{JoiningNode, Roster},
     shared_settings::SharedSettings,
 };
-use crate::identity::{Exclusion, Hello, Mark, UniqueId};
+use crate::identity::{Exclusion, Hello, Mark};
 use crate::peer::{HandshakePolicy, Peers};
-
-/// How long a node counts as one that asks, after it last did.
-const ASKS_FOR: Duration = Duration::from_secs(5);
 
 /// Most nodes to remember that ask to join. A peer may claim any number.
 const APPLICANTS_MAX: usize = 100;
-
-/// What a node knows of the roster and of other nodes that want to be on it.
-#[derive(Default)]
-pub(super) struct Admission {
-    /// Data directories that must not come back.
-    former: BTreeMap<UniqueId, NodeId>,
-    /// The edge nodes that hold no replica.
-    edges: BTreeSet<MemberId>,
-    /// Whether a roster was read since the start.
-    has_roster: bool,
-    /// Nodes that have asked to join, by number.
-    requests: BTreeMap<NodeId, Screening>,
-}
-
-/// A request to join, with what decides whether the node may.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JoinRequest {
-    pub joining_node: JoiningNode,
-    /// Why its version or its settings do not fit into this cluster, if so.
-    pub conflict: Option<String>,
-    pub store: DeclaredStore,
-    /// The mark of its start, and whether that is in its object store yet. `None`: its version puts none.
-    pub mark: Option<(Mark, bool)>,
-}
-
-struct Screening {
-    request: JoinRequest,
-    /// When the node last asked.
-    asked: Instant,
-    /// `None` until the request is decided. The error says why it is rejected.
-    result: Option<Result<(), String>>,
-}
-
-impl Admission {
-    /// Whether a directory has left the cluster.
-    pub(super) fn has_left(&self, data: UniqueId) -> bool {
-        self.former.contains_key(&data)
-    }
-
-    /// Whether a member is an edge node that holds no replica, and so needs no object store.
-    pub(super) fn is_edge(&self, member: MemberId) -> bool {
-        self.edges.contains(&member)
-    }
-
-    /// A member with this number has connected, so the request may be that of a mistaken start with another directory. A node that
-    /// still runs asks again.
-    pub(super) fn forget_request(&mut self, node: NodeId) {
-        self.requests.remove(&node);
-    }
-
-    /// The requests of the nodes that still ask.
-    fn current(&mut self) -> &mut BTreeMap<NodeId, Screening> {
-        self.requests.retain(|_, it| it.asked.elapsed() < ASKS_FOR);
-        &mut self.requests
-    }
-}
 
 impl ClusterMembership {
     /// Takes over a newer roster: its members are connected from now on, and others no longer. If this node has left, it ends.

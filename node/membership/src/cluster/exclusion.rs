@@ -1,11 +1,19 @@
 //! Exclusion: a node learns that its data directory can never be a member again, and exits.
 
-use std::io;
+use std::{io, sync::Arc};
 
 use net::rt;
 use node_policy::config::NodeRole;
+use storage::disk::Disk;
 
-use super::{ClusterMembership, DeclaredStore, object_stores::StoreName, rejection::Excluded, startup::Peer};
+use super::{
+    ClusterMembership, DeclaredStore,
+    identity_file::{NAME, STOP_REASON, STOPPED},
+    object_stores::StoreName,
+    rejection::Excluded,
+    startup::Peer,
+    text_file::write_new,
+};
 use crate::identity::{Exclusion, UniqueId};
 use crate::peer::HandshakePolicy;
 
@@ -124,5 +132,16 @@ impl ClusterMembership {
             }
             self.0.changed.notified().await;
         }
+    }
+
+    /// Marks a data directory, durably, as one that must not be started again, with the reason. Its data stays.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub async fn stop_for_good(disk: Arc<dyn Disk>, why: String) -> io::Result<()> {
+        // The reason first: the new name of the identity is what marks the directory.
+        write_new(&*disk, STOP_REASON, why + "\n").await?;
+        disk.rename(NAME, STOPPED).await?;
+        disk.sync_dir("").await
     }
 }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 
 use super::{
-    ClusterMembership, MembershipSettings,
+    MembershipSettings,
     layout::Layout,
     rejection::Rejection,
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
@@ -32,9 +32,9 @@ const FILE: TextFile = TextFile {
 };
 /// The name of the file in a directory that must not be started again. Older programs, which do not know this name,
 /// report it missing.
-const STOPPED: &str = "identity.stopped";
+pub(super) const STOPPED: &str = "identity.stopped";
 /// The file that says why it must not.
-const STOP_REASON: &str = "stopped";
+pub(super) const STOP_REASON: &str = "stopped";
 /// The folder of the journal. The identity exists before any file in it.
 pub(super) const JOURNAL: &str = "journal";
 
@@ -379,25 +379,12 @@ async fn read_text(disk: &dyn Disk, name: &str) -> io::Result<Option<String>> {
     Ok(Some(String::from_utf8_lossy(&bytes).trim_end().to_owned()))
 }
 
-impl ClusterMembership {
-    /// Marks a data directory, durably, as one that must not be started again, with the reason. Its data stays.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub async fn stop_for_good(disk: Arc<dyn Disk>, why: String) -> io::Result<()> {
-        // The reason first: the new name of the identity is what marks the directory.
-        write_new(&*disk, STOP_REASON, why + "\n").await?;
-        disk.rename(NAME, STOPPED).await?;
-        disk.sync_dir("").await
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::identity::Member;
+    use crate::{cluster::ClusterMembership, identity::Member};
 
     /// Golden: version 1 wrote it.
     const GOLDEN: &str = r#"holdfast identity 1

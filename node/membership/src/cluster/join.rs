@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::future::{BoxFuture, join_all};
 use net::rt::{self, Backoff, Instant};
-use node_model::ids::{GroupId, MemberId};
+use node_model::ids::{GroupId, MemberId, NodeId};
 use node_policy::decision_row::DecisionRow;
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
     rejection::Excluded,
     startup::{Data, Peer, Responses, Step},
 };
-use crate::identity::{BootstrapRecord, Member, UniqueId};
+use crate::identity::{BootstrapRecord, Member, Restore, RestorePlan, RestoredCluster, UniqueId};
 use crate::peer::{HandshakePolicy, Peers};
 
 /// The pause between two rounds of questions.
@@ -29,6 +29,9 @@ const ROUTE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The pause between two searches of the S3 bucket for a backup.
 const BACKUP_CHECK_PAUSE: Duration = Duration::from_secs(5);
+
+/// For how many of the longest pauses between two connection attempts a node listens.
+const LISTEN_ATTEMPTS: u32 = 3;
 
 const LISTENING: &str = "this node is listening for members of an existing cluster before it bootstraps a new one";
 
@@ -310,6 +313,66 @@ impl ClusterMembership {
             }
         }
         unanswered
+    }
+
+    /// How long a node must listen for every running member to connect.
+    pub(super) fn listen_for(&self) -> Duration {
+        self.options().backoff_max * LISTEN_ATTEMPTS
+    }
+
+    /// The addresses of running members of this cluster, by node number. `addresses` are asked besides those that this directory and its
+    /// configuration name. The caller must accept peer connections meanwhile.
+    pub async fn running_members(&self, mut addresses: BTreeSet<String>) -> BTreeMap<NodeId, String> {
+        let Some(record) = self.bootstrap_record() else {
+            return BTreeMap::new();
+        };
+        addresses.extend(self.0.settings.other_routes());
+        addresses.extend(record.addresses().into_values());
+        let own = self.identity().data;
+        let running = || self.observed().witnesses.members_of(record.cluster, own);
+        // Every response is recorded as a witness if it is one.
+        let responses = self.ask(addresses.clone()).await;
+        if !running().is_empty() || self.0.settings.cluster_name.is_empty() {
+            return running();
+        }
+        let reported = responses.into_values().flatten();
+        let reported = reported.flat_map(|peer| peer.extension.witnesses.into_values());
+        addresses.extend(reported);
+        rt::sleep(self.listen_for()).await;
+        self.ask(addresses).await;
+        running()
+    }
+
+    /// Checks that this data directory may be used to restore a cluster.
+    ///
+    /// # Errors
+    /// When it belongs to a cluster already.
+    pub fn may_restore(&self) -> Result<(), BootstrapError> {
+        match self.bootstrap_record() {
+            None => Ok(()),
+            Some(record) => Err(BootstrapError::InUse {
+                cluster: record.cluster,
+            }),
+        }
+    }
+
+    /// Stores in an unused data directory that its node restores a cluster.
+    ///
+    /// # Errors
+    /// When the directory belongs to a cluster already, or the disk fails.
+    pub async fn restore(&self, restored: RestoredCluster, plan: RestorePlan) -> Result<(), BootstrapError> {
+        self.may_restore()?;
+        let restore = |identity: Identity| Identity {
+            restored: Some(restored),
+            restore_plan: (plan != RestorePlan::default()).then_some(plan),
+            restore: Some(Restore {
+                count: restored.generation,
+                origin: identity.data,
+            }),
+            refill: None,
+            ..identity
+        };
+        Ok(self.replace(restore).await?)
     }
 }
 

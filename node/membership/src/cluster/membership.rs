@@ -12,7 +12,7 @@ use std::{
 
 use net::{
     rng::RngSource,
-    rt::{self, Mutex, MutexGuard},
+    rt::{self, Instant, Mutex, MutexGuard},
 };
 use node_model::ids::{MemberId, NodeId};
 use node_policy::config::{Config, VOTERS_DEFAULT};
@@ -22,9 +22,9 @@ use storage::disk::Disk;
 use tokio::sync::{Notify, OnceCell};
 
 use super::{
-    BootstrapError, MembershipSettings,
-    admission::Admission,
+    MembershipSettings,
     identity_file::{Identity, IdentityError},
+    join_requests::Admission,
     log_format::{FormatAgreement, LOG_FORMAT_MEMBERSHIP_CHANGES},
     object_stores::StoreName,
     promises::Promises,
@@ -286,38 +286,6 @@ impl ClusterMembership {
         self.observed().warnings.clone()
     }
 
-    /// Checks that this data directory may be used to restore a cluster.
-    ///
-    /// # Errors
-    /// When it belongs to a cluster already.
-    pub fn may_restore(&self) -> Result<(), BootstrapError> {
-        match self.bootstrap_record() {
-            None => Ok(()),
-            Some(record) => Err(BootstrapError::InUse {
-                cluster: record.cluster,
-            }),
-        }
-    }
-
-    /// Stores in an unused data directory that its node restores a cluster.
-    ///
-    /// # Errors
-    /// When the directory belongs to a cluster already, or the disk fails.
-    pub async fn restore(&self, restored: RestoredCluster, plan: RestorePlan) -> Result<(), BootstrapError> {
-        self.may_restore()?;
-        let restore = |identity: Identity| Identity {
-            restored: Some(restored),
-            restore_plan: (plan != RestorePlan::default()).then_some(plan),
-            restore: Some(Restore {
-                count: restored.generation,
-                origin: identity.data,
-            }),
-            refill: None,
-            ..identity
-        };
-        Ok(self.replace(restore).await?)
-    }
-
     /// The last restore or forced recovery of the cluster.
     pub fn last_restore(&self) -> Option<Restore> {
         self.0.restore.get().copied()
@@ -502,5 +470,31 @@ impl ClusterMembership {
             Ok(())
         });
         replacing.await.map_err(io::Error::other)?
+    }
+
+    /// The longest lease that the other members' promises cover now.
+    pub fn lease_limit(&self) -> Duration {
+        self.promises().lease_limit(Instant::now())
+    }
+
+    /// Forgets a longer promise of an earlier start once it has expired, so that the next start need not wait for it.
+    pub async fn expire_earlier_promise(self) {
+        let own = self.0.settings.shared.promise();
+        if self.earlier_promise() <= own {
+            return;
+        }
+        let began = Instant::now();
+        rt::sleep(self.earlier_promise()).await;
+        let mut starts = self.0.starts.lock().await;
+        // A lease lasts at most half of a promise. The other half allows for the drift of clocks and timers.
+        debug_assert!(
+            began.elapsed() > self.earlier_promise() / 2,
+            "a promise is forgotten while a lease may rest on it"
+        );
+        starts.set_promise(own);
+        let storing = rt::offload(starts.clone().store(self.0.disk.clone())).await;
+        if let Err(error) = storing.map_err(io::Error::other).flatten() {
+            tracing::warn!(%error, "failed to write the file `starts`");
+        }
     }
 }

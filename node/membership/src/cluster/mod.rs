@@ -17,17 +17,17 @@
 //! | `extension` | what a handshake carries besides the hello |
 //! | `exclusion`, `rejection` | stops a node that can no longer be a member; the errors of such nodes |
 //! | `startup` | whether a directory is opened, quarantined, bootstraps or joins a cluster; pure |
-//! | `join` | takes these steps, and follows members that have moved |
+//! | `join` | takes these steps, searches for running members, and follows those that have moved |
 //! | `discovery` | finds nodes outside the routes through DNS, before a bootstrap |
 //! | `roster` | the nodes that the cluster wants, and operations that change them; pure |
 //! | `layout` | the first placement of a new cluster; pure |
 //! | `profiles` | zones and roles of the members, and the first roster |
-//! | `admission` | what a node makes of the roster, and of nodes that ask to join |
+//! | `admission`, `join_requests` | what a node makes of the roster, and of nodes that ask to join; their state |
 //! | `recovery` | the identities of the directories of a forced recovery |
 //! | `carried_file` | what a restore or a forced recovery must not roll back |
 //! | `member_settings` | the settings of all members, for decisions that destroy data |
 //! | `quarantine` | quarantine of corrupt data, after which the node is rebuilt from its peers |
-//! | `witnesses` | nodes that show that the cluster exists; the search for running members |
+//! | `witnesses` | nodes that show that the cluster exists |
 //! | `object_stores` | what nodes say of their object stores in the handshake |
 //! | `promises` | the election timeouts of the members, which limit the lease |
 //! | `log_format` | negotiation of the format of commands in the log |
@@ -41,6 +41,7 @@ mod extension;
 mod handshake_result;
 mod identity_file;
 mod join;
+mod join_requests;
 mod layout;
 mod log_format;
 mod member_settings;
@@ -63,10 +64,10 @@ mod tests;
 mod text_file;
 mod witnesses;
 
-pub use admission::JoinRequest;
 pub use carried_file::Carried;
 pub use identity_file::{IdentityError, Mismatch, NAME as IDENTITY, PendingRecovery};
 pub use join::{BootstrapError, GroupBootstrap, GroupError, Joined};
+pub use join_requests::JoinRequest;
 pub use membership::{ClusterMembership, MembershipStatus};
 pub use object_stores::DeclaredStore;
 pub use recovery::FormerMember;

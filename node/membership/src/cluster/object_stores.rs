@@ -3,14 +3,8 @@
 //! Whether two nodes use the same store is decided by its content (`service::store_check`). Names are compared only with earlier
 //! versions, which do not take part in that.
 
-use std::collections::BTreeSet;
-
-use node_model::ids::{MemberId, NodeId};
 use node_policy::config::{ColdBackend, Config};
 use serde::{Deserialize, Serialize};
-
-use super::ClusterMembership;
-use crate::identity::Mark;
 
 /// The object store of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,45 +57,6 @@ impl DeclaredStore {
     /// Whether the node is known to have an S3 bucket.
     pub fn is_bucket(self) -> bool {
         !matches!(self, Self::Unreported | Self::None)
-    }
-}
-
-impl ClusterMembership {
-    /// The mark of this start.
-    pub fn mark(&self) -> Mark {
-        Mark {
-            data: self.identity().data,
-            start: self.start().token,
-        }
-    }
-
-    /// Tells peers that the mark of this start is in its object store.
-    pub fn set_marked(&self) {
-        self.observed().is_marked = true;
-    }
-
-    /// The other members that may hold replicas, and so need the object store, with what they have declared.
-    pub fn store_users(&self) -> Vec<(MemberId, DeclaredStore)> {
-        let (record, me) = (self.bootstrap_record(), self.member_id());
-        let observed = self.observed();
-        let ours = observed.store.as_ref().unwrap_or(&StoreName::Private);
-        let members = record.into_iter().flat_map(|record| record.members.into_keys());
-        let others = members.filter(|member| *member != me && !observed.admission.is_edge(*member));
-        others
-            .map(|member| (member, ours.compare(observed.stores.get(&member))))
-            .collect()
-    }
-
-    /// A running member that has no object store, and would exit at the first entry that refers to an object. One whose version does
-    /// not report its store is trusted if the cluster has objects already.
-    pub fn member_without_store(&self, reachable: &BTreeSet<MemberId>, has_objects: bool) -> Option<NodeId> {
-        let lacks = |(member, store): &(MemberId, DeclaredStore)| {
-            reachable.contains(member) && (*store == DeclaredStore::None || !store.is_bucket() && !has_objects)
-        };
-        self.store_users()
-            .into_iter()
-            .find(lacks)
-            .map(|(member, _)| member.node())
     }
 }
 

@@ -1,22 +1,23 @@
 //! This node's side of handshakes: what it tells other nodes, and which of them it accepts.
 
-use std::{io, time::Duration};
+use std::{collections::BTreeSet, io, time::Duration};
 
 use futures_util::future::BoxFuture;
 use net::rt;
-use node_model::ids::NodeId;
+use node_model::ids::{MemberId, NodeId};
 
 use super::{
     ClusterMembership,
     extension::HelloExtension,
     handshake_result::{HandshakeResult, evaluate},
     identity_file::Identity,
+    object_stores::{DeclaredStore, StoreName},
     rejection::{Excluded, Rejection},
     shared_settings::SharedSettings,
     starts::StartCheck,
     startup::Peer,
 };
-use crate::identity::{Exclusion, Hello};
+use crate::identity::{Exclusion, Hello, Mark};
 use crate::peer::{self, HandshakePolicy, HandshakeRefusal, PeerOptions};
 
 /// Most other nodes to remember something about. A peer may claim any node id.
@@ -171,6 +172,43 @@ impl ClusterMembership {
                 "a member's settings differ from this node's; use the same values on all nodes and perform a rolling restart"
             );
         }
+    }
+
+    /// The mark of this start.
+    pub fn mark(&self) -> Mark {
+        Mark {
+            data: self.identity().data,
+            start: self.start().token,
+        }
+    }
+
+    /// Tells peers that the mark of this start is in its object store.
+    pub fn set_marked(&self) {
+        self.observed().is_marked = true;
+    }
+
+    /// The other members that may hold replicas, and so need the object store, with what they have declared.
+    pub fn store_users(&self) -> Vec<(MemberId, DeclaredStore)> {
+        let (record, me) = (self.bootstrap_record(), self.member_id());
+        let observed = self.observed();
+        let ours = observed.store.as_ref().unwrap_or(&StoreName::Private);
+        let members = record.into_iter().flat_map(|record| record.members.into_keys());
+        let others = members.filter(|member| *member != me && !observed.admission.is_edge(*member));
+        others
+            .map(|member| (member, ours.compare(observed.stores.get(&member))))
+            .collect()
+    }
+
+    /// A running member that has no object store, and would exit at the first entry that refers to an object. One whose version does
+    /// not report its store is trusted if the cluster has objects already.
+    pub fn member_without_store(&self, reachable: &BTreeSet<MemberId>, has_objects: bool) -> Option<NodeId> {
+        let lacks = |(member, store): &(MemberId, DeclaredStore)| {
+            reachable.contains(member) && (*store == DeclaredStore::None || !store.is_bucket() && !has_objects)
+        };
+        self.store_users()
+            .into_iter()
+            .find(lacks)
+            .map(|(member, _)| member.node())
     }
 }
 

@@ -5,13 +5,10 @@
 //! process that gave it: a node that restarts with a shorter one keeps the earlier one, which the file `starts` records.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::time::Duration;
 
-use net::rt::{self, Instant};
+use net::rt::Instant;
 use node_model::ids::MemberId;
-
-use super::ClusterMembership;
 
 /// The promises of the members that have connected since this node started.
 #[derive(Debug, Default)]
@@ -37,7 +34,7 @@ impl Promises {
 
     /// How old the responses may be on which a lease rests. Half of a promise allows for clock drift, and a response from before an
     /// extension carried the shorter promise.
-    fn lease_limit(&self, now: Instant) -> Duration {
+    pub(super) fn lease_limit(&self, now: Instant) -> Duration {
         let extended_for = self.extended_at.map(|at| now.saturating_duration_since(at));
         let limit = (self.shortest() / 2).min(extended_for.unwrap_or(Duration::MAX));
         debug_assert!(
@@ -45,34 +42,6 @@ impl Promises {
             "a lease of {limit:?} is not covered by {self:?}"
         );
         limit
-    }
-}
-
-impl ClusterMembership {
-    /// The longest lease that the other members' promises cover now.
-    pub fn lease_limit(&self) -> Duration {
-        self.promises().lease_limit(Instant::now())
-    }
-
-    /// Forgets a longer promise of an earlier start once it has expired, so that the next start need not wait for it.
-    pub async fn expire_earlier_promise(self) {
-        let own = self.0.settings.shared.promise();
-        if self.earlier_promise() <= own {
-            return;
-        }
-        let began = Instant::now();
-        rt::sleep(self.earlier_promise()).await;
-        let mut starts = self.0.starts.lock().await;
-        // A lease lasts at most half of a promise. The other half allows for the drift of clocks and timers.
-        debug_assert!(
-            began.elapsed() > self.earlier_promise() / 2,
-            "a promise is forgotten while a lease may rest on it"
-        );
-        starts.set_promise(own);
-        let storing = rt::offload(starts.clone().store(self.0.disk.clone())).await;
-        if let Err(error) = storing.map_err(io::Error::other).flatten() {
-            tracing::warn!(%error, "failed to write the file `starts`");
-        }
     }
 }
 

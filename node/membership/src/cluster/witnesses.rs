@@ -4,20 +4,14 @@
 //! cluster may have other members by now. Those keep dialling every node of their roster. So the node listens for them, and asks the nodes
 //! that it knows which ones they have met.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use net::rt;
 use node_model::ids::NodeId;
 
-use super::ClusterMembership;
 use crate::identity::{Hello, UniqueId};
 
 /// Most witnesses to remember. A peer may claim any number, and one witness suffices.
 const WITNESSES_MAX: usize = 32;
-
-/// For how many of the longest pauses between two connection attempts a node listens.
-const ATTEMPTS: u32 = 3;
 
 struct Witness {
     address: String,
@@ -47,39 +41,11 @@ impl Witnesses {
         let witnesses = self.0.iter();
         witnesses.map(|(node, it)| (*node, it.address.clone())).collect()
     }
-}
 
-impl ClusterMembership {
-    /// How long a node must listen for every running member to connect.
-    pub(super) fn listen_for(&self) -> Duration {
-        self.options().backoff_max * ATTEMPTS
-    }
-
-    /// The addresses of running members of this cluster, by node number. `addresses` are asked besides those that this directory and its
-    /// configuration name. The caller must accept peer connections meanwhile.
-    pub async fn running_members(&self, mut addresses: BTreeSet<String>) -> BTreeMap<NodeId, String> {
-        let Some(record) = self.bootstrap_record() else {
-            return BTreeMap::new();
-        };
-        addresses.extend(self.0.settings.other_routes());
-        addresses.extend(record.addresses().into_values());
-        let own = self.identity().data;
-        let running = || {
-            let observed = self.observed();
-            let members = observed.witnesses.0.iter();
-            let members = members.filter(|(_, it)| it.cluster == Some(record.cluster) && it.data != own);
-            BTreeMap::from_iter(members.map(|(node, it)| (*node, it.address.clone())))
-        };
-        // Every response is recorded as a witness if it is one.
-        let responses = self.ask(addresses.clone()).await;
-        if !running().is_empty() || self.0.settings.cluster_name.is_empty() {
-            return running();
-        }
-        let reported = responses.into_values().flatten();
-        let reported = reported.flat_map(|peer| peer.extension.witnesses.into_values());
-        addresses.extend(reported);
-        rt::sleep(self.listen_for()).await;
-        self.ask(addresses).await;
-        running()
+    /// The addresses of the members of `cluster`, except for the one with the data directory `own`.
+    pub(super) fn members_of(&self, cluster: UniqueId, own: UniqueId) -> BTreeMap<NodeId, String> {
+        let members = self.0.iter();
+        let members = members.filter(|(_, it)| it.cluster == Some(cluster) && it.data != own);
+        members.map(|(node, it)| (*node, it.address.clone())).collect()
     }
 }
