@@ -2,10 +2,11 @@
 //!
 //! [`prepare`] rehearses the restore, makes sure that the cluster is lost, takes its objects over, and notes in an
 //! empty data directory what the node is to restore. The node then bootstraps a cluster like any other, except that it
-//! fills the groups from the backup (`replay`). The other nodes receive them by replication.
+//! fills the groups from the backup (`bootstrap`). The other nodes receive them by replication.
 //!
 //! | file | holds |
 //! |---|---|
+//! | `bootstrap` | fills the groups of a new cluster, and gives them members |
 //! | `clone` | makes an independent cluster from a backup |
 //! | `deletions` | lists what was deleted in the restorable period |
 //! | `error` | why a backup cannot be read or restored |
@@ -16,14 +17,17 @@
 //! | `lifetimes` | restarts TTLs, and finds what expires at once |
 //! | `history` | a replayed backup, with what was deleted on the way |
 //! | `offline` | groups that run without a node |
+//! | `progress` | reports to the operator |
 //! | `reader` | reads a backup |
 //! | `rehearsal` | tries a restore in a scratch directory, before anything is fenced |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
+//! | `request` | what the operator asks for |
 //! | `silence` | shows that a cluster no longer runs |
 //! | `states` | supplies the state of a group to a node that rebuilds its index |
 //! | `timeline` | the restorable period, and the entry that corresponds to a time |
 //! | `verify` | checks that a backup is complete and undamaged |
 
+mod bootstrap;
 mod clone;
 mod deletions;
 mod error;
@@ -34,16 +38,17 @@ mod history;
 mod later;
 mod lifetimes;
 pub(crate) mod offline;
+mod progress;
 mod reader;
 mod registers;
 mod rehearsal;
 mod replay;
+mod request;
 mod silence;
 mod states;
 mod timeline;
 mod verify;
 
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,38 +60,25 @@ use node_raftstore::objects::{Owner, Store};
 use storage::cold::ColdStore;
 use storage::disk::Disk;
 
+pub use bootstrap::RestoringBootstrap;
+pub(crate) use bootstrap::{add_members, make_ready};
 pub use clone::prepare_clone;
 pub use deletions::Deletions;
 pub use error::RestoreError;
 pub use extract::Extraction;
-pub use found::{Found, GroupFound, Target, timestamp};
+pub use found::{Found, Target, timestamp};
 pub use history::{Deletion, DeletionKind, History, Keep, PastCursor, PastStream};
+pub use progress::Progress;
+pub use reader::GroupFound;
 pub(crate) use reader::{BackupReader, Heads};
-pub use rehearsal::Request;
-pub use replay::RestoringBootstrap;
-pub(crate) use replay::{FilledGroups, add_members, last_object_term, make_ready, replay_as_leader, replay_backup};
+pub(crate) use replay::{FilledGroups, last_object_term, replay_as_leader, replay_backup};
+pub use request::Request;
 pub(crate) use silence::Silence;
 pub use states::backup_states;
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
 /// How often a backup is rehearsed that changes meanwhile.
 const REHEARSALS_MAX: u32 = 4;
-
-/// Receives progress reports.
-pub trait Progress: Send {
-    /// `done` steps out of `of` are finished.
-    fn step(&mut self, what: &str, done: u64, of: u64);
-
-    /// Whether to carry out a plan that fences a cluster. Nothing has been changed yet.
-    fn confirm(&mut self, _plan: &dyn Display) -> bool {
-        true
-    }
-}
-
-/// Ignores them.
-impl Progress for () {
-    fn step(&mut self, _: &str, _: u64, _: u64) {}
-}
 
 /// Reports what [`prepare`] would do, or [`prepare_clone`] if `is_clone`. The cluster may be running.
 ///

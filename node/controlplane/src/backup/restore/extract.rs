@@ -73,6 +73,15 @@ impl Extraction {
     }
 }
 
+impl History {
+    /// A history that begins with the extracted groups, and takes over their shutdown.
+    #[must_use]
+    pub fn of(Extraction { found, groups, .. }: &Extraction) -> Self {
+        let generation = found.ends.first().map_or(found.generation, |end| end.generation);
+        Self::of_groups(generation, groups)
+    }
+}
+
 async fn fill(
     groups: &Groups,
     backup: &Arc<BackupReader>,

@@ -10,7 +10,7 @@ use node_raftstore::objects::{Options, Owner, Store};
 use serde::Serialize;
 use storage::cold::ColdStore;
 
-use super::reader::BackupReader;
+use super::reader::{BackupReader, GroupFound};
 use super::{Progress, RestoreError};
 
 /// Selects a backup. The default is the latest one of the only cluster.
@@ -48,19 +48,6 @@ pub struct Found {
     /// The last entry of each group as of that time.
     #[serde(skip)]
     pub(super) ends: Vec<BackupPosition>,
-}
-
-/// How far a group is backed up.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct GroupFound {
-    /// The group.
-    pub group: GroupId,
-    /// The last entry of its log in the backup: every stream of the group is as it was after that.
-    pub index: u64,
-    /// The term of that entry.
-    pub term: u64,
-    /// The time of the backup, in Unix milliseconds: what was acknowledged later is not in it.
-    pub at_ms: u64,
 }
 
 impl Found {

@@ -23,7 +23,7 @@ use node_model::ids::GroupId;
 use node_model::stream::{REGISTRY_GROUP, Retention, StreamName, StreamRow, group_of};
 use node_raftstore::replication::{GroupView, Groups};
 
-use super::{Extraction, RestoreError, registers};
+use super::{RestoreError, registers};
 pub use cursors::PastCursor;
 pub(super) use observer::Observer;
 pub use stream::PastStream;
@@ -101,9 +101,7 @@ pub struct History {
 
 impl History {
     /// A history that begins with these groups, and takes over their shutdown.
-    #[must_use]
-    pub fn of(Extraction { found, groups, .. }: &Extraction) -> Self {
-        let generation = found.ends.first().map_or(found.generation, |end| end.generation);
+    pub(super) fn of_groups(generation: u64, groups: &Groups) -> Self {
         let part = |group| Part {
             generation,
             group,

@@ -10,8 +10,9 @@ use net::rt::Mutex;
 use node_membership::identity::BackupPosition;
 use node_model::ids::GroupId;
 use node_raftstore::objects::{BadObject, ColdReadError, Store, StoreError};
+use serde::Serialize;
 
-use super::{GroupFound, RestoreError};
+use super::RestoreError;
 use crate::{
     backup::format::BACKUP,
     backup::listing::{Listing, compute},
@@ -34,6 +35,19 @@ const UNREACHABLE_MAX: usize = 3;
 
 /// Cached heads of files: each has sections of many groups.
 pub(crate) type Heads = BTreeMap<String, Arc<Head>>;
+
+/// How far a group is backed up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct GroupFound {
+    /// The group.
+    pub group: GroupId,
+    /// The last entry of its log in the backup: every stream of the group is as it was after that.
+    pub index: u64,
+    /// The term of that entry.
+    pub term: u64,
+    /// The time of the backup, in Unix milliseconds: what was acknowledged later is not in it.
+    pub at_ms: u64,
+}
 
 /// The backup of a cluster.
 pub(crate) struct BackupReader {

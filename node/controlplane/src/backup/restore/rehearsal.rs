@@ -15,46 +15,12 @@ use node_raftstore::replication::Groups;
 
 use super::lifetimes::{Lifetimes, sample};
 use super::replay::{FilledGroups, reconcile_groups, replay};
-use super::{BackupReader, Found, Progress, RestoreError, Scratch, Target, later, registers, timestamp, verify};
+use super::request::Request;
+use super::{BackupReader, Found, Progress, RestoreError, later, registers, timestamp};
 
 /// Cold data that is read and verified, the newest first. Of the rest, a listing shows only that it exists: a restore
 /// does not copy it, and must not take as long as reading terabytes.
 const COLD_BYTES_MAX: u64 = 256 << 20;
-
-/// What the operator asks for.
-pub struct Request {
-    /// The backup.
-    pub target: Target,
-    /// The present time, in Unix milliseconds.
-    pub now_ms: u64,
-    /// Opens a new scratch directory. The earlier ones are no longer used then.
-    pub scratch: Box<dyn Fn() -> io::Result<Scratch> + Send + Sync>,
-    /// Whether a rollback continues although the backup is [incomplete](Found::is_incomplete).
-    pub accepts_loss: bool,
-}
-
-impl Request {
-    /// A request that accepts no loss.
-    pub fn new(target: Target, now_ms: u64, scratch: impl Fn() -> Scratch + Send + Sync + 'static) -> Self {
-        Self {
-            target,
-            now_ms,
-            scratch: Box::new(move || Ok(scratch())),
-            accepts_loss: false,
-        }
-    }
-
-    /// Starts empty groups, which the caller shuts down.
-    pub(super) async fn start_groups(
-        &self,
-        config: &Config,
-        found: &Found,
-        backup: &BackupReader,
-    ) -> Result<Groups, RestoreError> {
-        let scratch = (self.scratch)().map_err(|error| RestoreError::Scratch(Box::new(error.into())))?;
-        verify::started(config, found, scratch, backup.store.clone()).await
-    }
-}
 
 /// Adds the effects of a restore to `found`, and returns what it carries forward.
 pub(super) async fn rehearse(
