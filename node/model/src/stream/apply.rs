@@ -16,22 +16,25 @@
 
 use std::num::NonZeroU64;
 
-use super::bucket::check_registry_index;
+use super::bucket::BucketRefusal;
 use super::command::{
-    Append, Command, Create, CreateKind, EvictProducer, Op, ProducerTuple, RenewTtl, SequenceHeaders, Trim,
-    WriteOptions,
+    Append, Command, Create, CreateKind, EvictProducer, Op, RenewTtl, SequenceHeaders, Trim, WriteOptions,
 };
 use super::content_type::same_content_type;
 use super::copy::{CopyStatus, Imported};
 use super::etag::Condition;
-use super::fork::{ForkChange, ForkIntent, Reference};
+use super::fork::{ForkChange, ForkIntent, ForkOp, Reference};
 use super::incarnation::IncarnationToken;
-use super::limits::{PRODUCERS_MAX, check_lengths};
+use super::limits::{
+    CONTENT_TYPE_BYTES_MAX, NAME_BYTES_MAX, PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, PRODUCERS_MAX,
+    STREAM_SEQ_BYTES_MAX,
+};
 use super::name::StreamName;
 use super::offset::Offset;
-use super::outcome::{Outcome, Refusal, StreamPosition};
+use super::outcome::{Field, Outcome, Refusal};
+use super::position::StreamPosition;
 use super::producer::{ProducerCheck, check_producer, find_duplicate};
-use super::row::{Closing, Lifecycle, ProducerState, StreamRow};
+use super::row::{Closing, Lifecycle, ProducerState, ProducerTuple, StreamRow};
 use super::snapshot::{BlobChange, BlobRow, SnapshotOp};
 
 /// The rows that a command concerns, as they are before it.
@@ -608,4 +611,56 @@ pub(super) fn check_if_match(condition: Option<&Condition>, position: StreamPosi
     }
     let position = Some(position);
     Err(Refusal::IfMatch { position })
+}
+
+/// Refuses fields that are too long. `http` has done so before; this bounds the rows whatever the log holds.
+fn check_lengths(command: &Command) -> Result<(), Refusal> {
+    let check = |fits: bool, field| if fits { Ok(()) } else { Err(Refusal::TooLong { field }) };
+    let fork = command.fork_commit();
+    let other = match &command.op {
+        Op::Fork(op) => op.other_stream(),
+        _ => fork.map(|fork| &fork.base.source),
+    };
+    for name in [Some(&command.stream), other].into_iter().flatten() {
+        let longest = name.bucket().len().max(name.name().len());
+        check(longest <= NAME_BYTES_MAX, Field::Name)?;
+    }
+    let (content_type, seq) = match &command.op {
+        Op::Create(create) => (Some(&create.content_type), None),
+        Op::Append(append) => (append.content_type.as_ref(), append.seq.as_ref()),
+        Op::SequencedCreate(create) => {
+            let content_type = match &create.kind {
+                CreateKind::Stream(stream) | CreateKind::StreamAt(stream, _) => &stream.content_type,
+                CreateKind::Fork(fork) => &fork.content_type,
+            };
+            (Some(content_type), create.sequence.seq.as_ref())
+        }
+        Op::Import(import) => {
+            // The checksums of its appends are computed from the body, so that must be in the entry.
+            let is_valid = command.external_body.is_none() && import.check(command.body_len()).is_ok();
+            return check(is_valid, Field::Import);
+        }
+        Op::Fork(ForkOp::Prepare(prepare)) => (prepare.request.content_type.as_ref(), None),
+        _ => (fork.map(|fork| &fork.content_type), None),
+    };
+    let is_short = |text: Option<&String>, bytes_max| text.is_none_or(|text| text.len() <= bytes_max);
+    check(is_short(content_type, CONTENT_TYPE_BYTES_MAX), Field::ContentType)?;
+    check(is_short(seq, STREAM_SEQ_BYTES_MAX), Field::StreamSeq)?;
+    if let Some(ProducerTuple { id, epoch, seq }) = command.producer() {
+        check(
+            !id.is_empty() && !id.starts_with('\0') && id.len() <= PRODUCER_ID_BYTES_MAX,
+            Field::ProducerId,
+        )?;
+        let largest = *epoch.max(seq);
+        check(largest <= PRODUCER_NUMBER_MAX, Field::ProducerNumber)?;
+    }
+    Ok(())
+}
+
+/// Refuses a create if its sender saw the bucket live at `registry_index`, before the seal of the group.
+pub(super) fn check_registry_index(sealed: u64, registry_index: u64) -> Result<(), Refusal> {
+    if registry_index < sealed {
+        return Err(Refusal::Bucket(BucketRefusal::Sealed { at: sealed }));
+    }
+    Ok(())
 }

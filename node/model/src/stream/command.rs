@@ -19,8 +19,9 @@ use super::name::{StreamName, group_of};
 use super::offset::Offset;
 use super::request::RequestId;
 use super::retention::{Mark, Retention};
+use super::row::{Lifecycle, ProducerTuple};
 use super::snapshot::{Publish, SnapshotOp};
-use super::subscription::SubscriptionOp;
+use super::subscription::{Action, SubscriptionId, SubscriptionOp};
 use super::tiered::{FrameLen, ObjectId, Tiered};
 use crate::ids::GroupId;
 
@@ -78,6 +79,15 @@ pub struct LifecycleOptions {
     /// or, since log format 11, the one that any other command finds.
     /// With [`CreateKind::StreamAt`], it is `Stream-Snapshot-Lost`.
     pub records_snapshot: bool,
+}
+
+impl Lifecycle {
+    /// Whether the stream has all that a `PUT` with these options names.
+    #[must_use]
+    pub fn matches(&self, options: &LifecycleOptions) -> bool {
+        options.idle_timeout_s.or(self.idle_timeout_s) == self.idle_timeout_s
+            && options.close_reason.or(self.close_reason) == self.close_reason
+    }
 }
 
 /// A body that was uploaded to the object store before its command was proposed.
@@ -325,17 +335,6 @@ pub struct RenewTtl {
     pub incarnation: u64,
 }
 
-/// The numbers of an idempotent append.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProducerTuple {
-    /// `Producer-Id`.
-    pub id: String,
-    /// `Producer-Epoch`: a producer raises it when it restarts.
-    pub epoch: u64,
-    /// `Producer-Seq`: 0, 1, 2, … within an epoch.
-    pub seq: u64,
-}
-
 impl Command {
     /// A command that no leader has stamped yet.
     #[must_use]
@@ -482,5 +481,21 @@ impl Command {
             Op::Fork(op) => op.reference(),
             _ => None,
         }
+    }
+}
+
+impl SubscriptionOp {
+    /// The command for an action on a subscription.
+    #[must_use]
+    pub fn act(id: SubscriptionId, action: Action) -> Command {
+        Self::Act(id, Box::new(action)).into_command()
+    }
+
+    /// Its command, named after its first item. One that may go to any group has a reserved placeholder name.
+    #[must_use]
+    pub fn into_command(self) -> Command {
+        let name = self.names().next();
+        let name = name.unwrap_or_else(|| StreamName::reserved("subscriptions"));
+        Command::new(name, Op::Subscription(self), Bytes::new())
     }
 }

@@ -14,8 +14,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::limits::CONDITION_TAGS_MAX;
-use super::outcome::StreamPosition;
+use super::{limits::CONDITION_TAGS_MAX, position::StreamPosition};
 
 /// Identifies the bytes `start..end` of one incarnation of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +98,22 @@ impl ETag {
 fn canonical_number(text: &str) -> Option<u64> {
     let canonical = text == "0" || (!text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit()));
     if canonical { text.parse().ok() } else { None }
+}
+
+impl StreamPosition {
+    /// The entity tag of the whole stream, as writes and HEAD answer it.
+    #[must_use]
+    pub fn etag(&self) -> ETag {
+        ETag {
+            incarnation: self.incarnation,
+            start: self.earliest.0,
+            end: self.tail.0,
+            closed: self.closed,
+            more: false,
+            envelope: false,
+            state_offsets: false,
+        }
+    }
 }
 
 /// The value of an `If-Match` or `If-None-Match` header.

@@ -27,7 +27,6 @@ use super::etag::Condition;
 use super::lifetime::Lifetime;
 use super::name::StreamName;
 use super::offset::Offset;
-use super::outcome::Refusal;
 use super::range_set::{RangeSet, UNBOUNDED};
 use super::retention::Retention;
 use super::versioned::{self, BadFormat, stored};
@@ -385,11 +384,5 @@ impl ForkOp {
             }
             _ => None,
         }
-    }
-}
-
-impl From<ForkRefusal> for Refusal {
-    fn from(refusal: ForkRefusal) -> Self {
-        Self::Fork(refusal)
     }
 }

@@ -1,8 +1,7 @@
 //! The steps of creating and deleting forks, and the deletion of streams, which stay as tombstones while they have
 //! forks.
 
-use super::apply::{Evaluation, RowChange, Transition, check_if_match};
-use super::bucket::check_registry_index;
+use super::apply::{Evaluation, RowChange, Transition, check_if_match, check_registry_index};
 use super::command::{Delete, LifecycleOptions, SequenceHeaders};
 use super::content_type::same_content_type;
 use super::fork::{
@@ -16,8 +15,7 @@ use super::offset::Offset;
 use super::outcome::{Outcome, Refusal};
 use super::range_set::{RangeSet, UNBOUNDED};
 use super::retention::Retention;
-use super::row::{Closing, StreamRow};
-use super::transient::Cohorts;
+use super::row::{Closing, Cohorts, StreamRow};
 
 impl Evaluation<'_> {
     pub(super) fn fork(self, op: &ForkOp) -> Result<Transition, Refusal> {

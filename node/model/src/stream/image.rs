@@ -10,10 +10,9 @@ use super::fork::{ForkIntent, Reference, Token};
 use super::history::History;
 use super::name::StreamName;
 use super::range_set::RangeSet;
-use super::row::{Lifecycle, ProducerState, StreamRow};
+use super::row::{Lifecycle, ProducerState, StreamRow, TransientState};
 use super::snapshot::BlobRow;
 use super::subscription::SubscriptionRow;
-use super::transient::TransientState;
 use super::versioned::{self, BadFormat};
 
 /// Version byte of a block.

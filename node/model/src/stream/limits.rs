@@ -1,10 +1,6 @@
 //! Bounds. `http` refuses larger values with a 4xx; the state machine refuses them again, so that no log entry can make
 //! a row grow without bound.
 
-use super::command::{Command, CreateKind, Op, ProducerTuple};
-use super::fork::ForkOp;
-use super::outcome::{Field, Refusal};
-
 /// Longest path on the flat route, in bytes after percent-decoding. Names are index keys: 1 KiB keeps them well within
 /// a block, and is eight times what the bucketed route allows.
 pub const NAME_BYTES_MAX: usize = 1024;
@@ -47,47 +43,3 @@ pub const FORKS_MAX: u32 = 1 << 20;
 
 /// Longest chain of sources of a fork. A reader of its first bytes looks at all of them.
 pub const FORK_DEPTH_MAX: u32 = 1000;
-
-/// Refuses fields that are too long. `http` has done so before; this bounds the rows whatever the log holds.
-pub(super) fn check_lengths(command: &Command) -> Result<(), Refusal> {
-    let check = |fits: bool, field| if fits { Ok(()) } else { Err(Refusal::TooLong { field }) };
-    let fork = command.fork_commit();
-    let other = match &command.op {
-        Op::Fork(op) => op.other_stream(),
-        _ => fork.map(|fork| &fork.base.source),
-    };
-    for name in [Some(&command.stream), other].into_iter().flatten() {
-        let longest = name.bucket().len().max(name.name().len());
-        check(longest <= NAME_BYTES_MAX, Field::Name)?;
-    }
-    let (content_type, seq) = match &command.op {
-        Op::Create(create) => (Some(&create.content_type), None),
-        Op::Append(append) => (append.content_type.as_ref(), append.seq.as_ref()),
-        Op::SequencedCreate(create) => {
-            let content_type = match &create.kind {
-                CreateKind::Stream(stream) | CreateKind::StreamAt(stream, _) => &stream.content_type,
-                CreateKind::Fork(fork) => &fork.content_type,
-            };
-            (Some(content_type), create.sequence.seq.as_ref())
-        }
-        Op::Import(import) => {
-            // The checksums of its appends are computed from the body, so that must be in the entry.
-            let is_valid = command.external_body.is_none() && import.check(command.body_len()).is_ok();
-            return check(is_valid, Field::Import);
-        }
-        Op::Fork(ForkOp::Prepare(prepare)) => (prepare.request.content_type.as_ref(), None),
-        _ => (fork.map(|fork| &fork.content_type), None),
-    };
-    let is_short = |text: Option<&String>, bytes_max| text.is_none_or(|text| text.len() <= bytes_max);
-    check(is_short(content_type, CONTENT_TYPE_BYTES_MAX), Field::ContentType)?;
-    check(is_short(seq, STREAM_SEQ_BYTES_MAX), Field::StreamSeq)?;
-    if let Some(ProducerTuple { id, epoch, seq }) = command.producer() {
-        check(
-            !id.is_empty() && !id.starts_with('\0') && id.len() <= PRODUCER_ID_BYTES_MAX,
-            Field::ProducerId,
-        )?;
-        let largest = *epoch.max(seq);
-        check(largest <= PRODUCER_NUMBER_MAX, Field::ProducerNumber)?;
-    }
-    Ok(())
-}

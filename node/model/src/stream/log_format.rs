@@ -1,240 +1,41 @@
-//! The encoding of commands, and its versions: the log formats.
-//!
-//! An encoded command is a pair (meta, body). The bytes to store travel beside the rest, so that they are never copied.
-//! A command is encoded in the oldest version that can express it.
+//! The log formats: the versions of the [encoding](super::encoding) of commands.
 
-use bytes::Bytes;
-
-use super::bucket::BucketOp;
-use super::command::{Append, Command, CreateKind, ExternalBody, LifecycleOptions, Op, PIECE_BYTES, WriteOptions};
-use super::etag::Condition;
-use super::fork::ForkOp;
-use super::tiered::FrameLen;
-use super::versioned::{self, BadFormat};
-
-/// Version byte of a meta: the command.
-const VERSION: u8 = 1;
-
-/// Version byte of a meta: the external body, then the command.
-const VERSION_EXTERNAL: u8 = 2;
-
-/// Added to either for the retry of an append ([`Condition::CreatedBefore`]), which older programs cannot read.
-const RETRY: u8 = 2;
-
-const VERSION_RETRY: u8 = VERSION + RETRY;
-const VERSION_EXTERNAL_RETRY: u8 = VERSION_EXTERNAL + RETRY;
-
-/// Version byte of a meta with [`Op::SequencedCreate`] or [`Op::EvictProducer`]: the external body, if there is one,
-/// then the command.
-const VERSION_SEQUENCED: u8 = 5;
-
-/// Version byte of a meta with [`WriteOptions`], [`Op::StartHistory`] or a change of retention: the external body, if
-/// there is one, then the options, then the command.
-const VERSION_HISTORY: u8 = 6;
-
-/// Version byte of a meta with [`Op::Subscription`] or [`Op::WakeEvent`]. The layout is that of [`VERSION_HISTORY`].
-const VERSION_SUBSCRIPTIONS: u8 = 7;
-
-/// Version byte of a meta with a [`PoolAction`](super::subscription::PoolAction). The layout is that of [`VERSION_HISTORY`].
-const VERSION_POOLS: u8 = 9;
-
-/// Version byte of a meta that needs [`LOG_FORMAT_ENDINGS`]: as [`VERSION_HISTORY`], then the [`LifecycleOptions`].
-const VERSION_ENDINGS: u8 = 10;
-
-/// Version byte of a meta that needs [`LOG_FORMAT_STORAGE`]: as [`VERSION_ENDINGS`], then the frame lengths.
-const VERSION_STORAGE: u8 = 11;
-
-/// Version byte of a meta that needs [`LOG_FORMAT_ATTEMPTS`]. The layout is that of [`VERSION_STORAGE`].
-const VERSION_ATTEMPTS: u8 = 12;
-
-/// The first format in which a command may have an [`ExternalBody`].
-pub const LOG_FORMAT_EXTERNAL_BODY: u8 = VERSION_EXTERNAL;
+/// The first format in which a command may have an [`ExternalBody`](super::ExternalBody).
+pub const LOG_FORMAT_EXTERNAL_BODY: u8 = 2;
 
 /// The first format in which every append may be retried.
-pub const LOG_FORMAT_RETRY: u8 = VERSION_EXTERNAL_RETRY;
+pub const LOG_FORMAT_RETRY: u8 = 4;
 
 /// The first format in which a `PUT` may have [`SequenceHeaders`](super::SequenceHeaders), and a stream may evict a producer.
-pub const LOG_FORMAT_SEQUENCED: u8 = VERSION_SEQUENCED;
+pub const LOG_FORMAT_SEQUENCED: u8 = 5;
 
-/// The first format with commit times, [`WriteOptions`] and changes of retention.
-pub const LOG_FORMAT_HISTORY: u8 = VERSION_HISTORY;
+/// The first format with commit times, [`WriteOptions`](super::WriteOptions) and changes of retention.
+pub const LOG_FORMAT_HISTORY: u8 = 6;
 
 /// The first format with subscriptions.
-pub const LOG_FORMAT_SUBSCRIPTIONS: u8 = VERSION_SUBSCRIPTIONS;
+pub const LOG_FORMAT_SUBSCRIPTIONS: u8 = 7;
 
 /// The first format in which a node may lack the replica of a group. It adds no command.
 pub const LOG_FORMAT_PLACEMENT: u8 = 8;
 
 /// The first format in which a subscription may have several wakes in flight, and operators may change it.
-pub const LOG_FORMAT_POOLS: u8 = VERSION_POOLS;
+pub const LOG_FORMAT_POOLS: u8 = 9;
 
 /// The first format in which the index counts the log entries of each journal segment. It adds no command.
-pub const LOG_FORMAT_ENTRY_COUNTS: u8 = VERSION_POOLS;
+pub const LOG_FORMAT_ENTRY_COUNTS: u8 = LOG_FORMAT_POOLS;
 
 /// The first format that records why a stream was closed, and why a wake ended.
-pub const LOG_FORMAT_ENDINGS: u8 = VERSION_ENDINGS;
+pub const LOG_FORMAT_ENDINGS: u8 = 10;
 
 /// The first format with compression, imported streams, erasure and revoked access tokens.
-pub const LOG_FORMAT_STORAGE: u8 = VERSION_STORAGE;
+pub const LOG_FORMAT_STORAGE: u8 = 11;
 
 /// The first format with claims, discards, faithful copies, subscriptions that skip what a fork inherits, and sources
 /// that keep only that.
-pub const LOG_FORMAT_ATTEMPTS: u8 = VERSION_ATTEMPTS;
+pub const LOG_FORMAT_ATTEMPTS: u8 = 12;
 
 /// The newest format that this program reads. It reads all older ones, too.
 pub const LOG_FORMAT: u8 = LOG_FORMAT_ATTEMPTS;
-
-impl Command {
-    /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.
-    #[must_use]
-    pub fn log_format(&self) -> u8 {
-        let version = match self.external_body {
-            None => VERSION,
-            Some(_) => VERSION_EXTERNAL,
-        };
-        match &self.op {
-            Op::Discard | Op::Import(_) | Op::RestartTtl { .. } => VERSION_ATTEMPTS,
-            Op::Carve(_) | Op::Fork(ForkOp::Narrow(_)) => VERSION_ATTEMPTS,
-            Op::Append(append) if append.is_claim(self.body_len()) => VERSION_ATTEMPTS,
-            _ if self.frame_lens().iter().any(Option::is_some) => VERSION_STORAGE,
-            Op::Subscription(op) => op.log_format(),
-            Op::Clip(_) => VERSION_STORAGE,
-            Op::WakeEvent => VERSION_SUBSCRIPTIONS,
-            op if self.options.lifecycle.records_snapshot && !matches!(op, Op::Snapshot(_)) => VERSION_STORAGE,
-            Op::SequencedCreate(create) if matches!(create.kind, CreateKind::StreamAt(..)) => VERSION_STORAGE,
-            Op::KeepAlive | Op::CloseIdle => VERSION_ENDINGS,
-            _ if self.options.lifecycle != LifecycleOptions::default() => VERSION_ENDINGS,
-            _ if self.options != WriteOptions::default() => VERSION_HISTORY,
-            Op::StartHistory { .. }
-            | Op::SetRetention(_)
-            | Op::Bucket(BucketOp::SetRetention { .. } | BucketOp::Fence { .. }) => VERSION_HISTORY,
-            Op::SequencedCreate(_) | Op::EvictProducer(_) => VERSION_SEQUENCED,
-            Op::Append(Append {
-                if_match: Some(Condition::CreatedBefore(_)),
-                ..
-            }) => version + RETRY,
-            _ => version,
-        }
-    }
-
-    /// The frame lengths of its tiered runs, or of the pieces of its external body.
-    fn frame_lens(&self) -> Vec<FrameLen> {
-        match (&self.op, &self.external_body) {
-            (Op::Tiered(tiered), _) => tiered.runs.iter().map(|run| run.frame_len).collect(),
-            (_, Some(external)) => external.frame_lens.clone(),
-            (_, None) => Vec::new(),
-        }
-    }
-
-    /// Meta and body. The body is shared, not copied.
-    #[must_use]
-    pub fn encode(&self) -> (Bytes, Bytes) {
-        let meta = match (self.log_format(), self.external_body.as_deref()) {
-            (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS), external) => {
-                versioned::encode(version, &(external, self.options, self))
-            }
-            (version @ (VERSION_STORAGE | VERSION_ATTEMPTS), external) => {
-                let fields = (external, self.options, self, self.options.lifecycle, self.frame_lens());
-                versioned::encode(version, &fields)
-            }
-            (version @ VERSION_ENDINGS, external) => {
-                versioned::encode(version, &(external, self.options, self, self.options.lifecycle))
-            }
-            (VERSION_SEQUENCED, external) => versioned::encode(VERSION_SEQUENCED, &(external, self)),
-            (version, None) => versioned::encode(version, self),
-            (version, Some(external)) => versioned::encode(version, &(external, self)),
-        };
-        (meta.into(), self.body.clone())
-    }
-
-    /// The command of a meta and a body.
-    ///
-    /// # Errors
-    /// When the meta is damaged or of an unknown version.
-    pub fn decode(meta: &[u8], body: Bytes) -> Result<Self, BadFormat> {
-        let what = "command";
-        let found = meta.first().copied().unwrap_or_default();
-        let (external, command): (Option<ExternalBody>, Self) = match found {
-            VERSION | VERSION_RETRY => (None, versioned::decode(what, found, meta)?),
-            VERSION_EXTERNAL | VERSION_EXTERNAL_RETRY => {
-                let (external, command) = versioned::decode(what, found, meta)?;
-                (Some(external), command)
-            }
-            VERSION_SEQUENCED => versioned::decode(what, found, meta)?,
-            VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS => {
-                let (external, options, command) = versioned::decode(what, found, meta)?;
-                (external, Self { options, ..command })
-            }
-            VERSION_ENDINGS => {
-                let (external, options, command, lifecycle) = versioned::decode(what, found, meta)?;
-                let options = WriteOptions { lifecycle, ..options };
-                (external, Self { options, ..command })
-            }
-            _ => {
-                // An unknown version is reported as differing from the newest.
-                let version = if found == VERSION_STORAGE {
-                    found
-                } else {
-                    VERSION_ATTEMPTS
-                };
-                let (mut external, options, mut command, lifecycle, frame_lens) =
-                    versioned::decode(what, version, meta)?;
-                set_frame_lens(&mut command, &mut external, frame_lens)?;
-                let options = WriteOptions { lifecycle, ..options };
-                (external, Self { options, ..command })
-            }
-        };
-        let Some(external) = external else {
-            return Ok(Self { body, ..command });
-        };
-        let pieces = external.len.div_ceil(PIECE_BYTES as u64);
-        if pieces != external.crc32c.len() as u64 || !body.is_empty() {
-            let (sums, bytes) = (external.crc32c.len(), external.len);
-            let because = format!(
-                "{sums} checksums for an external body of {bytes} bytes, {} bytes inline",
-                body.len()
-            );
-            return Err(BadFormat::Damaged { what, because });
-        }
-        Ok(Self {
-            external_body: Some(external.into()),
-            ..command
-        })
-    }
-
-    /// As [`Command::decode`], for a node that is configured to read no newer format than `log_format`.
-    ///
-    /// # Errors
-    /// Also when the meta is of a newer format.
-    pub fn decode_up_to(log_format: u8, meta: &[u8], body: Bytes) -> Result<Self, BadFormat> {
-        match meta.first() {
-            Some(&found) if found > log_format && found <= LOG_FORMAT => Err(BadFormat::HeldBack { found, log_format }),
-            _ => Self::decode(meta, body),
-        }
-    }
-}
-
-/// The inverse of [`Command::frame_lens`].
-fn set_frame_lens(
-    command: &mut Command,
-    external: &mut Option<ExternalBody>,
-    lens: Vec<FrameLen>,
-) -> Result<(), BadFormat> {
-    match (&mut command.op, external) {
-        _ if lens.is_empty() => {}
-        (Op::Tiered(tiered), _) if tiered.runs.len() == lens.len() => {
-            for (run, frame_len) in tiered.runs.iter_mut().zip(lens) {
-                run.frame_len = frame_len;
-            }
-        }
-        (_, Some(external)) if external.crc32c.len() == lens.len() => external.frame_lens = lens,
-        _ => {
-            let (what, because) = ("command", format!("{} frame lengths do not match its runs", lens.len()));
-            return Err(BadFormat::Damaged { what, because });
-        }
-    }
-    Ok(())
-}
 
 #[cfg(test)]
 mod tests {

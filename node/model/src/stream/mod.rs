@@ -10,19 +10,19 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `command`, `outcome` | commands and their outcomes, as they travel between nodes and through the log |
-//! | `log_format` | the encoding of commands, and its versions |
+//! | `command`, `outcome`, `position` | commands and their outcomes, as they travel between nodes and through the log |
+//! | `encoding`, `log_format` | the encoding of commands; its versions |
 //! | `row` | what is stored for a stream and for each of its producers |
 //! | `apply`, `producer` | creating, appending to, closing and deleting streams; idempotent producers |
 //! | `transient`, `request` | producers that are remembered only while recent; deduplication of creates and closes |
 //! | `close_reason`, `idle` | why a stream was closed; the idle timeout |
-//! | `lifetime`, `retention`, `retention_change` | expiry of streams, and of their oldest bytes |
+//! | `lifetime`, `retention`, `expiry`, `retention_change` | expiry of streams, and of their oldest bytes |
 //! | `history` | since when a group stores commit times, and how often it was restored |
-//! | `bucket` | creating and deleting buckets, whose streams are in many groups |
-//! | `snapshot` | uploading and publishing snapshots, and trimming below them |
+//! | `bucket`, `bucket_apply` | creating and deleting buckets, whose streams are in many groups |
+//! | `snapshot`, `snapshot_apply` | uploading and publishing snapshots, and trimming below them |
 //! | `fork`, `fork_apply` | forks: streams that begin with bytes of another stream, in any group |
 //! | `subscription` | subscriptions: cursors, wakes and leases; watches and their outbox |
-//! | `copy` | importing the appends and producers of another stream; whether a copy is current |
+//! | `copy`, `copy_apply` | importing the appends and producers of another stream; whether a copy is current |
 //! | `reconcile` | repairing references between groups that were restored from different moments |
 //! | `range_set` | sets of offsets: what a source keeps for its forks |
 //! | `clip` | removing the dead bytes of a chunk |
@@ -34,12 +34,16 @@
 
 mod apply;
 mod bucket;
+mod bucket_apply;
 mod clip;
 mod close_reason;
 mod command;
 mod content_type;
 pub mod copy;
+mod copy_apply;
+mod encoding;
 mod etag;
+mod expiry;
 mod fork;
 mod fork_apply;
 mod history;
@@ -53,6 +57,7 @@ mod name;
 mod offset;
 mod outcome;
 mod plan;
+mod position;
 mod producer;
 mod range_set;
 mod reconcile;
@@ -61,6 +66,7 @@ mod retention;
 mod retention_change;
 mod row;
 mod snapshot;
+mod snapshot_apply;
 pub mod subscription;
 #[cfg(test)]
 mod tests;
@@ -69,15 +75,13 @@ mod transient;
 pub mod versioned;
 
 pub use apply::{LogPosition, RowChange, StateRead, StoredBody, Transition, apply};
-pub use bucket::{
-    BucketChange, BucketOp, BucketOutcome, BucketRefusal, BucketRow, BucketStateRead, BucketTransition, apply_bucket,
-};
+pub use bucket::{BucketOp, BucketOutcome, BucketRefusal, BucketRow};
+pub use bucket_apply::{BucketChange, BucketStateRead, BucketTransition, apply_bucket};
 pub use clip::{Carve, Clip, KeptPiece};
 pub use close_reason::CloseReason;
 pub use command::{
     Append, Command, Create, CreateKind, Delete, EvictProducer, ExternalBody, LifecycleOptions, NEW_INCARNATION, Op,
-    PIECE_BYTES, ProducerTuple, REGISTRY_GROUP, RenewTtl, SequenceHeaders, SequencedCreate, SetRetention, Trim,
-    WriteOptions,
+    PIECE_BYTES, REGISTRY_GROUP, RenewTtl, SequenceHeaders, SequencedCreate, SetRetention, Trim, WriteOptions,
 };
 pub use content_type::{has_json_suffix, is_json, same_content_type};
 pub use etag::{BadCondition, Condition, ETag, Tag};
@@ -101,18 +105,19 @@ pub use log_format::{
 };
 pub use name::{BadName, StreamName, group_of};
 pub use offset::{BadOffset, Offset, ReadPosition};
-pub use outcome::{Field, LastAccepted, Outcome, Refusal, StreamPosition};
+pub use outcome::{Field, LastAccepted, Outcome, Refusal};
 pub use plan::{ReadPlan, ReadRefusal, plan};
+pub use position::StreamPosition;
 pub use producer::find_duplicate;
 pub use range_set::{RangeSet, UNBOUNDED};
 pub use reconcile::{CrossGroupState, LostRange, Reconciliation, reconcile};
 pub use request::{RequestId, deletion_slot};
 pub use retention::{Mark, Retention, RetentionChange};
 pub use retention_change::sample_marks;
-pub use row::{Closing, EVICTED_PRODUCERS, Lifecycle, ProducerState, StreamRow};
-pub use snapshot::{
-    BlobChange, BlobRow, Publish, SnapshotOp, SnapshotOutcome, SnapshotRef, SnapshotRefusal, check_snapshot_offset,
+pub use row::{
+    Closing, Cohorts, EVICTED_PRODUCERS, Lifecycle, ProducerState, ProducerTuple, StreamRow, TransientState,
 };
+pub use snapshot::{BlobChange, BlobRow, Publish, SnapshotOp, SnapshotOutcome, SnapshotRef, SnapshotRefusal};
+pub use snapshot_apply::check_snapshot_offset;
 pub use tiered::{FrameLen, ObjectId, Tiered, TieredRun};
-pub use transient::{Cohorts, TransientState};
 pub use versioned::BadFormat;

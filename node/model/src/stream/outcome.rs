@@ -1,77 +1,15 @@
 //! Outcomes of commands. `http` turns them into a status and headers; a node that forwarded a command gets its outcome
 //! back as it is.
 
-use std::num::NonZeroU32;
-
 use serde::{Deserialize, Serialize};
 
 use super::bucket::{BucketOutcome, BucketRefusal};
-use super::close_reason::CloseReason;
-use super::etag::ETag;
 use super::fork::{ForkOutcome, ForkRefusal};
 use super::incarnation::IncarnationToken;
-use super::offset::Offset;
+use super::position::StreamPosition;
 use super::snapshot::{SnapshotOutcome, SnapshotRefusal};
 use super::subscription::SubscriptionOutcome;
 use super::versioned::stored;
-
-/// The position of a stream after a command, or when the command was refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StreamPosition {
-    /// The stream's incarnation.
-    pub incarnation: u64,
-    /// The first byte that is still kept.
-    pub earliest: Offset,
-    /// One past the last byte: `Stream-Next-Offset`.
-    pub tail: Offset,
-    /// Whether the stream is closed: `Stream-Closed`.
-    pub closed: bool,
-    /// `Stream-Incarnation`, in the outcome of a command. It is not part of the encoded outcome, which enters the digest
-    /// and must be the same on nodes of all versions; the forwarding protocol sends it separately.
-    #[serde(skip)]
-    pub token: Option<IncarnationToken>,
-    /// `Stream-Close-Reason`. Like the token, it is not encoded.
-    #[serde(skip)]
-    pub close_reason: Option<CloseReason>,
-    /// `Stream-Idle-Timeout`, in seconds. Not encoded either.
-    #[serde(skip)]
-    pub idle_timeout_s: Option<NonZeroU32>,
-}
-
-impl StreamPosition {
-    /// The position after an earlier write that ended at `tail`, and left the stream open.
-    pub(super) fn rewound_to(self, tail: Offset) -> Self {
-        Self {
-            earliest: self.earliest.min(tail),
-            tail,
-            closed: false,
-            close_reason: None,
-            ..self
-        }
-    }
-
-    /// Whether this is of the same incarnation as `other`, and lacks an append, a trim or the close that `other` has.
-    pub fn is_behind(self, other: Self) -> bool {
-        self.incarnation == other.incarnation
-            && (self.tail < other.tail || self.earliest < other.earliest || other.closed && !self.closed)
-    }
-}
-
-impl StreamPosition {
-    /// The entity tag of the whole stream, as writes and HEAD answer it.
-    #[must_use]
-    pub fn etag(&self) -> ETag {
-        ETag {
-            incarnation: self.incarnation,
-            start: self.earliest.0,
-            end: self.tail.0,
-            closed: self.closed,
-            more: false,
-            envelope: false,
-            state_offsets: false,
-        }
-    }
-}
 
 /// The last append accepted of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -239,6 +177,18 @@ pub enum Refusal {
     },
     /// [`Op::Discard`](super::Op::Discard): forks reference the stream (409).
     HasForks,
+}
+
+impl From<SnapshotRefusal> for Refusal {
+    fn from(refusal: SnapshotRefusal) -> Self {
+        Self::Snapshot(refusal)
+    }
+}
+
+impl From<ForkRefusal> for Refusal {
+    fn from(refusal: ForkRefusal) -> Self {
+        Self::Fork(refusal)
+    }
 }
 
 /// A field with a bound.

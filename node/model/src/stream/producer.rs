@@ -6,9 +6,9 @@
 
 use std::cmp::Ordering;
 
-use super::command::{ProducerTuple, SequenceHeaders};
+use super::command::SequenceHeaders;
 use super::outcome::{LastAccepted, Refusal};
-use super::row::{Closing, ProducerState, StreamRow};
+use super::row::{Closing, ProducerState, ProducerTuple, StreamRow};
 
 /// How an append compares to the last one accepted of its producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,7 +7,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::offset::Offset;
-use super::row::StreamRow;
 
 /// One mark stands for such a part of the age or size.
 pub(super) const MARK_PART: u64 = 8;
@@ -70,7 +69,7 @@ impl Retention {
     }
 
     /// The offset below which all bytes may be deleted now.
-    fn deletable_below(&self, marks: &[Mark], tail: Offset, now_ms: u64) -> Option<Offset> {
+    pub(super) fn deletable_below(&self, marks: &[Mark], tail: Offset, now_ms: u64) -> Option<Offset> {
         let old = |mark: &&Mark| {
             self.age_ms
                 .is_some_and(|age| mark.last_ms.saturating_add(age) <= now_ms)
@@ -86,61 +85,5 @@ impl Retention {
     pub(super) fn due_ms(&self, marks: &[Mark]) -> Option<u64> {
         let (age, oldest) = (self.age_ms?, marks.first()?);
         Some(oldest.last_ms.saturating_add(age))
-    }
-}
-
-impl StreamRow {
-    /// Notes when the bytes arrived that end at the tail.
-    pub(super) fn add_mark(&mut self, now_ms: u64) {
-        let Retention { age_ms, bytes } = self.retention;
-        if self.retention.is_none() {
-            return;
-        }
-        let before = self.marks.iter().rev().nth(1).map_or(self.earliest, |mark| mark.end);
-        let tail = self.tail;
-        match self.marks.last_mut() {
-            Some(last)
-                if age_ms.is_none_or(|age| now_ms.saturating_sub(last.first_ms) < age / MARK_PART)
-                    && bytes.is_none_or(|bytes| tail.0.saturating_sub(before.0) <= bytes / MARK_PART) =>
-            {
-                last.end = tail;
-                last.last_ms = now_ms;
-            }
-            _ => self.marks.push(Mark {
-                end: tail,
-                first_ms: now_ms,
-                last_ms: now_ms,
-            }),
-        }
-        if self.marks.len() > MARKS_MAX {
-            let oldest = self.marks.remove(0);
-            self.marks[0].first_ms = oldest.first_ms;
-        }
-    }
-
-    /// Deletes the bytes that may be deleted now.
-    pub(super) fn apply_retention(&mut self, now_ms: u64) {
-        if let Some(below) = self.retention.deletable_below(&self.marks, self.tail, now_ms) {
-            debug_assert!(
-                self.retention.age_ms.is_some() || self.retention.bytes <= Some(self.tail.0.saturating_sub(below.0)),
-                "retention keeps fewer bytes than its limit"
-            );
-            self.trim(below);
-        }
-        // Otherwise the leader would propose its expiry in every round.
-        debug_assert!(
-            self.retention.due_ms(&self.marks).is_none_or(|due_ms| due_ms > now_ms),
-            "retention keeps bytes that are due"
-        );
-    }
-
-    /// Deletes the bytes below an offset, at most up to the tail, and returns whether there were any. In a JSON stream,
-    /// the offset must lie between two messages.
-    pub(super) fn trim(&mut self, below: Offset) -> bool {
-        let below = below.min(self.tail);
-        self.marks.retain(|mark| mark.end > below);
-        let is_changed = below > self.earliest;
-        self.earliest = below.max(self.earliest);
-        is_changed
     }
 }

@@ -5,18 +5,15 @@ use std::num::{NonZeroU32, NonZeroU64};
 use serde::{Deserialize, Serialize};
 
 use super::close_reason::CloseReason;
-use super::command::{LifecycleOptions, ProducerTuple};
 use super::content_type::is_json;
-use super::copy::Origin;
 use super::fork::ForkBase;
 use super::incarnation::IncarnationToken;
 use super::lifetime::Lifetime;
 use super::name::StreamName;
 use super::offset::Offset;
-use super::outcome::StreamPosition;
+use super::position::StreamPosition;
 use super::retention::{Mark, Retention};
 use super::snapshot::SnapshotRef;
-use super::transient::{Cohorts, TransientState};
 use super::versioned::{self, BadFormat};
 
 /// Version byte of a stream row or a producer row: the row.
@@ -33,6 +30,9 @@ const VERSION_ORIGIN: u8 = 4;
 
 /// Version byte of the row of a transient producer: the row, then its [`TransientState`].
 const VERSION_TRANSIENT: u8 = 2;
+
+/// How many appends of a producer can be repeated with their original offset.
+pub(super) const OFFSETS: usize = 8;
 
 /// A stream. All times are Unix milliseconds of the group's time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,13 +104,51 @@ pub struct Lifecycle {
     pub had_snapshot: bool,
 }
 
-impl Lifecycle {
-    /// Whether the stream has all that a `PUT` with these options names.
-    #[must_use]
-    pub fn matches(&self, options: &LifecycleOptions) -> bool {
-        options.idle_timeout_s.or(self.idle_timeout_s) == self.idle_timeout_s
-            && options.close_reason.or(self.close_reason) == self.close_reason
-    }
+/// The cohorts of a stream. Times are Unix milliseconds of the group's time, or 0 if there is no such cohort yet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cohorts {
+    /// The rows of all cohorts so far.
+    pub rows: u64,
+    /// When the previous cohort became full.
+    pub previous_full_ms: u64,
+    /// When the last deleted cohort became full. No later append is forgotten.
+    pub forgotten_ms: u64,
+}
+
+/// What a copy stores about its source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// That of the last import.
+    pub source: CopySource,
+    /// What has happened since.
+    pub status: CopyStatus,
+    /// When the source was created. The copy's own time is part of its incarnation token, and cannot change.
+    pub created_ms: u64,
+    /// The source's last use, as of the last pass.
+    pub used_ms: u64,
+}
+
+/// The stream that is copied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopySource {
+    /// Its cluster, if that is known.
+    pub cluster: Option<u64>,
+    /// Its incarnation token. Streams with the same token have the same bytes at the same offsets.
+    pub incarnation: u64,
+}
+
+/// What last wrote to a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CopyStatus {
+    /// An import that others must follow. The idle timeout is suspended, however long they take.
+    Partial,
+    /// The last import of a pass.
+    Complete,
+    /// Its idle timeout. It has no data of its own, so it can be replaced if its source has continued.
+    Abandoned,
+    /// A client.
+    Modified,
 }
 
 /// How a stream was closed.
@@ -118,6 +156,17 @@ impl Lifecycle {
 pub struct Closing {
     /// The idempotent append that closed it. Its retry is a duplicate.
     pub by: Option<ProducerTuple>,
+}
+
+/// The numbers of an idempotent append.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProducerTuple {
+    /// `Producer-Id`.
+    pub id: String,
+    /// `Producer-Epoch`: a producer raises it when it restarts.
+    pub epoch: u64,
+    /// `Producer-Seq`: 0, 1, 2, … within an epoch.
+    pub seq: u64,
 }
 
 /// The last accepted append of a producer. One row for each producer of a stream.
@@ -136,6 +185,15 @@ pub struct ProducerState {
     /// Set for a transient producer. Version 1 lacks the field, so a format that embeds the row stores it separately.
     #[serde(skip)]
     pub transient: Option<TransientState>,
+}
+
+/// What a transient producer stores in addition to an ordinary one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransientState {
+    /// The cohort of its row.
+    pub cohort: u64,
+    /// The stream's tail after each of the appends before the last one, newest first.
+    pub earlier: [Offset; OFFSETS - 1],
 }
 
 /// A producer id that no producer has. The [`ProducerState`] under it says that the stream has evicted producers, and

@@ -6,37 +6,12 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use serde::{Deserialize, Serialize};
-
 use super::limits::PRODUCERS_MAX;
 use super::offset::Offset;
-use super::row::{ProducerState, StreamRow};
-
-/// How many appends of a producer can be repeated with their original offset.
-pub(super) const OFFSETS: usize = 8;
+use super::row::{Cohorts, OFFSETS, ProducerState, StreamRow, TransientState};
 
 /// Added to `Producer-Retry-Age`, for the time between the client and the log, and for clock skew between leaders.
 const RETRY_MARGIN_MS: u64 = 10_000;
-
-/// The cohorts of a stream. Times are Unix milliseconds of the group's time, or 0 if there is no such cohort yet.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cohorts {
-    /// The rows of all cohorts so far.
-    pub rows: u64,
-    /// When the previous cohort became full.
-    pub previous_full_ms: u64,
-    /// When the last deleted cohort became full. No later append is forgotten.
-    pub forgotten_ms: u64,
-}
-
-/// What a transient producer stores in addition to an ordinary one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TransientState {
-    /// The cohort of its row.
-    pub cohort: u64,
-    /// The stream's tail after each of the appends before the last one, newest first.
-    pub earlier: [Offset; OFFSETS - 1],
-}
 
 impl Cohorts {
     fn current(self) -> u64 {

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `state` | what is copied besides the bytes |
 //! | `origin` | how a copy relates to its source |
-//! | `import` | the command, and its transition |
+//! | `import` | the command; `copy_apply` has its transition |
 //!
 //! Most of these types are both JSON in the HTTP API and `postcard` in the log: keep the names and the order of fields.
 
@@ -16,6 +16,7 @@ mod import;
 mod origin;
 mod state;
 
+pub use super::row::{CopySource, CopyStatus, Origin};
 pub use import::{BadImport, Import, Imported};
-pub use origin::{CopyOrigin, CopySource, CopyStatus, Origin, Version, fingerprint};
+pub use origin::{CopyOrigin, Version, fingerprint};
 pub use state::{AppendInfo, PAGE_APPENDS_MAX, PAGE_PRODUCERS_MAX, ProducerInfo, ProducerPage, WriterState};

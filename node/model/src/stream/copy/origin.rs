@@ -5,51 +5,15 @@ use sha2::{Digest, Sha256};
 
 use crate::stream::incarnation::IncarnationToken;
 use crate::stream::name::StreamName;
-use crate::stream::row::StreamRow;
+use crate::stream::row::{CopySource, CopyStatus, StreamRow};
 use crate::stream::versioned;
 
-/// The stream that is copied.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopySource {
-    /// Its cluster, if that is known.
-    pub cluster: Option<u64>,
-    /// Its incarnation token. Streams with the same token have the same bytes at the same offsets.
-    pub incarnation: u64,
-}
-
-/// What last wrote to a copy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum CopyStatus {
-    /// An import that others must follow. The idle timeout is suspended, however long they take.
-    Partial,
-    /// The last import of a pass.
-    Complete,
-    /// Its idle timeout. It has no data of its own, so it can be replaced if its source has continued.
-    Abandoned,
-    /// A client.
-    Modified,
-}
-
-/// What a copy stores about its source.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
-    /// That of the last import.
-    pub source: CopySource,
-    /// What has happened since.
-    pub status: CopyStatus,
-    /// When the source was created. The copy's own time is part of its incarnation token, and cannot change.
-    pub created_ms: u64,
-    /// The source's last use, as of the last pass.
-    pub used_ms: u64,
-}
-
-/// An [`Origin`], as clients see it.
+/// An [`Origin`](super::Origin), as clients see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyOrigin {
-    /// As [`Origin::source`].
+    /// As [`Origin::source`](super::Origin::source).
     pub source: CopySource,
-    /// As [`Origin::status`].
+    /// As [`Origin::status`](super::Origin::status).
     pub status: CopyStatus,
     /// If the copy is complete: the fingerprint of a source that equals it.
     pub fingerprint: Option<u64>,

@@ -6,9 +6,8 @@ use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 
 use crate::stream::close_reason::CloseReason;
-use crate::stream::command::ProducerTuple;
-use crate::stream::row::{ProducerState, StreamRow};
-use crate::stream::transient::{OFFSETS, producer_id};
+use crate::stream::row::{OFFSETS, ProducerState, ProducerTuple, StreamRow};
+use crate::stream::transient::producer_id;
 
 /// Most appends that are read or imported at once.
 pub const PAGE_APPENDS_MAX: usize = 8192;

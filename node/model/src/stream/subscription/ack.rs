@@ -1,6 +1,6 @@
 //! Acknowledgements: how a wake moves cursors. The caller has checked its lease.
 
-use super::op::{Ack, Observation};
+use super::operands::{Ack, Observation};
 use super::outcome::{BadAck, SubscriptionRefusal};
 use super::row::{Link, SnapshotEntry, Subscription};
 use super::transaction::{Attempt, Transaction, refuse};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::id::SubscriptionId;
-use super::pool::{Lease, Queue, QueueState};
-use super::row::{Link, Subscription, SubscriptionRow};
+use super::pool_row::{Queue, QueueState};
+use super::row::{Lease, Link, Subscription, SubscriptionRow};
 use crate::stream::name::StreamName;
 
 /// The rows of one subscription.

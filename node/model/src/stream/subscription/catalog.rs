@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::id::{SubscriptionId, SubscriptionRef};
 use super::key::Key;
-use super::pool::Lease;
-use super::row::{Phase, Subscription, SubscriptionRow, Target, Watch};
+use super::row::{Lease, Phase, Subscription, SubscriptionRow, Target, Watch};
 use super::trie::Trie;
 use super::view::{RowSource, View};
 use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS};

@@ -4,7 +4,7 @@
 //! are read together have a common prefix. Keys are never decoded, since each row contains the fields of its key.
 
 use super::id::{SubscriptionId, SubscriptionRef};
-use super::pool::Queue;
+use super::pool_row::Queue;
 use super::row::{RegistrationState, SubscriptionRow, Target};
 use crate::stream::name::StreamName;
 

@@ -7,15 +7,18 @@ use std::collections::BTreeSet;
 
 use sha2::{Digest, Sha256};
 
+use super::config::{Config, Delivery};
 use super::id::SubscriptionId;
 use super::key::Key;
 use super::limits::{
-    BATCH_MAX, DESCRIPTION_BYTES_MAX, LEASE_TTL_MS, SUBSCRIPTIONS_MAX, URL_BYTES_MAX, WORKER_BYTES_MAX,
+    BATCH_MAX, CONCURRENCY_MAX, DESCRIPTION_BYTES_MAX, LEASE_TTL_MS, Limit, SUBSCRIPTIONS_MAX, URL_BYTES_MAX,
+    WORKER_BYTES_MAX,
 };
-use super::op::{CreateSubscription, Settlement};
-use super::outcome::{BadRequest, Limit, SubscriptionOutcome, SubscriptionRefusal, WatchResult};
-use super::pool::{Backfill, Control, Origin, Pool, PoolLimits};
-use super::row::{Config, Delivery, Phase, Registration, RegistrationState, Subscription, SubscriptionRow, Target};
+use super::op::Settlement;
+use super::operands::CreateSubscription;
+use super::outcome::{BadRequest, SubscriptionOutcome, SubscriptionRefusal, WatchResult};
+use super::pool_row::{Backfill, Control, Origin, Pool, PoolLimits};
+use super::row::{Phase, Registration, RegistrationState, Subscription, SubscriptionRow, Target};
 use super::transaction::{Attempt, Transaction, refuse};
 use super::triggers::Triggers;
 use super::view::RowSource;
@@ -57,6 +60,26 @@ impl CreateSubscription {
     fn hash(&self, config: &Config) -> [u8; 32] {
         let streams: BTreeSet<&StreamName> = self.streams.iter().collect();
         Sha256::digest(versioned::encode(1, &(config, streams))).into()
+    }
+}
+
+impl PoolLimits {
+    /// # Errors
+    /// If a limit is out of bounds.
+    pub fn check(&self) -> Result<(), BadRequest> {
+        if !(1..=CONCURRENCY_MAX).contains(&self.concurrency) {
+            return Err(BadRequest::Concurrency);
+        }
+        if self
+            .max_streams
+            .is_some_and(|streams| !(1..=BATCH_MAX as u32).contains(&streams))
+        {
+            return Err(BadRequest::MaxStreams);
+        }
+        match self.max_attempts {
+            Some(0) => Err(BadRequest::MaxAttempts),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use serde::{Deserialize, Serialize};
+
 /// The longest id, in bytes.
 pub const ID_BYTES_MAX: usize = 256;
 
@@ -67,3 +69,20 @@ pub const ANNOUNCE_AGAIN_MS: u64 = 4000;
 
 /// How long a watch may stay unconfirmed before it is checked in its subscription's group, in milliseconds.
 pub const UNCONFIRMED_WATCH_MS: u64 = 10_000;
+
+/// A limit that is reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Limit {
+    /// [`SUBSCRIPTIONS_MAX`].
+    #[error("a Raft group holds at most {SUBSCRIPTIONS_MAX} subscriptions; delete unused ones")]
+    Subscriptions,
+    /// [`PATTERNS_MAX`].
+    #[error("at most {PATTERNS_MAX} subscriptions may have a pattern; delete unused ones, or link streams explicitly")]
+    Patterns,
+    /// [`EXPLICIT_LINKS_MAX`].
+    #[error("a subscription may have at most {EXPLICIT_LINKS_MAX} explicit streams; use a pattern")]
+    ExplicitLinks,
+    /// [`LINKS_PER_STREAM_MAX`].
+    #[error("at most {LINKS_PER_STREAM_MAX} subscriptions may link a stream explicitly")]
+    LinksPerStream,
+}

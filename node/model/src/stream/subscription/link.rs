@@ -5,9 +5,10 @@
 
 use super::catalog::Direction;
 use super::key::Key;
-use super::limits::EXPLICIT_LINKS_MAX;
-use super::op::{Notification, Observation};
-use super::outcome::{Limit, SubscriptionOutcome, SubscriptionRefusal};
+use super::limits::{EXPLICIT_LINKS_MAX, Limit};
+use super::op::Notification;
+use super::operands::Observation;
+use super::outcome::{SubscriptionOutcome, SubscriptionRefusal};
 use super::row::{Close, Link, Phase, RegistrationState, Subscription, SubscriptionRow, Target};
 use super::transaction::{Attempt, Transaction, refuse};
 use super::view::RowSource;

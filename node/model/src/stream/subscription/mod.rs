@@ -15,8 +15,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `op`, `outcome` | commands and their outcomes |
-//! | `row`, `key`, `extension` | what is stored, and in which order; fields that were added to it |
+//! | `op`, `pool_op`, `operands`, `outcome` | commands, the values in them, and their outcomes |
+//! | `row`, `pool_row`, `config`, `key`, `extension` | what is stored, and in which order; fields that were added to it |
 //! | `view`, `wake_view` | reading rows |
 //! | `transaction`, `catalog`, `audit` | writing rows; what is derived from them in memory; their consistency |
 //! | `lifecycle`, `link`, `ack`, `backoff` | transitions in the subscription's group |
@@ -30,6 +30,7 @@ mod ack;
 mod audit;
 mod backoff;
 mod catalog;
+mod config;
 mod cursor;
 mod extension;
 mod id;
@@ -38,9 +39,12 @@ mod lifecycle;
 mod limits;
 mod link;
 mod op;
+mod operands;
 mod outcome;
 mod pattern;
 mod pool;
+mod pool_op;
+mod pool_row;
 mod restore;
 mod row;
 mod single_wake;
@@ -57,26 +61,25 @@ mod watch;
 
 pub use audit::inconsistency;
 pub use catalog::{SubscriptionCatalog, Timer};
+pub use config::{Config, Delivery};
 pub use cursor::PageCursor;
 pub use id::{BadId, SubscriptionId, SubscriptionRef};
 pub use limits::*;
-pub use op::{
-    Ack, Action, CreateSubscription, Notification, Observation, Receipt, RestoreStep, Settlement, SubscriptionOp,
-    WatchAction, WatchStep,
-};
-pub use outcome::{BadAck, BadRequest, Limit, SubscriptionOutcome, SubscriptionRefusal, WakeView, WatchResult};
+pub use op::{Action, Notification, Receipt, RestoreStep, Settlement, SubscriptionOp, WatchAction, WatchStep};
+pub use operands::{Ack, CreateSubscription, Observation, StreamTail};
+pub use outcome::{BadAck, BadRequest, SubscriptionOutcome, SubscriptionRefusal, WakeView, WatchResult};
 pub use pattern::{BadPattern, Pattern};
-pub use pool::{
-    Backfill, Cause, Changes, Confirmation, Control, ControlAction, CopiedCursor, Disposition, EndReason, Failures,
-    Lease, LinkStep, Operation, Origin, Owner, PARKED, Pool, PoolAction, PoolLimits, Progress, Provisional, Queue,
-    QueueState, StreamFailure, Transfers,
+pub use pool_op::{Cause, Changes, ControlAction, CopiedCursor, LinkStep, Operation, PoolAction};
+pub use pool_row::{
+    Backfill, Confirmation, Control, Disposition, EndReason, Failures, Origin, Owner, PARKED, Pool, PoolLimits,
+    Progress, Provisional, Queue, QueueState, StreamFailure, Transfers,
 };
 pub use row::{
-    Change, Close, Config, Delivery, EntryDetails, Holder, Link, Phase, Registration, RegistrationState, SnapshotEntry,
+    Change, Close, EntryDetails, Holder, Lease, Link, Phase, Registration, RegistrationState, SnapshotEntry,
     Subscription, SubscriptionRow, Target, Wake, WakeStep, Watch,
 };
 pub use spelling::pattern_warning;
 pub use token::{Claimant, Secret, WakeClaims, WakeId};
-pub use transaction::{RowWrites, Transaction};
+pub use transaction::Transaction;
 pub use triggers::Triggers;
-pub use view::{RowSource, StreamTail, View};
+pub use view::{RowSource, RowWrites, View};

@@ -1,18 +1,15 @@
 //! Commands of subscriptions. Time and random values arrive in them.
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::extension::extended;
 use super::id::{SubscriptionId, SubscriptionRef};
+use super::operands::{Ack, CreateSubscription, Observation, StreamTail};
 use super::outcome::WatchResult;
-use super::pool::{Cause, ControlAction, PoolAction};
-use super::row::{Config, Link, Registration, RegistrationState, Subscription, Target, Watch};
+use super::pool_op::{Cause, ControlAction, PoolAction};
+use super::row::{Registration, RegistrationState, Subscription, Target, Watch};
 use super::token::{Secret, WakeClaims, WakeId};
 use super::triggers::Triggers;
-use super::view::StreamTail;
 use crate::ids::GroupId;
-use crate::stream::command::{Command, Op};
 use crate::stream::log_format::{
     LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
 };
@@ -152,65 +149,6 @@ impl Action {
             | Self::Control(_) => LOG_FORMAT_ENDINGS,
             Self::Pool(_) => LOG_FORMAT_POOLS,
             _ => LOG_FORMAT_SUBSCRIPTIONS,
-        }
-    }
-}
-
-/// [`Action::Create`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CreateSubscription {
-    /// The configuration.
-    pub config: Config,
-    /// The explicit streams, in any order.
-    pub streams: Vec<StreamName>,
-    /// The beginning of the callback URL.
-    pub base_url: String,
-    /// A new secret. A retry of the same command is recognized by it, and has the outcome `Created` again.
-    pub secret: Secret,
-}
-
-/// The new cursor of a stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ack {
-    /// The stream.
-    pub stream: StreamName,
-    /// Where the next read starts.
-    pub offset: Offset,
-    /// The stream, read linearizably after the request arrived; `None` if it is missing.
-    pub current: Option<StreamTail>,
-}
-
-/// A fact about one incarnation of a stream. It stays true however late it arrives.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self")]
-pub struct Observation {
-    /// The stream.
-    pub stream: StreamName,
-    /// The incarnation.
-    pub incarnation: u64,
-    /// It has reached this tail; `None`: it is deleted.
-    #[serde(skip)]
-    pub tail: Option<Offset>,
-    /// Whether it is closed at that tail. Only subscriptions that are woken by closes are told.
-    #[serde(skip)]
-    pub is_closed: bool,
-    /// The end of the data that it inherits. Only the backfill of a subscription that skips such data is told.
-    #[serde(skip)]
-    pub inherited: Option<Offset>,
-}
-
-extended!(Observation, tail, is_closed, inherited);
-
-impl Observation {
-    /// What a linearizable read of a link's stream has found. The read must begin after the link was read.
-    #[must_use]
-    pub fn of(link: &Link, current: Option<StreamTail>) -> Self {
-        Self {
-            stream: link.stream.clone(),
-            incarnation: current.map_or(link.incarnation, |current| current.incarnation),
-            tail: current.map(|current| current.tail),
-            is_closed: false,
-            inherited: None,
         }
     }
 }
@@ -451,20 +389,6 @@ impl RestoreStep {
 }
 
 impl SubscriptionOp {
-    /// The command for an action on a subscription.
-    #[must_use]
-    pub fn act(id: SubscriptionId, action: Action) -> Command {
-        Self::Act(id, Box::new(action)).into_command()
-    }
-
-    /// Its command, named after its first item. One that may go to any group has a reserved placeholder name.
-    #[must_use]
-    pub fn into_command(self) -> Command {
-        let name = self.names().next();
-        let name = name.unwrap_or_else(|| StreamName::reserved("subscriptions"));
-        Command::new(name, Op::Subscription(self), Bytes::new())
-    }
-
     /// The oldest log format whose nodes can apply it.
     #[must_use]
     pub fn log_format(&self) -> u8 {
@@ -487,7 +411,7 @@ impl SubscriptionOp {
     }
 
     /// The names that determine its group.
-    fn names(&self) -> Box<dyn Iterator<Item = StreamName> + '_> {
+    pub(in crate::stream) fn names(&self) -> Box<dyn Iterator<Item = StreamName> + '_> {
         let watched = |target: &Target| match target {
             Target::Stream(stream) => Some(stream.clone()),
             Target::Pattern(_) => None,

@@ -3,11 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::limits::{
-    BATCH_MAX, CONCURRENCY_MAX, DELAY_MS_MAX, DESCRIPTION_BYTES_MAX, EXPLICIT_LINKS_MAX, LEASE_TTL_MS,
-    LINKS_PER_STREAM_MAX, PATTERNS_MAX, SUBSCRIPTIONS_MAX, URL_BYTES_MAX, WORKER_BYTES_MAX,
+    BATCH_MAX, CONCURRENCY_MAX, DELAY_MS_MAX, DESCRIPTION_BYTES_MAX, LEASE_TTL_MS, Limit, URL_BYTES_MAX,
+    WORKER_BYTES_MAX,
 };
-use super::pool::Lease;
-use super::row::SnapshotEntry;
+use super::row::{Lease, SnapshotEntry};
 use super::token::WakeClaims;
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
@@ -207,21 +206,4 @@ pub enum BadAck {
     /// The stream was deleted while an operator moved its cursor.
     #[error("the stream has been deleted")]
     Deleted,
-}
-
-/// A limit that is reached.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Limit {
-    /// [`SUBSCRIPTIONS_MAX`].
-    #[error("a Raft group holds at most {SUBSCRIPTIONS_MAX} subscriptions; delete unused ones")]
-    Subscriptions,
-    /// [`PATTERNS_MAX`].
-    #[error("at most {PATTERNS_MAX} subscriptions may have a pattern; delete unused ones, or link streams explicitly")]
-    Patterns,
-    /// [`EXPLICIT_LINKS_MAX`].
-    #[error("a subscription may have at most {EXPLICIT_LINKS_MAX} explicit streams; use a pattern")]
-    ExplicitLinks,
-    /// [`LINKS_PER_STREAM_MAX`].
-    #[error("at most {LINKS_PER_STREAM_MAX} subscriptions may link a stream explicitly")]
-    LinksPerStream,
 }

@@ -3,9 +3,10 @@
 use super::id::SubscriptionId;
 use super::key::Key;
 use super::op::RestoreStep;
+use super::operands::StreamTail;
 use super::row::{Close, Link, Phase, Subscription, SubscriptionRow, Target, Watch};
 use super::transaction::Transaction;
-use super::view::{RowSource, StreamTail};
+use super::view::RowSource;
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 

@@ -4,11 +4,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::config::Config;
 use super::extension::{End, extended};
 use super::id::{SubscriptionId, SubscriptionRef};
-use super::outcome::Limit;
+use super::limits::Limit;
 use super::pattern::Pattern;
-use super::pool::{Control, Lease, Pool, PoolLimits, Progress, Queue};
+use super::pool_row::{Control, Pool, PoolLimits, Progress, Provisional, Queue};
 use super::token::{Secret, WakeClaims, WakeId};
 use super::triggers::Triggers;
 use crate::stream::log_format::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS};
@@ -164,57 +165,6 @@ impl SubscriptionRow {
             .first()
             .map_or(VERSION, |found| VERSION_ATTEMPTS.min(*found).max(VERSION));
         versioned::decode("subscription row", version, bytes)
-    }
-}
-
-/// The configuration of a subscription, except for its explicit streams and its [`PoolLimits`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Config {
-    /// How workers are woken.
-    pub delivery: Delivery,
-    /// The streams that are linked implicitly.
-    pub pattern: Option<Pattern>,
-    /// How long a lease lasts without an acknowledgement, in milliseconds.
-    pub lease_ttl_ms: u64,
-    /// Free text.
-    pub description: Option<String>,
-}
-
-/// How workers are woken: the `type` of a subscription.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Delivery {
-    /// By a request to a URL.
-    Webhook {
-        /// The URL.
-        url: String,
-    },
-    /// By an event in a stream; a worker then claims the wake.
-    PullWake {
-        /// The stream.
-        wake_stream: StreamName,
-    },
-}
-
-impl Config {
-    /// The wake stream, if the type is pull-wake.
-    #[must_use]
-    pub fn wake_stream(&self) -> Option<&StreamName> {
-        match &self.delivery {
-            Delivery::Webhook { .. } => None,
-            Delivery::PullWake { wake_stream } => Some(wake_stream),
-        }
-    }
-
-    /// Whether the type is webhook.
-    #[must_use]
-    pub fn is_webhook(&self) -> bool {
-        matches!(self.delivery, Delivery::Webhook { .. })
-    }
-
-    /// Whether the pattern links this stream. It never links the subscription's own wake stream.
-    #[must_use]
-    pub fn matches(&self, stream: &StreamName) -> bool {
-        self.wake_stream() != Some(stream) && self.pattern.as_ref().is_some_and(|pattern| pattern.matches(stream))
     }
 }
 
@@ -410,6 +360,68 @@ impl Subscription {
     #[must_use]
     pub fn is_unsettled(&self) -> bool {
         self.unsettled > 0 || self.backfill().is_some() || self.phase == Phase::Deleting
+    }
+}
+
+/// A wake that a worker or a webhook receiver has been given. Its streams are in a row of their own.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct Lease {
+    /// The subscription.
+    pub id: SubscriptionId,
+    /// The wake's generation.
+    pub generation: u64,
+    /// The wake.
+    pub wake: Wake,
+    /// Whether it began at a concurrency of 1. It may then acknowledge any stream, and no other wake begins before its end, so
+    /// its links stay in their queue.
+    pub is_exclusive: bool,
+    /// Whether it has moved a cursor.
+    pub has_progress: bool,
+    /// Log index of the entry that last set its deadline.
+    pub timer_index: u64,
+    /// How many streams it lists.
+    pub streams: u32,
+    /// The first of them.
+    #[serde(skip)]
+    pub first: Option<StreamName>,
+    /// The result that awaits the response to its webhook. It needs log format 12.
+    #[serde(skip)]
+    pub provisional: Option<Provisional>,
+}
+
+extended!(Lease, first, provisional);
+
+impl Lease {
+    /// The name of its worker; `None` for a webhook.
+    #[must_use]
+    pub fn worker(&self) -> Option<&str> {
+        self.wake.holder.as_ref().map(|holder| holder.worker.as_str())
+    }
+
+    /// Whether this claim has obtained it.
+    #[must_use]
+    pub fn is_of_claim(&self, claim: WakeId) -> bool {
+        self.wake.holder.as_ref().is_some_and(|holder| holder.claim == claim)
+    }
+
+    /// The claims of its token, in this incarnation of its subscription.
+    #[must_use]
+    pub fn claims(&self, incarnation: u64) -> WakeClaims {
+        WakeClaims {
+            incarnation,
+            generation: self.generation,
+            wake_id: self.wake.id,
+        }
+    }
+
+    /// The time from which the leader has to deliver or expire it.
+    #[must_use]
+    pub fn due_ms(&self) -> u64 {
+        self.wake
+            .lease_deadline_ms
+            .filter(|_| self.wake.is_delivered)
+            .unwrap_or(0)
     }
 }
 

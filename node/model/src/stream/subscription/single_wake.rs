@@ -5,7 +5,8 @@
 
 use super::key::Key;
 use super::limits::BATCH_MAX;
-use super::op::{Ack, Action, Observation};
+use super::op::Action;
+use super::operands::{Ack, Observation};
 use super::outcome::{BadRequest, SubscriptionOutcome, SubscriptionRefusal};
 use super::row::{Holder, Link, Phase, Subscription, SubscriptionRow, Wake, WakeStep};
 use super::token::{WakeClaims, WakeId};

@@ -1,34 +1,14 @@
 //! Applying a command: its writes are staged, and take effect together unless it is refused.
 
-use std::collections::BTreeMap;
-
 use super::catalog::{Direction, SubscriptionCatalog};
 use super::id::SubscriptionId;
 use super::key::Key;
 use super::op::{Action, SubscriptionOp};
 use super::outcome::{SubscriptionOutcome, SubscriptionRefusal};
-use super::pool::{ControlAction, PoolAction};
+use super::pool_op::{ControlAction, PoolAction};
 use super::row::{Phase, Subscription, SubscriptionRow};
-use super::view::{RowSource, View};
+use super::view::{RowSource, RowWrites, View};
 use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS};
-
-/// Writes that are not stored yet. Later commands of the same batch see them.
-#[derive(Debug, Default)]
-pub struct RowWrites(pub(super) BTreeMap<Key, Option<SubscriptionRow>>);
-
-impl RowWrites {
-    /// Whether there are none.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Each key, with its new value; `None`: it is deleted.
-    pub fn into_encoded(self) -> impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)> {
-        let writes = self.0.into_iter();
-        writes.map(|(key, row)| (key.into_bytes(), row.as_ref().map(SubscriptionRow::encode)))
-    }
-}
 
 /// The effect of one log entry on the subscription rows of its group.
 #[derive(Debug)]

@@ -1,18 +1,18 @@
 //! Reading the rows of one group.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
 use super::id::{SubscriptionId, SubscriptionRef};
 use super::key::Key;
-use super::op::{Notification, Observation};
+use super::op::Notification;
+use super::operands::{Observation, StreamTail};
 use super::row::{
     Change, Link, Registration, RegistrationState, SnapshotEntry, Subscription, SubscriptionRow, Target, Watch,
 };
-use super::transaction::RowWrites;
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
-use crate::stream::row::StreamRow;
 use crate::stream::versioned::BadFormat;
 
 /// The stored rows of one group: an ordered map from [`SubscriptionRow::key`] to [`SubscriptionRow::encode`].
@@ -44,30 +44,28 @@ pub trait RowSource {
     /// When the storage fails.
     fn is_closed(&self, stream: &StreamName) -> Result<bool, Self::Error>;
 
-    /// [`StreamRow::inherited`] of a stream of the group; 0 if it is missing.
+    /// [`StreamRow::inherited`](crate::stream::StreamRow::inherited) of a stream of the group; 0 if it is missing.
     ///
     /// # Errors
     /// When the storage fails.
     fn inherited(&self, stream: &StreamName) -> Result<Offset, Self::Error>;
 }
 
-/// What subscriptions need to know of a stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StreamTail {
-    /// Its incarnation.
-    pub incarnation: u64,
-    /// Its tail.
-    pub tail: Offset,
-}
+/// Writes that are not stored yet. Later commands of the same batch see them.
+#[derive(Debug, Default)]
+pub struct RowWrites(pub(super) BTreeMap<Key, Option<SubscriptionRow>>);
 
-impl StreamTail {
-    /// That of a row; `None` for a tombstone. A stream counts until its expiry is applied: no clock may drop a link.
+impl RowWrites {
+    /// Whether there are none.
     #[must_use]
-    pub fn of(row: &StreamRow) -> Option<Self> {
-        (!row.is_tombstone).then_some(Self {
-            incarnation: row.incarnation,
-            tail: row.tail,
-        })
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Each key, with its new value; `None`: it is deleted.
+    pub fn into_encoded(self) -> impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)> {
+        let writes = self.0.into_iter();
+        writes.map(|(key, row)| (key.into_bytes(), row.as_ref().map(SubscriptionRow::encode)))
     }
 }
 

@@ -5,12 +5,13 @@
 
 use super::id::SubscriptionRef;
 use super::key::Key;
-use super::limits::{LINKS_PER_STREAM_MAX, PATTERNS_MAX};
+use super::limits::{LINKS_PER_STREAM_MAX, Limit, PATTERNS_MAX};
 use super::op::{Receipt, WatchAction, WatchStep};
-use super::outcome::{Limit, WatchResult};
+use super::operands::StreamTail;
+use super::outcome::WatchResult;
 use super::row::{Change, SubscriptionRow, Target, Watch};
 use super::transaction::Transaction;
-use super::view::{RowSource, StreamTail};
+use super::view::RowSource;
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 

@@ -280,7 +280,7 @@ proptest! {
 
 /// The check of a create.
 fn bucket_admits(sealed: u64, registry_index: u64) -> bool {
-    super::super::bucket::check_registry_index(sealed, registry_index).is_ok()
+    super::super::apply::check_registry_index(sealed, registry_index).is_ok()
 }
 
 #[test]

@@ -5,12 +5,10 @@
 //! may be down. It counts only if the consumer is known to work, and had no other wake. A stream that is repeatedly
 //! lost together with others becomes a *suspect*. Suspects are tried one at a time, and their losses count.
 
-use serde::{Deserialize, Serialize};
-
-use super::ending::Ending;
-use super::op::{Cause, Disposition};
-use super::row::{Lease, Progress};
-use crate::stream::subscription::{Link, RowSource, Subscription, Transaction, View};
+use crate::stream::subscription::{
+    Cause, Disposition, EndReason, Failures, Lease, Link, Progress, RowSource, StreamFailure, Subscription,
+    Transaction, View,
+};
 
 /// After so many ambiguous losses a stream is a suspect.
 const SUSPECT_AFTER: u32 = 2;
@@ -21,39 +19,22 @@ const EXCUSED_LOSSES_MAX: u32 = 3;
 /// A suspect that waits for another is examined again after one to two times this delay, in milliseconds.
 const SUSPECT_WAIT_MS: u64 = 1000;
 
-/// Why a wake has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum EndReason {
-    /// Its consumer ended it without a failure.
-    Done,
-    /// Its consumer reported a failure, or acknowledged nothing.
-    Failed,
-    /// Its lease expired.
+/// How a wake ends.
+#[derive(Clone, Copy)]
+pub(super) enum Ending<'a> {
+    /// Its consumer has ended it, and reported these failures.
+    Reported(&'a [StreamFailure]),
+    /// Its delivery has failed.
+    Rejected(&'a str, Cause),
     Expired,
-    /// The handler of the webhook responded with an error.
-    Rejected,
-    /// The receiver of the webhook was unavailable.
-    Unavailable,
-    /// The cluster was disrupted, or the consumer reported a cause outside the stream.
+    /// Its lease has expired before the webhook responded. A frozen receiver also accepts connections.
+    TimedOut,
+    /// Its lease has expired during a failover or an outage of the cluster.
     Interrupted,
     /// The access token of its worker was rejected.
     Revoked,
-    /// An operator or a restore ended it.
+    /// An operator, a deletion or a restore has ended it.
     Cancelled,
-}
-
-/// The causes of the [attempts](Progress::attempts) of a link.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failures {
-    /// How many do not count towards parking it.
-    pub excused: u32,
-    /// How many of those it may have caused.
-    pub ambiguous: u32,
-    /// Log index of the last one.
-    pub last_index: u64,
-    /// The reason for the last one.
-    pub last_ending: EndReason,
 }
 
 /// Who has caused the failure of a stream.

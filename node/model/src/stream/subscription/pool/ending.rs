@@ -7,36 +7,19 @@
 //!   [its own](super::blame).
 //! - The subscription pauses if the receiver is unavailable, or briefly if more wakes fail than one stream explains.
 
-use super::blame::{Blame, EndReason};
-use super::op::{Cause, Disposition, StreamFailure};
-use super::row::{Lease, PARKED, Progress};
+use super::blame::{Blame, Ending};
 use crate::stream::name::StreamName;
 use crate::stream::subscription::backoff::{backoff_ms, stored_error};
-use crate::stream::subscription::{BATCH_MAX, DELAY_MS_MAX, Link, RowSource, SnapshotEntry, Subscription, Transaction};
+use crate::stream::subscription::{
+    BATCH_MAX, Cause, DELAY_MS_MAX, Disposition, EndReason, Lease, Link, PARKED, Progress, RowSource, SnapshotEntry,
+    StreamFailure, Subscription, Transaction,
+};
 
 /// The pause after unexplained failures doubles so many times at most. It stays short, because several failing streams cause it too.
 const PAUSE_STEPS_MAX: u32 = 3;
 
 /// The error of a stream whose worker gave none.
 const UNSPECIFIED: &str = "the worker reported a failure";
-
-/// How a wake ends.
-#[derive(Clone, Copy)]
-pub(super) enum Ending<'a> {
-    /// Its consumer has ended it, and reported these failures.
-    Reported(&'a [StreamFailure]),
-    /// Its delivery has failed.
-    Rejected(&'a str, Cause),
-    Expired,
-    /// Its lease has expired before the webhook responded. A frozen receiver also accepts connections.
-    TimedOut,
-    /// Its lease has expired during a failover or an outage of the cluster.
-    Interrupted,
-    /// The access token of its worker was rejected.
-    Revoked,
-    /// An operator, a deletion or a restore has ended it.
-    Cancelled,
-}
 
 impl<'a> Ending<'a> {
     /// What operators are told if the wake has failed. The texts of workers may name streams, so they stay in the links.

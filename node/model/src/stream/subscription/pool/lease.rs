@@ -6,17 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use super::ending::Ending;
-use super::op::{Cause, StreamFailure};
-use super::row::Lease;
+use super::blame::Ending;
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 use crate::stream::subscription::key::Key;
 use crate::stream::subscription::transaction::{Attempt, refuse};
 use crate::stream::subscription::{
-    ANNOUNCE_AGAIN_MS, Ack, BACKOFF_MS_MAX, BATCH_MAX, BadAck, BadRequest, Close, DELAY_MS_MAX, Holder, Link,
-    Observation, Phase, RowSource, SnapshotEntry, Subscription, SubscriptionOutcome, SubscriptionRefusal,
-    SubscriptionRow, Transaction, Wake, WakeClaims, WakeId, WakeStep,
+    ANNOUNCE_AGAIN_MS, Ack, BACKOFF_MS_MAX, BATCH_MAX, BadAck, BadRequest, Cause, Close, DELAY_MS_MAX, Holder, Lease,
+    Link, Observation, Phase, RowSource, SnapshotEntry, StreamFailure, Subscription, SubscriptionOutcome,
+    SubscriptionRefusal, SubscriptionRow, Transaction, Wake, WakeClaims, WakeId, WakeStep,
 };
 
 impl Subscription {

@@ -3,13 +3,14 @@
 //! A pending link is *ready*, *held* by a wake, or *deferred* after a failure. A wake takes its streams from the queue of ready
 //! links, and each returns to it or is deferred when the wake ends.
 //!
+//! The rows and commands are defined in [`pool_row`](super::pool_row) and [`pool_op`](super::pool_op).
+//!
 //! | file | contents |
 //! |---|---|
-//! | `row`, `op` | what is stored; commands |
 //! | `queue` | the queues of links |
 //! | `lease` | issuing and claiming wakes; their leases |
 //! | `ending` | the end of a wake: the size of the next one, backoff and parking |
-//! | `control`, `blame` | since log format 10: its state and commands; which failures count towards parking |
+//! | `control`, `blame` | since log format 10: its commands; which failures count towards parking |
 //! | `operator` | the upgrade of a subscription, and changes by operators |
 //! | `transfer` | since log format 12: the cursors of copied streams |
 //! | `provisional` | since log format 12: the result of a webhook that awaits its response |
@@ -18,22 +19,15 @@ mod blame;
 mod control;
 mod ending;
 mod lease;
-mod op;
 mod operator;
 mod provisional;
 mod queue;
-mod row;
 mod transfer;
-
-pub use blame::{EndReason, Failures};
-pub use control::{Backfill, Control, ControlAction};
-pub use op::{Cause, Changes, Disposition, Operation, PoolAction, StreamFailure};
-pub use provisional::{Confirmation, Provisional};
-pub use row::{Lease, Origin, Owner, PARKED, Pool, PoolLimits, Progress, Queue, QueueState};
-pub use transfer::{CopiedCursor, LinkStep, Transfers};
 
 use super::op::Action;
 use super::outcome::{SubscriptionOutcome, SubscriptionRefusal};
+use super::pool_op::{Cause, PoolAction};
+use super::pool_row::Pool;
 use super::row::Subscription;
 use super::transaction::{Attempt, Transaction, refuse};
 use super::view::RowSource;

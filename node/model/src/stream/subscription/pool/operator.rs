@@ -1,14 +1,12 @@
 //! The upgrade of a subscription, and the changes that operators make to one.
 
-use super::ending::Ending;
-use super::op::{Changes, Operation};
-use super::row::{Origin, Pool, PoolLimits, Queue, QueueState};
+use super::blame::Ending;
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 use crate::stream::subscription::transaction::{Attempt, refuse};
 use crate::stream::subscription::{
-    BATCH_MAX, BadAck, BadRequest, Close, Config, Delivery, Link, RowSource, StreamTail, Subscription,
-    SubscriptionOutcome, SubscriptionRefusal, Transaction,
+    BATCH_MAX, BadAck, BadRequest, Changes, Close, Config, Delivery, Link, Operation, Origin, Pool, PoolLimits, Queue,
+    QueueState, RowSource, StreamTail, Subscription, SubscriptionOutcome, SubscriptionRefusal, Transaction,
 };
 
 impl Changes {

@@ -6,44 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
-use super::op::StreamFailure;
-use crate::stream::name::StreamName;
-use crate::stream::offset::Offset;
 use crate::stream::subscription::transaction::Attempt;
 use crate::stream::subscription::{
-    Ack, RowSource, Subscription, SubscriptionOutcome, SubscriptionRow, Transaction, WakeClaims,
+    Ack, Confirmation, Provisional, RowSource, StreamFailure, Subscription, SubscriptionOutcome, SubscriptionRow,
+    Transaction, WakeClaims,
 };
-
-/// The responses that confirm a provisional result.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Confirmation {
-    /// 2xx with `done`.
-    Done,
-    /// Any 2xx, also one that precedes the result.
-    Success,
-}
-
-/// A provisional result, as its lease stores it. The streams that have not failed are finished.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Provisional {
-    /// At most one for each stream of the wake.
-    pub failures: Vec<StreamFailure>,
-    /// How far the failed streams were processed.
-    pub progress: BTreeMap<StreamName, Offset>,
-    /// When it takes effect.
-    pub confirmation: Confirmation,
-}
-
-impl Provisional {
-    /// Whether it takes effect with a 2xx response, which has `done` if it has `failures`. A response that names
-    /// failures of its own is the later statement, and replaces it.
-    #[must_use]
-    pub fn is_confirmed_by(&self, failures: Option<&[StreamFailure]>) -> bool {
-        failures.map_or(self.confirmation == Confirmation::Success, <[_]>::is_empty)
-    }
-}
 
 impl<S: RowSource> Transaction<'_, S> {
     /// Stores a provisional result in place of an earlier one, and extends the lease.

@@ -1,10 +1,11 @@
 //! The queues of a subscription's pending links. They follow from the links, and change with them.
 
-use super::row::{PARKED, Pool, Progress, Queue};
 use super::transfer::SUSPENSION;
 use crate::stream::subscription::catalog::Direction;
 use crate::stream::subscription::key::Key;
-use crate::stream::subscription::{BATCH_MAX, Link, RowSource, Subscription, SubscriptionRow, Transaction};
+use crate::stream::subscription::{
+    BATCH_MAX, Link, PARKED, Pool, Progress, Queue, RowSource, Subscription, SubscriptionRow, Transaction,
+};
 
 impl Link {
     /// Its rank in a queue, if it is in it.

@@ -4,13 +4,11 @@
 //! *suspends* a link before it writes the stream, and *releases* it at the source's cursor after all streams. A cursor
 //! never passes the data, so an interrupted transfer loses no job: its links stay parked until it is repeated.
 
-use serde::{Deserialize, Serialize};
-
 use crate::stream::name::StreamName;
-use crate::stream::offset::Offset;
 use crate::stream::subscription::transaction::{Attempt, refuse};
 use crate::stream::subscription::{
-    BATCH_MAX, BadRequest, Close, Link, RowSource, StreamTail, Subscription, SubscriptionRefusal, Transaction,
+    BATCH_MAX, BadRequest, Close, CopiedCursor, Link, LinkStep, RowSource, StreamTail, Subscription,
+    SubscriptionRefusal, Transaction, Transfers,
 };
 
 /// The [`Link::since_index`] of a suspended link. It is newer than every wake, so none can acknowledge it.
@@ -19,39 +17,6 @@ const SUSPENDED: u64 = u64::MAX;
 /// What operators are told about a suspended link.
 pub(super) const SUSPENSION: &str =
     "suspended by a copy, import or extract; if that has failed, repeat it, or use `holdfast subscription seek`";
-
-/// What transfers have left in a subscription.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Transfers {
-    /// Counts the commands that ended suspensions. It fences a delayed suspension, which nothing would release.
-    pub round: u64,
-    /// Added to the restore counter in fences, so that they exceed those that copied streams have as `Stream-Seq`.
-    pub fence_offset: u32,
-}
-
-/// What a transfer does with a link. A stream that the subscription does not cover is ignored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LinkStep {
-    /// Keep it out of wakes. The stream need not exist, and may be replaced meanwhile.
-    Suspend,
-    /// End its suspension, unless it is pending: the copy has failed, and part of it may have arrived.
-    Cancel,
-    /// If it is suspended: end that, and advance its cursor.
-    Release(Option<CopiedCursor>),
-    /// Set its cursor, in either direction.
-    Set(CopiedCursor),
-}
-
-/// The cursor that a stream had at the source of a transfer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopiedCursor {
-    /// The copy, read linearizably after the request arrived.
-    pub current: StreamTail,
-    /// An offset past the tail means the tail.
-    pub acked: Offset,
-    /// `Some` if the copy is closed.
-    pub close: Option<Close>,
-}
 
 impl Link {
     /// Whether a transfer keeps it out of wakes. That needs log format 12.

@@ -1,15 +1,16 @@
-//! What log format 9 adds to the rows of subscriptions. All times are Unix milliseconds of the group's time.
+//! The parts of rows that [`pool`](super::pool) maintains. All times are Unix milliseconds of the group's time.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::blame::Failures;
-use super::provisional::Provisional;
-use crate::stream::name::StreamName;
-use crate::stream::offset::Offset;
-use crate::stream::subscription::extension::extended;
-use crate::stream::subscription::{
-    BATCH_MAX, BadRequest, CONCURRENCY_MAX, Config, HELD_MAX, SubscriptionId, Wake, WakeClaims, WakeId,
+use super::{
+    config::Config,
+    extension::{End, extended},
+    limits::{BATCH_MAX, HELD_MAX},
+    triggers::Triggers,
 };
+use crate::stream::{name::StreamName, offset::Offset};
 
 /// The [`Progress::retry_ms`] of a parked link.
 pub const PARKED: u64 = u64::MAX;
@@ -36,24 +37,6 @@ impl Default for PoolLimits {
 }
 
 impl PoolLimits {
-    /// # Errors
-    /// If a limit is out of bounds.
-    pub fn check(&self) -> Result<(), BadRequest> {
-        if !(1..=CONCURRENCY_MAX).contains(&self.concurrency) {
-            return Err(BadRequest::Concurrency);
-        }
-        if self
-            .max_streams
-            .is_some_and(|streams| !(1..=BATCH_MAX as u32).contains(&streams))
-        {
-            return Err(BadRequest::MaxStreams);
-        }
-        match self.max_attempts {
-            Some(0) => Err(BadRequest::MaxAttempts),
-            _ => Ok(()),
-        }
-    }
-
     /// The most streams in a wake. By default concurrent wakes have one each, so that a slow stream delays no other.
     #[must_use]
     pub fn streams_per_wake(&self) -> u32 {
@@ -120,9 +103,9 @@ pub struct Pool {
     pub original: Option<(Config, PoolLimits)>,
     /// When it was created or upgraded.
     pub since_ms: u64,
-    /// How many [`Lease`]s it has.
+    /// How many [`Lease`](super::Lease)s it has.
     pub leases: u32,
-    /// Whether its one lease [is exclusive](Lease::is_exclusive).
+    /// Whether its one lease [is exclusive](super::Lease::is_exclusive).
     pub is_exclusive: bool,
     /// The most streams in the next wake. It is halved after a failure, and grows after a success.
     pub wake_size: u32,
@@ -143,7 +126,7 @@ pub struct Pool {
 }
 
 impl Pool {
-    pub(in crate::stream::subscription) fn new(limits: PoolLimits, origin: Origin, now_ms: u64) -> Self {
+    pub(super) fn new(limits: PoolLimits, origin: Origin, now_ms: u64) -> Self {
         Self {
             limits,
             origin,
@@ -253,64 +236,178 @@ impl Progress {
     }
 }
 
-/// A wake that a worker or a webhook receiver has been given. Its streams are in a row of their own.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self")]
-pub struct Lease {
-    /// The subscription.
-    pub id: SubscriptionId,
-    /// The wake's generation.
-    pub generation: u64,
-    /// The wake.
-    pub wake: Wake,
-    /// Whether it began at a concurrency of 1. It may then acknowledge any stream, and no other wake begins before its end, so
-    /// its links stay in their queue.
-    pub is_exclusive: bool,
-    /// Whether it has moved a cursor.
-    pub has_progress: bool,
-    /// Log index of the entry that last set its deadline.
-    pub timer_index: u64,
-    /// How many streams it lists.
-    pub streams: u32,
-    /// The first of them.
-    #[serde(skip)]
-    pub first: Option<StreamName>,
-    /// The result that awaits the response to its webhook. It needs log format 12.
-    #[serde(skip)]
-    pub provisional: Option<Provisional>,
+/// Why a wake has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EndReason {
+    /// Its consumer ended it without a failure.
+    Done,
+    /// Its consumer reported a failure, or acknowledged nothing.
+    Failed,
+    /// Its lease expired.
+    Expired,
+    /// The handler of the webhook responded with an error.
+    Rejected,
+    /// The receiver of the webhook was unavailable.
+    Unavailable,
+    /// The cluster was disrupted, or the consumer reported a cause outside the stream.
+    Interrupted,
+    /// The access token of its worker was rejected.
+    Revoked,
+    /// An operator or a restore ended it.
+    Cancelled,
 }
 
-extended!(Lease, first, provisional);
+/// The causes of the [attempts](Progress::attempts) of a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failures {
+    /// How many do not count towards parking it.
+    pub excused: u32,
+    /// How many of those it may have caused.
+    pub ambiguous: u32,
+    /// Log index of the last one.
+    pub last_index: u64,
+    /// The reason for the last one.
+    pub last_ending: EndReason,
+}
 
-impl Lease {
-    /// The name of its worker; `None` for a webhook.
+/// A worker's report that it could not process a stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct StreamFailure {
+    /// `None`: every stream that the wake leaves unfinished.
+    pub stream: Option<StreamName>,
+    /// How long the stream waits; `None` for the usual backoff.
+    pub delay_ms: Option<u64>,
+    /// Why.
+    #[serde(skip)]
+    pub error: Option<String>,
+    /// `None` for an ordinary failure. The others need log format 10.
+    #[serde(skip)]
+    pub disposition: Option<Disposition>,
+}
+
+extended!(StreamFailure, error, disposition);
+
+/// What a worker asks for a failed stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Disposition {
+    /// Park it now.
+    Park,
+    /// Do not count the attempt, because the cause lies elsewhere.
+    Interrupted,
+}
+
+/// The responses that confirm a provisional result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Confirmation {
+    /// 2xx with `done`.
+    Done,
+    /// Any 2xx, also one that precedes the result.
+    Success,
+}
+
+/// A provisional result, as its lease stores it. The streams that have not failed are finished.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provisional {
+    /// At most one for each stream of the wake.
+    pub failures: Vec<StreamFailure>,
+    /// How far the failed streams were processed.
+    pub progress: BTreeMap<StreamName, Offset>,
+    /// When it takes effect.
+    pub confirmation: Confirmation,
+}
+
+impl Provisional {
+    /// Whether it takes effect with a 2xx response, which has `done` if it has `failures`. A response that names
+    /// failures of its own is the later statement, and replaces it.
     #[must_use]
-    pub fn worker(&self) -> Option<&str> {
-        self.wake.holder.as_ref().map(|holder| holder.worker.as_str())
+    pub fn is_confirmed_by(&self, failures: Option<&[StreamFailure]>) -> bool {
+        failures.map_or(self.confirmation == Confirmation::Success, <[_]>::is_empty)
     }
+}
 
-    /// Whether this claim has obtained it.
-    #[must_use]
-    pub fn is_of_claim(&self, claim: WakeId) -> bool {
-        self.wake.holder.as_ref().is_some_and(|holder| holder.claim == claim)
-    }
+/// What transfers have left in a subscription.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfers {
+    /// Counts the commands that ended suspensions. It fences a delayed suspension, which nothing would release.
+    pub round: u64,
+    /// Added to the restore counter in fences, so that they exceed those that copied streams have as `Stream-Seq`.
+    pub fence_offset: u32,
+}
 
-    /// The claims of its token, in this incarnation of its subscription.
-    #[must_use]
-    pub fn claims(&self, incarnation: u64) -> WakeClaims {
-        WakeClaims {
-            incarnation,
-            generation: self.generation,
-            wake_id: self.wake.id,
+/// The progress of linking the streams that matched a pattern before its watches were installed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backfill {
+    /// The last name that was examined.
+    pub after: Option<StreamName>,
+}
+
+/// The state of a subscription that is upgraded to log format 10.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredControl", into = "StoredControl")]
+pub struct Control {
+    /// As requested at its creation.
+    pub triggers: Triggers,
+    /// `Some` until the existing streams are linked.
+    pub backfill: Option<Backfill>,
+    /// Whether an operator has stopped new wakes.
+    pub is_paused: bool,
+    /// Why the last wake ended.
+    pub last_ending: Option<EndReason>,
+    /// Log index of the last response or acknowledgement of any consumer.
+    pub answered_index: u64,
+    /// Log index at which a wake last ended without a report from its consumer.
+    pub lost_index: u64,
+    /// The suspect that was made ready last. The others wait while it is tried.
+    pub isolated: Option<StreamName>,
+    /// The generations of the wakes whose last renewal was denied.
+    pub denied: BTreeSet<u64>,
+    /// `None` until a transfer changes it, which needs log format 12.
+    pub transfers: Option<Transfers>,
+}
+
+/// The encoding of [`Control`], which extends `isolated`.
+#[derive(Serialize, Deserialize)]
+struct StoredControl {
+    triggers: Triggers,
+    backfill: Option<Backfill>,
+    is_paused: bool,
+    last_ending: Option<EndReason>,
+    answered_index: u64,
+    lost_index: u64,
+    isolated: End<StreamName, Transfers, ()>,
+    denied: BTreeSet<u64>,
+}
+
+impl From<Control> for StoredControl {
+    fn from(control: Control) -> Self {
+        Self {
+            triggers: control.triggers,
+            backfill: control.backfill,
+            is_paused: control.is_paused,
+            last_ending: control.last_ending,
+            answered_index: control.answered_index,
+            lost_index: control.lost_index,
+            isolated: End::new(control.isolated, control.transfers, ()),
+            denied: control.denied,
         }
     }
+}
 
-    /// The time from which the leader has to deliver or expire it.
-    #[must_use]
-    pub fn due_ms(&self) -> u64 {
-        self.wake
-            .lease_deadline_ms
-            .filter(|_| self.wake.is_delivered)
-            .unwrap_or(0)
+impl From<StoredControl> for Control {
+    fn from(stored: StoredControl) -> Self {
+        let (isolated, transfers, ()) = stored.isolated.into_fields();
+        Self {
+            triggers: stored.triggers,
+            backfill: stored.backfill,
+            is_paused: stored.is_paused,
+            last_ending: stored.last_ending,
+            answered_index: stored.answered_index,
+            lost_index: stored.lost_index,
+            isolated,
+            denied: stored.denied,
+            transfers,
+        }
     }
 }
