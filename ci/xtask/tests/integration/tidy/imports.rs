@@ -1,11 +1,11 @@
 //! An import names its crate: no file reaches an item of another crate through the root of its own.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fs};
 
 use syn::visit::Visit;
 
-use super::layers::{Module, sources};
-use super::{assert_none, dependency_rules};
+use super::layers::{Module, SOURCES};
+use super::{assert_none, root};
 
 /// The names that the root of a crate takes from other crates.
 #[derive(Default)]
@@ -29,10 +29,9 @@ impl Aliases {
         aliases
     }
 
-    /// Those that `source` uses. `file` is its path below `src`.
-    fn used_by(&self, file: &str, source: &str) -> BTreeSet<String> {
+    /// Those that `module` uses. `file` is its path below `src`.
+    fn used_by(&self, file: &str, module: &Module) -> BTreeSet<String> {
         let depth = file.trim_end_matches("/mod.rs").split('/').count();
-        let module = Module::parse(source);
         let in_root = module.paths().filter_map(|path| match path[0].as_str() {
             "crate" => path.get(1),
             _ if path.iter().take_while(|step| *step == "super").count() == depth => path.get(depth),
@@ -55,14 +54,17 @@ impl Visit<'_> for Aliases {
 #[test]
 fn an_import_names_its_crate() {
     let mut broken = Vec::new();
-    for package in dependency_rules().into_keys() {
-        let files = sources(package);
+    for (package, files) in &*SOURCES {
         // Beside a library, the modules are those of the library.
-        let named = |name: &str| files.iter().find(|(file, _)| file == name);
-        let (_, root) = named("lib.rs").or(named("main.rs")).expect("the root of a crate");
-        let aliases = Aliases::of(root);
-        for (file, source) in &files {
-            for name in aliases.used_by(file, source) {
+        let top = if files.contains_key("lib.rs") {
+            "lib.rs"
+        } else {
+            "main.rs"
+        };
+        let top = fs::read_to_string(root().join(package).join("src").join(top)).expect("the root of a crate");
+        let aliases = Aliases::of(&top);
+        for (file, module) in files {
+            for name in aliases.used_by(file, module) {
                 broken.push(format!(
                     "{package}/src/{file} takes `{name}` from the root of its crate"
                 ));
@@ -75,7 +77,7 @@ fn an_import_names_its_crate() {
 #[test]
 fn aliases_are_found_in_every_form_of_import() {
     let aliases = Aliases::of("mod own; pub use own::Own; use lower::{stream, ids as names}; pub use lower::config;");
-    let used = |file, source| Vec::from_iter(aliases.used_by(file, source));
+    let used = |file, source| Vec::from_iter(aliases.used_by(file, &Module::parse(source)));
     assert_eq!(used("own.rs", "use crate::{Own, stream::Name};"), ["stream"]);
     assert_eq!(used("own.rs", "pub use crate::names::Id;"), ["names"]);
     assert_eq!(used("own/mod.rs", "fn f() { g!(super::config::A) }"), ["config"]);

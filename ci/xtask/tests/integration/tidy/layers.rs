@@ -1,29 +1,31 @@
-//! Modules form layers: siblings, and the code of their parent, import each other without cycles.
+//! Modules form layers: siblings, and the code of their parent, import each other without cycles. That is checked
+//! in every directory of the product, and for the top-level modules of all other crates.
 //!
 //! A re-export is not an import. A path that goes through one counts as an import of the module that defines the item.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
+    sync::LazyLock,
 };
 
 use syn::visit::{self, Visit};
 
-use super::{assert_none, dependency_rules, root, rust_files};
+use super::{assert_none, dependency_rules, product, root, rust_files};
 
-/// Directories whose submodules are checked, at every depth. The top-level modules of all crates are always checked.
-const LAYERED: &[&str] = &[
-    "node/controlplane/src/admin",
-    "node/api/src/http",
-    "node/raftstore/src/keys",
-    "node/raftstore/src/objects",
-    "node/dataplane/src/service",
-    "node/api/src/listener",
-    "node/controlplane/src/operations",
-    "node/membership/src/peer",
-    "node/raftstore/src/replication",
-    "node/src/server",
-    "node/controlplane/src/tiering",
+/// Directories whose submodules use items of the parent's own code, which in turn uses them. Only that cycle is
+/// allowed there: among themselves, the submodules are checked like all others.
+const SHARED_PARENTS: &[&str] = &[
+    "holdfast/src/cli",
+    "holdfast/src/cli/bench",
+    "holdfast/src/cli/cluster",
+    "holdfast/src/cli/cluster/init",
+    "node/controlplane/src/backup/restore/history",
+    "node/membership/src/cluster/roster",
+    "node/policy/src/access",
+    "node/policy/src/config",
+    "node/transfer/src/subscriptions",
+    "storage/src/journal",
 ];
 
 /// The name of a module's own code among its submodules.
@@ -34,6 +36,9 @@ type ItemPath = Vec<String>;
 
 /// Each module with the modules that it imports.
 type Graph = BTreeMap<String, BTreeSet<String>>;
+
+/// The files of a crate, by their paths below `src`.
+type Files = BTreeMap<String, Module>;
 
 /// What the code of one file names, except for its tests.
 #[derive(Default)]
@@ -146,18 +151,17 @@ impl Visit<'_> for Module {
 }
 
 /// The modules of a crate that have a file.
-struct Crate(BTreeMap<ItemPath, Module>);
+struct Crate<'a>(BTreeMap<ItemPath, &'a Module>);
 
-impl Crate {
-    /// Takes each file by its path below `src`, with its text.
-    fn parse<'a>(files: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
+impl<'a> Crate<'a> {
+    fn new(files: &'a Files) -> Self {
         let mut modules = BTreeMap::new();
-        for (file, source) in files {
+        for (file, module) in files {
             let steps = file.trim_end_matches(".rs").split('/');
             let path: ItemPath = steps.filter(|step| *step != "mod").map(str::to_owned).collect();
             // `compat` has only aliases of earlier names, which each module re-exports.
             if !["lib", "main", "bin", "compat"].contains(&&*path[0]) && !path.iter().any(|step| step == "tests") {
-                modules.insert(path, Module::parse(source));
+                modules.insert(path, module);
             }
         }
         Self(modules)
@@ -203,76 +207,84 @@ impl Crate {
         }
         graph
     }
+}
 
-    /// A cycle among the submodules of `parent`, if there is one.
-    fn cycle(&self, parent: &[String]) -> Option<String> {
-        fn search<'a>(
-            module: &'a str,
-            graph: &'a Graph,
-            path: &mut Vec<&'a str>,
-            done: &mut BTreeSet<&'a str>,
-        ) -> bool {
-            let seen = path.iter().position(|earlier| *earlier == module);
-            path.push(module);
-            if let Some(begin) = seen {
-                path.drain(..begin);
+/// A cycle in `graph`, if there is one.
+fn find_cycle(graph: &Graph) -> Option<String> {
+    fn search<'a>(module: &'a str, graph: &'a Graph, path: &mut Vec<&'a str>, done: &mut BTreeSet<&'a str>) -> bool {
+        let seen = path.iter().position(|earlier| *earlier == module);
+        path.push(module);
+        if let Some(begin) = seen {
+            path.drain(..begin);
+            return true;
+        }
+        for next in graph.get(module).into_iter().flatten() {
+            if !done.contains(next.as_str()) && search(next, graph, path, done) {
                 return true;
             }
-            for next in graph.get(module).into_iter().flatten() {
-                if !done.contains(next.as_str()) && search(next, graph, path, done) {
-                    return true;
-                }
-            }
-            path.pop();
-            done.insert(module);
-            false
         }
-        let graph = self.graph(parent);
-        let mut path = Vec::new();
-        let mut done = BTreeSet::new();
-        let found = graph.keys().any(|module| search(module, &graph, &mut path, &mut done));
-        found.then(|| path.join(" -> "))
+        path.pop();
+        done.insert(module);
+        false
     }
+    let mut path = Vec::new();
+    let mut done = BTreeSet::new();
+    let found = graph.keys().any(|module| search(module, graph, &mut path, &mut done));
+    found.then(|| path.join(" -> "))
 }
 
-/// Each file of a crate by its path below `src`, with its text.
-pub(super) fn sources(package: &str) -> Vec<(String, String)> {
+fn parse_crate(package: &str) -> Files {
     let source = root().join(package).join("src");
-    let read = |path: std::path::PathBuf| {
+    let parse = |path: std::path::PathBuf| {
         let name = path.strip_prefix(&source).expect("a file of the crate").display();
-        (name.to_string(), fs::read_to_string(&path).expect("a readable file"))
+        let text = fs::read_to_string(&path).expect("a readable file");
+        (name.to_string(), Module::parse(&text))
     };
-    rust_files(&source).into_iter().map(read).collect()
+    rust_files(&source).into_iter().map(parse).collect()
 }
+
+/// The files of each crate. The tests share them, because parsing takes nearly all of their time.
+pub(super) static SOURCES: LazyLock<BTreeMap<&str, Files>> = LazyLock::new(|| {
+    let packages = dependency_rules().into_keys();
+    packages.map(|package| (package, parse_crate(package))).collect()
+});
 
 #[test]
 fn modules_import_each_other_without_cycles() {
     let mut broken = Vec::new();
-    let mut unseen = BTreeSet::from_iter(LAYERED.iter().copied());
-    for package in dependency_rules().into_keys() {
-        let files = sources(package);
-        let modules = Crate::parse(files.iter().map(|(name, text)| (name.as_str(), text.as_str())));
-        broken.extend(modules.cycle(&[]).map(|cycle| format!("{package}/src: {cycle}")));
+    let mut needless = BTreeSet::from_iter(SHARED_PARENTS.iter().copied());
+    for (package, files) in &*SOURCES {
+        let modules = Crate::new(files);
+        broken.extend(find_cycle(&modules.graph(&[])).map(|cycle| format!("{package}/src: {cycle}")));
+        if !product().contains(package) {
+            continue;
+        }
         for parent in modules.0.keys() {
             let directory = format!("{package}/src/{}", parent.join("/"));
-            unseen.remove(directory.as_str());
-            if LAYERED
-                .iter()
-                .any(|layered| std::path::Path::new(&directory).starts_with(layered))
-            {
-                broken.extend(modules.cycle(parent).map(|cycle| format!("{directory}: {cycle}")));
+            let mut graph = modules.graph(parent);
+            if find_cycle(&graph).is_some() && needless.remove(directory.as_str()) {
+                graph.remove(PARENT);
             }
+            broken.extend(find_cycle(&graph).map(|cycle| format!("{directory}: {cycle}")));
         }
     }
-    assert!(unseen.is_empty(), "LAYERED lists modules that do not exist: {unseen:?}");
     assert_none(broken, "move what both modules need into the lower one");
+    assert!(needless.is_empty(), "remove from SHARED_PARENTS: {needless:?}");
+}
+
+/// A cycle among the submodules of `parent`. Takes each file by its path below `src`, with its text.
+fn cycle_in(parent: &[String], files: &[(&str, &str)]) -> Option<String> {
+    let files = files
+        .iter()
+        .map(|(name, text)| ((*name).to_owned(), Module::parse(text)));
+    find_cycle(&Crate::new(&files.collect()).graph(parent))
 }
 
 #[test]
 fn cycles_between_top_level_modules_are_found() {
     let cycle = |c| {
         let a = "use crate::{Top, b::{self, One}};";
-        Crate::parse([("a.rs", a), ("b.rs", "fn f() { crate::c::g() }"), ("c.rs", c)]).cycle(&[])
+        cycle_in(&[], &[("a.rs", a), ("b.rs", "fn f() { crate::c::g() }"), ("c.rs", c)])
     };
     assert_eq!(cycle(""), None);
     assert_eq!(cycle("use crate::{a};").as_deref(), Some("a -> b -> c -> a"));
@@ -288,7 +300,7 @@ fn cycles_between_submodules_are_found_in_every_form_of_import() {
             ("top/low/inner.rs", inner),
             ("top/low/tests.rs", "use crate::top::high::High;"),
         ];
-        Crate::parse(files).cycle(&["top".to_owned()])
+        cycle_in(&["top".to_owned()], &files)
     };
     for acyclic in [
         "use std::high::High;",
