@@ -77,7 +77,7 @@ pub enum Outcome {
     Snapshot(SnapshotOutcome),
     /// Of a [`ForkOp`](super::ForkOp).
     Fork(ForkOutcome),
-    /// Of [`Tiered`](super::Tiered). See also [`Outcome::NOT_STORED`].
+    /// Of [`Tiered`](super::Tiered). See also [`Outcome::APPLIED`] and [`Outcome::NOT_STORED`].
     Tiered {
         /// Whether the object is valid. If not, nothing refers to it, now or ever.
         is_valid: bool,
@@ -237,6 +237,10 @@ macro_rules! position_in {
 }
 
 impl Outcome {
+    /// A clip, a carve or the start of a history was applied. It has the encoding of [`Outcome::Tiered`], which older
+    /// nodes expect, and which enters the digest.
+    pub const APPLIED: Self = Self::Tiered { is_valid: true };
+
     /// The command stored nothing, because the object that it refers to was uploaded in another term or for another
     /// incarnation of the stream. It has the encoding of [`Outcome::Tiered`], which older nodes expect.
     pub const NOT_STORED: Self = Self::Tiered { is_valid: false };

@@ -49,7 +49,7 @@ pub(crate) type RaftSnapshot = openraft::alias::SnapshotOf<Types, GroupSnapshot>
 
 impl Applier {
     fn snapshot(&self) -> RaftSnapshot {
-        let meta = meta_of(&self.machine.state().flushed);
+        let meta = meta_of(self.machine.state().flushed());
         Snapshot {
             meta,
             snapshot: GroupSnapshot::Here(self.machine.clone()),
@@ -71,7 +71,7 @@ impl RaftStateMachine<Types> for Applier {
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let state = self.machine.state();
-        Ok((state.position.applied, state.position.membership.clone()))
+        Ok((state.position().applied, state.position().membership.clone()))
     }
 
     async fn apply<Strm>(&mut self, entries: Strm) -> io::Result<()>

@@ -104,7 +104,7 @@ pub(super) async fn leave_cold_store(
         if let Some(last) = unapplied {
             apply_through(&machine, last).await?;
         }
-        if let Some(store) = former.filter(|_| !machine.state().tiers.objects().is_empty()) {
+        if let Some(store) = former.filter(|_| !machine.state().tiers().objects().is_empty()) {
             let bytes = machine.recall(store, free_bytes(disk).await?).await?;
             let group = machine.group;
             tracing::info!(
@@ -163,7 +163,7 @@ async fn apply_through(machine: &StateMachine, last: u64) -> io::Result<()> {
             .read(machine.applied_lower_bound(), last + 1, BATCH_BYTES.get())
             .await?
         {
-            let voters = machine.state().position.membership.membership().voter_ids().count();
+            let voters = machine.state().position().membership.membership().voter_ids().count();
             if entry.log_id.index >= committed && voters > 1 {
                 return Err(needs_store(machine.group));
             }

@@ -120,7 +120,7 @@ impl StateMachine {
         };
         let (applied, ours) = {
             let state = self.state();
-            (state.position.applied, state.position.digest)
+            (state.position().applied, state.position().digest)
         };
         let log = self.log.state();
         if !self.may_lead(&log, &vote, next_index(applied))? {

@@ -7,11 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use node_model::stream::{Carve, Clip, KeptPiece, Offset, RangeSet, StreamRow, UNBOUNDED};
-use storage::index::Batch;
 
-use crate::keys::{Chunk, Key, KeyRange, number};
+use crate::keys::{Chunk, Key, KeyRange};
 use crate::replication::read::view::GroupView;
-use crate::replication::state_machine::sources;
+use crate::replication::state_machine::garbage::garbage_row;
 
 /// An offset at which dead and live bytes of a stream meet within a chunk. It stands for that chunk, which tiering may
 /// replace at any time.
@@ -47,28 +46,19 @@ impl GroupView {
     /// from an object store, those of a source from before an upgrade, and pieces that died while their chunk was
     /// carved.
     pub(super) async fn mark_trimmed_chunks(&self) -> io::Result<()> {
-        let garbage_row = |view: &Self, _: Key<'_>, value: &[u8]| {
+        let unmarked = |view: &Self, _: Key<'_>, value: &[u8]| {
             let row = StreamRow::decode(value)?;
-            if row.refs > 0 || row.earliest == Offset(0) {
-                return Ok(row.is_retained_by_forks().then_some((row.incarnation, sources::MARK)));
+            let mut garbage = garbage_row(&row);
+            // Most trims are collected already. For a source, only a sweep can tell.
+            if garbage.is_some() && row.refs == 0 {
+                let rows = view.machine.current_rows();
+                let trimmed = rows.chunks_ending_in(row.incarnation, Offset(0)..row.earliest);
+                garbage = rows.chunks(trimmed, 1).next().transpose()?.and(garbage);
             }
-            let rows = view.machine.rows(&view.machine.state());
-            let trimmed = rows.chunks_ending_in(row.incarnation, Offset(0)..row.earliest);
-            let first = rows.chunks(trimmed, 1).next().transpose()?;
-            Ok(first.map(|_| (row.incarnation, number::encode(row.earliest.0))))
+            Ok(garbage.map(|garbage| (row.incarnation, garbage)))
         };
-        for (incarnation, row) in self.select(&KeyRange::streams, garbage_row).await? {
-            let mut state = self.machine.state();
-            let (key, mut batch) = (self.machine.rows(&state).garbage_key(incarnation), Batch::default());
-            if !state.backlog.garbage.contains(&key) {
-                batch.put(key, row);
-            }
-            state.swept.insert(incarnation, Offset(0));
-            state.outdate_source_pass(incarnation);
-            state.has_garbage = true;
-            state.rewrites.record(incarnation);
-            state.backlog.observe(&batch);
-            self.machine.index.write(batch)?;
+        for (incarnation, garbage) in self.select(&KeyRange::streams, unmarked).await? {
+            self.machine.sweep_again(incarnation, garbage)?;
         }
         Ok(())
     }
@@ -80,7 +70,7 @@ impl GroupView {
             if row.earliest == Offset(0) && !row.is_tombstone || row.refs > 0 && view.keeps_whole_sources() {
                 return Ok(None);
             }
-            let rows = view.machine.rows(&view.machine.state());
+            let rows = view.machine.current_rows();
             let (incarnation, kept) = (row.incarnation, Arc::new(rows.kept(&row)?));
             let bounds = kept.ranges().iter().flat_map(|range| [range.start, range.end]);
             for at in bounds.filter(|at| ![Offset(0), UNBOUNDED].contains(at)) {
@@ -100,8 +90,7 @@ impl GroupView {
         &self,
         &MixedChunk { incarnation, at, .. }: &MixedChunk,
     ) -> io::Result<Option<(Offset, Chunk)>> {
-        let rows = self.machine.rows(&self.machine.state());
-        let row = rows.chunks(rows.chunks_from(incarnation, at), 1).next().transpose()?;
+        let row = self.machine.current_rows().next_chunk(incarnation, at)?;
         // Only the parts of a joined row are the same on all replicas.
         let part = row.and_then(|(end, row)| row.parts(end).into_iter().find(|(end, _)| *end > at));
         Ok(part.filter(|(end, chunk)| chunk.range(*end).start < at))

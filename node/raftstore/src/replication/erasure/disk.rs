@@ -91,7 +91,7 @@ impl Groups {
         let mut ranges = Vec::new();
         for group in self.all() {
             let all = KeyRange::group(group.number);
-            let chunks = KeyRange::all_chunks(group.number, group.machine.state().generation);
+            let chunks = KeyRange::all_chunks(group.number, group.machine.state().generation());
             ranges.extend([all.from..chunks.from, chunks.to..all.to]);
         }
         let ranges: Arc<[Range<Bytes>]> = ranges.into();

@@ -1,7 +1,6 @@
 //! Removes deleted data from the state and the log of each replica, so that no replica can pass it on.
 
 use std::io;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use net::rt;
@@ -9,13 +8,14 @@ use node_model::ids::GroupId;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::wait::{ErasureWait, ErasureWaiter};
+use crate::keys::KeyRange;
 use crate::replication::{group::Group, groups::Groups, log::codec::next_index};
 
 impl Groups {
     /// Durably removes what was deleted up to an entry of each group from the rows of this node.
     pub async fn erase_from_rows(&self, cuts: &[u64], waiter: &mut ErasureWaiter<'_>) -> io::Result<()> {
         for (group, cut) in self.all().iter().zip(cuts) {
-            while group.is_behind(*cut) {
+            while !group.try_discard_transfers(*cut) {
                 waiter.pause(ErasureWait::CatchUp(group.number)).await;
             }
             self.view(group.number).mark_trimmed_chunks().await?;
@@ -47,11 +47,15 @@ impl Groups {
     /// Waits until the present garbage of a group is collected.
     pub async fn collect_garbage(&self, group: GroupId, waiter: &mut ErasureWaiter<'_>) {
         let machine = &self.group(group).machine;
-        let mut garbage: Vec<Bytes> = machine.state().backlog.garbage.keys_from(&[]).cloned().collect();
+        let mut garbage: Vec<Bytes> = {
+            let state = machine.state();
+            let queue = machine.rows(&state).range(KeyRange::garbage);
+            state.backlog().keys(queue).cloned().collect()
+        };
         while !garbage.is_empty() {
             machine.maintenance_due.notify_one();
             waiter.pause(ErasureWait::Readers(group)).await;
-            garbage.retain(|key| machine.state().backlog.garbage.contains(key));
+            garbage.retain(|key| machine.state().backlog().contains(key));
         }
     }
 
@@ -74,27 +78,27 @@ impl Groups {
 }
 
 impl Group {
-    /// Whether this node has a replica, or a part of a Raft snapshot, from before an entry.
-    fn is_behind(&self, cut: u64) -> bool {
+    /// Discards what Raft snapshot transfers have left here. Returns `false` if that is too early: one may still be
+    /// installed, or the replica [is behind](Group::is_behind) the entry `cut`.
+    fn try_discard_transfers(&self, cut: u64) -> bool {
         let Ok(_turn) = self.snapshots.turn.try_lock() else {
-            return true;
+            return false;
         };
-        let applied = next_index(self.machine.state().position.applied);
+        let applied = self.machine.state().applied_next();
         // It can never be installed, and would expire only after a minute.
-        let obsolete = self
-            .snapshots
-            .incoming()
-            .take_if(|incoming| next_index(incoming.position.applied) <= applied);
-        if obsolete.is_some() {
-            self.snapshots.progress.store(0, Ordering::Relaxed);
+        self.snapshots
+            .discard_if(|incoming| next_index(incoming.position.applied) <= applied);
+        if self.is_behind(applied, cut) {
+            return false;
         }
-        drop(obsolete);
+        self.machine.log.state().resumable.clear();
+        true
+    }
+
+    /// Whether this node has a part of a Raft snapshot, or a replica whose next entry, `applied`, is not after `cut`.
+    fn is_behind(&self, applied: u64, cut: u64) -> bool {
         let is_vacant = self.machine.is_released() || self.machine.log.state().last().is_none();
-        let is_behind = self.snapshots.incoming().is_some() || !is_vacant && applied <= cut;
-        if !is_behind {
-            self.machine.log.state().resumable.clear();
-        }
-        is_behind
+        self.snapshots.incoming().is_some() || !is_vacant && applied <= cut
     }
 
     fn has_follower_before(&self, end: u64) -> bool {

@@ -141,7 +141,7 @@ impl GroupView {
         kind: &(dyn Fn(GroupId, u64) -> KeyRange + Sync),
         filter: impl Fn(&Self, Key<'_>, &[u8]) -> io::Result<Option<T>> + Copy + Send + 'static,
     ) -> io::Result<Vec<T>> {
-        let generation = self.machine.state().generation;
+        let generation = self.machine.state().generation();
         let range = kind(self.machine.group, generation);
         let (mut next, mut selected) = (Some(range.from), Vec::new());
         while let Some(from) = next {
@@ -156,7 +156,7 @@ impl GroupView {
             });
             (next, selected) = paced(scanning).await.map_err(io::Error::other)??;
         }
-        if self.machine.state().generation != generation {
+        if self.machine.state().generation() != generation {
             return Err(io::Error::other("a Raft snapshot replaced the replica during a scan"));
         }
         Ok(selected)

@@ -134,7 +134,6 @@ impl SegmentSummaries {
 
 pub(super) fn live_bytes(groups: &Groups, segment: u64) -> u64 {
     let groups = groups.all().iter();
-    groups
-        .filter_map(|group| group.machine.state().live.get(&segment).copied())
-        .sum()
+    let bytes = groups.map(|group| group.machine.state().segments().bytes_in(segment));
+    bytes.sum()
 }

@@ -171,7 +171,7 @@ impl Group {
         };
         let log = machine.log.clone();
         let had_voted = log.state().vote.is_some();
-        let has_applied = machine.state().position.applied.is_some();
+        let has_applied = machine.state().position().applied.is_some();
         let applier = Applier {
             machine: machine.clone(),
             fatal: fatal.clone(),

@@ -68,7 +68,7 @@ impl Proposal {
 impl Group {
     /// The time for the next stamp when this node's clock shows `clock_ms`: never before what was stamped or applied.
     pub(crate) fn now_ms(&self, clock_ms: u64) -> u64 {
-        let applied = self.machine.state().position.last_now_ms;
+        let applied = self.machine.state().position().last_now_ms;
         clock_ms.max(applied).max(self.stamped_ms.load(Ordering::Acquire))
     }
 

@@ -156,7 +156,7 @@ impl Group {
                 "the first piece of the Raft snapshot has no header".into(),
             ));
         };
-        if position.applied <= self.machine.state().position.applied {
+        if position.applied <= self.machine.state().position().applied {
             return self.refuse_snapshot(piece.vote, position.applied).await;
         }
         // A deposed leader of an earlier version may send this.
@@ -224,14 +224,8 @@ impl Group {
     /// Drops a transfer whose sender has fallen silent, and later its bytes, too. `last_piece` is that of any group: they share
     /// the link, so the next piece of this one may be queued behind theirs.
     pub(crate) fn expire_transfers(&self, last_piece: rt::Instant) {
-        let expired = self
-            .snapshots
-            .incoming()
-            .take_if(|incoming| incoming.last_received.max(last_piece).elapsed() > IDLE_MAX);
-        if expired.is_some() {
-            self.snapshots.progress.store(0, atomic::Ordering::Relaxed);
-        }
-        drop(expired);
+        let is_idle = |incoming: &IncomingSnapshot| incoming.last_received.max(last_piece).elapsed() > IDLE_MAX;
+        self.snapshots.discard_if(is_idle);
         self.machine.log.state().resumable.expire(resumable::KEPT_FOR);
     }
 }

@@ -69,14 +69,15 @@ impl Group {
     fn supports_history(&self) -> bool {
         let cluster = &self.machine.cluster;
         // A restored log may be of a format that the new members have yet to negotiate.
-        cluster.log_format() >= LOG_FORMAT_HISTORY || (cluster.restores() > 0 && self.machine.state().history.is_some())
+        cluster.log_format() >= LOG_FORMAT_HISTORY
+            || (cluster.restores() > 0 && self.machine.state().history().is_some())
     }
 
     /// Whether the row exists and names the last restore.
     fn has_current_history(&self) -> bool {
         let (is_done, restores) = (&self.history_start.is_done, self.machine.cluster.restores());
-        if !is_done.load(Ordering::Relaxed) && self.machine.state().history.is_some_and(|row| row.restores == restores)
-        {
+        let history = || self.machine.state().history();
+        if !is_done.load(Ordering::Relaxed) && history().is_some_and(|row| row.restores == restores) {
             is_done.store(true, Ordering::Relaxed);
         }
         is_done.load(Ordering::Relaxed)

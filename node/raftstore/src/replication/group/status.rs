@@ -93,8 +93,8 @@ impl Group {
         };
         let (applied, digest, flushed, is_released) = {
             let state = self.machine.state();
-            let AppliedPosition { applied, digest, .. } = state.position;
-            (applied, digest, state.flushed.applied, self.machine.is_released())
+            let AppliedPosition { applied, digest, .. } = *state.position();
+            (applied, digest, state.flushed().applied, self.machine.is_released())
         };
         // Last: nothing else may be locked while these are borrowed.
         let metrics = self.raft.metrics();

@@ -136,7 +136,7 @@ impl Groups {
             }
         }
         // The view still has the garbage of sources, whose objects may be deleted.
-        let (current, mut kept) = (view.machine.rows(&view.machine.state()), BTreeMap::new());
+        let (current, mut kept) = (view.machine.current_rows(), BTreeMap::new());
         for (_, row) in inventory.streams.iter().filter(|(_, row)| row.is_retained_by_forks()) {
             kept.insert(row.incarnation, current.kept(row)?);
         }
@@ -175,7 +175,7 @@ impl Groups {
     /// The last entry applied here.
     #[must_use]
     pub fn applied(&self, group: GroupId) -> Option<EntryId> {
-        self.group(group).machine.state().position.applied.map(entry_id)
+        self.group(group).machine.state().position().applied.map(entry_id)
     }
 
     /// Keeps the entries from this one on in the log of a group until they are backed up, as far as `raft.hold_bytes` allows. `None`:
@@ -203,7 +203,7 @@ impl Groups {
     /// If they cannot be read.
     pub async fn back_up_log(&self, group: GroupId, from: u64, bytes: usize) -> io::Result<Vec<LoggedEntry>> {
         let machine = &self.group(group).machine;
-        let to = codec::next_index(machine.state().position.applied);
+        let to = machine.state().applied_next();
         if from >= to || from < machine.log.state().first {
             return Ok(Vec::new());
         }

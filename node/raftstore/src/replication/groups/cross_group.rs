@@ -11,8 +11,8 @@ use crate::replication::read::view::GroupView;
 impl GroupView {
     /// Visits the rows of all streams, also tombstones, while nothing is applied. It must not run on a thread of the runtime.
     pub fn each_stream(&self, mut visit: impl FnMut(&StreamName, &StreamRow) -> io::Result<()>) -> io::Result<()> {
-        let rows = self.machine.rows(&self.machine.state());
-        rows.each(&KeyRange::streams(rows.group, rows.generation), |key, row| match key {
+        let rows = self.machine.current_rows();
+        rows.each(&rows.range(KeyRange::streams), |key, row| match key {
             Key::Stream { bucket, name, .. } => visit(&StreamName::from_parts(bucket, name), &StreamRow::decode(row)?),
             _ => Ok(()),
         })
@@ -24,7 +24,7 @@ impl GroupView {
         let state = self.machine.state();
         let rows = self.machine.rows(&state);
         let mut found = CrossGroupState {
-            last: state.position.applied.map_or(0, |applied| applied.index),
+            last: state.position().applied.map_or(0, |applied| applied.index),
             sealed: rows.sealed()?,
             ..CrossGroupState::default()
         };
@@ -36,7 +36,7 @@ impl GroupView {
             KeyRange::bucket_counts,
         ];
         for range in ranges {
-            rows.each(&range(rows.group, rows.generation), |key, row| {
+            rows.each(&rows.range(range), |key, row| {
                 match key {
                     Key::Stream { bucket, name, .. } => {
                         let row = StreamRow::decode(row)?;

@@ -11,7 +11,6 @@ use super::Groups;
 use crate::keys::{Chunk, Key, KeyRange, Location, SegmentRow, number};
 use crate::replication::group::{Group, PROPOSALS};
 use crate::replication::read::view::GroupView;
-use crate::replication::state_machine::garbage::next_streams;
 
 /// What the rows of a group are found to hold.
 #[derive(Default)]
@@ -41,12 +40,8 @@ struct Found {
 
 impl GroupView {
     fn leftover(&self) -> io::Result<Option<String>> {
-        let (group, generation) = {
-            let state = self.machine.state();
-            (self.machine.group, state.generation)
-        };
-        let mut found = Found::default();
-        let rows = self.machine.rows_of(generation);
+        let (rows, mut found) = (self.machine.current_rows(), Found::default());
+        let (group, generation) = (rows.group, rows.generation);
         rows.each(&KeyRange::group(group), |key, value| found.add(key, value, generation))?;
         let problem = match found.problem() {
             None => self.subscription_leftover()?,
@@ -62,12 +57,19 @@ impl Found {
             self.other.get_or_insert(what);
         };
         match key {
-            Key::Stream {
-                bucket,
-                name,
-                generation,
-                ..
-            } if generation == current => {
+            Key::Stream { generation, .. }
+            | Key::Producer { generation, .. }
+            | Key::Chunk { generation, .. }
+            | Key::SegmentLive { generation, .. }
+            | Key::Subscription { generation, .. }
+                if generation != current =>
+            {
+                leave(format!(
+                    "rows of generation {generation}, but the current generation is {current}"
+                ));
+            }
+            _ if KeyRange::generation_of(&key.encode()) != Some(current) => {}
+            Key::Stream { bucket, name, .. } => {
                 let row = StreamRow::decode(value)?;
                 self.owners.insert(row.incarnation);
                 if row.refs == 0 {
@@ -82,24 +84,11 @@ impl Found {
                 *self.streams.entry(bucket.to_owned()).or_default() += 1;
                 self.names.insert((bucket.to_owned(), name.to_owned()));
             }
-            Key::Producer {
-                incarnation,
-                generation,
-                ..
-            } if generation == current => drop(self.owned.insert(incarnation, "a producer")),
-            Key::Hot {
-                incarnation,
-                generation,
-                ..
-            } if generation == current && incarnation != u64::MAX => {
+            Key::Producer { incarnation, .. } => drop(self.owned.insert(incarnation, "a producer")),
+            Key::Hot { incarnation, .. } if incarnation != u64::MAX => {
                 self.owned.insert(incarnation, "a journal position");
             }
-            Key::Chunk {
-                incarnation,
-                generation,
-                end,
-                ..
-            } if generation == current => {
+            Key::Chunk { incarnation, end, .. } => {
                 if self
                     .earliest
                     .get(&incarnation)
@@ -116,51 +105,25 @@ impl Found {
                     chunks.extend(chunk.parts(end).iter().map(|(end, part)| part.range(*end)));
                 }
             }
-            Key::Reference {
-                incarnation,
-                generation,
-                ..
-            } if generation == current => {
+            Key::Reference { incarnation, .. } => {
                 let reference = Reference::decode(value)?;
                 if let Some((kept, _)) = self.sources.get_mut(&incarnation) {
                     *kept = kept.union(&reference.kept());
                 }
                 self.narrowed.extend(reference.ranges.map(|_| incarnation));
             }
-            Key::SegmentLive {
-                segment, generation, ..
-            } if generation == current => {
+            Key::SegmentLive { segment, .. } => {
                 self.counted_live.insert(segment, SegmentRow::decode(value)?.live);
             }
-            Key::BucketCount { name, generation, .. } if generation == current => {
+            Key::BucketCount { name, .. } => {
                 self.counted_streams.insert(name.to_owned(), number::decode(value)?);
             }
-            Key::Deadline {
-                bucket,
-                name,
-                generation,
-                ..
-            } if generation == current => {
+            Key::Deadline { bucket, name, .. } => {
                 self.due.insert((bucket.to_owned(), name.to_owned()));
             }
-            Key::Garbage {
-                incarnation,
-                generation,
-                ..
-            } if generation == current => leave(format!("uncollected garbage of stream {incarnation}")),
-            Key::Blob { blob, generation, .. } if generation == current => {
+            Key::Garbage { incarnation, .. } => leave(format!("uncollected garbage of stream {incarnation}")),
+            Key::Blob { blob, .. } => {
                 self.owners.insert(blob);
-            }
-            Key::Stream { generation, .. }
-            | Key::Producer { generation, .. }
-            | Key::Chunk { generation, .. }
-            | Key::SegmentLive { generation, .. }
-            | Key::Subscription { generation, .. }
-                if generation != current =>
-            {
-                leave(format!(
-                    "rows of generation {generation}, but the current generation is {current}"
-                ));
             }
             _ => {}
         }
@@ -206,16 +169,15 @@ impl Groups {
     /// What proposals, reads and transfers hold now, by kind. While none is under way, all of it must be free.
     pub fn reservations(&self) -> [(&'static str, u64); 10] {
         let sum = |taken: fn(&Group) -> usize| self.all().iter().map(|group| taken(group) as u64).sum();
+        let of_states = Vec::from_iter(self.all().iter().map(|group| group.machine.state().reservations()));
+        let [pins, retained, rows] = [0, 1, 2].map(|kind| of_states.iter().map(|held| held[kind] as u64).sum());
         [
             (
                 "proposals",
                 sum(|group| PROPOSALS - group.proposals.available_permits()),
             ),
-            ("pinned journal segments", sum(|group| group.machine.state().pins.len())),
-            (
-                "deleted streams that are being read",
-                sum(|group| group.machine.state().retained.len()),
-            ),
+            ("pinned journal segments", pins),
+            ("deleted streams that are being read", retained),
             (
                 "bytes of the tail cache beyond its limit",
                 self.shared.tail.excess() as u64,
@@ -234,18 +196,16 @@ impl Groups {
                 "incoming Raft snapshots",
                 sum(|group| group.snapshots.incoming().is_some().into()),
             ),
-            (
-                "rows of the row cache beyond its limit",
-                sum(|group| group.machine.state().row_cache.excess()),
-            ),
+            ("rows of the row cache beyond its limit", rows),
         ]
     }
 
     /// Whether a group has garbage that no reader retains, and that no sweep is scheduled for. Only a later deletion would collect it.
     #[must_use]
     pub fn has_unscheduled_garbage(&self, group: GroupId) -> bool {
-        let state = self.group(group).machine.state();
-        !state.has_garbage && next_streams(&state).is_ok_and(|streams| !streams.is_empty())
+        let machine = &self.group(group).machine;
+        let state = machine.state();
+        !state.has_garbage() && machine.next_streams(&state).is_ok_and(|streams| !streams.is_empty())
     }
 
     /// The first thing on this node that nothing refers to, or that is counted wrongly. What was deleted just now may still be there, so ask

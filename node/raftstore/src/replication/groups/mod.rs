@@ -189,7 +189,7 @@ impl Groups {
     #[must_use]
     pub fn has_objects(&self) -> bool {
         let mut groups = self.all().iter();
-        groups.any(|group| !group.machine.state().tiers.objects().is_empty())
+        groups.any(|group| !group.machine.state().tiers().objects().is_empty())
     }
 
     /// Flushes the index soon, and purges what nothing needs any more.

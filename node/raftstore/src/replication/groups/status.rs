@@ -72,7 +72,7 @@ impl WatchedGroup {
             // The group has ended.
             pending::<()>().await;
         }
-        self.next = next_index(self.group.machine.state().position.applied);
+        self.next = self.group.machine.state().applied_next();
     }
 }
 

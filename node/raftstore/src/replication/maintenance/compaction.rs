@@ -19,14 +19,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::rt::{self, Instant, Quantum};
 use node_model::ids::GroupId;
-use storage::index::Batch;
 use storage::journal::{Journal, JournalError, Position, Record, RecordKind, RecordLocation};
 
 use super::{
     pacing::{Pacing, in_steps},
     usage::JournalUsage,
 };
-use crate::keys::{Chunk, ChunkRef, KeyRange, Location};
+use crate::keys::{ChunkRef, KeyRange};
 use crate::replication::{
     duties::{Duties, Duty},
     group::Group,
@@ -205,8 +204,8 @@ struct ChunkScan {
 impl ChunkScan {
     fn new(machine: Arc<StateMachine>, segments: Arc<BTreeSet<u64>>) -> Self {
         let state = machine.state();
-        let generation = state.generation;
-        let missing = segments.iter().filter_map(|segment| state.live.get(segment)).sum();
+        let generation = state.generation();
+        let missing = segments.iter().map(|segment| state.segments().bytes_in(*segment)).sum();
         drop(state);
         Self {
             rest: KeyRange::all_chunks(machine.group, generation),
@@ -288,11 +287,9 @@ impl StateMachine {
         );
         let (chunks, bytes): (Vec<_>, Vec<_>) = chunks.into_iter().unzip();
         let (copies, _pinned) = self.write_copies(bytes.into_iter()).await?;
-        let replace =
-            move |machine: &Self, state: &mut GroupState, (located, copy)| match state.generation == generation {
-                true => machine.replace_row(state, located, copy),
-                false => Ok(0),
-            };
+        let replace = move |machine: &Self, state: &mut GroupState, (located, copy)| {
+            machine.relocate_chunk(state, generation, located, copy)
+        };
         let replaced = in_steps(self, chunks.into_iter().zip(copies).collect(), replace).await?;
         Ok(replaced.into_iter().sum())
     }
@@ -334,29 +331,6 @@ impl StateMachine {
             Position { segment, offset }
         });
         Ok((copies.collect(), pinned))
-    }
-
-    fn replace_row(&self, state: &mut GroupState, located: LocatedChunk, copy: Position) -> io::Result<u64> {
-        let rows = self.rows(state);
-        let key = rows.chunk_key(located.incarnation, located.end);
-        // It may have been deleted or tiered since the scan. The pin is gone if the node is shutting down.
-        if rows.get(&key, Chunk::decode)?.as_ref() != Some(&located.chunk) || !state.pins.contains_key(&copy.segment) {
-            return Ok(0);
-        }
-        state.rewrites.record(located.incarnation);
-        let (mut batch, mut segments) = (Batch::default(), vec![copy.segment]);
-        let len = u64::from(located.chunk.len);
-        state.release(&located.chunk, &mut segments, &mut Vec::new());
-        state.add_live(copy.segment, len);
-        let relocated = Chunk {
-            location: Location::Journal(copy),
-            ..located.chunk
-        };
-        batch.put(key, relocated.encode());
-        self.mark_copies(&mut batch);
-        state.put_live(&mut batch, rows, segments);
-        self.index.write(batch)?;
-        Ok(len)
     }
 }
 

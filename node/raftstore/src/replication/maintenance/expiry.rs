@@ -15,11 +15,7 @@ use net::rt::{self, Instant, Mutex, Quantum};
 use node_model::stream::{Command, Op, Outcome, StreamName, StreamRow};
 
 use super::availability::{Availability, STALL};
-use crate::keys::{Key, KeyRange};
-use crate::replication::{
-    group::{Group, Leader},
-    state_machine::{StateMachine, rows::next_key},
-};
+use crate::replication::group::{Group, Leader};
 use crate::ticks::Ticks;
 
 /// The pause between two rounds through all groups.
@@ -157,33 +153,5 @@ impl Expiry<'_> {
                 false
             }
         }
-    }
-}
-
-impl StateMachine {
-    /// Up to `limit` streams that are due at this time, behind the key `after`, the longest due first. With the keys of their deadlines.
-    ///
-    /// # Errors
-    /// If the index fails.
-    pub(crate) fn due_streams(
-        &self,
-        after: Option<&Bytes>,
-        now_ms: u64,
-        limit: usize,
-    ) -> io::Result<Vec<(Bytes, StreamName)>> {
-        let mut state = self.state();
-        let mut range = KeyRange::deadlines(self.group, state.generation, now_ms);
-        if let Some(after) = after {
-            range.from = range.from.max(next_key(after));
-        }
-        let page = state.backlog.deadlines.scan(&*self.index, &range, limit)?.into_iter();
-        let streams = page.map(|(key, _)| match Key::decode(&key)? {
-            Key::Deadline { bucket, name, .. } => {
-                let stream = StreamName::from_parts(bucket, name);
-                Ok((key, stream))
-            }
-            _ => Err(io::Error::other("unexpected key in the deadline range of the index")),
-        });
-        streams.collect()
     }
 }

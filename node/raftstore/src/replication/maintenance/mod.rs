@@ -143,7 +143,7 @@ impl Maintenance {
     async fn sweep(&self) -> io::Result<()> {
         let began = rt::Instant::now();
         let mut pacing = Pacing::with_factor(began, 1);
-        let with_garbage = self.groups.iter().filter(|group| group.machine.state().has_garbage);
+        let with_garbage = self.groups.iter().filter(|group| group.machine.state().has_garbage());
         let mut turns: VecDeque<_> = with_garbage.collect();
         while let Some(group) = turns.pop_front() {
             let machine = group.machine.clone();
@@ -178,10 +178,7 @@ impl Maintenance {
         if self.journal.is_full() && unused.is_empty() && !has_due_purge {
             return Ok(());
         }
-        let has_work = self.groups.iter().any(|group| {
-            let state = group.machine.state();
-            state.flushed.applied != state.position.applied || state.unflushed_bytes > 0
-        });
+        let has_work = self.groups.iter().any(|group| group.machine.state().has_unflushed());
         if unused.is_empty() && !has_work && !has_due_purge && !self.index.is_full() {
             return Ok(());
         }

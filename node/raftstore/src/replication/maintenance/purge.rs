@@ -31,7 +31,7 @@ impl Group {
         let last_before = |segment| self.machine.log.last_before(segment);
         let first_held = usage.first_held(self.machine.retention.hold_bytes());
         let forced_upto = first_held.and_then(last_before).max(self.purge_for_stalled_followers());
-        let flushed_next = next_index(self.machine.state().flushed.applied);
+        let flushed_next = next_index(self.machine.state().flushed().applied);
         let by_entries = flushed_next.checked_sub(self.keep_entries + 1);
         let first = self.machine.log.state().first;
         let erased = self.machine.retention.erased_below().min(flushed_next).checked_sub(1);
@@ -77,7 +77,7 @@ impl Group {
     /// Read from openraft each time: it ignores a call to take a snapshot while it is taking one.
     fn has_unreported_flush(&self) -> bool {
         // The state first: its lock may be held for long, and everything reads openraft's metrics.
-        let flushed = self.machine.state().flushed.applied;
+        let flushed = self.machine.state().flushed().applied;
         self.raft.metrics().borrow_watched().snapshot < flushed
     }
 
@@ -114,7 +114,7 @@ impl Group {
                 }
             }
         }
-        let freed_next = self.machine.state().freed_next;
+        let freed_next = self.machine.state().freed_next();
         let upto = self.stalled.observe(&followers, freed_next, Instant::now())?;
         let is_in_log = upto >= self.machine.log.state().first;
         self.machine.last_not_retained(upto).filter(|_| is_in_log)

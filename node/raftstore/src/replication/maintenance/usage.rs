@@ -79,12 +79,9 @@ impl JournalUsage {
     pub(super) fn measure(journal: &Journal, groups: &[Arc<Group>]) -> Self {
         let (mut live, mut entries) = (BTreeMap::<u64, u64>::new(), BTreeMap::<u64, u64>::new());
         for group in groups {
-            let state = group.machine.state();
-            for (segment, bytes) in &state.live {
-                *live.entry(*segment).or_default() += bytes;
-            }
-            for (segment, count) in &state.live_entries {
-                *entries.entry(*segment).or_default() += count;
+            for (segment, row) in group.machine.state().segments().live() {
+                *live.entry(segment).or_default() += row.live;
+                *entries.entry(segment).or_default() += row.entries;
             }
         }
         let segments = journal.segments().into_iter().map(|segment| SegmentUsage {

@@ -22,7 +22,7 @@ use crate::replication::group::{
 impl Group {
     /// The members as this replica has applied them.
     pub(super) fn applied_members(&self) -> Members {
-        Members::of(&self.machine.state().position.membership)
+        Members::of(&self.machine.state().position().membership)
     }
 
     /// Makes the group local or remote, according to its replica and the announcements.

@@ -111,7 +111,7 @@ impl Group {
             !self.machine.is_released()
                 || !self
                     .machine
-                    .visibly(|state| state.hot_bytes() > 0 || !state.tiers.objects().is_empty()),
+                    .visibly(|state| state.hot_bytes() > 0 || !state.tiers().objects().is_empty()),
             "the released replica of group {} still has data",
             self.number
         );
@@ -144,7 +144,7 @@ impl Group {
             Ok(Err(RaftError::Fatal(error))) => return Err(self.failed(error).into()),
             Ok(Err(RaftError::APIError(_))) | Err(rt::Elapsed) => return Err(RequestError::NotLeader),
         }
-        let position = self.machine.state().position.clone();
+        let position = self.machine.state().position().clone();
         if Members::of(&position.membership).all.contains(&member) {
             return Err(RequestError::StillMember(member.node()));
         }

@@ -60,9 +60,8 @@ impl GroupView {
     pub async fn names_of(&self, incarnations: BTreeSet<u64>) -> io::Result<BTreeMap<u64, StreamName>> {
         let machine = self.machine.clone();
         let scanning = rt::blocking(move || {
-            let (generation, mut names) = (machine.state().generation, BTreeMap::new());
-            let rows = machine.rows_of(generation);
-            rows.each(&KeyRange::streams(machine.group, generation), |key, value| {
+            let (rows, mut names) = (machine.current_rows(), BTreeMap::new());
+            rows.each(&rows.range(KeyRange::streams), |key, value| {
                 if let Key::Stream { bucket, name, .. } = key {
                     let row = StreamRow::decode(value)?;
                     let blob = row.snapshot.as_ref().map(|snapshot| snapshot.blob);

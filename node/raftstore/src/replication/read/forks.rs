@@ -48,12 +48,12 @@ impl GroupView {
         &self,
         after: Option<ReferenceId>,
     ) -> io::Result<(Vec<RetainingReference>, Option<ReferenceId>)> {
-        let rows = self.machine.rows(&self.machine.state());
+        let rows = self.machine.current_rows();
         let from = match after {
             Some((incarnation, token)) => next_key(&rows.reference_key(true, incarnation, token)),
-            None => KeyRange::unconfirmed_references(rows.group, rows.generation).to,
+            None => rows.range(KeyRange::unconfirmed_references).to,
         };
-        let to = KeyRange::references(rows.group, rows.generation).to;
+        let to = rows.range(KeyRange::references).to;
         let (page, mut found, mut last) = (rows.index.scan(&from, &to, PAGE.get())?, Vec::new(), None);
         for (key, value) in &page {
             let Key::Reference { incarnation, token, .. } = Key::decode(key)? else {
@@ -80,7 +80,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails, or a Raft snapshot replaces the rows meanwhile.
     pub fn fork_needs(&self, fork: &StreamName, token: u64) -> io::Result<Option<ForkNeeds>> {
-        let rows = self.machine.rows(&self.machine.state());
+        let rows = self.machine.current_rows();
         let row = rows.get(&rows.stream_key(fork), StreamRow::decode)?;
         let Some(row) = row.filter(|row| row.is_based_on(token)) else {
             let is_deleted = rows.intent(token)?.is_some_and(|intent| intent.release_pending);
@@ -108,7 +108,7 @@ impl GroupView {
             })?;
             needs.own = needs.own.union(&unnamed);
         }
-        if self.machine.state().generation != rows.generation {
+        if self.machine.state().generation() != rows.generation {
             return Err(io::Error::other("a Raft snapshot replaced the replica during a scan"));
         }
         Ok(Some(needs))

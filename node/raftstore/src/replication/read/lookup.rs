@@ -46,7 +46,7 @@ impl ChunkLookup {
         to: Offset,
     ) -> io::Result<Self> {
         let mut lookup = Self {
-            generation: machine.state().generation,
+            generation: machine.state().generation(),
             start: from,
             chunks: Vec::new(),
             incarnation,

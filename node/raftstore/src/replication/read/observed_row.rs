@@ -6,7 +6,6 @@ use bytes::Bytes;
 use node_model::stream::{Offset, StreamName, StreamPosition, StreamRow};
 
 use super::view::GroupView;
-use crate::replication::log::codec::next_index;
 
 /// A stream as of one position in the log of its group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,8 +40,8 @@ impl GroupView {
         let mut state = self.machine.state();
         Ok(ObservedRow {
             row: self.machine.row(&mut state, name)?,
-            applied_next: next_index(state.position.applied),
-            now_ms: state.position.last_now_ms,
+            applied_next: state.applied_next(),
+            now_ms: state.position().last_now_ms,
         })
     }
 

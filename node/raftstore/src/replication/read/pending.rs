@@ -6,7 +6,7 @@ use net::rt::Quantum;
 use node_model::stream::{ForkIntent, PendingRelease, Reference, Token};
 
 use super::view::GroupView;
-use crate::keys::Key;
+use crate::keys::{Key, KeyRange};
 use crate::replication::state_machine::rows::next_key;
 
 /// Rows that [`GroupView::unfinished_forks`] returns at once, of each kind.
@@ -29,7 +29,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails.
     pub fn intent(&self, token: u64) -> io::Result<Option<ForkIntent>> {
-        self.machine.rows(&self.machine.state()).intent(token)
+        self.machine.current_rows().intent(token)
     }
 
     /// The next fork intents and unconfirmed references after these.
@@ -43,22 +43,19 @@ impl GroupView {
         let state = self.machine.state();
         let (mut intents, mut references) = (Vec::new(), Vec::new());
         let rows = self.machine.rows(&state);
-        let from = rows.intent_key(after.0.saturating_add(1));
-        for (key, row) in state.backlog.fork_intents.scan(rows.index, &from, PAGE.get())? {
+        let mut range = rows.range(KeyRange::fork_intents);
+        range.from = rows.intent_key(after.0.saturating_add(1));
+        for (key, row) in state.backlog().scan(rows.index, range, PAGE.get())? {
             if let Key::ForkIntent { token, .. } = Key::decode(&key)? {
                 let intent = ForkIntent::decode(&row)?;
                 intents.push(PendingRelease { token, intent });
             }
         }
-        let after = after
-            .1
-            .map(|(incarnation, token)| rows.reference_key(false, incarnation, token));
-        let from = after.map(|key| next_key(&key)).unwrap_or_default();
-        for (key, row) in state
-            .backlog
-            .unconfirmed_references
-            .scan(rows.index, &from, PAGE.get())?
-        {
+        let mut range = rows.range(KeyRange::unconfirmed_references);
+        if let Some((incarnation, token)) = after.1 {
+            range.from = next_key(&rows.reference_key(false, incarnation, token));
+        }
+        for (key, row) in state.backlog().scan(rows.index, range, PAGE.get())? {
             if let Key::Reference { incarnation, token, .. } = Key::decode(&key)? {
                 references.push(UnconfirmedReference {
                     token,
@@ -76,8 +73,9 @@ impl GroupView {
     /// If the index fails.
     pub fn bucket_deletions(&self, limit: usize) -> io::Result<Vec<(u64, String)>> {
         let state = self.machine.state();
-        let mut found = Vec::new();
-        for (key, name) in state.backlog.bucket_deletions.scan(&*self.machine.index, &[], limit)? {
+        let (rows, mut found) = (self.machine.rows(&state), Vec::new());
+        let range = rows.range(KeyRange::deleting);
+        for (key, name) in state.backlog().scan(rows.index, range, limit)? {
             if let Key::Deleting { begun, .. } = Key::decode(&key)? {
                 found.push((begun, String::from_utf8_lossy(&name).into_owned()));
             }

@@ -44,7 +44,7 @@ impl StateMachine {
 
     /// The cold ones among the first `limit` chunks whose last byte is in `offsets`.
     fn cold_runs(&self, incarnation: u64, offsets: Range<u64>, limit: usize) -> io::Result<Vec<StoredRun>> {
-        let rows = self.rows(&self.state());
+        let rows = self.current_rows();
         let key = |offset| rows.chunks_from(incarnation, Offset(offset)).from;
         let mut runs = Vec::new();
         for (_, value) in rows.index.scan(&key(offsets.start), &key(offsets.end), limit)? {

@@ -21,13 +21,13 @@ impl GroupView {
         read: impl FnOnce(&SubscriptionView<'_>, &SubscriptionCatalog) -> io::Result<T>,
     ) -> io::Result<T> {
         let state = self.machine.state();
-        let source = SubscriptionSource::new(self.machine.rows(&state), Some(&state.backlog));
-        read(&View::new(&source), &state.subscriptions)
+        let source = SubscriptionSource::new(self.machine.rows(&state), Some(state.backlog()));
+        read(&View::new(&source), state.subscriptions())
     }
 
     /// As [`GroupView::subscriptions`], for what is in memory.
     pub fn subscription_catalog<T>(&self, read: impl FnOnce(&SubscriptionCatalog) -> T) -> T {
-        read(&self.machine.state().subscriptions)
+        read(self.machine.state().subscriptions())
     }
 
     /// A counter that grows whenever rows of subscriptions change here. Doesn't wait for a lock.

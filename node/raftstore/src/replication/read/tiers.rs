@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 
 use node_model::stream::{ObjectId, Offset, StreamName};
-use storage::index::Batch;
 
 use super::view::GroupView;
 use crate::keys::{Chunk, Key, Location, ObjectRow};
-use crate::replication::state_machine::{rows::PAGE, tier_accounting::ChunkCounts, tiering::find_next_hot};
+use crate::replication::state_machine::{rows::PAGE, tier_accounting::ChunkCounts};
 
 /// How much may stay in the journal.
 #[derive(Debug, Clone, Copy)]
@@ -71,17 +70,17 @@ impl GroupView {
             reserved.extend(self.machine.row(&mut state, &name)?.map(|row| row.incarnation));
         }
         let may_move = |incarnation: &u64| !reserved.contains(incarnation) && !is_set_aside(*incarnation);
-        let older = |before_ms| state.tiers.older(before_ms).filter(may_move).take(count);
+        let older = |before_ms| state.tiers().older(before_ms).filter(may_move).take(count);
         if state.hot_bytes() > limits.group_bytes || kept > limits.journal_bytes {
             return Ok(older(u64::MAX).collect());
         }
         let due: Vec<u64> = older(now_ms.saturating_sub(limits.age_ms)).collect();
         let waited_ms = limits.age_ms.saturating_add(limits.max_wait_ms);
-        let fills_an_object = due.len() == count || state.tiers.bytes_of(&due) >= limits.object_bytes;
+        let fills_an_object = due.len() == count || state.tiers().bytes_of(&due) >= limits.object_bytes;
         if !due.is_empty() && (fills_an_object || older(now_ms.saturating_sub(waited_ms)).next().is_some()) {
             return Ok(due);
         }
-        let larger = state.tiers.larger(limits.stream_bytes);
+        let larger = state.tiers().larger(limits.stream_bytes);
         Ok(larger.filter(may_move).take(count).collect())
     }
 
@@ -93,10 +92,10 @@ impl GroupView {
     pub fn hot_chunks(&self, incarnation: u64, bytes: u64) -> io::Result<Vec<(Offset, Chunk)>> {
         let (rows, from) = {
             let state = self.machine.state();
-            let Some(hot) = state.tiers.hot.get(&incarnation) else {
+            let Some(hot) = state.tiers().first_hot(incarnation) else {
                 return Ok(Vec::new());
             };
-            (self.machine.rows(&state), hot.row.from)
+            (self.machine.rows(&state), hot.from)
         };
         let (mut found, mut total) = (Vec::<(Offset, Chunk)>::new(), 0);
         for chunk in rows.chunks(rows.chunks_from(incarnation, from), PAGE.get()) {
@@ -119,11 +118,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails or is damaged.
     pub fn is_cold(&self, incarnation: u64, offset: Offset) -> io::Result<bool> {
-        let rows = self.machine.rows(&self.machine.state());
-        let chunk = rows
-            .chunks(rows.chunks_from(incarnation, offset), 1)
-            .next()
-            .transpose()?;
+        let chunk = self.machine.current_rows().next_chunk(incarnation, offset)?;
         Ok(chunk.is_some_and(|(_, chunk)| matches!(chunk.location, Location::Cold(_))))
     }
 
@@ -139,7 +134,7 @@ impl GroupView {
         from: u64,
         to: u64,
     ) -> io::Result<Vec<(Offset, Chunk)>> {
-        let rows = self.machine.rows(&self.machine.state());
+        let rows = self.machine.current_rows();
         let mut found = Vec::new();
         for chunk in rows.chunks(rows.chunks_from(incarnation, Offset(from)), PAGE.get()) {
             let (end, chunk) = chunk?;
@@ -158,7 +153,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails or is damaged.
     pub fn first_chunk_from(&self, incarnation: u64) -> io::Result<Option<(u64, Offset)>> {
-        let rows = self.machine.rows(&self.machine.state());
+        let rows = self.machine.current_rows();
         let key = |incarnation| rows.chunk_key(incarnation, Offset(0));
         let page = rows.index.scan(&key(incarnation), &key(u64::MAX), 1)?;
         Ok(match page.first().map(|(key, _)| Key::decode(key)).transpose()? {
@@ -168,31 +163,21 @@ impl GroupView {
     }
 
     /// Corrects the accounting of a stream that has no bytes in the journal where it says so.
-    ///
-    /// # Errors
-    /// If the index fails.
     pub fn refresh_hot_stream(&self, incarnation: u64) -> io::Result<()> {
-        let mut state = self.machine.state();
-        let mut batch = Batch::default();
-        let rows = self.machine.rows(&state);
-        find_next_hot(&mut state, &mut batch, rows, incarnation, Offset(0))?;
-        if batch.is_empty() {
-            return Ok(());
-        }
-        rows.index.write(batch)
+        self.machine.refresh_hot_stream(incarnation)
     }
 
     /// Objects of the cold store that chunks of the group refer to, as of the last entry applied here.
     #[must_use]
     pub fn objects(&self) -> BTreeMap<ObjectId, ObjectRow> {
-        self.machine.state().tiers.objects().clone()
+        self.machine.state().tiers().objects().clone()
     }
 
     /// Whether a row refers to an object; `false` while the state is locked. For assertions, which must not wait.
     #[must_use]
     pub fn visibly_refers_to(&self, object: ObjectId) -> bool {
         self.machine
-            .visibly(|state| state.tiers.objects().contains_key(&object))
+            .visibly(|state| state.tiers().objects().contains_key(&object))
     }
 
     /// Bytes of streams in the journal.
@@ -205,11 +190,11 @@ impl GroupView {
     #[must_use]
     pub fn tier_sizes(&self) -> TierSizes {
         let state = self.machine.state();
-        let objects = state.tiers.objects();
+        let objects = state.tiers().objects();
         let cold_bytes = objects.values().map(|row| row.live).sum();
         TierSizes {
             hot_bytes: state.hot_bytes(),
-            hot_streams: state.tiers.hot.len() as u64,
+            hot_streams: state.tiers().hot_streams(),
             cold_bytes,
             objects: objects.len() as u64,
             dead_bytes: objects.values().map(|row| row.len).sum::<u64>() - cold_bytes,
@@ -224,17 +209,14 @@ impl GroupView {
     pub fn check_tier_accounting(&self) -> io::Result<Option<String>> {
         let state = self.machine.state();
         let ChunkCounts { segments, objects, hot } = ChunkCounts::scan(self.machine.rows(&state))?;
-        let counted = state.tiers.objects().iter().map(|(object, row)| (*object, row.live));
-        let counted: BTreeMap<_, _> = counted.collect();
+        let live = |objects: &BTreeMap<_, ObjectRow>| objects.iter().map(|(id, row)| (*id, row.live)).collect();
+        let [objects, counted]: [BTreeMap<ObjectId, u64>; 2] = [&objects, state.tiers().objects()].map(live);
         if counted != objects {
             return Ok(Some(format!(
                 "live bytes per object are {objects:?}, but the counters are {counted:?}"
             )));
         }
-        let counted: BTreeMap<_, _> = state
-            .live_segments()
-            .map(|segment| (segment, state.live[&segment]))
-            .collect();
+        let counted: BTreeMap<_, _> = state.segments().live().map(|(id, row)| (id, row.live)).collect();
         let sum = state.hot_bytes();
         if counted != segments || sum != segments.values().sum::<u64>() {
             return Ok(Some(format!(
@@ -242,12 +224,12 @@ impl GroupView {
             )));
         }
         // Garbage need not move.
-        if !state.tiers.counts_hot() || state.has_garbage {
+        if !state.tiers().counts_hot() || state.has_garbage() {
             return Ok(None);
         }
         let missing = hot
-            .keys()
-            .find(|incarnation| !state.tiers.hot.contains_key(incarnation));
+            .into_keys()
+            .find(|stream| state.tiers().first_hot(*stream).is_none());
         Ok(missing.map(|incarnation| {
             format!("incarnation {incarnation} has data in the journal, but is not tracked for tiering")
         }))

@@ -11,7 +11,7 @@ impl GroupView {
     /// The history of the group, if it has started as of the last entry applied here.
     #[must_use]
     pub fn history(&self) -> Option<History> {
-        self.machine.state().history
+        self.machine.state().history()
     }
 
     /// The number of the cluster's last restore, for incarnation tokens. Unlike [`History::restores`], it is current before log format 6
@@ -44,17 +44,16 @@ impl GroupView {
     /// # Errors
     /// If the byte is gone, or the index fails.
     pub fn time_at(&self, incarnation: u64, offset: Offset) -> Result<Option<u64>, ReadError> {
-        let mut rows = self.machine.rows(&self.machine.state());
+        let mut rows = self.machine.current_rows();
         loop {
-            let next = rows.chunks(rows.chunks_from(incarnation, offset), 1).next();
-            if let Some((end, chunk)) = next.transpose()?
+            if let Some((end, chunk)) = rows.next_chunk(incarnation, offset)?
                 && let Some(skipped) = offset.0.checked_sub(end.0.saturating_sub(chunk.len.into()))
             {
                 let part = chunk.cuts.partition_point(|cut| u64::from(*cut) <= skipped);
                 return Ok(chunk.part_times().nth(part).flatten());
             }
             // A Raft snapshot may have replaced the rows meanwhile.
-            let current = self.machine.rows(&self.machine.state());
+            let current = self.machine.current_rows();
             if current.generation == rows.generation {
                 return Err(ReadError::Gone);
             }

@@ -10,9 +10,7 @@ use node_model::ids::MemberId;
 use node_model::stream::{BlobRow, BucketRow, Offset, ProducerState, StreamName, StreamRow};
 
 use crate::keys::{Chunk, ChunkRef, Key, KeyRange};
-
 use crate::replication::{
-    log::codec::next_index,
     read::{
         chunks::OnCorruption,
         error::ReadError,
@@ -55,19 +53,7 @@ impl RetentionGuard {
 
 impl Drop for RetentionGuard {
     fn drop(&mut self) {
-        let mut state = self.machine.state();
-        debug_assert!(
-            state.retained.contains_key(&self.incarnation),
-            "incarnation {} is not retained",
-            self.incarnation
-        );
-        if let Some(guards) = state.retained.get_mut(&self.incarnation) {
-            *guards -= 1;
-            if *guards == 0 {
-                state.retained.remove(&self.incarnation);
-                state.has_garbage = true;
-            }
-        }
+        self.machine.state().end_retention(self.incarnation);
     }
 }
 
@@ -89,13 +75,13 @@ impl GroupView {
 
     /// The group's time as of the last entry applied here, in Unix milliseconds.
     pub fn now_ms(&self) -> u64 {
-        self.machine.state().position.last_now_ms
+        self.machine.state().position().last_now_ms
     }
 
     /// The members of the group as of the last entry applied here: the sets of voters, and all members.
     pub fn members(&self) -> (Vec<BTreeSet<MemberId>>, BTreeSet<MemberId>) {
         let state = self.machine.state();
-        let membership = state.position.membership.membership();
+        let membership = state.position().membership.membership();
         let all = membership.nodes().map(|(member, _)| *member).collect();
         (membership.get_joint_config().clone(), all)
     }
@@ -110,7 +96,7 @@ impl GroupView {
             return Ok(None);
         };
         let rows = self.machine.rows(&state);
-        let producer = row.find_producer(id, |id| state.last_producers.get(rows, row.incarnation, id))?;
+        let producer = row.find_producer(id, |id| state.producer(rows, row.incarnation, id))?;
         Ok(Some((row, producer)))
     }
 
@@ -121,7 +107,7 @@ impl GroupView {
     pub fn bucket(&self, name: &str) -> io::Result<(Option<BucketRow>, u64)> {
         let state = self.machine.state();
         let row = self.machine.rows(&state).bucket(name)?;
-        Ok((row, next_index(state.position.applied).saturating_sub(1)))
+        Ok((row, state.applied_next().saturating_sub(1)))
     }
 
     /// How many stream rows of a bucket the group holds.
@@ -129,7 +115,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails.
     pub fn streams_in(&self, bucket: &str) -> io::Result<u64> {
-        self.machine.rows(&self.machine.state()).streams_in(bucket)
+        self.machine.current_rows().streams_in(bucket)
     }
 
     /// Up to `limit` streams of a bucket whose names begin with `prefix` and sort behind `after`, by name.
@@ -145,22 +131,17 @@ impl GroupView {
     ) -> io::Result<Vec<(String, StreamRow)>> {
         let group = self.machine.group;
         loop {
-            let generation = self.machine.state().generation;
+            let generation = self.machine.state().generation();
             let mut range = KeyRange::streams_of(group, generation, bucket, prefix);
             if let Some(name) = after {
-                let after = Key::Stream {
-                    group,
-                    generation,
-                    bucket,
-                    name,
-                };
-                range.from = range.from.max(next_key(&after.encode()));
+                let after = KeyRange::streams_of(group, generation, bucket, name).from;
+                range.from = range.from.max(next_key(&after));
             }
             if range.from >= range.to {
                 return Ok(Vec::new());
             }
             let page = self.machine.index.scan(&range.from, &range.to, limit)?;
-            if self.machine.state().generation != generation {
+            if self.machine.state().generation() != generation {
                 // A snapshot has replaced the rows meanwhile.
                 continue;
             }
@@ -180,7 +161,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails.
     pub fn buckets(&self, prefix: &str, after: Option<&str>, limit: usize) -> io::Result<Vec<String>> {
-        let generation = self.machine.state().generation;
+        let generation = self.machine.state().generation();
         let mut range = KeyRange::buckets_of(generation, prefix);
         let mut found = Vec::new();
         if let Some(after) = after {
@@ -213,7 +194,7 @@ impl GroupView {
 
     /// One past the index of the last entry applied here.
     pub fn applied_next(&self) -> u64 {
-        next_index(self.machine.state().position.applied)
+        self.machine.state().applied_next()
     }
 
     /// The bytes of a stream from `from` on, up to `to` and about a MiB: at least one byte. All of them must be between the stream's
@@ -268,7 +249,7 @@ impl GroupView {
                 ..
             } = ChunkLookup::run(&self.machine, incarnation, from, to).await?;
             if chunks.is_empty() {
-                if self.machine.state().generation == generation {
+                if self.machine.state().generation() == generation {
                     return Err(ReadError::Gone);
                 }
                 continue;
@@ -362,7 +343,7 @@ impl GroupView {
         };
         let blob = row.snapshot.as_ref().map(|snapshot| snapshot.blob);
         let guard = |incarnation| {
-            *state.retained.entry(incarnation).or_default() += 1;
+            state.retain(incarnation);
             let machine = self.machine.clone();
             RetentionGuard { machine, incarnation }
         };
@@ -373,13 +354,12 @@ impl GroupView {
     /// For the replay of a backup: from this time of the group on, erasures remove nothing that [`GroupView::hold`]
     /// keeps. The chunks then differ from those of other replicas, so the group must never get any.
     pub fn spare_held_from(&self, time_ms: u64) {
-        self.machine.state().spares_retained_from_ms = Some(time_ms);
+        self.machine.state().spare_retained_from(time_ms);
     }
 
     /// The blobs of the group that are being uploaded.
     pub fn uploads(&self) -> Vec<(u64, BlobRow)> {
-        let state = self.machine.state();
-        state.uploads.iter().map(|(blob, row)| (*blob, row.clone())).collect()
+        self.machine.state().uploads().clone().into_iter().collect()
     }
 
     /// Where appends end among the bytes `from..to`, which must exist: the next ones, and up to which offset these are all.
@@ -402,7 +382,7 @@ impl GroupView {
         to: Offset,
         mut visit: impl FnMut(Offset, &Chunk),
     ) -> Result<Offset, ReadError> {
-        let rows = self.machine.rows(&self.machine.state());
+        let rows = self.machine.current_rows();
         if let Some(found) = rows.few_chunks(incarnation, from, to)? {
             for (end, row) in found {
                 visit(end, &Chunk::decode(&row).map_err(io::Error::from)?);
@@ -434,16 +414,13 @@ impl GroupView {
     /// # Errors
     /// If the index fails.
     pub fn append_end(&self, incarnation: u64, offset: Offset) -> io::Result<Option<Offset>> {
-        let rows = self.machine.rows(&self.machine.state());
+        let rows = self.machine.current_rows();
         let mut last = None;
         for chunk in rows.chunks(rows.chunks_from(incarnation, offset), CHUNKS_OF_APPEND) {
             let (end, chunk) = chunk?;
             if end.0.saturating_sub(chunk.len.into()) > last.unwrap_or(offset).0 {
                 // Either the byte is trimmed by now, or a source has freed the rest of its append.
-                let first = rows
-                    .chunks(rows.chunks_from(incarnation, offset), 1)
-                    .next()
-                    .transpose()?;
+                let first = rows.next_chunk(incarnation, offset)?;
                 return Ok(last.filter(|_| first.is_some_and(|(end, chunk)| chunk.range(end).start <= offset)));
             }
             // In the cold store, one chunk may hold several appends.

@@ -36,7 +36,7 @@ impl Refill {
 
     /// The last entry that the installed state includes.
     pub(super) fn applied(&self) -> Option<LogId> {
-        self.machine.state().position.applied
+        self.machine.state().position().applied
     }
 
     /// Whether the node's log continues the state.

@@ -16,7 +16,7 @@ use super::exchange::{Item, Peers, REQUEST_BYTES, REQUEST_ITEMS, Wanted};
 use crate::keys::{Chunk, ChunkRef, KeyRange};
 use crate::replication::{
     adapter::types::LogId,
-    log::codec::{body_len, decode_entry, next_index},
+    log::codec::{body_len, decode_entry},
     read::chunks::verify,
     state_machine::{
         StateMachine,
@@ -120,7 +120,7 @@ impl Repairer {
                     if slot.is_none_or(|slot| slot.location != location) {
                         continue;
                     }
-                    if id.index < next_index(machine.state().position.applied) {
+                    if id.index < machine.state().applied_next() {
                         last_applied = Some((machine.group, id));
                     } else {
                         findings.has_unapplied = true;
@@ -189,7 +189,7 @@ impl Repairer {
         extent: Extent,
         findings: &mut Findings,
     ) -> io::Result<()> {
-        let generation = machine.state().generation;
+        let generation = machine.state().generation();
         let mut rest = Some(KeyRange::all_chunks(machine.group, generation));
         while let Some(range) = rest {
             let scanned = machine.clone();
@@ -210,7 +210,7 @@ impl Repairer {
                 findings.lacks_copy |= self.have_all_responded(findings);
             }
         }
-        if machine.state().generation != generation {
+        if machine.state().generation() != generation {
             return Err(io::Error::other("a Raft snapshot was installed during the scan"));
         }
         Ok(())
@@ -351,7 +351,7 @@ mod tests {
                 let _blocks_the_scan = index.inner.lock().unwrap();
                 assert!((&mut repairing).now_or_never().is_none());
             }
-            let position = machine.state().position.clone();
+            let position = machine.state().position().clone();
             machine
                 .install(
                     IncomingSnapshot::begin(machine, 1, position.clone()),

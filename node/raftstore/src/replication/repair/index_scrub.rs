@@ -104,7 +104,7 @@ impl Repairer {
             return Ok(false);
         };
         let state = machine.state();
-        let row = machine.index.get(key)?.filter(|_| state.generation == generation);
+        let row = machine.index.get(key)?.filter(|_| state.generation() == generation);
         Ok(row.map(|row| ChunkRef::decode(&row)).transpose()? == Some(chunk))
     }
 }

@@ -79,7 +79,7 @@ impl Worker {
             if Instant::now() >= deadline {
                 return false;
             }
-            let flushed = next_index(machine.state().flushed.applied);
+            let flushed = next_index(machine.state().flushed().applied);
             let reported = next_index(group.raft.metrics().borrow_watched().snapshot);
             let triggered = if flushed <= index {
                 self.flush_asked.store(true, Ordering::Relaxed);

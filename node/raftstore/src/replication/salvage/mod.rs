@@ -121,7 +121,7 @@ impl Salvaged {
             }
             if machine.is_released() {
                 salvaged.lose(group, "this node has no replica of it");
-            } else if machine.state().position.membership.membership().voter_ids().count() > 1 {
+            } else if machine.state().position().membership.membership().voter_ids().count() > 1 {
                 salvaged.lose(group, "it has other replicas, which may have later writes");
             }
             salvaged.views.push(GroupView { machine });
@@ -174,7 +174,7 @@ impl Salvaged {
     /// Reports the holes among the rows that an archive keeps. A row that was only in a corrupt block leaves no other
     /// trace.
     fn describe_holes(&mut self, rows: &ReadableRows, machine: &StateMachine) {
-        let (group, generation) = (machine.group, machine.state().generation);
+        let (group, generation) = (machine.group, machine.state().generation());
         let within = |range: KeyRange| {
             let holes = rows.holes.iter();
             holes.filter(move |hole| hole.start < range.to && range.from < hole.end)

@@ -3,7 +3,7 @@
 //! Bytes go to the journal, and rows into a new generation, which one batch puts into use. A crash before that leaves rows that the next
 //! start deletes, and bytes that the next transfer finds again (see [`resumable`](crate::replication::log::resumable)).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -19,14 +19,14 @@ use storage::journal::{JournalError, Position, Record, RecordKind, RecordLocatio
 
 use super::admission::TransferSize;
 use super::resume::FoundRun;
-use crate::keys::{Key, KeyRange, ObjectRow, number};
+use crate::keys::{Chunk, KeyRange, number};
 use crate::replication::{
-    log::codec::{damaged, next_index},
+    log::codec::damaged,
     state_machine::{
         StateMachine,
-        backlog::Backlog,
+        garbage::garbage_row,
         position::{AppliedPosition, RaftSnapshotMeta},
-        sources,
+        tier_accounting::ChunkCounts,
     },
     transport::{
         runs::{ColdRun, Run},
@@ -45,11 +45,9 @@ pub(crate) struct IncomingSnapshot {
     pub(crate) size: TransferSize,
     generation: u64,
     pub(crate) position: AppliedPosition,
-    live: BTreeMap<u64, u64>,
-    /// Objects of the cold store: how many bytes chunks refer to, and how many were written.
-    objects: BTreeMap<ObjectId, ObjectRow>,
-    /// The first byte of each stream in the journal.
-    hot: BTreeMap<u64, Offset>,
+    chunks: ChunkCounts,
+    /// Whether some of its chunks may lie before the trim of their stream. A sender omits those.
+    pub(super) has_trimmed_chunks: bool,
     /// Buckets received.
     buckets: u64,
     /// Segments of the journal that must stay: those that received bytes, and all in which some of the group's were before.
@@ -65,12 +63,11 @@ impl IncomingSnapshot {
     pub(crate) fn begin(machine: &Arc<StateMachine>, id: u64, position: AppliedPosition) -> Self {
         let (generation, pinned) = {
             let mut state = machine.state();
-            state.generation_max = state.generation_max.max(state.generation) + 1;
             // Runs may be found in them that need not be sent.
             let mut pinned = machine.log.state().resumable.segments().clone();
             pinned.extend(state.live_segments());
             state.pin(&pinned);
-            (state.generation_max, pinned)
+            (state.begin_generation(), pinned)
         };
         Self {
             machine: machine.clone(),
@@ -83,9 +80,8 @@ impl IncomingSnapshot {
             },
             generation,
             position,
-            live: BTreeMap::new(),
-            objects: BTreeMap::new(),
-            hot: BTreeMap::new(),
+            chunks: ChunkCounts::default(),
+            has_trimmed_chunks: false,
             buckets: 0,
             pinned,
             is_installed: false,
@@ -102,7 +98,7 @@ impl IncomingSnapshot {
 
     /// Bytes of streams that it has in the journal so far.
     pub(crate) fn hot_bytes(&self) -> u64 {
-        self.live.values().sum()
+        self.chunks.segments.values().sum()
     }
 
     /// Whether this transfer has just begun, and the journal has bytes of the group from before.
@@ -135,15 +131,13 @@ impl IncomingSnapshot {
             self.pinned.contains(&position.segment),
             "a Raft snapshot refers to {position:?}, which is not pinned"
         );
-        *self.live.entry(position.segment).or_default() += u64::from(run.len);
-        let from = Offset(run.end.saturating_sub(run.len.into()));
-        let first = self.hot.entry(run.incarnation).or_insert(from);
-        *first = from.min(*first);
-        let key = self
-            .machine
-            .rows_of(self.generation)
-            .chunk_key(run.incarnation, Offset(run.end));
-        batch.put(key, run.chunk(position).encode());
+        self.put_chunk(batch, run.incarnation, Offset(run.end), &run.chunk(position));
+    }
+
+    fn put_chunk(&mut self, batch: &mut Batch, incarnation: u64, end: Offset, chunk: &Chunk) {
+        self.chunks.add(incarnation, end, chunk);
+        let rows = self.machine.rows_of(self.generation);
+        batch.put(rows.chunk_key(incarnation, end), chunk.encode());
     }
 
     /// Adds a piece between the first and the last.
@@ -186,8 +180,8 @@ impl IncomingSnapshot {
                         batch.put(rows.deadline_key(deadline_ms, &name), Bytes::new());
                     }
                     // The sender may not have collected the garbage of a source yet.
-                    if row.is_retained_by_forks() {
-                        batch.put(rows.garbage_key(row.incarnation), sources::MARK);
+                    if let Some(garbage) = garbage_row(&row).filter(|_| row.refs > 0 || self.has_trimmed_chunks) {
+                        batch.put(rows.garbage_key(row.incarnation), garbage);
                     }
                     batch.put(rows.stream_key(&name), row.encode());
                 }
@@ -224,24 +218,6 @@ impl IncomingSnapshot {
                     self.require_log_format(row.log_format())?;
                     batch.put(rows.subscription_key(&row.key()), row.encode());
                 }
-            }
-        }
-        self.machine.index.write(batch)
-    }
-
-    /// Schedules garbage collection for the trimmed chunks of these streams, unless forks may need them.
-    ///
-    /// # Errors
-    /// If the index fails.
-    pub(super) fn mark_trimmed(&mut self, page: &[ImageRow]) -> io::Result<()> {
-        let rows = self.machine.rows_of(self.generation);
-        let mut batch = Batch::default();
-        for row in page {
-            if let ImageRow::Stream { row, .. } = row
-                && row.refs == 0
-                && row.earliest > Offset(0)
-            {
-                batch.put(rows.garbage_key(row.incarnation), number::encode(row.earliest.0));
             }
         }
         self.machine.index.write(batch)
@@ -295,7 +271,7 @@ impl IncomingSnapshot {
                 }
                 let segment = location.position.segment;
                 if self.pinned.insert(segment) {
-                    *state.pins.entry(segment).or_default() += 1;
+                    state.pin([&segment]);
                 }
                 log.resumable.add(run.incarnation, run.end, location);
                 self.refer(&mut batch, run, location.position);
@@ -315,13 +291,9 @@ impl IncomingSnapshot {
         if runs.iter().any(|run| run.location.frame_len.is_some()) {
             self.require_log_format(LOG_FORMAT_STORAGE)?;
         }
-        let rows = self.machine.rows_of(self.generation);
         let mut batch = Batch::default();
         for run in runs {
-            let (object, key) = (run.location.object, rows.chunk_key(run.incarnation, Offset(run.end)));
-            let chunk = run.into_chunk();
-            self.objects.entry(object).or_default().live += u64::from(chunk.len);
-            batch.put(key, chunk.encode());
+            self.put_chunk(&mut batch, run.incarnation, Offset(run.end), &run.into_chunk());
         }
         self.machine.index.write(batch)
     }
@@ -329,7 +301,7 @@ impl IncomingSnapshot {
     /// Adds how many bytes were written to objects.
     pub(crate) fn add_objects(&mut self, lens: &[(ObjectId, u64)]) {
         for (object, len) in lens {
-            self.objects.entry(*object).or_default().len = *len;
+            self.chunks.objects.entry(*object).or_default().len = *len;
         }
     }
 
@@ -371,54 +343,11 @@ impl StateMachine {
             ));
         }
         {
-            let mut guard = self.state_for(lock_labels::INSTALLATION);
-            let state = &mut *guard;
-            let (group, generation) = (self.group, incoming.generation);
-            debug_assert!(
-                generation > state.generation,
-                "generation {generation} replaces {}",
-                state.generation
-            );
-            debug_assert!(
-                incoming.live.keys().all(|segment| state.pins.contains_key(segment)),
-                "a Raft snapshot lost a pin before it was installed"
-            );
-            let rows = self.rows_of(generation);
-            let uploads = rows.uploads()?;
-            let history = rows.history()?;
-            let backlog = Backlog::load(rows)?;
-            let subscriptions = rows.subscription_catalog()?;
-            let mut batch = Batch::default();
-            let old = KeyRange::generation(group, state.generation);
-            batch.delete_range(old.from, old.to);
-            batch.put(Key::Generation { group }.encode(), number::encode(generation));
-            incoming.position.put(&mut batch, group, true);
-            let last_segment = || self.journal.segments().last().map_or(0, |segment| segment.id);
-            self.release_mark
-                .set(&mut batch, group, incoming.is_released.then(last_segment));
-
-            state.generation = generation;
-            let segments = incoming.live.keys().copied().collect();
-            state.replace_live(std::mem::take(&mut incoming.live));
-            state.put_live(&mut batch, rows, segments);
-            let since_ms = incoming.position.last_now_ms;
-            state
-                .tiers
-                .replace(&mut batch, rows, &incoming.objects, &incoming.hot, since_ms);
-            state.position = incoming.position.clone();
-            state.freed_next = next_index(state.position.applied);
-            state.uploads = uploads;
-            state.history = history;
-            state.row_cache.clear();
-            state.last_producers.clear();
-            state.has_garbage = backlog.garbage.keys_from(&[]).next().is_some();
-            state.source_passes.clear();
-            state.swept.clear();
-            state.backlog = backlog;
-            state.subscriptions = subscriptions;
-            incoming.is_installed = true;
-            self.index.write(batch)?;
-            self.publish_applied(state);
+            let state = &mut *self.state_for(lock_labels::INSTALLATION);
+            let (generation, position) = (incoming.generation, &incoming.position);
+            let written = self.replace_generation(state, generation, position, &incoming.chunks, incoming.is_released);
+            incoming.is_installed = state.generation() == generation;
+            written?;
             // Every run that is still needed has its row now.
             self.log.state().resumable.clear();
         }

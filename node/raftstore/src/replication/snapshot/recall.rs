@@ -54,11 +54,11 @@ impl StateMachine {
             ));
         }
         let mut incoming = IncomingSnapshot::begin(self, 0, view.position.clone());
+        // A trim does not divide a cold chunk, so some of the appends in one may be trimmed.
+        incoming.has_trimmed_chunks = true;
         let mut rows = view.rows();
         while let page @ [_, ..] = &rows.take(ROWS.get()).await?[..] {
             incoming.add_rows(&encode_rows(page))?;
-            // A trim does not divide a cold chunk, so some of the appends in one may be trimmed.
-            incoming.mark_trimmed(page)?;
         }
         let mut hot = view.hot_chunks();
         while let chunks @ [_, ..] = &hot.take(ROWS.get()).await?[..] {

@@ -44,6 +44,16 @@ impl SnapshotReceiver {
         self.pacing.acquire()
     }
 
+    /// Discards the transfer if it meets a condition.
+    #[track_caller]
+    pub(crate) fn discard_if(&self, condition: impl FnOnce(&IncomingSnapshot) -> bool) {
+        // Dropped after the lock is released: that deletes its rows.
+        let discarded = self.incoming().take_if(|incoming| condition(incoming));
+        if discarded.is_some() {
+            self.progress.store(0, Ordering::Relaxed);
+        }
+    }
+
     pub(crate) fn keep(&self, incoming: IncomingSnapshot) {
         self.progress.store(incoming.hot_bytes(), Ordering::Relaxed);
         self.pacing().last_piece = Some(incoming.last_received);

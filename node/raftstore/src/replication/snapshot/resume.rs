@@ -67,7 +67,7 @@ impl StateMachine {
             parts.binary_search_by_key(&(run.incarnation, run.end), |part| (part.incarnation, part.end.0))
         };
         if search(parts).is_err() {
-            let rows = self.rows(&self.state());
+            let rows = self.current_rows();
             let range = rows.chunks_from(run.incarnation, Offset(run.end.saturating_sub(1)));
             if let Some((key, value)) = self.index.scan(&range.from, &range.to, 1)?.first() {
                 *parts = LocatedChunk::decode(key, value)?.parts();

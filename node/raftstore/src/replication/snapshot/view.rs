@@ -19,6 +19,7 @@ use storage::index::{Page, View};
 use crate::keys::{Key, KeyRange, Location, ObjectRow, number};
 use crate::replication::state_machine::{
     StateMachine,
+    garbage::garbage_end,
     position::AppliedPosition,
     rows::{LocatedChunk, PAGE, each_row, next_key},
 };
@@ -69,11 +70,11 @@ impl SnapshotView {
         state.pin(&pinned);
         Ok(Arc::new(Self {
             machine: machine.clone(),
-            position: state.position.clone(),
+            position: state.position().clone(),
             index,
-            generation: state.generation,
+            generation: state.generation(),
             page_rows,
-            has_objects: !state.tiers.objects().is_empty(),
+            has_objects: !state.tiers().objects().is_empty(),
             pinned,
         }))
     }
@@ -173,32 +174,23 @@ impl SnapshotView {
             to: next_key(&rows.garbage_key(last.incarnation)),
         };
         // For each incarnation of the page, the offset up to which its chunks are garbage.
-        let mut garbage: BTreeMap<u64, u64> = chunks.iter().map(|located| (located.incarnation, 0)).collect();
+        let mut garbage: BTreeMap<_, _> = chunks.iter().map(|located| (located.incarnation, Offset(0))).collect();
         let scan = |from: &[u8]| self.index.scan(from, &range.to, PAGE.get());
         each_row(&range, scan, |key, below| {
             if let Key::Garbage { incarnation, .. } = key
                 && let Some(upto) = garbage.get_mut(&incarnation)
             {
-                *upto = if below.is_empty() {
-                    u64::MAX
-                } else {
-                    number::decode(below)?
-                };
+                *upto = garbage_end(below)?;
             }
             Ok(())
         })?;
-        chunks.retain(|located| located.end.0 > garbage[&located.incarnation]);
-        for LocatedChunk {
-            incarnation,
-            end,
-            chunk,
-        } in &mut chunks
-        {
-            let below = Offset(garbage[&*incarnation]);
-            if end.0.saturating_sub(chunk.len.into()) < below.0
-                && let Some((_, remainder)) = chunk.clone().narrowed(*end, below..*end)
+        chunks.retain(|located| located.end > garbage[&located.incarnation]);
+        for located in &mut chunks {
+            let (below, end) = (garbage[&located.incarnation], located.end);
+            if located.chunk.range(end).start < below
+                && let Some((_, remainder)) = located.chunk.clone().narrowed(end, below..end)
             {
-                *chunk = remainder;
+                located.chunk = remainder;
             }
         }
         Ok(chunks)

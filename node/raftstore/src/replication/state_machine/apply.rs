@@ -43,7 +43,7 @@ impl StateMachine {
         let mut has_only_appends = true;
         for entry in entries {
             let id = entry.log_id;
-            let expected = next_index(state.position.applied);
+            let expected = state.applied_next();
             if id.index != expected {
                 return Err(io::Error::other(format!(
                     "cannot apply entry {id}: expected index {expected}"
@@ -85,11 +85,11 @@ impl StateMachine {
             results.push(ApplyResult(outcome));
         }
         changed.extend(self.write(state, changes)?);
-        let is_maintenance_due = state.has_garbage || self.is_flush_due(state);
+        let is_maintenance_due = state.has_garbage() || self.is_flush_due(state);
         self.publish_applied(state);
         // The next entries then reuse this memory while it is still in the CPU's caches.
         if state.position.membership.membership().nodes().nth(1).is_none() {
-            self.log.forget_below(next_index(state.position.applied));
+            self.log.forget_below(state.applied_next());
         }
         drop(guard);
         self.applied_more.notify_waiters();
@@ -115,7 +115,7 @@ impl StateMachine {
 
     /// Whether so much was applied since the last flush of the index that a restart would take long, or the index much memory.
     pub(crate) fn is_flush_due(&self, state: &GroupState) -> bool {
-        let unflushed = next_index(state.position.applied) - next_index(state.flushed.applied);
+        let unflushed = state.applied_next() - next_index(state.flushed.applied);
         unflushed >= self.limits.flush_entries || state.unflushed_bytes >= UNFLUSHED_BYTES_MAX.get()
     }
 
@@ -140,34 +140,31 @@ impl StateMachine {
             state.position.last_now_ms = now_ms;
             return Ok(outcome);
         }
-        if let Op::Tiered(tiered) = &command.op {
-            state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
-            let is_valid = tiered.is_valid_in(id.leader_id.term);
-            if is_valid {
-                apply_tiered(state, changes, tiered)?;
+        state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
+        match &command.op {
+            Op::Tiered(tiered) => {
+                let is_valid = tiered.is_valid_in(id.leader_id.term);
+                if is_valid {
+                    apply_tiered(state, changes, tiered)?;
+                }
+                return Ok(Outcome::Tiered { is_valid });
             }
-            return Ok(Outcome::Tiered { is_valid });
-        }
-        if let Op::Clip(clips) = &command.op {
-            state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
-            clips.iter().try_for_each(|clip| apply_clip(state, changes, clip))?;
-            return Ok(Outcome::Tiered { is_valid: true });
-        }
-        if let Op::Carve(carves) = &command.op {
-            state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
-            carves.iter().try_for_each(|carve| apply_carve(state, changes, carve))?;
-            return Ok(Outcome::Tiered { is_valid: true });
-        }
-        if let Op::StartHistory { restores } = command.op {
-            state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
-            let history = History::started(state.history, state.position.last_now_ms, restores);
-            changes.batch.put(changes.rows.history_key(), history.encode());
-            state.history = Some(history);
-            return Ok(Outcome::Tiered { is_valid: true });
-        }
-        if let Op::Subscription(op) = &command.op {
-            state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
-            return changes.apply_to_subscriptions(state, id.index, op);
+            Op::Clip(clips) => {
+                clips.iter().try_for_each(|clip| apply_clip(state, changes, clip))?;
+                return Ok(Outcome::APPLIED);
+            }
+            Op::Carve(carves) => {
+                carves.iter().try_for_each(|carve| apply_carve(state, changes, carve))?;
+                return Ok(Outcome::APPLIED);
+            }
+            Op::StartHistory { restores } => {
+                let history = History::started(state.history(), state.position.last_now_ms, *restores);
+                changes.batch.put(changes.rows.history_key(), history.encode());
+                state.resident.history = Some(history);
+                return Ok(Outcome::APPLIED);
+            }
+            Op::Subscription(op) => return changes.apply_to_subscriptions(state, id.index, op),
+            _ => {}
         }
         let row = match changes.streams.get(&command.stream) {
             Some(changed) => changed.row.clone(),
@@ -194,7 +191,7 @@ impl StateMachine {
     ) -> io::Result<Transition> {
         let (mut producer_state, mut has_evicted_producers) = (None, false);
         if let (Some(row), Some(tuple)) = (row, command.producer()) {
-            let producer = |id: &str| changes.producer(&state.last_producers, row.incarnation, id);
+            let producer = |id: &str| changes.producer(state, row.incarnation, id);
             producer_state = row.find_producer(&tuple.id, producer)?;
             // Only a full stream evicts, one producer at a time.
             if producer_state.is_none() && tuple.seq > 0 && row.producers + 1 >= PRODUCERS_MAX {
@@ -203,16 +200,15 @@ impl StateMachine {
         }
         let mut imported_producers = Vec::new();
         if let (Some(row), Op::Import(import)) = (row, &command.op) {
-            let get = |id: &str| changes.producer(&state.last_producers, row.incarnation, id);
+            let get = |id: &str| changes.producer(state, row.incarnation, id);
             for producer in &import.producers {
                 imported_producers.push(row.find_producer(&producer.id, get)?);
             }
         }
         let idlest = match (row, &command.op) {
             (Some(row), Op::EvictProducer(_)) if row.producers >= PRODUCERS_MAX => {
-                state
-                    .idle
-                    .idlest(changes.rows, row.incarnation, state.position.last_now_ms)?
+                let idle = &mut state.caches.idle_producers;
+                idle.idlest(changes.rows, row.incarnation, log_position.last_now_ms)?
             }
             _ => None,
         };
@@ -235,11 +231,11 @@ impl StateMachine {
             reference: reference.as_ref(),
             sealed,
             deleted_at,
-            blob: command.blob().and_then(|blob| state.uploads.get(&blob)),
-            uploads: state.uploads.len(),
+            blob: command.blob().and_then(|blob| state.uploads().get(&blob)),
+            uploads: state.uploads().len(),
             // No command checks a token before the row exists. Until then this only enters the token of the response.
             restores: state
-                .history
+                .history()
                 .map_or_else(|| self.cluster.restores(), |history| history.restores),
         };
         Ok(apply(read, command, log_position))
@@ -298,7 +294,7 @@ impl StateMachine {
             changes.record_deletion(&command.stream, index)?;
         }
         if let (Some(old), Some(new)) = (old, new.filter(|new| new.is_retained_by_forks())) {
-            changes.free_uninherited(&state.backlog, old, new, &transition.forks)?;
+            changes.free_uninherited(state.backlog(), old, new, &transition.forks)?;
         }
         changes.set_forks(transition.forks);
         if let Some(body) = &transition.stored {
@@ -331,7 +327,7 @@ impl StateMachine {
         command: &Command,
         imported: Option<&Imported>,
     ) -> io::Result<()> {
-        let time_ms = state.history.map(|_| state.position.last_now_ms);
+        let time_ms = state.history().map(|_| state.position.last_now_ms);
         if let Some(external_body) = &command.external_body {
             let object = external_body.object;
             let placed = |(offset, frame_len, len, crc32c)| {
@@ -380,14 +376,9 @@ impl StateMachine {
             let pieces = (0_u64..).step_by(PIECE_BYTES).zip(command.body.chunks(PIECE_BYTES));
             changes.put_chunks(stored, time_ms, pieces.map(placed));
         }
-        state.add_live(at.segment, stored.len);
+        let counts_entries = self.cluster.log_format() >= LOG_FORMAT_ENTRY_COUNTS;
+        changes.add_live(state, at.segment, stored.len, counts_entries.into());
         state.short_appends.record(stored);
-        if self.cluster.log_format() >= LOG_FORMAT_ENTRY_COUNTS {
-            *state.live_entries.entry(at.segment).or_default() += 1;
-        }
-        if changes.segments.last() != Some(&at.segment) {
-            changes.segments.push(at.segment);
-        }
         let now_ms = state.position.last_now_ms;
         state.tiers.add_hot(&mut changes.batch, changes.rows, stored, now_ms);
         // A blob is read rarely and from its beginning: it must not evict what tailing readers need.
@@ -409,40 +400,31 @@ impl StateMachine {
         state: &mut GroupState,
         mut changes: Changes<'_>,
     ) -> io::Result<BTreeMap<StreamName, ChangedStream>> {
-        changes.cache_producers(&mut state.last_producers);
+        changes.cache_producers(&mut state.caches.last_producers);
         let rows = changes.rows;
         for (name, ChangedStream { row, .. }) in &changes.streams {
             let key = rows.stream_key(name);
             match row {
                 Some(row) => {
                     changes.batch.put(key, row.encode());
-                    state.cache_row(name, row.clone());
+                    state.caches.put_stream(name, row.clone());
                 }
                 None => {
                     changes.batch.delete(key);
-                    state.row_cache.remove(name);
+                    state.caches.streams.remove(name);
                 }
             }
         }
         let has_subscription_writes = !changes.subscriptions.is_empty();
         if has_subscription_writes {
-            rows.put_subscription_rows(&mut changes.batch, changes.subscriptions);
+            rows.put_subscription_rows(&mut changes.batch, std::mem::take(&mut changes.subscriptions));
         }
-        changes.buckets.put(rows, &mut changes.batch);
-        state.put_live(&mut changes.batch, rows, changes.segments);
+        std::mem::take(&mut changes.buckets).put(rows, &mut changes.batch);
+        changes.put_counters(state);
         state
             .position
             .put(&mut changes.batch, self.group, changes.has_new_membership);
-        for (incarnation, from) in changes.garbage {
-            state.has_garbage = true;
-            // Garbage that is pending begins earlier.
-            if !state.backlog.garbage.contains(&rows.garbage_key(incarnation)) {
-                state.swept.entry(incarnation).or_insert(from);
-            }
-            state.outdate_source_pass(incarnation);
-        }
-        state.backlog.observe(&changes.batch);
-        self.index.write(changes.batch)?;
+        changes.commit(state)?;
         if has_subscription_writes {
             self.subscription_writes.raise();
         }
@@ -460,11 +442,11 @@ impl StateMachine {
 fn set_blobs(state: &mut GroupState, changes: &mut Changes<'_>, blobs: BlobChange) {
     if let Some((blob, row)) = blobs.put {
         changes.batch.put(changes.rows.blob_key(blob), row.encode());
-        state.uploads.insert(blob, row);
+        state.resident.uploads.insert(blob, row);
     }
     if let Some(blob) = blobs.ended {
         changes.batch.delete(changes.rows.blob_key(blob));
-        state.uploads.remove(&blob);
+        state.resident.uploads.remove(&blob);
     }
     for blob in blobs.dropped {
         changes.discard(&mut state.tiers, blob);

@@ -7,7 +7,6 @@ mod fronts;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
 use node_model::ids::GroupId;
@@ -17,88 +16,77 @@ use self::fronts::Fronts;
 use super::rows::Rows;
 use crate::keys::KeyRange;
 
-/// The queues of one generation of a group.
+/// The kinds of rows that are deleted soon after they were put, in any order.
+const QUEUES: [fn(GroupId, u64) -> KeyRange; 5] = [
+    KeyRange::garbage,
+    KeyRange::fork_intents,
+    KeyRange::unconfirmed_references,
+    KeyRange::deleting,
+    KeyRange::outbox,
+];
+
+/// The pending work of one generation of a group.
 pub(crate) struct Backlog {
-    pub(crate) garbage: Queue,
-    pub(crate) fork_intents: Queue,
-    pub(crate) unconfirmed_references: Queue,
-    pub(crate) bucket_deletions: Queue,
-    pub(crate) outbox: Queue,
-    pub(crate) link_queues: Fronts,
-    pub(crate) deadlines: Schedule,
+    queues: [KeyRange; QUEUES.len()],
+    /// The keys of all rows in the queues.
+    keys: BTreeSet<Bytes>,
+    pub(super) link_queues: Fronts,
+    pub(super) deadlines: Schedule,
 }
 
 impl Backlog {
     /// Reads the queues from the index.
-    pub(crate) fn load(rows: Rows<'_>) -> io::Result<Self> {
-        let queue = |range: fn(GroupId, u64) -> KeyRange| Queue::load(rows, range(rows.group, rows.generation));
+    pub(super) fn load(rows: Rows<'_>) -> io::Result<Self> {
+        let (queues, mut keys) = (QUEUES.map(|kind| rows.range(kind)), BTreeSet::new());
+        for queue in &queues {
+            rows.each(queue, |key, _| {
+                keys.insert(key.encode());
+                Ok(())
+            })?;
+        }
         Ok(Self {
-            garbage: queue(KeyRange::garbage)?,
-            fork_intents: queue(KeyRange::fork_intents)?,
-            unconfirmed_references: queue(KeyRange::unconfirmed_references)?,
-            bucket_deletions: queue(KeyRange::deleting)?,
-            outbox: queue(KeyRange::outbox)?,
+            queues,
+            keys,
             link_queues: Fronts::default(),
             deadlines: Schedule::new(KeyRange::deadlines(rows.group, rows.generation, u64::MAX)),
         })
     }
 
     /// Records the changes of a batch that is about to be written.
-    pub(crate) fn observe(&mut self, batch: &Batch) {
+    pub(super) fn observe(&mut self, batch: &Batch) {
+        let is_queued = |key| self.queues.iter().any(|queue| queue.contains_row(key));
         for change in &batch.changes {
-            self.garbage.observe(change);
-            self.fork_intents.observe(change);
-            self.unconfirmed_references.observe(change);
-            self.bucket_deletions.observe(change);
-            self.outbox.observe(change);
+            match change {
+                Change::Put(key, _) if is_queued(key) => drop(self.keys.insert(key.clone())),
+                Change::Delete(key) if is_queued(key) => drop(self.keys.remove(key)),
+                _ => {}
+            }
             self.link_queues.observe(change);
             self.deadlines.observe(change);
         }
     }
-}
 
-/// Rows that are deleted soon after they were put, in any order. Their keys are in memory.
-pub(crate) struct Queue {
-    range: KeyRange,
-    keys: BTreeSet<Bytes>,
-}
-
-impl Queue {
-    fn load(rows: Rows<'_>, range: KeyRange) -> io::Result<Self> {
-        let mut keys = BTreeSet::new();
-        rows.each(&range, |key, _| {
-            keys.insert(key.encode());
-            Ok(())
-        })?;
-        Ok(Self { range, keys })
-    }
-
-    fn observe(&mut self, change: &Change) {
-        match change {
-            Change::Put(key, _) if self.range.contains_row(key) => drop(self.keys.insert(key.clone())),
-            Change::Delete(key) if self.range.contains_row(key) => drop(self.keys.remove(key)),
-            _ => {}
-        }
-    }
-
+    /// Whether a queue has a row with this key.
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         self.keys.contains(key)
     }
 
-    /// Whether all keys of a range belong to this queue.
-    pub(crate) fn covers(&self, range: &KeyRange) -> bool {
-        self.range.from <= range.from && range.to <= self.range.to
+    /// Whether all keys of a range belong to one queue.
+    pub(super) fn covers(&self, range: &KeyRange) -> bool {
+        let covers = |queue: &KeyRange| queue.from <= range.from && range.to <= queue.to;
+        self.queues.iter().any(covers)
     }
 
-    /// The keys from this one on, in order.
-    pub(crate) fn keys_from<'a>(&'a self, from: &[u8]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
-        self.keys.range::<[u8], _>((Included(from), Unbounded))
+    /// The keys in a range of a queue, in order.
+    pub(crate) fn keys(&self, range: KeyRange) -> impl Iterator<Item = &Bytes> {
+        debug_assert!(self.covers(&range), "{range:?} is not within a queue");
+        self.keys.range(range.from..).take_while(move |key| **key < range.to)
     }
 
-    /// Up to `limit` rows from this key on.
-    pub(crate) fn scan(&self, index: &dyn Index, from: &[u8], limit: usize) -> io::Result<Page> {
+    /// Up to `limit` rows in a range of a queue.
+    pub(crate) fn scan(&self, index: &dyn Index, range: KeyRange, limit: usize) -> io::Result<Page> {
         let mut page = Vec::new();
-        for key in self.keys_from(from).take(limit) {
+        for key in self.keys(range).take(limit) {
             page.extend(index.get(key)?.map(|row| (key.clone(), row)));
         }
         Ok(page)
@@ -106,7 +94,7 @@ impl Queue {
 }
 
 /// Rows that are too many for memory, and are consumed in the order of their keys.
-pub(crate) struct Schedule {
+pub(super) struct Schedule {
     range: KeyRange,
     /// No row has a lower key.
     low_watermark: Bytes,
@@ -128,7 +116,7 @@ impl Schedule {
     }
 
     /// Up to `limit` rows of a range.
-    pub(crate) fn scan(&mut self, index: &dyn Index, range: &KeyRange, limit: usize) -> io::Result<Page> {
+    pub(super) fn scan(&mut self, index: &dyn Index, range: &KeyRange, limit: usize) -> io::Result<Page> {
         if range.from > self.low_watermark {
             return index.scan(&range.from, &range.to, limit);
         }

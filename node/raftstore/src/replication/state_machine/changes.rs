@@ -1,4 +1,4 @@
-//! Changes of one batch of entries: collected while the entries are applied, and written at once.
+//! Changes to the rows in use: collected under the lock of the group, and written at once by [`Changes::commit`].
 //!
 //! The index doesn't show them before. So what an entry reads is looked up here first.
 
@@ -9,19 +9,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use node_model::stream::subscription::RowWrites;
 use node_model::stream::{
-    BucketRow, ForkIntent, Offset, ProducerState, Reference, StoredBody, StreamName, StreamPosition, StreamRow, Token,
-    deletion_slot,
+    BucketRow, ForkIntent, ObjectId, Offset, ProducerState, Reference, StoredBody, StreamName, StreamPosition,
+    StreamRow, Token, deletion_slot,
 };
 use storage::index::Batch;
 
 use super::last_producers::LastProducers;
 use super::rows::{PAGE, Rows};
+use super::state::GroupState;
 use super::tier_accounting::TierAccounting;
 use crate::keys::{Chunk, CommitTimes, KeyRange, Location, number};
 use crate::replication::tail_cache::AppliedAppend;
 
 /// What one batch changes.
-pub(crate) struct Changes<'a> {
+pub(super) struct Changes<'a> {
     /// The rows as they were before the batch.
     pub(super) rows: Rows<'a>,
     pub(super) batch: Batch,
@@ -37,7 +38,9 @@ pub(crate) struct Changes<'a> {
     pub(super) subscriptions: RowWrites,
     pub(super) has_new_membership: bool,
     /// Segments of the journal whose live bytes have changed.
-    pub(super) segments: Vec<u64>,
+    segments: Vec<u64>,
+    /// The same for objects.
+    pub(super) objects: Vec<ObjectId>,
     /// For the tail cache.
     pub(super) recent: Vec<AppliedAppend>,
     /// Incarnations with new garbage, and the offset at which it begins.
@@ -65,21 +68,93 @@ impl<'a> Changes<'a> {
             subscriptions: RowWrites::default(),
             has_new_membership: false,
             segments: Vec::new(),
+            objects: Vec::new(),
             recent: Vec::new(),
             garbage: Vec::new(),
         }
     }
 
+    /// Writes the batch, with what follows from it: the counters of objects and segments, the schedule of garbage
+    /// collection, and the backlog. Nothing else writes the rows in use.
+    pub(super) fn commit(&mut self, state: &mut GroupState) -> io::Result<()> {
+        debug_assert_eq!(self.rows.generation, state.generation, "the rows are not in use");
+        self.put_counters(state);
+        for (incarnation, from) in self.garbage.drain(..) {
+            state.sweeps.is_due = true;
+            // Garbage that is pending begins earlier.
+            if !state.backlog().contains(&self.rows.garbage_key(incarnation)) {
+                state.sweeps.swept.entry(incarnation).or_insert(from);
+            }
+            if let Some(pass) = state.sweeps.source_passes.get_mut(&incarnation) {
+                pass.is_outdated = true;
+            }
+        }
+        state.resident.backlog.observe(&self.batch);
+        self.rows.index.write(std::mem::take(&mut self.batch))
+    }
+
+    /// Puts the rows of the objects and segments whose live bytes have changed so far.
+    pub(super) fn put_counters(&mut self, state: &mut GroupState) {
+        self.objects.sort_unstable();
+        self.objects.dedup();
+        self.segments.sort_unstable();
+        self.segments.dedup();
+        let (batch, rows) = (&mut self.batch, self.rows);
+        state.tiers.put_objects(batch, rows, self.objects.drain(..));
+        state.segments.put(batch, rows, self.segments.drain(..));
+    }
+
+    /// Counts bytes that are new in a segment, and the log entries that hold them.
+    pub(super) fn add_live(&mut self, state: &mut GroupState, segment: u64, bytes: u64, entries: u64) {
+        state.segments.add(segment, bytes, entries);
+        if self.segments.last() != Some(&segment) {
+            self.segments.push(segment);
+        }
+    }
+
+    /// Counts chunks of a segment whose rows the caller deletes or overwrites.
+    pub(super) fn release_live(&mut self, state: &mut GroupState, segment: u64, bytes: u64, chunks: u64) {
+        state.segments.release(segment, bytes, chunks);
+        self.segments.push(segment);
+    }
+
+    /// The same for one chunk in any tier.
+    pub(super) fn release(&mut self, state: &mut GroupState, chunk: &Chunk) {
+        match chunk.location {
+            Location::Journal(position) => {
+                debug_assert!(
+                    u64::from(chunk.len) <= state.segments.bytes_in(position.segment),
+                    "{chunk:?} is released, but its segment has fewer live bytes"
+                );
+                self.release_live(state, position.segment, chunk.len.into(), 1);
+                state.freed_next = state.applied_next();
+            }
+            Location::Cold(location) => {
+                state.tiers.release(location.object, chunk.len.into());
+                self.objects.push(location.object);
+            }
+        }
+    }
+
+    /// Deletes a chunk.
+    pub(super) fn delete_chunk(&mut self, state: &mut GroupState, incarnation: u64, end: Offset, chunk: &Chunk) {
+        self.release(state, chunk);
+        self.batch.delete(self.rows.chunk_key(incarnation, end));
+    }
+
+    /// Puts a copy or a remainder of a released chunk, if that is in the journal. Cold chunks are never divided here.
+    pub(super) fn put_hot_chunk(&mut self, state: &mut GroupState, incarnation: u64, end: Offset, chunk: &Chunk) {
+        if let Some(at) = chunk.location.in_journal() {
+            self.add_live(state, at.segment, chunk.len.into(), 0);
+            self.batch.put(self.rows.chunk_key(incarnation, end), chunk.encode());
+        }
+    }
+
     /// The state of a producer.
-    pub(super) fn producer(
-        &self,
-        cache: &LastProducers,
-        incarnation: u64,
-        id: &str,
-    ) -> io::Result<Option<ProducerState>> {
+    pub(super) fn producer(&self, state: &GroupState, incarnation: u64, id: &str) -> io::Result<Option<ProducerState>> {
         match self.producers.get(&(incarnation, id.to_owned())) {
             Some(changed) => Ok(*changed),
-            None => cache.get(self.rows, incarnation, id),
+            None => state.producer(self.rows, incarnation, id),
         }
     }
 

@@ -1,24 +1,30 @@
 //! What a [`Clip`] or a [`Carve`] does to the row of its chunk. The removed bytes become dead bytes of their segment.
 
 use std::io;
+use std::ops::Range;
 
-use node_model::stream::{Carve, Clip, KeptPiece};
+use node_model::stream::{Carve, Clip, KeptPiece, Offset};
 use storage::journal::Position;
 
 use super::GroupState;
 use super::changes::Changes;
+use super::rows::Rows;
 use crate::keys::{Chunk, Location};
 
-impl GroupState {
-    /// Whether the dead bytes of an incarnation stay in its chunks, because a replay holds it as it was before. That
-    /// outlasts the hold: later edits assume the boundaries that the skipped one would have made.
-    pub(super) fn spares(&mut self, incarnation: u64) -> bool {
-        let from_ms = self.spares_retained_from_ms;
-        if from_ms.is_some_and(|ms| ms <= self.position.last_now_ms) && self.retained.contains_key(&incarnation) {
-            self.spared.insert(incarnation);
-        }
-        self.spared.contains(&incarnation)
+/// The chunk in the journal that ends with these offsets, unless it is spared. Splits joined ones at both bounds first.
+fn chunk_to_edit(
+    state: &mut GroupState,
+    rows: Rows<'_>,
+    incarnation: u64,
+    offsets: &Range<Offset>,
+) -> io::Result<Option<(Position, Chunk)>> {
+    if state.spares(incarnation) {
+        return Ok(None);
     }
+    rows.split_joined(state, incarnation, offsets.start)?;
+    rows.split_joined(state, incarnation, offsets.end)?;
+    let chunk = rows.get(&rows.chunk_key(incarnation, offsets.end), Chunk::decode)?;
+    Ok(chunk.and_then(|chunk| Some((chunk.location.in_journal()?, chunk))))
 }
 
 /// Does nothing if the chunk has been deleted, tiered or clipped. All earlier entries must be in the index.
@@ -26,23 +32,9 @@ impl GroupState {
 /// # Errors
 /// If the index fails.
 pub(super) fn apply_clip(state: &mut GroupState, changes: &mut Changes<'_>, clip: &Clip) -> io::Result<()> {
-    if state.spares(clip.incarnation) {
-        return Ok(());
-    }
-    let rows = changes.rows;
-    rows.split_joined(state, clip.incarnation, clip.earliest)?;
-    rows.split_joined(state, clip.incarnation, clip.end)?;
-    let (key, len) = (
-        rows.chunk_key(clip.incarnation, clip.end),
-        clip.end.0.saturating_sub(clip.earliest.0),
-    );
-    let Some(chunk) = rows
-        .get(&key, Chunk::decode)?
-        .filter(|chunk| u64::from(chunk.len) > len)
-    else {
-        return Ok(());
-    };
-    let Location::Journal(at) = chunk.location else {
+    let len = clip.end.0.saturating_sub(clip.earliest.0);
+    let found = chunk_to_edit(state, changes.rows, clip.incarnation, &(clip.earliest..clip.end))?;
+    let Some((at, chunk)) = found.filter(|(_, chunk)| u64::from(chunk.len) > len) else {
         return Ok(());
     };
     let offset = at.offset + u64::from(chunk.len) - len;
@@ -57,9 +49,8 @@ pub(super) fn apply_clip(state: &mut GroupState, changes: &mut Changes<'_>, clip
         "a clipped chunk must begin at the trim, and keep its end in the journal"
     );
     state.rewrites.record(clip.incarnation);
-    state.release(&chunk, &mut changes.segments, &mut Vec::new());
-    state.add_live(at.segment, len);
-    changes.batch.put(key, clipped.encode());
+    changes.release(state, &chunk);
+    changes.put_hot_chunk(state, clip.incarnation, clip.end, &clipped);
     Ok(())
 }
 
@@ -68,23 +59,13 @@ pub(super) fn apply_clip(state: &mut GroupState, changes: &mut Changes<'_>, clip
 /// # Errors
 /// If the index fails.
 pub(super) fn apply_carve(state: &mut GroupState, changes: &mut Changes<'_>, carve: &Carve) -> io::Result<()> {
-    let (rows, incarnation, end) = (changes.rows, carve.incarnation, carve.chunk.end);
-    if state.spares(incarnation) {
-        return Ok(());
-    }
-    rows.split_joined(state, incarnation, carve.chunk.start)?;
-    rows.split_joined(state, incarnation, end)?;
-    let key = rows.chunk_key(incarnation, end);
-    let found = rows.get(&key, Chunk::decode)?;
-    let Some(chunk) = found.filter(|chunk| chunk.range(end) == carve.chunk) else {
-        return Ok(());
-    };
-    let Location::Journal(at) = chunk.location else {
+    let (incarnation, end) = (carve.incarnation, carve.chunk.end);
+    let found = chunk_to_edit(state, changes.rows, incarnation, &carve.chunk)?;
+    let Some((at, chunk)) = found.filter(|(_, chunk)| chunk.range(end) == carve.chunk) else {
         return Ok(());
     };
     state.rewrites.record(incarnation);
-    state.release(&chunk, &mut changes.segments, &mut Vec::new());
-    changes.batch.delete(key);
+    changes.delete_chunk(state, incarnation, end, &chunk);
     for KeptPiece { range, crc32c } in &carve.pieces {
         debug_assert!(
             carve.chunk.start <= range.start && range.start < range.end && range.end <= end,
@@ -97,10 +78,7 @@ pub(super) fn apply_carve(state: &mut GroupState, changes: &mut Changes<'_>, car
             crc32c: *crc32c,
             ..chunk.piece(end, range)
         };
-        state.add_live(at.segment, piece.len.into());
-        changes
-            .batch
-            .put(rows.chunk_key(incarnation, range.end), piece.encode());
+        changes.put_hot_chunk(state, incarnation, range.end, &piece);
     }
     Ok(())
 }

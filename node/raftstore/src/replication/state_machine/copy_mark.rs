@@ -13,7 +13,7 @@ use crate::keys::{Key, number};
 
 impl StateMachine {
     /// Adds the mark to a batch that points rows to synced copies. The caller holds the group's lock, so it only rises.
-    pub(in crate::replication) fn mark_copies(&self, batch: &mut Batch) {
+    pub(super) fn mark_copies(&self, batch: &mut Batch) {
         // Earlier versions take an unknown key for corruption.
         if self.cluster.log_format() >= LOG_FORMAT_ATTEMPTS {
             let Position { segment, offset } = self.journal.durable();

@@ -89,7 +89,7 @@ impl Changes<'_> {
         let is_trimmed = (old.earliest, old.is_tombstone) != (new.earliest, new.is_tombstone);
         if is_trimmed || is_released || is_narrowed {
             let key = self.rows.garbage_key(new.incarnation);
-            let is_pending = backlog.garbage.contains(&key) || self.garbage.iter().any(|it| it.0 == new.incarnation);
+            let is_pending = backlog.contains(&key) || self.garbage.iter().any(|it| it.0 == new.incarnation);
             // The row may be that of a trim from before the first fork. Until a reference is narrowed, the mark would
             // not free those chunks.
             if is_narrowed || !is_pending {

@@ -7,17 +7,31 @@ use std::io;
 use bytes::Bytes;
 use net::rt::Quantum;
 use node_model::lock_labels;
-use node_model::stream::Offset;
+use node_model::stream::{BadFormat, Offset, StreamRow};
 use node_policy::decision_row::DecisionRow;
-use storage::index::Batch;
 
+use super::changes::Changes;
 use super::rows::Rows;
 use super::{GroupState, StateMachine, sources};
-use crate::keys::{Chunk, Key, number};
+use crate::keys::{Chunk, Key, KeyRange, number};
 
 /// Streams and rows that are swept in one step.
 const STREAMS: Quantum = Quantum::new(1..=32);
 const ROWS: Quantum = Quantum::new(2..=256);
+
+/// The garbage row that makes a sweep delete all chunks of a stream that nobody can read, if it may have any.
+pub(crate) fn garbage_row(stream: &StreamRow) -> Option<Bytes> {
+    match stream.refs {
+        0 => (stream.earliest > Offset(0)).then(|| number::encode(stream.earliest.0)),
+        // Forks may still need the bytes that the stream itself has trimmed.
+        _ => stream.is_retained_by_forks().then_some(sources::MARK),
+    }
+}
+
+/// The offset up to which a garbage row declares chunks dead: that of a trim, or all after a deletion.
+pub(crate) fn garbage_end(row: &[u8]) -> Result<Offset, BadFormat> {
+    Ok(Offset(if row.is_empty() { u64::MAX } else { number::decode(row)? }))
+}
 
 /// The next garbage of a stream.
 struct Garbage {
@@ -36,11 +50,7 @@ impl Garbage {
         let Some(below) = rows.index.get(&rows.garbage_key(incarnation))? else {
             return Ok(None);
         };
-        let upto = Offset(if below.is_empty() {
-            u64::MAX
-        } else {
-            number::decode(&below)?
-        });
+        let upto = garbage_end(&below)?;
         let chunks = rows.chunks(rows.chunks_ending_in(incarnation, swept..upto), limit);
         let mut chunks = chunks.take(limit).collect::<io::Result<Vec<_>>>()?;
         let (is_complete, mut remainder) = (chunks.len() < limit, None);
@@ -69,27 +79,34 @@ impl Garbage {
         last.0 > trim && !self.remainder.as_ref().is_some_and(keeps)
     }
 
-    /// Updates the remainder, and the progress of the stream. The chunks must be deleted earlier in the batch.
-    fn finish(self, state: &mut GroupState, batch: &mut Batch, rows: Rows<'_>) -> io::Result<()> {
-        if let Some((end, chunk)) = &self.remainder
-            && let Some(at) = chunk.location.in_journal()
-        {
-            DecisionRow::JoinTrim.record();
-            state.add_live(at.segment, chunk.len.into());
-            batch.put(rows.chunk_key(self.incarnation, *end), chunk.encode());
+    /// Deletes the chunks except for the remainder, and records the progress of the stream.
+    fn collect(self, state: &mut GroupState, changes: &mut Changes<'_>) -> io::Result<()> {
+        debug_assert!(
+            !self.has_live_bytes(),
+            "garbage collection deletes bytes after the trim of incarnation {}",
+            self.incarnation
+        );
+        for (end, chunk) in &self.chunks {
+            // Not as a range, though there are many: see `SINGLE_DELETES_MAX`.
+            changes.delete_chunk(state, self.incarnation, *end, chunk);
         }
+        if let Some((end, chunk)) = &self.remainder {
+            DecisionRow::JoinTrim.record();
+            changes.put_hot_chunk(state, self.incarnation, *end, chunk);
+        }
+        let (rows, batch) = (changes.rows, &mut changes.batch);
         let key = rows.garbage_key(self.incarnation);
         // The stream may have been trimmed further, or deleted, since the scan.
         if self.is_complete && rows.index.get(&key)?.as_ref() == Some(&self.below) {
-            state.swept.remove(&self.incarnation);
-            state.source_passes.remove(&self.incarnation);
+            state.sweeps.swept.remove(&self.incarnation);
+            state.sweeps.source_passes.remove(&self.incarnation);
             batch.delete(key);
             // An object may have been made of its bytes after it was deleted.
             if self.below.is_empty() {
                 state.tiers.remove_hot(batch, rows, self.incarnation);
             }
         } else if let Some((end, _)) = self.chunks.last().filter(|_| self.remainder.is_none()) {
-            state.swept.insert(self.incarnation, *end);
+            state.sweeps.swept.insert(self.incarnation, *end);
         }
         Ok(())
     }
@@ -103,13 +120,13 @@ impl StateMachine {
     pub(crate) fn sweep(&self) -> io::Result<bool> {
         let (rows, streams, watch) = {
             let mut state = self.state();
-            if !state.has_garbage || self.index.is_full() {
+            if !state.has_garbage() || self.index.is_full() {
                 return Ok(false);
             }
-            let with_progress = |stream| (stream, state.swept.get(&stream).copied().unwrap_or(Offset(0)));
-            let streams: Vec<_> = next_streams(&state)?.into_iter().map(with_progress).collect();
+            let with_progress = |stream| (stream, state.sweeps.swept.get(&stream).copied().unwrap_or_default());
+            let streams: Vec<_> = self.next_streams(&state)?.into_iter().map(with_progress).collect();
             if streams.is_empty() {
-                state.has_garbage = false;
+                state.sweeps.is_due = false;
                 return Ok(false);
             }
             (self.rows(&state), streams, state.rewrites.watch())
@@ -128,61 +145,61 @@ impl StateMachine {
             }
         }
 
-        let mut guard = self.state_for(lock_labels::GARBAGE_COLLECTION);
-        let state = &mut *guard;
+        let state = &mut *self.state_for(lock_labels::GARBAGE_COLLECTION);
         if state.generation != rows.generation {
             return Ok(true);
         }
-        let (mut batch, mut segments, mut objects) = (Batch::default(), Vec::new(), Vec::new());
-        let mut emptied = Vec::new();
+        let (mut changes, mut emptied) = (Changes::new(rows), Vec::new());
         for (incarnation, garbage) in found {
-            if state.retained.contains_key(&incarnation) || !state.rewrites.try_record(&watch, incarnation) {
+            if !state.try_collect(&watch, incarnation) {
                 continue;
             }
             let garbage = garbage
                 .ok_or_else(|| io::Error::other(format!("the garbage row of incarnation {incarnation} is missing")))?;
-            for (end, chunk) in &garbage.chunks {
-                state.release(chunk, &mut segments, &mut objects);
-                // Not as a range, though there are many: see `SINGLE_DELETES_MAX`.
-                batch.delete(rows.chunk_key(incarnation, *end));
-            }
-            debug_assert!(
-                !garbage.has_live_bytes(),
-                "garbage collection deletes bytes after the trim of incarnation {incarnation}"
-            );
             emptied.extend((garbage.is_complete && garbage.below.is_empty()).then_some(incarnation));
-            garbage.finish(state, &mut batch, rows)?;
+            garbage.collect(state, &mut changes)?;
         }
-        objects.sort_unstable();
-        objects.dedup();
-        state.tiers.put_objects(&mut batch, rows, objects);
-        state.put_live(&mut batch, rows, segments);
-        state.backlog.observe(&batch);
-        self.index.write(batch)?;
+        changes.commit(state)?;
         for incarnation in emptied {
             debug_assert!(
-                !rows
-                    .chunks(rows.chunks_from(incarnation, Offset(0)), 1)
-                    .any(|chunk| chunk.is_ok()),
+                !matches!(rows.next_chunk(incarnation, Offset(0)), Ok(Some(_))),
                 "the deleted incarnation {incarnation} has chunks after its garbage was collected"
             );
         }
         Ok(true)
     }
-}
 
-/// The next incarnations with garbage that no reader retains.
-pub(crate) fn next_streams(state: &GroupState) -> io::Result<Vec<u64>> {
-    let mut streams = Vec::new();
-    for key in state.backlog.garbage.keys_from(&[]) {
-        if let Key::Garbage { incarnation, .. } = Key::decode(key)?
-            && !state.retained.contains_key(&incarnation)
-        {
-            streams.push(incarnation);
+    /// Makes a sweep visit all chunks of an incarnation again, with this [`garbage_row`] unless it has one.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub(crate) fn sweep_again(&self, incarnation: u64, row: Bytes) -> io::Result<()> {
+        let state = &mut *self.state();
+        let mut changes = Changes::new(self.rows(state));
+        let key = changes.rows.garbage_key(incarnation);
+        if !state.backlog().contains(&key) {
+            changes.batch.put(key, row);
         }
-        if streams.len() == STREAMS.get() {
-            break;
-        }
+        // A step in flight would record its progress over this.
+        state.rewrites.record(incarnation);
+        state.sweeps.swept.insert(incarnation, Offset(0));
+        changes.garbage.push((incarnation, Offset(0)));
+        changes.commit(state)
     }
-    Ok(streams)
+
+    /// The next incarnations with garbage that no reader retains.
+    pub(crate) fn next_streams(&self, state: &GroupState) -> io::Result<Vec<u64>> {
+        let mut streams = Vec::new();
+        for key in state.backlog().keys(self.rows(state).range(KeyRange::garbage)) {
+            if let Key::Garbage { incarnation, .. } = Key::decode(key)?
+                && !state.protected.retained.contains(incarnation)
+            {
+                streams.push(incarnation);
+            }
+            if streams.len() == STREAMS.get() {
+                break;
+            }
+        }
+        Ok(streams)
+    }
 }

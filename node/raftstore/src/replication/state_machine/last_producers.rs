@@ -51,11 +51,6 @@ impl LastProducers {
     pub(super) fn invalidate(&mut self, incarnation: u64) {
         self.0.remove(&incarnation);
     }
-
-    /// Records that all rows were replaced.
-    pub(crate) fn clear(&mut self) {
-        self.0.clear();
-    }
 }
 
 #[cfg(test)]
@@ -76,7 +71,7 @@ mod tests {
             }
             let state = machine.state();
             let entry = |incarnation| {
-                let (id, producer) = state.last_producers.0.peek(&incarnation)?;
+                let (id, producer) = state.caches.last_producers.0.peek(&incarnation)?;
                 Some((incarnation, id.clone(), producer.seq))
             };
             (0..entries.len() as u64).filter_map(entry).collect()

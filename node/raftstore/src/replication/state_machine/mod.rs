@@ -2,12 +2,14 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `apply`, `changes` | applying a batch of entries; what it changes, written at once |
+//! | `state` | what the lock guards, and the operations on it |
+//! | `apply`, `changes` | applying a batch of entries; the one way to write the rows in use |
 //! | `buckets`, `forks`, `idle_producers` | the rows that commands on buckets and forks, and evictions of producers, need |
 //! | `last_producers` | the cache of producer rows |
 //! | `subscriptions`, `write_signal` | commands of subscriptions, and the match of changed streams against their watches; the wait for their writes |
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
+//! | `segment_accounting`, `relocation` | the live bytes of each segment; pointing chunks to their copies |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
 //! | `sources`, `source_pass` | the same for streams with forks; finding those chunks |
 //! | `short_appends`, `rewrites` | the candidates for joining; conflicts between writers of chunk rows |
@@ -23,46 +25,47 @@
 //! The log is never purged past [`StateMachine::set_flushed`].
 
 pub(super) mod apply;
-pub(super) mod backlog;
-pub(super) mod buckets;
-pub(super) mod changes;
+mod backlog;
+mod buckets;
+mod changes;
 mod clip;
 pub(super) mod copy_mark;
 pub(super) mod digests;
-pub(super) mod forks;
+mod forks;
 pub(super) mod garbage;
-pub(super) mod idle_producers;
+mod idle_producers;
 mod imports;
 mod keep_log;
 mod last_producers;
 pub(super) mod position;
 mod release_mark;
+pub(super) mod relocation;
 pub(super) mod retention;
-pub(super) mod rewrites;
+mod rewrites;
 pub(super) mod rows;
+mod segment_accounting;
 pub(super) mod short_appends;
-pub(super) mod source_pass;
-pub(super) mod sources;
+mod source_pass;
+mod sources;
+mod state;
 pub(super) mod subscriptions;
 pub(super) mod tier_accounting;
-pub(super) mod tiering;
+mod tiering;
 mod write_signal;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use bytes::Bytes;
 use net::rt::{Mutex, MutexGuard};
 use node_model::ids::GroupId;
-use node_model::stream::subscription::SubscriptionCatalog;
-use node_model::stream::{BlobRow, History, ObjectId, Offset, StreamName, StreamRow};
-use storage::index::{Batch, Index};
+use node_model::stream::{ObjectId, StreamName, StreamRow};
+use storage::index::Index;
 use storage::journal::Journal;
 use tokio::sync::Notify;
 
-use crate::eviction::SizedLru;
-use crate::keys::{Chunk, Key, KeyRange, Location, SegmentRow};
+use crate::keys::{Key, KeyRange, number};
 use crate::objects::Store;
 use crate::replication::{
     cluster_info::{ClusterInfo, NoCluster},
@@ -71,16 +74,16 @@ use crate::replication::{
     tail_cache::TailCache,
 };
 use backlog::Backlog;
+use changes::Changes;
 use digests::{DigestPoint, Digests};
-use idle_producers::IdleProducers;
-use last_producers::LastProducers;
 use position::AppliedPosition;
 use release_mark::ReleaseMark;
 use retention::LogRetention;
-use rewrites::Rewrites;
 use rows::Rows;
-use short_appends::ShortAppends;
-use tier_accounting::TierAccounting;
+use segment_accounting::SegmentAccounting;
+pub(crate) use state::GroupState;
+use state::{ResidentRows, RowCaches, Sweeps};
+use tier_accounting::{ChunkCounts, TierAccounting};
 use write_signal::WriteSignal;
 
 /// The state of a group, shared by everything that applies, reads, flushes or sends it.
@@ -150,51 +153,13 @@ impl From<NoColdStore> for io::Error {
     }
 }
 
-/// The part of the state that the lock guards.
-pub(crate) struct GroupState {
-    /// The generation of rows that is in use.
-    pub(crate) generation: u64,
-    /// The highest generation begun since the start, by a snapshot.
-    pub(crate) generation_max: u64,
-    pub(crate) position: AppliedPosition,
-    /// The position that survives a crash.
-    pub(crate) flushed: AppliedPosition,
-    /// Bytes of the bodies applied or joined since the last flush began.
-    pub(crate) unflushed_bytes: usize,
-    pub(crate) row_cache: SizedLru<StreamName, Arc<StreamRow>>,
-    /// Bytes of each journal segment that this group's chunks refer to.
-    pub(crate) live: BTreeMap<u64, u64>,
-    /// Their sum. Read without the lock.
-    hot_bytes: Arc<AtomicU64>,
-    /// For each segment, a lower bound of the log entries that hold these bytes.
-    pub(crate) live_entries: BTreeMap<u64, u64>,
-    /// One past the last entry that may have freed bytes of the journal.
-    pub(crate) freed_next: u64,
-    /// The blobs that are being uploaded.
-    pub(crate) uploads: BTreeMap<u64, BlobRow>,
-    /// Appends get a commit time once this is set.
-    pub(crate) history: Option<History>,
-    /// Segments that snapshots and compaction need, and how many of them.
-    pub(crate) pins: BTreeMap<u64, usize>,
-    /// Whether there may be chunks to delete.
-    pub(crate) has_garbage: bool,
-    /// For incarnations with garbage, where known: the offset up to which their chunks are deleted already.
-    pub(crate) swept: BTreeMap<u64, Offset>,
-    /// The sources whose garbage is being collected.
-    pub(crate) source_passes: BTreeMap<u64, source_pass::SourcePass>,
-    /// In the replay of a backup: the time from which erasures leave the chunks of retained incarnations whole.
-    pub(crate) spares_retained_from_ms: Option<u64>,
-    /// The incarnations for which one has done so.
-    spared: BTreeSet<u64>,
-    /// Incarnations whose bytes are kept for readers, and for how many.
-    pub(crate) retained: BTreeMap<u64, usize>,
-    pub(crate) backlog: Backlog,
-    pub(crate) rewrites: Rewrites,
-    pub(crate) short_appends: ShortAppends,
-    pub(crate) tiers: TierAccounting,
-    pub(crate) idle: IdleProducers,
-    pub(crate) last_producers: LastProducers,
-    pub(crate) subscriptions: SubscriptionCatalog,
+fn load_resident(rows: Rows<'_>) -> io::Result<ResidentRows> {
+    Ok(ResidentRows {
+        uploads: rows.uploads()?,
+        history: rows.history()?,
+        backlog: Backlog::load(rows)?,
+        subscriptions: rows.subscription_catalog()?,
+    })
 }
 
 impl StateMachine {
@@ -220,12 +185,7 @@ impl StateMachine {
             generation,
         };
         let position = AppliedPosition::load(&*index, group)?;
-        let segments = rows.load(&KeyRange::segments(group, generation), |key, value| match key {
-            Key::SegmentLive { segment, .. } => Ok(Some((segment, SegmentRow::decode(value)?))),
-            _ => Ok(None),
-        })?;
-        let live: BTreeMap<u64, u64> = segments.iter().map(|(id, row)| (*id, row.live)).collect();
-        let uploads = rows.uploads()?;
+        let segments = SegmentAccounting::load(rows)?;
         let tiers = TierAccounting::load(rows, cold.is_some())?;
         if cold.is_none() {
             limits.hot_max = u64::MAX;
@@ -234,36 +194,23 @@ impl StateMachine {
             }
         }
         log.set_flushed(position.applied);
-        let hot_bytes = Arc::new(AtomicU64::new(live.values().sum()));
-        let applied_next = AtomicU64::new(next_index(position.applied));
-        let state = GroupState {
+        let mut state = GroupState {
             generation,
             generation_max: generation,
             freed_next: next_index(position.applied),
             flushed: position.clone(),
             position,
             unflushed_bytes: 0,
-            row_cache: SizedLru::new(limits.rows),
-            live,
-            hot_bytes: hot_bytes.clone(),
-            live_entries: segments.iter().map(|(id, row)| (*id, row.entries)).collect(),
-            uploads,
-            history: rows.history()?,
-            pins: BTreeMap::new(),
-            has_garbage: true,
-            swept: BTreeMap::new(),
-            source_passes: BTreeMap::new(),
-            spares_retained_from_ms: None,
-            spared: BTreeSet::new(),
-            retained: BTreeMap::new(),
-            backlog: Backlog::load(rows)?,
-            rewrites: Rewrites::default(),
-            short_appends: ShortAppends::default(),
+            resident: load_resident(rows)?,
+            caches: RowCaches::new(limits.rows),
+            segments,
             tiers,
-            idle: IdleProducers::default(),
-            last_producers: LastProducers::new(limits.rows),
-            subscriptions: rows.subscription_catalog()?,
+            sweeps: Sweeps::default(),
+            protected: Default::default(),
+            rewrites: Default::default(),
+            short_appends: Default::default(),
         };
+        state.sweeps.is_due = true;
         Ok(Self {
             group,
             release_mark: ReleaseMark::load(&*index, group)?,
@@ -277,15 +224,61 @@ impl StateMachine {
             applied_more: Notify::new(),
             subscription_writes: WriteSignal::default(),
             maintenance_due,
-            applied_next,
+            applied_next: AtomicU64::new(state.applied_next()),
             has_unrecorded_snapshots: AtomicBool::new(false),
-            hot_bytes,
+            hot_bytes: state.segments.hot_bytes.clone(),
             limits,
             copying: tokio::sync::Mutex::default(),
             state: Mutex::new(state),
             retention: LogRetention::new(limits.hold_bytes),
             digests: Mutex::default(),
         })
+    }
+
+    /// Puts the rows of another generation into use in one batch, and deletes the present ones. `chunks` are its chunks.
+    ///
+    /// # Errors
+    /// If the index fails. The generation of the state then tells whether the new rows may be in use.
+    pub(crate) fn replace_generation(
+        &self,
+        state: &mut GroupState,
+        generation: u64,
+        position: &AppliedPosition,
+        chunks: &ChunkCounts,
+        is_released: bool,
+    ) -> io::Result<()> {
+        debug_assert!(
+            generation > state.generation,
+            "generation {generation} replaces {}",
+            state.generation
+        );
+        debug_assert!(
+            chunks.segments.keys().all(|segment| state.is_pinned(*segment)),
+            "a Raft snapshot lost a pin before it was installed"
+        );
+        let (group, rows) = (self.group, self.rows_of(generation));
+        state.resident = load_resident(rows)?;
+        let mut changes = Changes::new(rows);
+        let batch = &mut changes.batch;
+        let old = KeyRange::generation(group, state.generation);
+        batch.delete_range(old.from, old.to);
+        batch.put(Key::Generation { group }.encode(), number::encode(generation));
+        position.put(batch, group, true);
+        let last_segment = || self.journal.segments().last().map_or(0, |segment| segment.id);
+        self.release_mark.set(batch, group, is_released.then(last_segment));
+
+        state.generation = generation;
+        state.segments.replace(batch, rows, &chunks.segments);
+        state.tiers.replace(batch, rows, chunks, position.last_now_ms);
+        state.position = position.clone();
+        state.freed_next = state.applied_next();
+        state.caches = RowCaches::new(self.limits.rows);
+        let has_garbage = state.backlog().keys(rows.range(KeyRange::garbage)).next().is_some();
+        state.sweeps = Sweeps::default();
+        state.sweeps.is_due = has_garbage;
+        changes.commit(state)?;
+        self.publish_applied(state);
+        Ok(())
     }
 
     /// Makes it a replica in this cluster.
@@ -319,10 +312,7 @@ impl StateMachine {
 
     /// Remembers the digest of the present state.
     pub(crate) fn note_digest(&self) {
-        let (applied, digest) = {
-            let state = self.state();
-            (state.position.applied, state.position.digest)
-        };
+        let AppliedPosition { applied, digest, .. } = self.state().position;
         if let Some(applied) = applied {
             let index = applied.index;
             self.digests().add(DigestPoint { index, digest });
@@ -334,6 +324,12 @@ impl StateMachine {
         self.rows_of(state.generation)
     }
 
+    /// The same for a caller that does not hold the lock. A Raft snapshot may delete them at any time.
+    #[track_caller]
+    pub(crate) fn current_rows(&self) -> Rows<'_> {
+        self.rows(&self.state())
+    }
+
     pub(crate) fn rows_of(&self, generation: u64) -> Rows<'_> {
         Rows {
             index: &*self.index,
@@ -343,8 +339,8 @@ impl StateMachine {
     }
 
     /// Sets what [`StateMachine::applied_lower_bound`] returns.
-    pub(crate) fn publish_applied(&self, state: &GroupState) {
-        let next = next_index(state.position.applied);
+    fn publish_applied(&self, state: &GroupState) {
+        let next = state.applied_next();
         debug_assert!(
             next >= self.applied_lower_bound(),
             "the applied index goes back to {:?}",
@@ -373,7 +369,7 @@ impl StateMachine {
         loop {
             let mut applied_more = std::pin::pin!(self.applied_more.notified());
             applied_more.as_mut().enable();
-            if next_index(self.state().position.applied) > index {
+            if self.state().applied_next() > index {
                 return;
             }
             applied_more.await;
@@ -382,18 +378,44 @@ impl StateMachine {
 
     /// The row of a stream, if it exists.
     pub(crate) fn row(&self, state: &mut GroupState, name: &StreamName) -> io::Result<Option<Arc<StreamRow>>> {
-        let mut row = state.row_cache.get(name).cloned();
+        let mut row = state.caches.streams.get(name).cloned();
         if row.is_none() {
             let rows = self.rows(state);
             row = rows.get(&rows.stream_key(name), StreamRow::decode)?.map(Arc::new);
             if let Some(row) = &row {
-                state.cache_row(name, row.clone());
+                state.caches.put_stream(name, row.clone());
             }
         }
         if row.as_deref().is_some_and(StreamRow::has_unrecorded_snapshot) {
             self.has_unrecorded_snapshots.store(true, Ordering::Relaxed);
         }
         Ok(row)
+    }
+
+    /// Up to `limit` streams that are due at this time, behind the key `after`, the longest due first. With the keys of their deadlines.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub(crate) fn due_streams(
+        &self,
+        after: Option<&Bytes>,
+        now_ms: u64,
+        limit: usize,
+    ) -> io::Result<Vec<(Bytes, StreamName)>> {
+        let mut state = self.state();
+        let mut range = KeyRange::deadlines(self.group, state.generation, now_ms);
+        if let Some(after) = after {
+            range.from = range.from.max(rows::next_key(after));
+        }
+        let page = state.resident.backlog.deadlines.scan(&*self.index, &range, limit)?;
+        let streams = page.into_iter().map(|(key, _)| match Key::decode(&key)? {
+            Key::Deadline { bucket, name, .. } => {
+                let stream = StreamName::from_parts(bucket, name);
+                Ok((key, stream))
+            }
+            _ => Err(io::Error::other("unexpected key in the deadline range of the index")),
+        });
+        streams.collect()
     }
 
     /// The position that a flush of the index makes durable, if it begins after this call.
@@ -438,12 +460,12 @@ impl StateMachine {
 
     /// Whether the entry of this index is not applied yet; `false` while the state is locked. For assertions, which must not wait.
     pub(crate) fn visibly_lacks(&self, index: u64) -> bool {
-        self.visibly(|state| next_index(state.position.applied) <= index)
+        self.visibly(|state| state.applied_next() <= index)
     }
 
     /// Whether the log, a snapshot or compaction needs the segment, so that it would stay even without chunks.
     pub(crate) fn holds_segment(&self, segment: u64) -> bool {
-        self.log.uses_segment(segment) || self.state().pins.contains_key(&segment)
+        self.log.uses_segment(segment) || self.state().is_pinned(segment)
     }
 
     /// Fails unless this node can read objects. To be called before a row refers to one.
@@ -456,118 +478,7 @@ impl StateMachine {
     pub(crate) fn unpin(&self, segments: impl IntoIterator<Item = u64>) {
         let mut state = self.state();
         for segment in segments {
-            debug_assert!(state.pins.contains_key(&segment), "segment {segment} is not pinned");
-            if let Some(pins) = state.pins.get_mut(&segment) {
-                *pins -= 1;
-                if *pins == 0 {
-                    state.pins.remove(&segment);
-                }
-            }
+            state.protected.pins.remove(segment);
         }
-    }
-}
-
-impl GroupState {
-    fn needs_segment(&self, segment: u64) -> bool {
-        self.live.get(&segment).is_some_and(|bytes| *bytes > 0) || self.pins.contains_key(&segment)
-    }
-
-    /// Caches the row of a stream.
-    pub(crate) fn cache_row(&mut self, name: &StreamName, row: Arc<StreamRow>) {
-        // The name of a row that is cached already is not copied.
-        if let Some(cached) = self.row_cache.get(name) {
-            *cached = row;
-            return;
-        }
-        self.row_cache.insert(name.clone(), row, 1);
-        while self.row_cache.pop_excess().is_some() {}
-    }
-
-    /// The segments of the journal with bytes of streams of this group, in order.
-    pub(crate) fn live_segments(&self) -> impl Iterator<Item = u64> {
-        let live = self.live.iter().filter(|(_, bytes)| **bytes > 0);
-        live.map(|(segment, _)| *segment)
-    }
-
-    /// Keeps these segments until [`StateMachine::unpin`].
-    pub(crate) fn pin(&mut self, segments: &BTreeSet<u64>) {
-        for segment in segments {
-            *self.pins.entry(*segment).or_default() += 1;
-        }
-    }
-
-    /// Puts the rows of these segments.
-    pub(crate) fn put_live(&mut self, batch: &mut Batch, rows: Rows<'_>, mut segments: Vec<u64>) {
-        segments.sort_unstable();
-        segments.dedup();
-        for segment in segments {
-            let key = rows.segment_key(segment);
-            match self.live.get(&segment) {
-                Some(0) | None => {
-                    self.live.remove(&segment);
-                    self.live_entries.remove(&segment);
-                    batch.delete(key);
-                }
-                Some(&live) => {
-                    let entries = self.live_entries.get(&segment).copied().unwrap_or(0);
-                    batch.put(key, SegmentRow { live, entries }.encode());
-                }
-            }
-        }
-    }
-
-    /// Counts bytes of a stream that are new in a segment.
-    pub(crate) fn add_live(&mut self, segment: u64, bytes: u64) {
-        *self.live.entry(segment).or_default() += bytes;
-        self.hot_bytes.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    /// Counts a chunk that is deleted. Adds its segment or its object to those whose rows have changed.
-    pub(crate) fn release(&mut self, chunk: &Chunk, segments: &mut Vec<u64>, objects: &mut Vec<ObjectId>) {
-        match chunk.location {
-            Location::Journal(position) => {
-                let live = self.live.entry(position.segment).or_default();
-                debug_assert!(
-                    u64::from(chunk.len) <= *live,
-                    "{chunk:?} is released, but its segment has only {live} live bytes"
-                );
-                let removed = u64::from(chunk.len).min(*live);
-                *live -= removed;
-                // A chunk may be a copy, or one of several of its entry. Then the segment is only compacted earlier.
-                if let Some(entries) = self.live_entries.get_mut(&position.segment) {
-                    *entries = entries.saturating_sub(1);
-                }
-                self.hot_bytes.fetch_sub(removed, Ordering::Relaxed);
-                self.freed_next = next_index(self.position.applied);
-                segments.push(position.segment);
-            }
-            Location::Cold(location) => {
-                self.tiers.release(location.object, chunk.len.into());
-                objects.push(location.object);
-            }
-        }
-    }
-
-    /// Counts chunks of a segment that a joined one replaces.
-    pub(crate) fn release_joined(&mut self, segment: u64, bytes: u64, chunks: u64) {
-        let live = self.live.entry(segment).or_default();
-        let removed = bytes.min(*live);
-        *live -= removed;
-        if let Some(entries) = self.live_entries.get_mut(&segment) {
-            *entries = entries.saturating_sub(chunks);
-        }
-        self.hot_bytes.fetch_sub(removed, Ordering::Relaxed);
-    }
-
-    /// Replaces the segments and how many bytes of streams are in each.
-    pub(crate) fn replace_live(&mut self, live: BTreeMap<u64, u64>) {
-        self.hot_bytes.store(live.values().sum(), Ordering::Relaxed);
-        self.live = live;
-        self.live_entries.clear();
-    }
-
-    /// Bytes of streams in the journal.
-    pub(crate) fn hot_bytes(&self) -> u64 {
-        self.hot_bytes.load(Ordering::Relaxed)
     }
 }

@@ -27,7 +27,7 @@ impl ReleaseMark {
     }
 
     /// Sets [`ReleaseMark::last_segment`], in the batch that installs a Raft snapshot.
-    pub(crate) fn set(&self, batch: &mut Batch, group: GroupId, last_segment: Option<u64>) {
+    pub(super) fn set(&self, batch: &mut Batch, group: GroupId, last_segment: Option<u64>) {
         let key = Key::Released { group }.encode();
         let before = self.0.swap(last_segment.unwrap_or(NOT_RELEASED), Ordering::SeqCst);
         match last_segment {

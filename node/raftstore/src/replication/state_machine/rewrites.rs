@@ -18,7 +18,7 @@ impl Watch {
 }
 
 impl Rewrites {
-    pub(crate) fn watch(&mut self) -> Watch {
+    pub(super) fn watch(&mut self) -> Watch {
         let watch = Watch(Arc::default());
         self.0.retain(|(handle, _)| handle.strong_count() > 0);
         self.0.push((Arc::downgrade(&watch.0), BTreeSet::new()));
@@ -26,12 +26,12 @@ impl Rewrites {
     }
 
     /// Records a rewrite by a writer that has read the rows under the lock.
-    pub(crate) fn record(&mut self, incarnation: u64) {
+    pub(super) fn record(&mut self, incarnation: u64) {
         self.record_except(None, incarnation);
     }
 
     /// Records a rewrite by the owner of a watch. Returns `false` instead if its scan of that stream is stale.
-    pub(crate) fn try_record(&mut self, watch: &Watch, incarnation: u64) -> bool {
+    pub(super) fn try_record(&mut self, watch: &Watch, incarnation: u64) -> bool {
         let mut watches = self.0.iter();
         let is_current = watches.any(|(handle, changed)| watch.is(handle) && !changed.contains(&incarnation));
         if is_current {

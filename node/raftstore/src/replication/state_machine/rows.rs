@@ -76,6 +76,11 @@ impl<'a> Rows<'a> {
         Key::deadline(self.group, self.generation, deadline_ms, name).encode()
     }
 
+    /// The keys of one kind of row.
+    pub(crate) fn range(self, kind: fn(GroupId, u64) -> KeyRange) -> KeyRange {
+        kind(self.group, self.generation)
+    }
+
     /// The row under a key, if there is one.
     pub(crate) fn get<T>(self, key: &[u8], decode: impl Fn(&[u8]) -> Result<T, BadFormat>) -> io::Result<Option<T>> {
         let row = self.index.get(key)?;
@@ -140,7 +145,7 @@ impl<'a> Rows<'a> {
 
     /// The blobs that are being uploaded.
     pub(crate) fn uploads(self) -> io::Result<BTreeMap<u64, BlobRow>> {
-        self.load(&KeyRange::blobs(self.group, self.generation), |key, value| match key {
+        self.load(&self.range(KeyRange::blobs), |key, value| match key {
             Key::Blob { blob, .. } => Ok(Some((blob, BlobRow::decode(value)?))),
             _ => Ok(None),
         })
@@ -159,13 +164,15 @@ impl<'a> Rows<'a> {
         }
     }
 
+    /// The first chunk of a stream that holds the byte at `offset` or a later one, with its end.
+    pub(crate) fn next_chunk(self, incarnation: u64, offset: Offset) -> io::Result<Option<(Offset, Chunk)>> {
+        self.chunks(self.chunks_from(incarnation, offset), 1).next().transpose()
+    }
+
     /// The joined chunk that has bytes both before and from an offset, with its end.
     pub(crate) fn joined_across(self, incarnation: u64, offset: Offset) -> io::Result<Option<(Offset, Chunk)>> {
-        let next = self
-            .chunks(self.chunks_from(incarnation, offset), 1)
-            .next()
-            .transpose()?;
-        Ok(next.filter(|(end, chunk)| chunk.is_joined() && end.0.saturating_sub(chunk.len.into()) < offset.0))
+        let next = self.next_chunk(incarnation, offset)?;
+        Ok(next.filter(|(end, chunk)| chunk.is_joined() && chunk.range(*end).start < offset))
     }
 
     /// Replaces the consecutive chunks with these ends by one.

@@ -64,9 +64,8 @@ impl RowSource for SubscriptionSource<'_> {
         if let Some(backlog) = self.backlog.filter(|_| SubscriptionRow::is_queue_range(from, to)) {
             return backlog.link_queues.scan(index, range, limit);
         }
-        let outbox = self.backlog.map(|backlog| &backlog.outbox);
-        if let Some(outbox) = outbox.filter(|outbox| outbox.covers(&range)) {
-            let keys = outbox.keys_from(&range.from).take_while(|key| range.contains(key));
+        if let Some(backlog) = self.backlog.filter(|backlog| backlog.covers(&range)) {
+            let keys = backlog.keys(range);
             return keys.filter_map(|key| index.get(key).transpose()).take(limit).collect();
         }
         let page = index.scan(&range.from, &range.to, limit)?;
@@ -132,7 +131,7 @@ impl Changes<'_> {
         old: Option<&StreamRow>,
         new: Option<&StreamRow>,
     ) -> io::Result<()> {
-        if !state.subscriptions.has_watches() {
+        if !state.subscriptions().has_watches() {
             return Ok(());
         }
         let before = old.and_then(StreamTail::of);
@@ -158,17 +157,11 @@ impl Changes<'_> {
     ) -> T {
         let source = SubscriptionSource {
             rows: self.rows,
-            backlog: Some(&state.backlog),
+            backlog: Some(&state.resident.backlog),
             changed: Some(&self.streams),
         };
         let now_ms = state.position.last_now_ms;
-        let writes = &mut self.subscriptions;
-        run(Transaction::new(
-            &source,
-            &mut state.subscriptions,
-            writes,
-            index,
-            now_ms,
-        ))
+        let (catalog, writes) = (&mut state.resident.subscriptions, &mut self.subscriptions);
+        run(Transaction::new(&source, catalog, writes, index, now_ms))
     }
 }

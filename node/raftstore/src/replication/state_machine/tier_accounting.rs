@@ -17,7 +17,7 @@ pub(crate) struct TierAccounting {
     /// Whether there is a cold store. Without one, streams with bytes in the journal are not counted.
     has_cold_store: bool,
     /// Streams with bytes in the journal, by incarnation.
-    pub(crate) hot: BTreeMap<u64, HotStream>,
+    hot: BTreeMap<u64, HotStream>,
     /// The same, by the time of the first byte.
     by_age: BTreeSet<(u64, u64)>,
     /// Those with more than [`LARGE_BYTES`], so that each round of tiering need not visit all of them.
@@ -39,8 +39,8 @@ const COMPLETE_ROW: HotRow = HotRow {
 
 /// Bytes of one stream in the journal.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct HotStream {
-    pub(crate) row: HotRow,
+struct HotStream {
+    row: HotRow,
     /// One past the last, or less after a restart.
     end: Offset,
 }
@@ -56,8 +56,8 @@ impl HotStream {
 pub(crate) struct ChunkCounts {
     /// Bytes in each segment of the journal.
     pub(crate) segments: BTreeMap<u64, u64>,
-    /// Bytes in each object of the cold store.
-    pub(crate) objects: BTreeMap<ObjectId, u64>,
+    /// Bytes in each object of the cold store, and where known how many were written to it.
+    pub(crate) objects: BTreeMap<ObjectId, ObjectRow>,
     /// The first byte of each stream in the journal.
     pub(crate) hot: BTreeMap<u64, Offset>,
 }
@@ -65,24 +65,25 @@ pub(crate) struct ChunkCounts {
 impl ChunkCounts {
     pub(crate) fn scan(rows: Rows<'_>) -> io::Result<Self> {
         let mut counts = Self::default();
-        rows.each(&KeyRange::all_chunks(rows.group, rows.generation), |key, value| {
+        rows.each(&rows.range(KeyRange::all_chunks), |key, value| {
             if let Key::Chunk { incarnation, end, .. } = key {
-                let chunk = Chunk::decode(value)?;
-                let len = u64::from(chunk.len);
-                match chunk.location {
-                    Location::Journal(position) => {
-                        *counts.segments.entry(position.segment).or_default() += len;
-                        counts
-                            .hot
-                            .entry(incarnation)
-                            .or_insert(Offset(end.0.saturating_sub(len)));
-                    }
-                    Location::Cold(location) => *counts.objects.entry(location.object).or_default() += len,
-                }
+                counts.add(incarnation, end, &Chunk::decode(value)?);
             }
             Ok(())
         })?;
         Ok(counts)
+    }
+
+    pub(crate) fn add(&mut self, incarnation: u64, end: Offset, chunk: &Chunk) {
+        let (len, from) = (u64::from(chunk.len), chunk.range(end).start);
+        match chunk.location {
+            Location::Journal(position) => {
+                *self.segments.entry(position.segment).or_default() += len;
+                let first = self.hot.entry(incarnation).or_insert(from);
+                *first = from.min(*first);
+            }
+            Location::Cold(location) => self.objects.entry(location.object).or_default().live += len,
+        }
     }
 }
 
@@ -91,9 +92,8 @@ impl TierAccounting {
     ///
     /// # Errors
     /// If the index fails or is damaged.
-    pub(crate) fn load(rows: Rows<'_>, has_cold_store: bool) -> io::Result<Self> {
-        let (group, generation) = (rows.group, rows.generation);
-        let objects = rows.load(&KeyRange::objects(group, generation), |key, value| match key {
+    pub(super) fn load(rows: Rows<'_>, has_cold_store: bool) -> io::Result<Self> {
+        let objects = rows.load(&rows.range(KeyRange::objects), |key, value| match key {
             Key::Object { object, .. } => Ok(Some((object, ObjectRow::decode(value)?))),
             _ => Ok(None),
         })?;
@@ -102,7 +102,7 @@ impl TierAccounting {
             objects,
             ..Self::default()
         };
-        let hot = KeyRange::hot(group, generation);
+        let hot = rows.range(KeyRange::hot);
         if !has_cold_store {
             // Bytes that come from now on are not counted. If there is a cold store one day, all chunks are read again.
             if !rows.index.scan(&hot.from, &hot.to, 1)?.is_empty() {
@@ -124,17 +124,12 @@ impl TierAccounting {
             Ok(())
         })?;
         if !is_complete {
-            tiers.count_all(rows)?;
+            // Bytes came while there was no cold store, so the streams in the journal are counted again.
+            let mut batch = Batch::default();
+            tiers.put_all_hot(&mut batch, rows, &ChunkCounts::scan(rows)?.hot, 0);
+            rows.index.write(batch)?;
         }
         Ok(tiers)
-    }
-
-    /// Counts the streams in the journal again, after bytes came while there was no cold store.
-    fn count_all(&mut self, rows: Rows<'_>) -> io::Result<()> {
-        let hot = ChunkCounts::scan(rows)?.hot;
-        let mut batch = Batch::default();
-        self.put_all_hot(&mut batch, rows, &hot, 0);
-        rows.index.write(batch)
     }
 
     fn put_all_hot(&mut self, batch: &mut Batch, rows: Rows<'_>, hot: &BTreeMap<u64, Offset>, since_ms: u64) {
@@ -162,14 +157,14 @@ impl TierAccounting {
     }
 
     /// Sets the first byte of a stream in the journal.
-    pub(crate) fn set_hot(&mut self, batch: &mut Batch, rows: Rows<'_>, incarnation: u64, row: HotRow) {
+    pub(super) fn set_hot(&mut self, batch: &mut Batch, rows: Rows<'_>, incarnation: u64, row: HotRow) {
         let end = self.take_hot(incarnation).map_or(Offset(0), |hot| hot.end);
         self.insert_hot(incarnation, row, end);
         batch.put(rows.hot_key(incarnation), row.encode());
     }
 
     /// Counts a body that is new in the journal.
-    pub(crate) fn add_hot(&mut self, batch: &mut Batch, rows: Rows<'_>, body: &StoredBody, now_ms: u64) {
+    pub(super) fn add_hot(&mut self, batch: &mut Batch, rows: Rows<'_>, body: &StoredBody, now_ms: u64) {
         if !self.has_cold_store {
             return;
         }
@@ -190,21 +185,21 @@ impl TierAccounting {
     }
 
     /// Removes a stream that has no bytes in the journal any more.
-    pub(crate) fn remove_hot(&mut self, batch: &mut Batch, rows: Rows<'_>, incarnation: u64) {
+    pub(super) fn remove_hot(&mut self, batch: &mut Batch, rows: Rows<'_>, incarnation: u64) {
         if self.take_hot(incarnation).is_some() {
             batch.delete(rows.hot_key(incarnation));
         }
     }
 
     /// Counts `live` more bytes of an object that chunks refer to. `len` bytes were written to it.
-    pub(crate) fn refer(&mut self, object: ObjectId, live: u64, len: u64) {
+    pub(super) fn refer(&mut self, object: ObjectId, live: u64, len: u64) {
         let row = self.objects.entry(object).or_default();
         row.live += live;
         row.len = row.len.max(len).max(row.live);
     }
 
     /// Counts bytes of an object that chunks no longer refer to.
-    pub(crate) fn release(&mut self, object: ObjectId, bytes: u64) {
+    pub(super) fn release(&mut self, object: ObjectId, bytes: u64) {
         debug_assert!(
             self.objects.get(&object).is_some_and(|row| row.live >= bytes),
             "{bytes} bytes of {object:?} are released, but fewer are live"
@@ -215,7 +210,7 @@ impl TierAccounting {
     }
 
     /// Puts the rows of these objects.
-    pub(crate) fn put_objects(
+    pub(super) fn put_objects(
         &mut self,
         batch: &mut Batch,
         rows: Rows<'_>,
@@ -233,15 +228,9 @@ impl TierAccounting {
         }
     }
 
-    /// Replaces everything: a snapshot with these objects is installed, and with these streams in the journal.
-    pub(crate) fn replace(
-        &mut self,
-        batch: &mut Batch,
-        rows: Rows<'_>,
-        objects: &BTreeMap<ObjectId, ObjectRow>,
-        hot: &BTreeMap<u64, Offset>,
-        since_ms: u64,
-    ) {
+    /// Replaces everything: a snapshot with these chunks is installed.
+    pub(super) fn replace(&mut self, batch: &mut Batch, rows: Rows<'_>, chunks: &ChunkCounts, since_ms: u64) {
+        let ChunkCounts { objects, hot, .. } = chunks;
         *self = Self {
             has_cold_store: self.has_cold_store,
             ..Self::default()
@@ -258,6 +247,16 @@ impl TierAccounting {
     /// Whether streams with bytes in the journal are counted.
     pub(crate) fn counts_hot(&self) -> bool {
         self.has_cold_store
+    }
+
+    /// The first byte of a stream in the journal, if it has one there.
+    pub(crate) fn first_hot(&self, incarnation: u64) -> Option<HotRow> {
+        self.hot.get(&incarnation).map(|hot| hot.row)
+    }
+
+    /// How many streams have bytes in the journal.
+    pub(crate) fn hot_streams(&self) -> u64 {
+        self.hot.len() as u64
     }
 
     /// Objects that chunks refer to.

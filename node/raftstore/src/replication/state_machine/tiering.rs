@@ -9,11 +9,10 @@ use std::io;
 
 use node_model::stream::{Offset, Tiered, TieredRun};
 use node_policy::decision_row::DecisionRow;
-use storage::index::Batch;
 
-use super::GroupState;
 use super::changes::Changes;
 use super::rows::{PAGE, Rows};
+use super::{GroupState, StateMachine};
 use crate::keys::{Chunk, CommitTimes, HotRow, Location, ObjectLocation};
 
 /// Replaces the rows of the chunks that an object was made of by those of the object. Everything that came before it in the log
@@ -22,21 +21,19 @@ use crate::keys::{Chunk, CommitTimes, HotRow, Location, ObjectLocation};
 /// # Errors
 /// If the index fails, or its chunks are not those the object was made of.
 pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, tiered: &Tiered) -> io::Result<()> {
-    let (rows, batch) = (changes.rows, &mut changes.batch);
-    let mut objects = vec![tiered.object];
-    let mut divided = BTreeSet::new();
+    let (rows, mut divided) = (changes.rows, BTreeSet::new());
+    changes.objects.push(tiered.object);
     for run in &tiered.runs {
         state.rewrites.record(run.incarnation);
         let mut replaced = replaced_chunks(state, rows, run)?;
         for (end, chunk) in &mut replaced {
             if !exceeds(run, *end, chunk) {
-                state.release(chunk, &mut changes.segments, &mut objects);
+                changes.release(state, chunk);
                 continue;
             }
             // An erasure rewrites a run without its dead bytes. All pieces of one chunk are in the same command.
             if divided.insert((run.incarnation, *end)) {
-                state.release(chunk, &mut changes.segments, &mut objects);
-                batch.delete(rows.chunk_key(run.incarnation, *end));
+                changes.delete_chunk(state, run.incarnation, *end, chunk);
             }
             let piece = chunk.range(*end).start.max(run.start)..run.end().min(*end);
             (*chunk, *end) = (chunk.piece(*end, &piece), piece.end);
@@ -71,13 +68,14 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
         };
         let was_hot = matches!(first.location, Location::Journal(_));
         let ends: Vec<Offset> = replaced.iter().map(|(end, _)| *end).collect();
-        rows.replace_chunks(batch, run.incarnation, &ends, &chunk);
+        rows.replace_chunks(&mut changes.batch, run.incarnation, &ends, &chunk);
         state.tiers.refer(tiered.object, run.len.into(), tiered.bytes);
         if was_hot {
-            find_next_hot(state, batch, rows, run.incarnation, run.end())?;
+            find_next_hot(state, changes, run.incarnation, run.end())?;
         }
     }
-    state.tiers.put_objects(batch, rows, objects);
+    let objects = changes.objects.drain(..);
+    state.tiers.put_objects(&mut changes.batch, rows, objects);
     Ok(())
 }
 
@@ -121,11 +119,8 @@ fn replaced_chunks(state: &mut GroupState, rows: Rows<'_>, run: &TieredRun) -> i
         let range = rows.chunks_ending_in(run.incarnation, run.start..run.end());
         let mut chunks = rows.chunks(range, PAGE.get()).collect::<io::Result<Vec<_>>>()?;
         if chunks.last().is_none_or(|(end, _)| *end != run.end()) {
-            let next = rows.chunks(rows.chunks_from(run.incarnation, run.end()), 1).next();
-            chunks.extend(
-                next.transpose()?
-                    .filter(|(end, chunk)| chunk.range(*end).start < run.end()),
-            );
+            let next = rows.next_chunk(run.incarnation, run.end())?;
+            chunks.extend(next.filter(|(end, chunk)| chunk.range(*end).start < run.end()));
         }
         Ok(chunks)
     };
@@ -158,20 +153,34 @@ impl Rows<'_> {
     ///
     /// # Errors
     /// If the index fails.
-    pub(crate) fn split_joined(self, state: &mut GroupState, incarnation: u64, offset: Offset) -> io::Result<()> {
+    pub(super) fn split_joined(self, state: &mut GroupState, incarnation: u64, offset: Offset) -> io::Result<()> {
         let Some((end, chunk)) = self.joined_across(incarnation, offset)? else {
             return Ok(());
         };
         DecisionRow::JoinSplit.record();
         state.rewrites.record(incarnation);
         let (ends, parts): (Vec<_>, Vec<_>) = chunk.parts(end).into_iter().unzip();
-        let (middle, mut batch) = (ends.partition_point(|end| *end <= offset), Batch::default());
+        let (middle, mut changes) = (ends.partition_point(|end| *end <= offset), Changes::new(self));
         for half in [0..middle, middle..parts.len()] {
             if let Some(chunk) = Chunk::join(&parts[half.clone()]) {
-                batch.put(self.chunk_key(incarnation, ends[half.end - 1]), chunk.encode());
+                let key = self.chunk_key(incarnation, ends[half.end - 1]);
+                changes.batch.put(key, chunk.encode());
             }
         }
-        self.index.write(batch)
+        changes.commit(state)
+    }
+}
+
+impl StateMachine {
+    /// Corrects the accounting of a stream that has no bytes in the journal where it says so.
+    pub(crate) fn refresh_hot_stream(&self, incarnation: u64) -> io::Result<()> {
+        let state = &mut *self.state();
+        let mut changes = Changes::new(self.rows(state));
+        find_next_hot(state, &mut changes, incarnation, Offset(0))?;
+        if changes.batch.is_empty() {
+            return Ok(());
+        }
+        changes.commit(state)
     }
 }
 
@@ -179,21 +188,16 @@ impl Rows<'_> {
 fn arrival_ms(state: &GroupState, incarnation: u64, chunk: &Chunk) -> u64 {
     // If the group records commit times, a chunk without one is old, and the stream keeps its age. Otherwise the
     // chunk may be new, and a busy stream would be due in every round.
-    let previous = state.history.and(state.tiers.hot.get(&incarnation));
+    let previous = state.history().and(state.tiers.first_hot(incarnation));
     let committed_ms = chunk.part_times().next().flatten();
     committed_ms
-        .or(previous.map(|hot| hot.row.since_ms))
+        .or(previous.map(|hot| hot.since_ms))
         .unwrap_or(state.position.last_now_ms)
 }
 
 /// Sets the first byte of a stream in the journal: that of its next chunk there from `from` on.
-pub(crate) fn find_next_hot(
-    state: &mut GroupState,
-    batch: &mut Batch,
-    rows: Rows<'_>,
-    incarnation: u64,
-    from: Offset,
-) -> io::Result<()> {
+fn find_next_hot(state: &mut GroupState, changes: &mut Changes<'_>, incarnation: u64, from: Offset) -> io::Result<()> {
+    let (rows, batch) = (changes.rows, &mut changes.batch);
     if !state.tiers.counts_hot() {
         return Ok(());
     }
@@ -201,7 +205,7 @@ pub(crate) fn find_next_hot(
         let (end, chunk) = chunk?;
         if matches!(chunk.location, Location::Journal(_)) {
             let row = HotRow {
-                from: Offset(end.0.saturating_sub(chunk.len.into())),
+                from: chunk.range(end).start,
                 since_ms: arrival_ms(state, incarnation, &chunk),
             };
             state.tiers.set_hot(batch, rows, incarnation, row);

@@ -56,7 +56,7 @@ fn state(commands: &[Command], sizes: &[usize]) -> (u64, Vec<(Bytes, Bytes)>) {
             machine.apply(batch).unwrap();
             rest = left;
         }
-        machine.state().position.digest
+        machine.state().position().digest
     });
     (digest, index.scan(&[], &[0xff; 64], usize::MAX).unwrap())
 }

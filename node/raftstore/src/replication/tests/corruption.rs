@@ -161,7 +161,7 @@ fn only_the_announced_raft_snapshot_is_installed_and_a_released_replica_applies_
         &[create("a", b"one"), append("a", b"two")],
         async |machine, entries| {
             machine.apply(&entries[..1]).unwrap();
-            let position = machine.state().position.clone();
+            let position = machine.state().position().clone();
             let empty = || IncomingSnapshot::released(machine, position.clone());
             assert_fails(machine.install(empty(), &Default::default()), "does not match");
             assert!(!machine.is_released());

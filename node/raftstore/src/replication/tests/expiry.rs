@@ -11,8 +11,8 @@ use crate::keys::Key;
 #[test]
 fn stuck_deadlines_do_not_delay_other_streams() {
     run(async {
-        let (node, groups) = single_node().await;
-        let generation = groups.view(GroupId(0)).machine.state().generation;
+        let (_node, groups) = single_node().await;
+        let generation = groups.view(GroupId(0)).machine.state().generation();
         let mut batch = Batch::default();
         // More than twice as many as are proposed at once, and all of them are due earlier.
         for number in 1..=130 {
@@ -22,8 +22,7 @@ fn stuck_deadlines_do_not_delay_other_streams() {
                 Bytes::new(),
             );
         }
-        groups.view(GroupId(0)).machine.state().backlog.observe(&batch);
-        node.index.write(batch).unwrap();
+        groups.view(GroupId(0)).machine.write_rows(batch);
         // It expires at the time that the clock of these tests shows.
         let over = create_for("over", Lifetime::ExpiresAt { ms: 1_000 }, b"x");
         assert!(is_stored(&groups.propose(GroupId(0), over, soon()).await));

@@ -43,7 +43,7 @@ fn joiner(groups: &Groups) -> Joiner {
 fn chunks(groups: &Groups) -> Vec<Chunk> {
     let view = groups.view(GROUP);
     assert_eq!(view.check_tier_accounting().unwrap(), None);
-    let rows = view.machine.rows(&view.machine.state());
+    let rows = view.machine.current_rows();
     let all = rows.chunks(KeyRange::all_chunks(GROUP, rows.generation), 64);
     all.map(|chunk| chunk.unwrap().1).collect()
 }

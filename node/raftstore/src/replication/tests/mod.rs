@@ -538,7 +538,7 @@ pub(super) async fn content(groups: &Groups, group: GroupId, stream: &str) -> Op
 fn located_chunk(groups: &Groups, stream: &str, number: usize) -> LocatedChunk {
     let view = groups.view(GroupId(0));
     let incarnation = view.row(&name(stream)).unwrap().expect("a stream").incarnation;
-    let rows = view.machine.rows(&view.machine.state());
+    let rows = view.machine.current_rows();
     let mut chunks = rows.chunks(rows.chunks_from(incarnation, Offset(0)), 64);
     let (end, chunk) = chunks.nth(number).expect("a chunk").unwrap();
     LocatedChunk {

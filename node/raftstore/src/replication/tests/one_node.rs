@@ -183,7 +183,7 @@ fn state_after_a_replay_equals_the_state_before() {
             assert_eq!(&content(&groups, GroupId(0), &format!("s{stream}")).await, row);
         }
         assert_ne!(digest, 0);
-        assert!(machine.state().position.last_now_ms >= 1000);
+        assert!(machine.state().position().last_now_ms >= 1000);
         groups.shutdown().await;
     });
 }
@@ -468,7 +468,7 @@ fn a_snapshot_that_finds_the_journal_closed_after_a_shutdown_is_no_failure() {
     run(async {
         let (_node, groups) = single_node().await;
         let group = groups.group(GroupId(0));
-        let position = group.machine.state().position.clone();
+        let position = group.machine.state().position().clone();
         let incoming = Box::new(IncomingSnapshot::begin(&group.machine, 0, position));
         let mut applier = Applier {
             machine: group.machine.clone(),

@@ -75,7 +75,9 @@ fn a_repeated_raft_snapshot_is_acknowledged_only_once_the_first_is_durable() {
 
         // The request is cancelled after the installation, while the index cannot be flushed.
         *node.index.is_full.lock().unwrap() = true;
-        let installed = until("it is installed", || group.machine.state().position.applied == applied);
+        let installed = until("it is installed", || {
+            group.machine.state().position().applied == applied
+        });
         let first = rt::race(send(1, 1, wire::PieceContent::End), installed).await;
         assert!(matches!(first, rt::Either::Right(())));
 
@@ -84,7 +86,7 @@ fn a_repeated_raft_snapshot_is_acknowledged_only_once_the_first_is_durable() {
         assert!(early.is_err(), "acknowledged before the flush: {early:?}");
         *node.index.is_full.lock().unwrap() = false;
         assert_eq!(repeated.await.unwrap(), wire::PieceReply::Done(leader()));
-        assert_eq!(group.machine.state().flushed.applied, applied);
+        assert_eq!(group.machine.state().flushed().applied, applied);
         groups.shutdown().await;
     });
 }

@@ -145,7 +145,7 @@ fn a_node_that_is_added_during_the_confirmation_keeps_its_replica() {
         let (_node, groups) = single_node().await;
         assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
         let (group, member) = (groups.group(GROUP), MemberId(2));
-        let membership = || *group.machine.state().position.membership.log_id();
+        let membership = || *group.machine.state().position().membership.log_id();
         let request = release_request(member);
         // It must still wait for its entry after the first poll. On a busy machine, it may have finished.
         let (confirming, before) = loop {

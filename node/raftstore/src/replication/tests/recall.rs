@@ -69,7 +69,7 @@ fn trimmed_appends_of_a_recalled_chunk_are_collected() {
         // Both appends are in one cold chunk, which a trim does not divide.
         assert_eq!(view.machine.recall(&store, u64::MAX).await.unwrap(), 11);
         while view.machine.sweep().unwrap() {}
-        let rows = view.machine.rows(&view.machine.state());
+        let rows = view.machine.current_rows();
         let chunks = rows.chunks(rows.chunks_from(incarnation, Offset(0)), 10);
         let chunks: Vec<_> = chunks
             .map(Result::unwrap)

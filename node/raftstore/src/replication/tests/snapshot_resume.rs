@@ -75,9 +75,10 @@ async fn check_complete(groups: &Groups) {
     let view = groups.view(GroupId(0));
     assert_eq!(view.check_tier_accounting().unwrap(), None);
     assert!(view.machine.log.state().resumable.segments().is_empty());
-    assert!(view.machine.state().pins.is_empty());
+    let [pins, ..] = view.machine.state().reservations();
+    assert_eq!(pins, 0);
     // There are no rows of failed attempts.
-    let generation = view.machine.state().generation;
+    let generation = view.machine.state().generation();
     let (all, kept) = (
         KeyRange::group(GroupId(0)),
         KeyRange::generation(GroupId(0), generation),

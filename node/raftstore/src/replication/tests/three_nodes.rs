@@ -329,16 +329,12 @@ fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
                 // It stops again in the middle of the transfer: nothing of that may stay.
                 three.network.slow_snapshots.store(true, Ordering::Relaxed);
                 let machine = three.groups[stopped].view(GroupId(0)).machine;
-                until("the transfer has begun", || {
-                    let state = machine.state();
-                    state.generation_max > state.generation
-                })
-                .await;
+                until("the transfer has begun", || machine.has_unused_generation()).await;
                 rt::sleep(Duration::from_millis(120 * round)).await;
                 assert!(
                     machine
                         .state()
-                        .position
+                        .position()
                         .applied
                         .is_none_or(|applied| applied.index < 40)
                 );
@@ -383,7 +379,7 @@ fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
         );
         for groups in &three.groups {
             let view = groups.view(GroupId(0));
-            let generation = view.machine.state().generation;
+            let generation = view.machine.state().generation();
             let all = crate::keys::KeyRange::all_producers(GroupId(0), generation);
             assert_eq!(view.machine.index.scan(&all.from, &all.to, 10).unwrap().len(), 1);
         }

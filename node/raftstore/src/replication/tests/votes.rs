@@ -201,7 +201,7 @@ fn a_voter_that_declines_a_raft_snapshot_promises_its_vote_to_the_sender() {
 
         let machine = &voter.group(GroupId(0)).machine;
         let vote = machine.log.state().vote.expect("it follows a leader");
-        let content = wire::PieceContent::Begin(machine.state().position.clone());
+        let content = wire::PieceContent::Begin(machine.state().position().clone());
         let piece = wire::Piece {
             vote,
             id: 1,

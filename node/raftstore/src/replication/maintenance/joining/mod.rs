@@ -19,22 +19,19 @@ use std::time::Duration;
 use net::rt::{self, Instant};
 use node_model::stream::LOG_FORMAT_STORAGE;
 use node_policy::config;
-use node_policy::decision_row::DecisionRow;
-use storage::index::Batch;
 use storage::journal::Position;
 
 use super::pacing::{Pacing, in_steps};
-use crate::keys::{Chunk, KeyRange, Location};
+use crate::keys::KeyRange;
 use crate::replication::{
     duties::{Duties, Duty},
     group::Group,
     state_machine::{
         GroupState, StateMachine,
-        rewrites::Watch,
+        relocation::Run,
         short_appends::{STREAMS_MAX, ShortAppends},
     },
 };
-use runs::Run;
 
 /// Joining pauses so many times as long as it works.
 const PAUSE_FACTOR: u32 = 2;
@@ -160,8 +157,7 @@ impl GroupJoiner {
     async fn begin_period(&mut self) -> io::Result<()> {
         let (generation, has_chunks, appends) = {
             let mut state = self.machine.state();
-            let appends = std::mem::take(&mut state.short_appends);
-            (state.generation, state.hot_bytes() > 0, appends)
+            (state.generation(), state.hot_bytes() > 0, state.take_short_appends())
         };
         self.pending.extend(self.postponed.drain(..));
         self.unreadable = None;
@@ -205,7 +201,7 @@ impl GroupJoiner {
     async fn join_batch(&mut self) -> io::Result<BTreeSet<u64>> {
         let (machine, generation) = (self.machine.clone(), self.generation.unwrap_or(0));
         let _copying = machine.copying.lock().await;
-        let watch = machine.state().rewrites.watch();
+        let watch = machine.state().watch_rewrites();
         let (scanned, mut pending) = (machine.clone(), std::mem::take(&mut self.pending));
         let parts_min = self.parts_min as usize;
         let reading = rt::offload(async move {
@@ -238,58 +234,15 @@ impl GroupJoiner {
             return Ok(segments);
         }
         let (copies, _pinned) = machine.write_copies(payloads.into_iter()).await?;
-        let replace = move |machine: &StateMachine, state: &mut GroupState, (run, copy): (Run, Position)| {
-            // The pin is gone if the node is shutting down.
-            let is_wanted = state.generation == generation && state.pins.contains_key(&copy.segment);
-            Ok(match is_wanted && may_replace(state, &watch, &run) {
-                true => Ok(machine.replace_run(state, run, copy)?),
-                false => Err(run),
-            })
+        let join = move |machine: &StateMachine, state: &mut GroupState, (mut run, copy): (Run, Position)| {
+            Ok((machine.join_run(state, (generation, &watch), &mut run, copy)?, run))
         };
-        for replaced in in_steps(&machine, readable.into_iter().zip(copies).collect(), replace).await? {
-            match replaced {
-                Ok(released) => segments.extend(released),
-                Err(run) => postpone(&run),
+        for (is_joined, run) in in_steps(&machine, readable.into_iter().zip(copies).collect(), join).await? {
+            match is_joined {
+                true => segments.extend(run.parts.iter().map(|part| part.at.segment)),
+                false => postpone(&run),
             }
         }
         Ok(segments)
-    }
-}
-
-/// Whether the stream of a run was neither tiered, trimmed, deleted nor compacted since the scan.
-fn may_replace(state: &mut GroupState, watch: &Watch, run: &Run) -> bool {
-    let is_current = state.rewrites.try_record(watch, run.incarnation);
-    match is_current {
-        true => DecisionRow::JoinReplace.record(),
-        false => DecisionRow::JoinConflict.record(),
-    }
-    is_current
-}
-
-impl StateMachine {
-    /// Replaces the rows of a run by one that refers to its copy. Returns the segments of the replaced chunks.
-    fn replace_run(&self, state: &mut GroupState, run: Run, copy: Position) -> io::Result<Vec<u64>> {
-        let (rows, mut batch, mut released) = (self.rows(state), Batch::default(), Vec::new());
-        debug_assert!(
-            !run.differs_from(rows),
-            "a join replaces rows that have changed since its scan"
-        );
-        for parts in run.parts.chunk_by(|one, next| one.at.segment == next.at.segment) {
-            let bytes = parts.iter().map(|part| u64::from(part.len)).sum();
-            state.release_joined(parts[0].at.segment, bytes, parts.len() as u64);
-            released.push(parts[0].at.segment);
-        }
-        state.add_live(copy.segment, run.joined.len.into());
-        state.unflushed_bytes += run.joined.len as usize;
-        state.put_live(&mut batch, rows, [&released[..], &[copy.segment]].concat());
-        let ends: Vec<_> = run.joined.append_ends(run.end).collect();
-        let joined = Chunk {
-            location: Location::Journal(copy),
-            ..run.joined
-        };
-        rows.replace_chunks(&mut batch, run.incarnation, &ends, &joined);
-        self.mark_copies(&mut batch);
-        self.index.write(batch)?;
-        Ok(released)
     }
 }

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use net::rt::Quantum;
 use node_model::stream::Offset;
 use storage::index::Index;
-use storage::journal::Position;
 
 use crate::keys::{Chunk, ChunkRef, KeyRange, Location};
 use crate::replication::{
     read::chunks::{Division, read_from_journal},
     state_machine::{
         StateMachine,
-        rows::{LocatedChunk, PAGE, Rows, next_key},
+        relocation::{Part, Run},
+        rows::{LocatedChunk, PAGE, next_key},
         short_appends::{PART_BYTES_MAX, RUN_BYTES, RUN_PARTS},
     },
 };
@@ -27,35 +27,7 @@ const BATCH_BYTES: Quantum = Quantum::new(1024..=2 << 20);
 /// A seek in the index takes about as long as a scan of so many bytes.
 const SEEK_BYTES: usize = 1024;
 
-/// Consecutive chunks of a stream that become one.
-pub(super) struct Run {
-    pub(super) incarnation: u64,
-    pub(super) end: Offset,
-    /// The new row, except for its location.
-    pub(super) joined: Chunk,
-    pub(super) parts: Vec<Part>,
-}
-
-/// Where a chunk of a run is now.
-pub(super) struct Part {
-    pub(super) at: Position,
-    pub(super) len: u32,
-}
-
 impl Run {
-    pub(super) fn range(&self) -> Range<Offset> {
-        Offset(self.end.0 - u64::from(self.joined.len))..self.end
-    }
-
-    /// Whether the index has other chunks in its range than its parts; `false` if the index fails. For assertions.
-    pub(super) fn differs_from(&self, rows: Rows<'_>) -> bool {
-        let chunks = rows.chunks(rows.chunks_ending_in(self.incarnation, self.range()), PAGE.get());
-        chunks.collect::<io::Result<Vec<_>>>().is_ok_and(|chunks| {
-            let stored = chunks.iter().map(|(_, chunk)| (chunk.location.in_journal(), chunk.len));
-            stored.ne(self.parts.iter().map(|part| (Some(part.at), part.len)))
-        })
-    }
-
     fn verified(&self, bytes: Vec<u8>) -> Option<Bytes> {
         (bytes.len() == self.joined.len as usize && crc32c::crc32c(&bytes) == self.joined.crc32c).then(|| bytes.into())
     }

@@ -30,6 +30,22 @@ impl Observer for NoObserver {
     fn replaced(&self, _: GroupId) {}
 }
 
+impl StateMachine {
+    /// Writes rows that no command would.
+    pub(crate) fn write_rows(&self, batch: storage::index::Batch) {
+        let state = &mut *self.state();
+        let mut changes = Changes::new(self.rows(state));
+        changes.batch = batch;
+        changes.commit(state).unwrap();
+    }
+
+    /// Whether the transfer of a Raft snapshot has begun that is not installed.
+    pub(crate) fn has_unused_generation(&self) -> bool {
+        let state = self.state();
+        state.generation_max > state.generation
+    }
+}
+
 /// Runs a test on a state machine with this index, and on the entries of a log with these commands.
 pub(crate) fn with_log<T>(
     index: Arc<dyn Index>,

@@ -58,12 +58,12 @@ fn apply_all(commands: &[Command], batch: usize, cached: usize, restarts: bool) 
     put_full_stream(&*index, 20);
     let outcomes = with_log(index.clone(), commands, |machine, entries| {
         let mut outcomes = Vec::new();
-        machine.state().idle.producers_max = cached;
+        machine.state().caches.idle_producers.producers_max = cached;
         for entries in entries.chunks(batch) {
             let results = machine.apply(entries).unwrap();
             outcomes.extend(results.into_iter().filter_map(|result| result.0));
             if restarts {
-                machine.state().idle.streams.clear();
+                machine.state().caches.idle_producers.streams.clear();
             }
         }
         outcomes
