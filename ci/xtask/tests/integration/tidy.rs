@@ -11,6 +11,7 @@ mod imports;
 mod layers;
 mod locks;
 mod paths;
+mod state;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

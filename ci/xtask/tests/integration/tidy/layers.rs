@@ -115,7 +115,7 @@ impl Module {
     }
 }
 
-fn is_test_only(attributes: &[syn::Attribute]) -> bool {
+pub(super) fn is_test_only(attributes: &[syn::Attribute]) -> bool {
     let mut lists = attributes
         .iter()
         .filter_map(|attribute| attribute.meta.require_list().ok());
