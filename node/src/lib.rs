@@ -6,11 +6,17 @@
 
 pub mod server;
 
+/// What a request does, on this node or through the leader of its group.
+pub mod service {
+    pub use node_dataplane::service::*;
+    pub use node_subscriptions as subscriptions;
+}
+
 pub use node_api::traces;
 pub use node_controlplane::admin::{ProcessFigures, credential_warnings, duties::reports as duty_reports};
 pub use node_controlplane::{backup, operations, recovery};
 pub use node_dataplane::service::NodeStatus;
-pub use node_dataplane::{admin_api, copy_api, service};
+pub use node_dataplane::{admin_api, copy_api};
 pub use node_membership::{cluster, identity, peer};
 pub use node_model::{ids, lock_labels, stream, timestamp};
 pub use node_policy::{access, config, decision_row, webhook};

@@ -7,6 +7,7 @@ pub const LAYERS: &[&str] = &[
     "node/membership",
     "node/raftstore",
     "node/dataplane",
+    "node/subscriptions",
     "node/controlplane",
     "node/api",
 ];

@@ -14,6 +14,7 @@ const CRATES: &[&str] = &[
     "node_model",
     "node_policy",
     "node_raftstore",
+    "node_subscriptions",
 ];
 
 /// Earlier names of modules, oldest first, and what has become of each.
@@ -30,6 +31,8 @@ const RENAMED_MODULES: &[(&str, &[&str])] = &[
     ),
     ("node::server::listener", &["node::listener"]),
     ("node::server", &["node::server", "node::listener"]),
+    ("node::service::subscriptions", &["node_subscriptions"]),
+    ("node::service", &["node::service", "node_subscriptions"]),
 ];
 
 /// The module that a directive names, or the level if it names none.
@@ -108,6 +111,7 @@ mod tests {
                     ("tiering", enabled!(target: "node_controlplane::tiering", Level::DEBUG)),
                     ("listener", enabled!(target: "node_api::listener", Level::DEBUG)),
                     ("server", enabled!(target: "node::server", Level::DEBUG)),
+                    ("wakes", enabled!(target: "node_subscriptions::wakes", Level::DEBUG)),
                 ];
                 Vec::from_iter(modules.into_iter().filter_map(|(name, is_on)| is_on.then_some(name))).join(" ")
             })
@@ -121,7 +125,10 @@ mod tests {
             ("node::cold=debug", "objects tiering"),
             ("node::door=debug", "listener server"),
             ("node::server::listener=warn,node::server=debug", "server"),
-            ("node::objects=warn,node=debug", "log tiering listener server"),
+            ("node::objects=warn,node=debug", "log tiering listener server wakes"),
+            ("node::service=debug", "wakes"),
+            ("node::service::subscriptions::wakes=debug", "wakes"),
+            ("node::service::subscriptions=warn,node::service=debug", ""),
         ] {
             assert_eq!(debugged(directives), modules, "{directives}");
         }

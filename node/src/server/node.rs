@@ -15,6 +15,7 @@ use node_model::ids::MemberId;
 use node_model::stream::{Command, Outcome, StreamName, StreamRow};
 use node_policy::access::Access;
 use node_raftstore::replication::Groups;
+use node_subscriptions::Subscriptions;
 
 use super::{
     error::Ending,
@@ -26,6 +27,7 @@ use super::{
 #[derive(Clone)]
 pub struct Node {
     pub(super) service: Arc<Service>,
+    pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) listener: Arc<Listener>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) process: Arc<ProcessSource>,
@@ -138,6 +140,12 @@ impl Node {
     #[must_use]
     pub fn service(&self) -> &Arc<Service> {
         &self.service
+    }
+
+    /// Its subscriptions: for their tests.
+    #[must_use]
+    pub fn subscriptions(&self) -> &Arc<Subscriptions> {
+        &self.subscriptions
     }
 
     /// What requests hold: each kind, and how much of it is taken. All of it is free while none is under way; for the simulator.

@@ -17,6 +17,7 @@ use node_membership::identity::BootstrapRecord;
 use node_policy::config::{ColdBackend, Config};
 use node_raftstore::objects::{self, Store};
 use node_raftstore::replication::{self, Groups, OpenedGroups, RebuildError, WithoutCopy};
+use node_subscriptions::Subscriptions;
 
 use super::{
     corrupt_index,
@@ -106,13 +107,16 @@ async fn start_behind(
         shutdown: lifecycle.begun.clone(),
         clock: world.clock.clone(),
         entropy: world.entropy.clone(),
-        webhooks: world.webhooks,
+        queries: node_subscriptions::QUERIES,
     }));
+    let subscriptions = Subscriptions::new(&service, world.clock.clone(), world.entropy.clone(), world.webhooks);
+    let subscriptions = Arc::new(subscriptions);
     service.revocations.load().await;
     let process = Arc::new(ProcessSource::new(connections));
     let operations = Arc::new(Operations::new(service.clone(), world.clock.clone()));
     let http = Http::new(
         service.clone(),
+        subscriptions.clone(),
         operations.clone(),
         world.clock,
         &world.rng,
@@ -140,9 +144,17 @@ async fn start_behind(
     for warning in warnings(&service) {
         tracing::warn!(event = "warning", "{warning}");
     }
-    tasks::spawn_all(&service, &operations, &lifecycle, &world.rng, world.entropy);
+    tasks::spawn_all(
+        &service,
+        &subscriptions,
+        &operations,
+        &lifecycle,
+        &world.rng,
+        world.entropy,
+    );
     Ok(Node {
         service,
+        subscriptions,
         listener,
         lifecycle,
         process,

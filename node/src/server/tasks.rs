@@ -11,6 +11,7 @@ use node_dataplane::service::{Service, tasks};
 use node_membership::cluster::{GroupBootstrap, Joined};
 use node_policy::config::ColdBackend;
 use node_raftstore::objects::{self, Store};
+use node_subscriptions::Subscriptions;
 
 use super::{
     corrupt_index::restart_when_corrupt,
@@ -23,6 +24,7 @@ use super::{
 /// Spawns all tasks. Their order and the names of their random streams determine every simulated run.
 pub(super) fn spawn_all(
     service: &Arc<Service>,
+    subscriptions: &Arc<Subscriptions>,
     operations: &Arc<Operations>,
     lifecycle: &Arc<Lifecycle>,
     rng: &RngSource,
@@ -47,7 +49,7 @@ pub(super) fn spawn_all(
     spawn_monitors(service, lifecycle);
     let balancing = balance(service.clone(), lifecycle.clone(), rng.stream("balance"));
     spawn_until_shutdown(service, "balance", balancing);
-    spawn_until_shutdown(service, "subscriptions", tasks::wake_subscribers(service));
+    spawn_until_shutdown(service, "subscriptions", node_subscriptions::run(subscriptions.clone()));
     if service.config.cluster.is_some() {
         spawn_until_shutdown(service, "admission", control_tasks::screen_join_requests(operations));
         spawn_until_shutdown(service, "promise", service.membership.clone().expire_earlier_promise());

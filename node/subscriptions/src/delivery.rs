@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use net::rt::{self, Either, Instant};
+use node_dataplane::service::quotas::{Admission, NoRoom};
 use node_model::stream::{
     Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, Refusal, StreamName,
     subscription::{Action, Cause, Delivery, Lease, PoolAction, Subscription, SubscriptionId, WakeClaims, WakeView},
@@ -13,7 +14,6 @@ use super::{
     Subscriptions, disruptions::Disruptions, error::SubscriptionError, payload, response::Completion,
     undelivered::Undelivered, wakes::CHECK_EVERY,
 };
-use crate::service::quotas::{Admission, NoRoom};
 
 /// `None` if the receiver will call back.
 type Finished = Option<Completion>;

@@ -5,11 +5,10 @@
 use std::{sync::Arc, time::Duration};
 
 use net::rt::{Instant, Mutex};
+use node_dataplane::service::leaders::Leaders;
 use node_model::ids::{GroupId, MemberId};
 use node_model::stream::subscription::Lease;
 use node_raftstore::replication::Leader;
-
-use crate::service::leaders::Leaders;
 
 /// The shortest interval between two routine samples.
 const SAMPLE_EVERY: Duration = Duration::from_millis(500);

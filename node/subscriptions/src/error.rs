@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use node_dataplane::service::{ReadError, WriteError, log_format::UpgradeUnfinished};
 use node_model::stream::subscription::{BadRequest, SubscriptionRefusal};
 use node_policy::webhook::UrlRejected;
 
 use super::keys::KeysError;
-use crate::service::{ReadError, WriteError, log_format::UpgradeUnfinished};
 
 /// Why a request on a subscription fails. It changed nothing, unless the error says that its outcome is unknown.
 #[derive(Debug, thiserror::Error)]

@@ -7,6 +7,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{Instant, Quantum};
+use node_dataplane::service::{
+    ReadError, ReadFailure,
+    listing::{Listing, gather},
+    view::View,
+};
 use node_model::ids::GroupId;
 use node_model::stream::{
     REGISTRY_GROUP, StreamName, StreamRow, group_of,
@@ -21,11 +26,6 @@ use super::{
     error::SubscriptionError,
     queries::{BucketNames, Changes, EXAMINED_MAX, Links, SubscriptionPage},
     router::{Freshness, by_group},
-};
-use crate::service::{
-    ReadError, ReadFailure,
-    listing::{Listing, gather},
-    view::View,
 };
 
 /// Groups that are asked for their subscriptions at once.

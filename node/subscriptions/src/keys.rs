@@ -8,19 +8,18 @@ use net::{
     entropy::Entropy,
     rt::{self, Instant},
 };
-use node_model::stream::{Outcome, StreamName};
-use node_policy::config::WriteRouting;
-use node_policy::webhook::{Jwks, KeyRing, Rotation};
-use tokio::sync::Mutex;
-
-use crate::expect_outcome;
-use crate::service::{
+use node_dataplane::expect_outcome;
+use node_dataplane::service::{
     WriteError,
     buckets::{Buckets, Missing},
     reader::Reader,
     register::{Register, Update},
     write::Writer,
 };
+use node_model::stream::{Outcome, StreamName};
+use node_policy::config::WriteRouting;
+use node_policy::webhook::{Jwks, KeyRing, Rotation};
+use tokio::sync::Mutex;
 
 /// How long a node uses the keys without reading them again.
 const CACHE_LIFETIME: Duration = Duration::from_secs(60);

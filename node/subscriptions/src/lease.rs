@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_dataplane::expect_outcome;
 use node_model::stream::{
     LOG_FORMAT_ATTEMPTS, StreamName,
     subscription::{
@@ -21,7 +22,6 @@ use super::{
     queries::{ClaimProgress, Claimable, Granted, InFlight, Prospect},
     router::Freshness,
 };
-use crate::expect_outcome;
 
 /// How often a claim checks whether the leader has ended an expired lease.
 const EXPIRY_POLL_INTERVAL: Duration = Duration::from_millis(20);

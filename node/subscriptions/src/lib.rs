@@ -18,6 +18,8 @@
 //! | `router`, `queries` | reads and writes in any group; the reads themselves |
 //! | `figures`, `error` | metrics; why a request fails |
 
+#![allow(missing_docs, reason = "many items are public only for the layers above")]
+
 mod backfill;
 mod base_url;
 mod delivery;
@@ -48,29 +50,29 @@ mod watches;
 
 use std::sync::Arc;
 
-use net::{entropy::Entropy, rt::Instant};
+use net::{clock::Clock, entropy::Entropy, rt::Instant};
+use node_dataplane::service::{
+    Service,
+    leaders::Leaders,
+    log_format::{self, UpgradeUnfinished},
+    quotas::Quotas,
+    reader::Reader,
+};
 use node_membership::cluster::ClusterMembership;
 use node_model::stream::{
     LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
     subscription::{Subscription, SubscriptionId, WakeView},
 };
 use node_policy::access::Access;
-use node_policy::webhook::Sender;
+use node_policy::webhook::{Sender, Webhooks};
 
 pub use error::SubscriptionError;
 pub use lifecycle::NewSubscription;
 pub use payload::{AttemptInfo, FailedStream, StreamInfo};
-pub(super) use queries::QUERIES;
-pub use queries::Status;
+pub use queries::{QUERIES, Status};
 pub use router::Found;
-pub(crate) use scheduler::run;
+pub use scheduler::run;
 
-use super::{
-    leaders::Leaders,
-    log_format::{self, UpgradeUnfinished},
-    quotas::Quotas,
-    reader::Reader,
-};
 use figures::{Counters, Figures};
 use keys::Keys;
 use router::Router;
@@ -93,26 +95,30 @@ pub struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub(super) fn new(
-        reader: Arc<Reader>,
-        membership: ClusterMembership,
-        keys: Keys,
-        sender: Sender,
-        access: Arc<Access>,
-        quotas: Arc<Quotas>,
+    /// `service` must have been built with [`QUERIES`].
+    pub fn new(
+        service: &Service,
+        clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
+        webhooks: Arc<dyn Webhooks>,
     ) -> Self {
-        let leaders = reader.leaders.clone();
-        Self {
-            keys,
-            router: Router::new(leaders.clone(), reader.views.clone(), reader.writer.clone()),
-            counters: Counters::new(leaders.groups.count()),
+        let Service {
             leaders,
             reader,
-            membership,
-            sender,
-            access,
-            quotas,
+            writer,
+            ..
+        } = service;
+        let settings = &service.config.subscriptions;
+        Self {
+            keys: Keys::new(reader.clone(), writer.clone(), clock, entropy.clone()),
+            router: Router::new(leaders.clone(), service.views.clone(), writer.clone()),
+            counters: Counters::new(leaders.groups.count()),
+            leaders: leaders.clone(),
+            reader: reader.clone(),
+            membership: service.membership.clone(),
+            sender: Sender::new(settings.address_policy(), settings.delivery_limits(), webhooks),
+            access: service.access.clone(),
+            quotas: service.quotas.clone(),
             turns: turns::Turns::default(),
             unsent: unsent::Unsent::default(),
             lost_workers: lost_workers::LostWorkers::default(),

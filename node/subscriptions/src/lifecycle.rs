@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use node_dataplane::expect_outcome;
 use node_model::stream::{
     LOG_FORMAT_ATTEMPTS, StreamName,
     subscription::{
@@ -17,7 +18,6 @@ use node_model::stream::{
 use node_policy::access::SubscriptionQuota;
 
 use super::{Subscriptions, error::SubscriptionError, queries::Registrations};
-use crate::expect_outcome;
 
 /// How long a request waits for a cleanup that does not change its response, but frees capacity for the next request.
 const CLEANUP_TIMEOUT: Duration = Duration::from_millis(500);

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use net::rt::{Instant, Mutex};
 use node_model::stream::subscription::{Lease, Subscription, SubscriptionId};
 
-use super::{Subscriptions, error::SubscriptionError};
+use super::error::SubscriptionError;
 
 /// A leader that finds an expired lease so late was not running in time, and excuses its wake. In milliseconds.
 pub(super) const EXPIRY_LATE_MS: u64 = 1000;
@@ -24,35 +24,28 @@ struct Verdict {
 #[derive(Default)]
 pub(super) struct LostWorkers(Mutex<BTreeMap<(SubscriptionId, u64), Verdict>>);
 
-impl Subscriptions {
-    /// Whether the loss of the worker of an expired lease is excused, as
-    /// [`View::excuses_loss`](node_model::stream::subscription::View::excuses_loss) defines it.
-    pub(super) fn judge_lost_worker(&self, row: &Subscription, lease: &Lease) -> Result<bool, SubscriptionError> {
-        // Without `max_attempts`, suspects do not wait for each other.
-        if lease.worker().is_none() || row.limits().max_attempts.is_none() {
-            return Ok(false);
-        }
+impl LostWorkers {
+    /// Whether the loss of the worker of an expired lease is excused. Unless that is decided already, `judge` decides it, and
+    /// returns the wakes of that worker.
+    pub(super) fn is_excused(
+        &self,
+        row: &Subscription,
+        lease: &Lease,
+        judge: impl FnOnce() -> Result<(bool, Vec<Lease>), SubscriptionError>,
+    ) -> Result<bool, SubscriptionError> {
         let now = Instant::now();
-        let mut verdicts = self.lost_workers.0.acquire();
+        let mut verdicts = self.0.acquire();
         let known = verdicts.get(&(row.id.clone(), lease.generation));
         if let Some(verdict) = known.filter(|verdict| now <= verdict.valid_until) {
             return Ok(verdict.is_excused);
         }
-        let judged = self.read_home(&row.id, |rows, row| {
-            let mut wakes = rows.leases(&row)?;
-            wakes.retain(|other| other.worker() == lease.worker());
-            Ok(Some((rows.excuses_loss(&row, &wakes)?, wakes)))
-        })?;
-        let (is_excused, wakes) = judged.unwrap_or_default();
-        let valid_until = now + Duration::from_millis(row.config.lease_ttl_ms + EXPIRY_LATE_MS);
+        let (is_excused, wakes) = judge()?;
+        let verdict = Verdict {
+            is_excused,
+            valid_until: now + Duration::from_millis(row.config.lease_ttl_ms + EXPIRY_LATE_MS),
+        };
         verdicts.retain(|_, verdict| now <= verdict.valid_until);
-        for wake in wakes {
-            let verdict = Verdict {
-                is_excused,
-                valid_until,
-            };
-            verdicts.insert((wake.id, wake.generation), verdict);
-        }
+        verdicts.extend(wakes.into_iter().map(|wake| ((wake.id, wake.generation), verdict)));
         Ok(is_excused)
     }
 }

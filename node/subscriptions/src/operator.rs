@@ -1,6 +1,7 @@
 //! Requests of operators: the status of a subscription, and changes that keep its cursors.
 
 use net::rt::Instant;
+use node_dataplane::expect_outcome;
 use node_model::stream::{
     StreamName,
     subscription::{
@@ -14,7 +15,6 @@ use super::{
     error::SubscriptionError,
     queries::{ExplicitStreams, StatusAfter},
 };
-use crate::expect_outcome;
 
 impl Subscriptions {
     /// The wakes and the backlog of a subscription, with the deferred links that follow `after`. It reads only its own group.

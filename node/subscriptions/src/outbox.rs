@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
+use node_dataplane::service::WriteError;
 use node_model::ids::GroupId;
 use node_model::stream::{
     StreamName,
@@ -19,7 +20,6 @@ use super::{
     queries::{Outbox, WatchedGroups},
     router::{by_group, failure},
 };
-use crate::service::WriteError;
 
 /// The pause after a pass over the outbox. It bounds the log entries that a busy stream causes.
 const PASS_PAUSE: Duration = Duration::from_millis(50);

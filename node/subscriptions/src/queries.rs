@@ -4,6 +4,10 @@
 
 use std::{collections::BTreeSet, io};
 
+use node_dataplane::service::{
+    ReadFailure,
+    view::{Handler, Query},
+};
 use node_model::ids::GroupId;
 use node_model::stream::{
     StreamName, group_of,
@@ -16,12 +20,7 @@ use node_model::stream::{
 use node_raftstore::replication::{GroupView, SubscriptionView};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::service::{
-    ReadFailure,
-    view::{Handler, Query},
-};
-
-pub(in crate::service) const QUERIES: &[Handler] = &[
+pub const QUERIES: &[Handler] = &[
     Handler::of::<OfSubscription<Row>>(),
     Handler::of::<OfSubscription<Links>>(),
     Handler::of::<OfSubscription<Registrations>>(),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use node_dataplane::service::{Query, ReadError, read::MESSAGE_END};
 use node_model::stream::{
     IncarnationToken, Offset, ReadPosition, StreamName,
     subscription::{Ack, BATCH_MAX, SnapshotEntry, StreamFailure, StreamTail, Subscription, WakeView},
@@ -13,7 +14,6 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{FailedStream, Subscriptions, undelivered::Undelivered};
-use crate::service::{Query, ReadError, read::MESSAGE_END};
 
 /// A response that ends its wake.
 #[derive(Default)]

@@ -7,6 +7,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant, Quantum};
+use node_dataplane::expect_outcome;
+use node_dataplane::service::{
+    ReadError, ReadFailure, WriteError,
+    leaders::Leaders,
+    view::{Query, View, Views},
+    write::Writer,
+};
 use node_model::ids::GroupId;
 use node_model::stream::{
     Command, IncarnationToken, Outcome, StreamName, StreamRow, group_of,
@@ -21,13 +28,6 @@ use tokio::sync::Semaphore;
 use super::{
     error::SubscriptionError,
     queries::{Detail, OfSubscription, Row},
-};
-use crate::expect_outcome;
-use crate::service::{
-    ReadError, ReadFailure, WriteError,
-    leaders::Leaders,
-    view::{Query, View, Views},
-    write::Writer,
 };
 
 /// The most commands in flight to one group: a burst of wakes must not crowd out appends.

@@ -7,6 +7,7 @@ use std::{iter, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Quantum};
+use node_dataplane::service::tasks::Task;
 use node_model::ids::GroupId;
 use node_model::stream::subscription::{SubscriptionCatalog, SubscriptionId, Timer};
 use node_raftstore::replication::Leader;
@@ -64,9 +65,11 @@ fn is_idle(catalog: &SubscriptionCatalog) -> bool {
 }
 
 /// Runs the tasks of subscriptions, until it is dropped.
-pub(crate) async fn run(subscriptions: Arc<Subscriptions>) {
-    let groups = subscriptions.leaders.groups.ids();
-    join_all(groups.map(|group| subscriptions.clone().serve(group))).await;
+pub fn run(subscriptions: Arc<Subscriptions>) -> Task {
+    Box::pin(async move {
+        let groups = subscriptions.leaders.groups.ids();
+        join_all(groups.map(|group| subscriptions.clone().serve(group))).await;
+    })
 }
 
 impl Subscriptions {

@@ -6,10 +6,9 @@ use std::{
 };
 
 use net::rt::{self, Instant, Mutex};
+use node_dataplane::service::WriteError;
 use node_policy::access::{Scope, SubscriptionQuota};
 use tokio::sync::OwnedMutexGuard;
-
-use crate::service::WriteError;
 
 /// Held from the count until the change is committed. `None` without a quota.
 pub(super) type Turn = Option<OwnedMutexGuard<()>>;

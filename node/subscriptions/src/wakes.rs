@@ -104,7 +104,7 @@ impl Subscriptions {
                 let is_interrupted = self.has_endings()
                     && (is_late
                         || !lease.wake.is_delivered
-                        || self.judge_lost_worker(&row, &lease)?
+                        || self.excuses_lost_worker(&row, &lease)?
                         || Box::pin(self.is_disrupted(&row, &lease, &disruptions)).await);
                 Box::pin(self.lapse(&lease, is_interrupted)).await?
             }
@@ -119,6 +119,22 @@ impl Subscriptions {
         };
         pause_unless(has_advanced).await;
         Ok(())
+    }
+
+    /// Whether the worker of an expired lease may have been [lost in a deployment](node_model::stream::subscription::View::excuses_loss).
+    fn excuses_lost_worker(&self, row: &Subscription, lease: &Lease) -> Result<bool, SubscriptionError> {
+        // Without `max_attempts`, suspects do not wait for each other.
+        if lease.worker().is_none() || row.limits().max_attempts.is_none() {
+            return Ok(false);
+        }
+        self.lost_workers.is_excused(row, lease, || {
+            let judged = self.read_home(&row.id, |rows, row| {
+                let mut wakes = rows.leases(&row)?;
+                wakes.retain(|other| other.worker() == lease.worker());
+                Ok(Some((rows.excuses_loss(&row, &wakes)?, wakes)))
+            });
+            judged.map(Option::unwrap_or_default)
+        })
     }
 
     /// Waits for the end of a lease whose webhook may have been sent, and whose response this node will not get.

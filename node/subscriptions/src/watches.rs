@@ -6,6 +6,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
+use node_dataplane::expect_outcome;
+use node_dataplane::service::leftovers::Leftovers;
 use node_model::ids::GroupId;
 use node_model::stream::subscription::{
     Action, BATCH_MAX, Limit, Phase, Registration, Settlement, Subscription, SubscriptionId, SubscriptionOp,
@@ -18,8 +20,6 @@ use super::{
     queries::{Unsettled, Verdicts},
     router::by_group,
 };
-use crate::expect_outcome;
-use crate::service::leftovers::Leftovers;
 
 /// How long the leader leaves the watches of a subscription to the request that changed them.
 const TAKEOVER_AFTER: Duration = Duration::from_secs(1);

@@ -33,7 +33,8 @@ impl Server {
         let (service, clock) = (node.service().clone(), Arc::new(TestClock));
         let operations = Arc::new(Operations::new(service.clone(), clock.clone()));
         let process = Arc::new(ProcessSource::new(connections));
-        let http = Http::new(service, operations, clock, &RngSource::from_seed(2), process, None);
+        let (subscriptions, rng) = (node.subscriptions().clone(), RngSource::from_seed(2));
+        let http = Http::new(service, subscriptions, operations, clock, &rng, process, None);
         Self { node, http }
     }
 

@@ -11,6 +11,7 @@ use node_controlplane::operations::Operations;
 use node_dataplane::service::Service;
 use node_policy::budget::ClientId;
 use node_policy::config::ReadConsistency;
+use node_subscriptions::Subscriptions;
 
 use super::{
     admission::NotAdmitted,
@@ -59,6 +60,7 @@ impl Http {
     /// makes the cursors of live reads.
     pub fn new(
         node: Arc<Service>,
+        subscriptions: Arc<Subscriptions>,
         operations: Arc<Operations>,
         clock: Arc<dyn Clock>,
         rng: &RngSource,
@@ -68,7 +70,14 @@ impl Http {
         Self {
             origins: AllowedOrigins::new(&node.config.http.cors_origin).into(),
             date: Date::new(clock.clone()).into(),
-            cx: Arc::new(Shared::new(node, operations, process, clock.clone(), rng)),
+            cx: Arc::new(Shared::new(
+                node,
+                subscriptions,
+                operations,
+                process,
+                clock.clone(),
+                rng,
+            )),
             clock,
             traces,
         }

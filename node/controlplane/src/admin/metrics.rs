@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt::Display, sync::Arc};
 
-use node_dataplane::service::{Service, subscriptions::figures::Figures};
+use node_dataplane::service::Service;
 use node_membership::cluster::roster::quorum::tolerated_failures;
 use node_membership::peer::{PeerState, PeerStatus};
 use node_model::ids::{GroupId, NodeId};
 use node_raftstore::objects::TrafficNow;
 use node_raftstore::replication::{EntryId, GroupStatus, IntegrityStatus, Leader, TierSizes};
+use node_subscriptions::{Subscriptions, figures::Figures};
 use storage::journal::{Journal, SYNC_BOUNDS_US};
 
 use super::exposition::{self, Metric, Samples, metric_table};
@@ -178,7 +179,7 @@ struct Node {
 }
 
 /// Adds the metrics of a node to a page.
-pub fn write(service: &Arc<Service>, page: &mut String) {
+pub fn write(service: &Arc<Service>, subscriptions: &Subscriptions, page: &mut String) {
     let local = service.groups.ids().filter(|group| service.groups.is_local(*group));
     let tier = |group| (group, service.groups.view(group).tier_sizes());
     let peers = service.peers.status().into_iter();
@@ -187,7 +188,7 @@ pub fn write(service: &Arc<Service>, page: &mut String) {
         tiers: local.map(tier).collect(),
         peers: peers.map(|peer| (peer.member_id.node(), peer)).collect(),
         integrity: service.groups.integrity(),
-        subscriptions: service.subscriptions.figures(),
+        subscriptions: subscriptions.figures(),
         traffic: service.cold.as_ref().map(|store| store.traffic().now()),
         service: service.clone(),
     };

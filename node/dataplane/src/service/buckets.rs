@@ -72,7 +72,7 @@ pub struct Buckets {
 }
 
 impl Buckets {
-    pub(super) fn new(leaders: Arc<Leaders>, views: Arc<Views>, writer: Arc<Writer>) -> Self {
+    pub fn new(leaders: Arc<Leaders>, views: Arc<Views>, writer: Arc<Writer>) -> Self {
         Self {
             leaders,
             views,
@@ -90,7 +90,7 @@ impl Buckets {
     ///
     /// # Errors
     /// When there is no outcome; see [`WriteError`].
-    pub(crate) async fn create(
+    pub async fn create(
         &self,
         mut command: Command,
         missing: Missing,

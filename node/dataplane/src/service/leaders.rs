@@ -67,9 +67,9 @@ pub enum LeaderError {
 
 /// The leaders of all groups, on this node or elsewhere.
 pub struct Leaders {
-    pub(super) config: Arc<Config>,
-    pub(super) groups: Groups,
-    pub(super) peers: Peers,
+    pub config: Arc<Config>,
+    pub groups: Groups,
+    pub peers: Peers,
     requests: Semaphore,
     /// For groups that are not local: a node that fans out reads must not pass their number on to the leader.
     shared_requests: Coalescer<(GroupId, MemberId), Result<ReadIndex, LeaderError>>,

@@ -7,13 +7,13 @@ use std::{collections::BTreeMap, time::Duration};
 use net::rt::Instant;
 
 /// Since when items have been seen, round after round.
-pub(super) struct Leftovers<K> {
+pub struct Leftovers<K> {
     before: BTreeMap<K, Instant>,
     seen: BTreeMap<K, Instant>,
 }
 
 impl<K: Ord> Leftovers<K> {
-    pub(super) fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             before: BTreeMap::new(),
             seen: BTreeMap::new(),
@@ -21,12 +21,12 @@ impl<K: Ord> Leftovers<K> {
     }
 
     /// Begins a round. Items that were not seen in the last one are forgotten.
-    pub(super) fn next_round(&mut self) {
+    pub fn next_round(&mut self) {
         self.before = std::mem::take(&mut self.seen);
     }
 
     /// How long an item has been seen, this round included.
-    pub(super) fn age(&mut self, item: K) -> Duration {
+    pub fn age(&mut self, item: K) -> Duration {
         let since = self.before.get(&item).copied().unwrap_or_else(Instant::now);
         self.seen.entry(item).or_insert(since).elapsed()
     }

@@ -124,7 +124,7 @@ impl Buckets {
 ///
 /// # Errors
 /// If a group cannot be read.
-pub(super) async fn gather(views: &[(View, u64)], bucket: &str, listing: &Listing) -> Result<Page, ReadFailure> {
+pub async fn gather(views: &[(View, u64)], bucket: &str, listing: &Listing) -> Result<Page, ReadFailure> {
     let mut page = Page::default();
     // One more than the page shows whether another follows. Names are hashed to groups, so few of them have more than
     // their share, and must be asked again.

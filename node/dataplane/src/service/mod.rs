@@ -26,7 +26,6 @@
 //! | `scrub` | scrubs that an operator requests |
 //! | `fitness` | whether other voters could lead better than this node |
 //! | `store_check` | whether this node, and those that ask to join, use the cluster's object store |
-//! | `subscriptions` | subscriptions, and the tasks that wake their workers |
 //! | `tasks` | the background tasks of all parts |
 //! | `waiters` | readers that wait for a stream to change |
 //! | `wake_names` | whether a wake stream names a deleted stream |
@@ -50,7 +49,7 @@ pub mod forks;
 mod free_space;
 mod keep_alive;
 pub mod leaders;
-mod leftovers;
+pub mod leftovers;
 pub mod listing;
 pub mod log_format;
 pub mod mirror;
@@ -71,14 +70,13 @@ pub mod revocations;
 pub(crate) mod scrub;
 pub(crate) mod snapshots;
 pub mod store_check;
-pub mod subscriptions;
 pub mod tasks;
 mod upload_ahead;
-pub(crate) mod view;
+pub mod view;
 pub mod waiters;
 mod wake_names;
 mod window;
-pub(crate) mod write;
+pub mod write;
 
 use std::sync::Arc;
 
@@ -88,7 +86,6 @@ use node_membership::peer::{PeerStatus, Peers};
 use node_model::stream::{Append, Command, LOG_FORMAT_SEQUENCED, Op, Outcome, SequenceHeaders, group_of};
 use node_policy::access::Access;
 use node_policy::config::{Config, WriteRouting};
-use node_policy::webhook::{Sender, Webhooks};
 use node_raftstore::objects;
 use node_raftstore::replication::{GroupStatus, Groups};
 
@@ -111,7 +108,6 @@ use reader::Reader;
 use revocations::Revocations;
 use scrub::Scrubs;
 use store_check::StoreCheck;
-use subscriptions::{Subscriptions, keys::Keys};
 use upload_ahead::Uploads;
 use view::Views;
 use waiters::Waiters;
@@ -144,7 +140,6 @@ pub struct Service {
     pub scrubs: Arc<Scrubs>,
     pub store_check: Arc<StoreCheck>,
     pub fitness: Arc<FitnessMonitor>,
-    pub subscriptions: Arc<Subscriptions>,
 }
 
 /// What a [`Service`] is built on.
@@ -161,7 +156,8 @@ pub struct Resources {
     pub shutdown: Shutdown,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
-    pub webhooks: Arc<dyn Webhooks>,
+    /// The queries of the layers above, which this node answers for other nodes too.
+    pub queries: &'static [view::Handler],
 }
 
 /// A node as an operator sees it.
@@ -186,7 +182,7 @@ impl Service {
             listing::QUERIES,
             quotas::QUERIES,
             retention::QUERIES,
-            subscriptions::QUERIES,
+            base.queries,
             window::QUERIES,
         ];
         let views = Arc::new(Views::new(&leaders, &base.membership, &queries, base.clock.now_ms()));
@@ -199,7 +195,7 @@ impl Service {
             leaders.clone(),
             base.membership.clone(),
             uploads,
-            base.entropy.clone(),
+            base.entropy,
         ));
         let buckets = Arc::new(Buckets::new(leaders.clone(), views.clone(), writer.clone()));
         let reader = Arc::new(Reader::new(leaders.clone(), views.clone(), writer.clone()));
@@ -216,16 +212,6 @@ impl Service {
             base.groups.clone(),
             base.peers.clone(),
             base.shutdown.clone(),
-        ));
-        let settings = &config.subscriptions;
-        let subscriptions = Arc::new(Subscriptions::new(
-            reader.clone(),
-            base.membership.clone(),
-            Keys::new(reader.clone(), writer.clone(), base.clock, base.entropy.clone()),
-            Sender::new(settings.address_policy(), settings.delivery_limits(), base.webhooks),
-            base.access.clone(),
-            quotas.clone(),
-            base.entropy,
         ));
         Self {
             config,
@@ -250,7 +236,6 @@ impl Service {
             store_check,
             fitness,
             scrubs,
-            subscriptions,
         }
     }
 

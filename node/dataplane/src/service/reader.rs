@@ -136,8 +136,8 @@ impl Framing for Unframed {
 
 /// Looks up and reads streams.
 pub struct Reader {
-    pub(super) leaders: Arc<Leaders>,
-    pub(super) views: Arc<Views>,
+    pub leaders: Arc<Leaders>,
+    pub views: Arc<Views>,
     pub(super) writer: Arc<Writer>,
     pub(super) keep_alives: Arc<KeepAlives>,
     pub large_pieces: LargePieces,

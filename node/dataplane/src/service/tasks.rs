@@ -2,7 +2,7 @@
 
 use futures_util::future::BoxFuture;
 
-use super::{Service, buckets, forks, reachability, subscriptions};
+use super::{Service, buckets, forks, reachability};
 
 /// A task that has not been spawned yet.
 pub type Task = BoxFuture<'static, ()>;
@@ -29,10 +29,6 @@ pub fn reconcile_forks(service: &Service) -> Task {
 
 pub fn narrow_forks(service: &Service) -> Task {
     Box::pin(forks::narrow_periodically(service.forks.clone()))
-}
-
-pub fn wake_subscribers(service: &Service) -> Task {
-    Box::pin(subscriptions::run(service.subscriptions.clone()))
 }
 
 pub fn check_store(service: &Service) -> Task {

@@ -132,7 +132,7 @@ impl Writer {
     ///
     /// # Errors
     /// When there is no outcome; see [`WriteError`].
-    pub(crate) async fn write_to(
+    pub async fn write_to(
         &self,
         group: GroupId,
         mut command: Command,
@@ -320,7 +320,7 @@ impl Writer {
     }
 
     /// The same for a command of a certain group.
-    pub(crate) async fn repeat_in(
+    pub async fn repeat_in(
         &self,
         group: GroupId,
         command: Command,

@@ -101,7 +101,7 @@ fn assert_undone<T>(result: Result<T, SubscriptionError>) {
 #[test]
 fn a_creation_that_is_overtaken_by_a_deletion_does_not_succeed() {
     with_faults(async |server, disk, _| {
-        let subscriptions = &server.node.service().subscriptions;
+        let subscriptions = server.node.subscriptions();
         let row = subscriptions.changeable(&id("s"), within_ms(20_000)).await.unwrap();
         let id = id("new");
         let new = NewSubscription {
@@ -122,7 +122,7 @@ fn a_creation_that_is_overtaken_by_a_deletion_does_not_succeed() {
 #[test]
 fn a_link_that_is_overtaken_by_its_removal_does_not_succeed() {
     with_faults(async |server, disk, _| {
-        let (subscriptions, id) = (&server.node.service().subscriptions, id("s"));
+        let (subscriptions, id) = (server.node.subscriptions(), id("s"));
         let link = || subscriptions.link(&id, vec![StreamName::flat("b").unwrap()], None, within_ms(20_000));
         let unlink = async { call(server, "DELETE", "s/streams/b", &Value::Null).await.expect(204) };
         assert_undone(overtaken(server, disk, &id, link(), unlink).await);
@@ -166,7 +166,7 @@ fn a_seek_that_fails_reports_whether_it_may_have_had_an_effect() {
 #[test]
 fn a_group_with_too_many_commands_in_flight_rejects_claims_and_delays_links() {
     with_faults(async |server, disk, _| {
-        let (subscriptions, count) = (&server.node.service().subscriptions, server.node.groups().count());
+        let (subscriptions, count) = (server.node.subscriptions(), server.node.groups().count());
         let (busy, home) = (id("s"), id("s").group(count));
         let mut ids = (0..1000).map(|number| id(&format!("other{number}")));
         let other = ids.find(|other| other.group(count) != home).unwrap();

@@ -18,7 +18,7 @@ pub(super) async fn report(cx: &Context, endpoint: AdminEndpoint) -> Response<Re
             let mut page = String::new();
             cx.counts.write(&mut page);
             cx.process.write_metrics(&mut page);
-            admin::metrics::write(&cx.node, &mut page);
+            admin::metrics::write(&cx.node, &cx.subscriptions, &mut page);
             cx.operations.write_metrics(&mut page);
             return response::metrics(page);
         }

@@ -24,6 +24,7 @@ use node_dataplane::service::{Service, waiters::READER_IDLE_AFTER};
 use node_model::stream::{IncarnationToken, StreamName, StreamRow};
 use node_policy::budget::{Budget, ClientId};
 use node_policy::config::{CacheScope, WriteRouting};
+use node_subscriptions::Subscriptions;
 
 use crate::http::{
     audit::AuditRecord,
@@ -122,6 +123,7 @@ impl Context {
 /// The node that handlers serve, and the limits and counters of its HTTP API.
 pub(in crate::http) struct Shared {
     pub(in crate::http) node: Arc<Service>,
+    pub(super) subscriptions: Arc<Subscriptions>,
     pub(in crate::http) bodies: Bodies,
     /// `http.max_read_memory`
     pub(in crate::http) read_memory: Arc<Budget>,
@@ -144,6 +146,7 @@ impl Shared {
     /// The clock and the random numbers determine the cursors of live reads.
     pub(in crate::http) fn new(
         node: Arc<Service>,
+        subscriptions: Arc<Subscriptions>,
         operations: Arc<Operations>,
         process: Arc<ProcessSource>,
         clock: Arc<dyn Clock>,
@@ -168,6 +171,7 @@ impl Shared {
             read_memory,
             follower_turns: Budget::new(LARGE_FOLLOWERS, READER_IDLE_AFTER),
             node,
+            subscriptions,
             operations,
             process,
         }

@@ -19,9 +19,10 @@ use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use http_body::Body;
 use node_dataplane::admin_api::Rotation;
-use node_dataplane::service::{listing::Listing, subscriptions::NewSubscription};
+use node_dataplane::service::listing::Listing;
 use node_model::stream::subscription::SubscriptionId;
 use node_policy::access::{Access, SubscriptionQuota};
+use node_subscriptions::NewSubscription;
 use serde_json::json;
 
 use self::body::read_body;
@@ -46,7 +47,7 @@ pub(super) async fn subscription(
     request: SubscriptionRequest,
     body: impl Body<Data = Bytes>,
 ) -> HttpResult {
-    let subscriptions = &cx.node.subscriptions;
+    let subscriptions = &cx.subscriptions;
     let failed = |error| errors::failed(error, head);
     let changed = match request {
         SubscriptionRequest::Create => return create(cx, head, context, id, body).await,
@@ -89,7 +90,7 @@ async fn create(
     id: &SubscriptionId,
     body: impl Body<Data = Bytes>,
 ) -> HttpResult {
-    let subscriptions = &cx.node.subscriptions;
+    let subscriptions = &cx.subscriptions;
     let (body, _held) = read_body(cx, head, body).await?;
     let Creation {
         config,
@@ -144,26 +145,25 @@ fn quota(cx: &Context, context: &RequestContext, id: &SubscriptionId) -> Option<
 /// `GET /cluster/subscriptions`
 pub(super) async fn list(cx: &Context, head: &Parts, listing: Listing) -> HttpResult {
     let selects = |_: &str, prefix| async move {
-        let first = cx.node.subscriptions.list(prefix, None, 1, cx.deadline()).await;
+        let first = cx.subscriptions.list(prefix, None, 1, cx.deadline()).await;
         Ok(!first.map_err(|error| errors::failed(error, head))?.rows.is_empty())
     };
     plus_signs::check(&head.uri, &["prefix", "after"], selects).await?;
     let after = listing.after.as_deref().map(SubscriptionId::parse).transpose();
     let after = after.map_err(|bad| ErrorCode::BadQuery.with_message(format!("after: {bad}")))?;
     let listed = cx
-        .node
         .subscriptions
         .list(listing.prefix, after, listing.limit, cx.deadline());
     let listed = listed.await.map_err(|error| errors::failed(error, head))?;
     Ok(response::json(
         StatusCode::OK,
-        &json!(views::page(&cx.node.subscriptions, listed)),
+        &json!(views::page(&cx.subscriptions, listed)),
     ))
 }
 
 /// `GET /v1/stream/__ds/jwks.json`
 pub(super) async fn webhook_keys(cx: &Context) -> HttpResult {
-    let subscriptions = &cx.node.subscriptions;
+    let subscriptions = &cx.subscriptions;
     subscriptions
         .require_upgrade()
         .await
@@ -178,7 +178,7 @@ pub(super) async fn webhook_keys(cx: &Context) -> HttpResult {
 
 /// `POST /cluster/rotate-webhook-key`
 pub(super) async fn rotate_webhook_key(cx: &Context) -> Result<Rotation, ApiError> {
-    let subscriptions = &cx.node.subscriptions;
+    let subscriptions = &cx.subscriptions;
     subscriptions
         .require_upgrade()
         .await

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 
 use node_dataplane::admin_api::SubscriptionType;
-use node_dataplane::service::subscriptions::FailedStream;
 use node_model::stream::{
     IncarnationToken, Offset, ReadPosition, StreamName,
     subscription::{
@@ -11,6 +10,7 @@ use node_model::stream::{
         StreamFailure, Triggers, pattern_warning,
     },
 };
+use node_subscriptions::FailedStream;
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::{Map, Value};
 

@@ -75,7 +75,7 @@ impl View {
     ///
     /// # Errors
     /// If the query fails, or no such replica responds in time.
-    pub(crate) fn query<Q: Query>(&self, query: Q) -> impl Future<Output = Result<Q::Output, ReadFailure>> + Send {
+    pub fn query<Q: Query>(&self, query: Q) -> impl Future<Output = Result<Q::Output, ReadFailure>> + Send {
         self.call(query)
     }
 

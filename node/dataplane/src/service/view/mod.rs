@@ -26,8 +26,8 @@ mod views;
 mod wire;
 
 pub use chunks::TimedRun;
-pub(crate) use handle::View;
+pub use handle::View;
 pub(crate) use lease::{Held, Hold};
-pub(crate) use query::{Handler, Query};
-pub(crate) use views::Views;
+pub use query::{Handler, Query};
+pub use views::Views;
 pub(crate) use wire::WireRow;

@@ -13,7 +13,7 @@ use crate::service::error::ReadFailure;
 /// [`Views::new`](super::Views::new).
 ///
 /// The name and the postcard encodings of the query and its output are part of the peer protocol. To change one, add a new query.
-pub(crate) trait Query: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
+pub trait Query: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Unique among all queries.
     const NAME: &'static str;
 
@@ -72,7 +72,7 @@ type Execution = BoxFuture<'static, Result<Vec<Bytes>, ReadFailure>>;
 
 /// Runs one type of query for other nodes.
 #[derive(Clone, Copy)]
-pub(crate) struct Handler {
+pub struct Handler {
     pub(super) name: &'static str,
     /// Decodes the arguments.
     pub(super) start: fn(GroupView, &[u8]) -> Result<Execution, Malformed>,
@@ -80,7 +80,7 @@ pub(crate) struct Handler {
 
 impl Handler {
     /// The handler of `Q`.
-    pub(crate) const fn of<Q: Query>() -> Self {
+    pub const fn of<Q: Query>() -> Self {
         Self::of_call::<Q>()
     }
 

@@ -66,10 +66,7 @@ impl View {
     }
 
     /// As [`View::timed_row`] for any number of streams, in their order. Each row is read at a moment of its own.
-    pub(crate) async fn timed_rows(
-        &self,
-        streams: &[StreamName],
-    ) -> Result<(Vec<Option<Arc<StreamRow>>>, u64), ReadFailure> {
+    pub async fn timed_rows(&self, streams: &[StreamName]) -> Result<(Vec<Option<Arc<StreamRow>>>, u64), ReadFailure> {
         let mut all = Vec::with_capacity(streams.len());
         let mut first_ms = None;
         for batch in streams.chunks(STREAMS_MAX.get()) {

@@ -1,8 +1,8 @@
 //! The offsets that workers acknowledge and operators set. They are spelled as in a read.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use node_dataplane::service::subscriptions::{Found, lease::Bearer};
 use node_model::stream::{Offset, ReadPosition, subscription::Ack};
+use node_subscriptions::{Found, lease::Bearer};
 
 use super::super::{context::Context, read::check_boundary};
 use crate::http::{
@@ -56,7 +56,7 @@ pub(super) async fn acks(
 
 async fn ack(cx: &Context, worker: &Bearer, cursor: Cursor, found: Option<Found>) -> Result<Option<Ack>, ApiError> {
     if let Some(found) = &found {
-        let subscriptions = &cx.node.subscriptions;
+        let subscriptions = &cx.subscriptions;
         let is_recreated =
             || subscriptions.lists_other_incarnation(worker, &cursor.stream, found.row.incarnation, cx.deadline());
         if cursor.is_of_other_incarnation(found) {

@@ -1,12 +1,9 @@
 //! Error responses for failed requests to subscriptions.
 
 use http::request::Parts;
-use node_dataplane::service::{
-    ReadError, WriteError,
-    log_format::UpgradeUnfinished,
-    subscriptions::{SubscriptionError, keys::KeysError},
-};
+use node_dataplane::service::{ReadError, WriteError, log_format::UpgradeUnfinished};
 use node_model::stream::{LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal};
+use node_subscriptions::{SubscriptionError, keys::KeysError};
 
 use crate::http::{
     authorization::invalid_wake_token,

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use http::{StatusCode, request::Parts};
 use http_body::Body;
-use node_dataplane::service::subscriptions::SubscriptionError;
 use node_model::stream::subscription::{Operation, Subscription, SubscriptionId, SubscriptionRefusal};
+use node_subscriptions::SubscriptionError;
 use serde_json::json;
 
 use super::{super::context::Context, body::read_body, cursors, errors, positions};
@@ -25,7 +25,7 @@ pub(super) async fn operate(
     request: OperatorRequest,
     body: impl Body<Data = Bytes>,
 ) -> HttpResult {
-    let subscriptions = &cx.node.subscriptions;
+    let subscriptions = &cx.subscriptions;
     let failed = |error| errors::failed(error, head);
     let (body, _held) = read_body(cx, head, body).await?;
     let row = subscriptions.changeable(id, cx.deadline()).await.map_err(failed)?;
@@ -68,7 +68,7 @@ pub(super) async fn operate(
 }
 
 async fn seek(cx: &Context, head: &Parts, row: &Subscription, cursor: Cursor) -> HttpResult {
-    let subscriptions = &cx.node.subscriptions;
+    let subscriptions = &cx.subscriptions;
     let found = subscriptions.streams(&[&cursor.stream], cx.deadline()).await;
     let found = found.map_err(|error| errors::failed(error, head))?.pop().flatten();
     let found = found.ok_or_else(|| invalid("stream: it does not exist"))?;

@@ -2,11 +2,11 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{StatusCode, request::Parts};
-use node_dataplane::service::subscriptions::{Found, SubscriptionError};
 use node_model::stream::{
     ReadPosition, StreamName,
     subscription::{Close, CopiedCursor, LinkStep, PageCursor, Subscription, SubscriptionId, SubscriptionRefusal},
 };
+use node_subscriptions::{Found, SubscriptionError};
 use serde_json::json;
 
 use super::{super::context::Context, cursors::CHECKS_AT_ONCE, errors, views};
@@ -18,7 +18,7 @@ use crate::http::{
 };
 
 pub(super) async fn get(cx: &Context, head: &Parts, id: &SubscriptionId, after: Option<PageCursor>) -> HttpResult {
-    let subscriptions = &cx.node.subscriptions;
+    let subscriptions = &cx.subscriptions;
     let failed = |error| errors::failed(error, head);
     let page = subscriptions.describe(id, after.clone(), cx.deadline()).await;
     let page = page.map_err(failed)?;
@@ -39,7 +39,7 @@ pub(super) async fn post(
     row: &Subscription,
     body: &[u8],
 ) -> HttpResult {
-    let subscriptions = &cx.node.subscriptions;
+    let subscriptions = &cx.subscriptions;
     let body = subscription_body::positions(body)?;
     let names: Vec<StreamName> = body.streams.iter().map(|position| position.stream.clone()).collect();
     context.check_subscription(None, &names)?;

@@ -3,16 +3,16 @@
 use node_dataplane::admin_api::{
     Extensible, SubscriptionPage, SubscriptionReport, SubscriptionStatus, SubscriptionType,
 };
-use node_dataplane::service::subscriptions::{
-    Status, Subscriptions,
-    inspect::{Description, Listed},
-    lease::Claimed,
-};
 use node_model::stream::{
     StreamName,
     subscription::{Delivery, Lease, Link, Pattern, Phase, Progress, SnapshotEntry, Subscription},
 };
 use node_model::timestamp;
+use node_subscriptions::{
+    Status, Subscriptions,
+    inspect::{Description, Listed},
+    lease::Claimed,
+};
 use serde_json::{Value, json};
 
 /// A subscription with a page of its streams. Without limits, it has only the fields of the protocol.

@@ -25,7 +25,6 @@ pub(super) async fn claim(
 ) -> HttpResult {
     let ClaimBody { worker, claim_id } = subscription_body::claim(&read_body(cx, head, body).await?.0)?;
     let claimed = cx
-        .node
         .subscriptions
         .claim(id, worker, claim_id.as_deref(), cx.deadline())
         .await;
@@ -44,7 +43,7 @@ pub(super) async fn report(
     request: WakeRequest,
     body: impl Body<Data = Bytes>,
 ) -> HttpResult {
-    let subscriptions = &cx.node.subscriptions;
+    let subscriptions = &cx.subscriptions;
     let failed = |error| errors::failed(error, head);
     let token = bearer(&head.headers)?.ok_or_else(invalid_wake_token)?;
     let worker = subscriptions
