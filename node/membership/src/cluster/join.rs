@@ -320,8 +320,8 @@ impl ClusterMembership {
         self.options().backoff_max * LISTEN_ATTEMPTS
     }
 
-    /// The addresses of running members of this cluster, by node number. `addresses` are asked besides those that this directory and its
-    /// configuration name. The caller must accept peer connections meanwhile.
+    /// The addresses of running members of this cluster, by node number. `addresses` are asked besides those that this
+    /// directory and its configuration name. The caller must accept peer connections meanwhile.
     pub async fn running_members(&self, mut addresses: BTreeSet<String>) -> BTreeMap<NodeId, String> {
         let Some(record) = self.bootstrap_record() else {
             return BTreeMap::new();

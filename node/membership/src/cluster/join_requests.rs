@@ -57,8 +57,8 @@ impl Admission {
         self.edges.contains(&member)
     }
 
-    /// A member with this number has connected, so the request may be that of a mistaken start with another directory. A node that
-    /// still runs asks again.
+    /// A member with this number has connected, so the request may be that of a mistaken start with another directory.
+    /// A node that still runs asks again.
     pub(super) fn forget_request(&mut self, node: NodeId) {
         self.requests.remove(&node);
     }

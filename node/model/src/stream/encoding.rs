@@ -41,7 +41,8 @@ const VERSION_HISTORY: u8 = LOG_FORMAT_HISTORY;
 /// Version byte of a meta with [`Op::Subscription`] or [`Op::WakeEvent`]. The layout is that of [`VERSION_HISTORY`].
 const VERSION_SUBSCRIPTIONS: u8 = LOG_FORMAT_SUBSCRIPTIONS;
 
-/// Version byte of a meta with a [`PoolAction`](super::subscription::PoolAction). The layout is that of [`VERSION_HISTORY`].
+/// Version byte of a meta with a [`PoolAction`](super::subscription::PoolAction). The layout is that of
+/// [`VERSION_HISTORY`].
 const VERSION_POOLS: u8 = LOG_FORMAT_POOLS;
 
 /// Version byte of a meta that needs [`LOG_FORMAT_ENDINGS`]: as [`VERSION_HISTORY`], then the [`LifecycleOptions`].

@@ -17,8 +17,8 @@ pub struct StreamPosition {
     pub tail: Offset,
     /// Whether the stream is closed: `Stream-Closed`.
     pub closed: bool,
-    /// `Stream-Incarnation`, in the outcome of a command. It is not part of the encoded outcome, which enters the digest
-    /// and must be the same on nodes of all versions; the forwarding protocol sends it separately.
+    /// `Stream-Incarnation`, in the outcome of a command. It is not part of the encoded outcome, which enters the
+    /// digest and must be the same on nodes of all versions; the forwarding protocol sends it separately.
     #[serde(skip)]
     pub token: Option<IncarnationToken>,
     /// `Stream-Close-Reason`. Like the token, it is not encoded.

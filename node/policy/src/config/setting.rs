@@ -20,7 +20,8 @@ pub(super) enum Class {
     Same,
     /// A duration: nodes must agree on whether it is zero. Otherwise as [`Class::Rolling`].
     SameSwitch,
-    /// It selects the object store, on which nodes must agree. That is verified by its content, since a store can have many names.
+    /// It selects the object store, on which nodes must agree. That is verified by its content, since a store can have
+    /// many names.
     SameStore,
 }
 

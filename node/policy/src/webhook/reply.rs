@@ -72,7 +72,8 @@ impl RetryAfter {
     }
 }
 
-/// Why an attempt failed. Messages are shown to clients, so they contain nothing that the receiver sent except its status code.
+/// Why an attempt failed. Messages are shown to clients, so they contain nothing that the receiver sent except its
+/// status code.
 #[derive(Debug, thiserror::Error)]
 pub enum DeliveryError {
     /// The address policy does not allow the host.

@@ -16,7 +16,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `op`, `pool_op`, `operands`, `outcome` | commands, the values in them, and their outcomes |
-//! | `row`, `pool_row`, `config`, `key`, `extension` | what is stored, and in which order; fields that were added to it |
+//! | `row`, `pool_row`, `config`, `key`, `extension` | what is stored, and in which order; added fields |
 //! | `view`, `wake_view` | reading rows |
 //! | `transaction`, `catalog`, `audit` | writing rows; what is derived from them in memory; their consistency |
 //! | `lifecycle`, `link`, `ack`, `backoff` | transitions in the subscription's group |

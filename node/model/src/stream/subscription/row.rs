@@ -373,8 +373,8 @@ pub struct Lease {
     pub generation: u64,
     /// The wake.
     pub wake: Wake,
-    /// Whether it began at a concurrency of 1. It may then acknowledge any stream, and no other wake begins before its end, so
-    /// its links stay in their queue.
+    /// Whether it began at a concurrency of 1. It may then acknowledge any stream, and no other wake begins before its
+    /// end, so its links stay in their queue.
     pub is_exclusive: bool,
     /// Whether it has moved a cursor.
     pub has_progress: bool,
