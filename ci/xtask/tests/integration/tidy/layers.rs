@@ -3,6 +3,11 @@
 //!
 //! A re-export is not an import. A path that goes through one counts as an import of the module that defines the item.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "the tests share the sources, which belong to no node"
+)]
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
