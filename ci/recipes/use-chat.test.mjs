@@ -37,6 +37,8 @@ function valueModel() {
   return { output: output.stream, say: output.send, finish: output.close, fail: () => output.throw(new Error("busy")), throw: output.throw };
 }
 
+const echoModel = (messages) => ({ output: [messages.map(({ content }) => content).join(" ")] });
+
 /** The real `streamText()`, with a provider that the test controls. It can call a tool twice, with the same id. */
 function messageModel(messages, abortSignal) {
   const usage = { inputTokens: { total: 1 }, outputTokens: { total: 1 } };
@@ -316,6 +318,17 @@ describe("useChat", TOGETHER, () => {
     assert.deepEqual((await application.open()).shown, page.shown);
   });
 
+  it("shows the text of fullStream, and of parts that lack their start", async (test) => {
+    const application = new Application(test, FORMS.values);
+    const { page, call } = await application.ask("Why?");
+    call.say({ type: "text-start", id: "0" }, { type: "text-delta", id: "0", text: "a" }, { type: "text-delta", id: "0", text: "b" });
+    call.say({ type: "tool-input-start", id: "call", toolName: "look" });
+    call.say({ type: "text-end", id: "1" }, { type: "text-delta", id: "2", delta: "c" });
+    call.finish();
+    await page.ends("ready", "Why?", "ab[data-value]c[complete]");
+    await (await application.open()).ends("ready", ...page.shown);
+  });
+
   it("takes the message of the error from an error chunk of FailResponse", async (test) => {
     const application = new Application(test, FORMS.values);
     const { page, call } = await application.ask("Why?");
@@ -372,6 +385,44 @@ describe("useChat", TOGETHER, () => {
     page.sent = page.regenerate();
     (await application.nextCall()).finish();
     await page.ends("ready", "Why?", "[complete]");
+  });
+
+  for (const isRemoved of [false, true]) {
+    it(`${isRemoved ? "omits a removed" : "first sends a"} question that has failed before the next`, async (test) => {
+      const application = new Application(test, { ...FORMS.text, createModel: echoModel });
+      const page = await application.open({ retryMs: 1 });
+      await page.resumed;
+      const { network } = application;
+      application.network = unavailable;
+      await page.sendMessage({ text: "a" });
+      application.network = network;
+      if (isRemoved) page.messages = [];
+      await page.sendMessage({ text: "b" });
+      await page.resumeStream();
+      const stored = isRemoved ? ["b", "b[complete]"] : ["a", "a[complete]", "b", "a a b[complete]"];
+      await (await application.open()).ends("ready", ...stored);
+      assert.deepEqual(page.shown.toSorted(), stored.toSorted());
+    });
+  }
+
+  it("does not let a question overtake one that is being repeated", async (test) => {
+    const application = new Application(test, { ...FORMS.text, createModel: echoModel });
+    const page = await application.open();
+    await page.resumed;
+    const { network } = application;
+    const held = Promise.withResolvers();
+    application.network = () => {
+      application.network = network;
+      return held.promise;
+    };
+    const first = page.sendMessage({ text: "a" });
+    await until(() => application.network === network);
+    await page.sendMessage({ text: "b" });
+    held.resolve(unavailable());
+    await first;
+    const stored = ["a", "a[complete]", "b", "a a b[complete]"];
+    await (await application.open()).ends("ready", ...stored);
+    assert.deepEqual(page.shown.toSorted(), stored.toSorted());
   });
 
   it("fails clearly for what a chat cannot store", async (test) => {

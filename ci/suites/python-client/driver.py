@@ -262,7 +262,8 @@ class Command:
         stop = threading.Event()
         self.send("stopped").add_done_callback(lambda _: stop.set())
         generate = blocking if IS_BLOCKING else asynchronous
-        await invoke(self.client.answer, fields["stream"], generate, subscription=fields["subscription"], stop=stop)
+        options = {"subscription": fields["subscription"], "content_type": fields["contentType"], "stop": stop}
+        await invoke(self.client.answer, fields["stream"], generate, **options)
 
     async def question(self, fields: dict[str, Any]) -> None:
         await invoke(self.chat.ask, fields["question"], fields["question"])

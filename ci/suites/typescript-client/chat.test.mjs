@@ -133,6 +133,45 @@ describe("chats", TOGETHER, patient(() => {
     assert.deepEqual((await chat.read({ last: 1 })).map(({ parts }) => parts), [partsOf("u:a a:u:a u:b")]);
   });
 
+  it("omits retracted steps from the text, and reads the deltas of fullStream", async (test) => {
+    const chat = holdfast.chat("retracted/1");
+    const shown = gate();
+    async function* generate(messages, _, { id }) {
+      if (id === "b") return yield* echo(messages);
+      yield* [{ type: "start-step" }, { type: "text-delta", text: "one " }, { type: "start-step" }, { type: "text-delta", delta: "wrong" }];
+      await shown.opened;
+      yield* [{ type: "reset-step" }, "two", { type: "finish-step" }];
+    }
+    void holdfast.answer("retracted/*", generate, { signal: during(test), contentType: "application/json" });
+    for (const id of ["a", "b"]) await chat.ask(id, id);
+    let text = "";
+    for await (const { answer } of chat.follow()) {
+      if (answer) text = (answer.discard ? "" : text) + answer.text;
+      if (text.endsWith("wrong")) shown.open();
+      if (answer?.closeReason) break;
+    }
+    assert.equal(text, "one two");
+    assert.deepEqual(await ended(chat), [["a", "one two", "complete"], ["b", "u:a a:one two u:b", "complete"]]);
+  });
+
+  it("rejects or skips a question whose answer's name would be too long", async (test) => {
+    const chat = holdfast.chat(`lengthy/${"é".repeat(450)}`);
+    const longest = "i".repeat(1024 - Buffer.byteLength(chat.answerStream("i")) + 1);
+    await chat.ask(longest, "a");
+    await assert.rejects(chat.ask(`${longest}i`, "b"), /would exceed 1024 bytes/);
+    await append(chat.name, [{ id: `${longest}i`, prompt: "b" }]);
+    await chat.ask("c", "c");
+    void holdfast.answer("lengthy/*", echo, { signal: during(test), onError() {} });
+    assert.deepEqual(await ended(chat), [[longest, "u:a", "complete"], ["c", "u:a a:u:a u:c", "complete"]]);
+  });
+
+  it("names the option that an answer of objects needs", async (test) => {
+    const errors = [];
+    void holdfast.answer("untyped/*", () => [{}], { signal: during(test), maxAttempts: 1, onError: (error) => errors.push(error) });
+    await holdfast.chat("untyped/1").ask("a", "a");
+    assert.match((await until(() => errors[0])).message, /set contentType to application\/json/);
+  });
+
   it("ends a delay at a stop, also one that the response does not record", async (test) => {
     // The name does not fit into the claim.
     const chat = holdfast.chat(`postponed/${"x".repeat(200)}`);
@@ -187,7 +226,7 @@ describe("chats", TOGETHER, patient(() => {
     assert.throws(() => client.chat("bad/bob/../ann"), TypeError);
     for (const pattern of ["bad", "*/*", "**"]) await assert.rejects(client.answer(pattern, echo), /name of a bucket/);
     await assert.rejects(client.answer("bad/*"), /generate must be/);
-    for (const options of [{ turns: -1 }, { maxAttempts: 0 }, { timeoutMs: 0 }, { webhook: undefined }]) {
+    for (const options of [{ turns: -1 }, { maxAttempts: 0 }, { timeoutMs: 0 }, { webhook: undefined }, { contentType: "image/png" }]) {
       await assert.rejects(client.answer("bad/*", echo, options), new RegExp(`${Object.keys(options)} must be`));
     }
   });

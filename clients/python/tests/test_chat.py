@@ -153,6 +153,43 @@ def test_the_model_gets_the_text_of_json_answers(client, name):
     assert [turn.parts for turn in chat.read(last=1)] == [parts("u:a a:u:a u:b")]
 
 
+def test_retracted_steps_are_omitted_and_the_deltas_of_full_stream_are_read(client, name):
+    shown = threading.Event()
+
+    def generate(messages, question):
+        if question.id == "b":
+            yield from echo(messages)
+            return
+        yield from [{"type": "start-step"}, {"type": "text-delta", "text": "one "}]
+        yield from [{"type": "start-step"}, {"type": "text-delta", "delta": "wrong"}]
+        assert shown.wait(60)
+        yield from [{"type": "reset-step"}, "two"]
+
+    chat = asked(client, f"{name}/1", "a", "b")
+    text = ""
+    with answering(client, f"{name}/*", generate, content_type="application/json"), closing(chat.follow()) as events:
+        for answer in (event["answer"] for event in events if "answer" in event):
+            text = ("" if answer["discard"] else text) + answer["text"]
+            if text.endswith("wrong"):
+                shown.set()
+            if "closeReason" in answer:
+                break
+        assert text == "one two"
+        assert ended(chat) == [("a", "one two", "complete"), ("b", "u:a a:one two u:b", "complete")]
+
+
+def test_a_question_is_rejected_or_skipped_if_the_name_of_its_answer_would_be_too_long(client, name):
+    chat = client.chat(f"{name}/{'é' * 450}")
+    longest = "i" * (1024 - len(chat.answer_stream("i").encode()) + 1)
+    chat.ask(longest, "a")
+    with pytest.raises(InvalidRequest, match="would exceed 1024 bytes"):
+        chat.ask(f"{longest}i", "b")
+    client.stream(chat.name).append({"id": f"{longest}i", "prompt": "b"})
+    chat.ask("c", "c")
+    with answering(client, f"{name}/*", echo):
+        assert ended(chat) == [(longest, "u:a", "complete"), ("c", "u:a a:u:a u:c", "complete")]
+
+
 def test_a_stop_ends_a_delay_that_the_response_does_not_record(client, name):
     def generate(messages, question):
         if question.id == "a":
@@ -217,7 +254,8 @@ def test_invalid_arguments_are_rejected_before_any_request(proxy, proxied):
     for generate in (None, lambda: ["text"]):
         with pytest.raises(InvalidRequest, match="generate must"):
             proxied.answer("bad/*", generate)
-    for option, value in {"turns": -1, "max_attempts": 0, "timeout": 0, "webhook": None, "unknown": 1}.items():
+    options = {"turns": -1, "max_attempts": 0, "timeout": 0, "webhook": None, "content_type": "image/png", "unknown": 1}
+    for option, value in options.items():
         with pytest.raises(InvalidRequest, match=option):
             proxied.answer("bad/*", echo, **{option: value})
     assert proxy.requests == []

@@ -6,7 +6,9 @@ export function dataOf(value: unknown, isJson: boolean): Data {
   if (value instanceof Uint8Array && isJson) throw new TypeError("a JSON stream takes values, not bytes");
   const data = isJson ? JSON.stringify(value) : value;
   if (typeof data !== "string" && !(data instanceof Uint8Array)) {
-    throw new TypeError(`this content type takes ${isJson ? "JSON" : "a string or a Uint8Array"}, not ${typeof value}`);
+    if (isJson) throw new TypeError(`this content type takes JSON, not ${typeof value}`);
+    const remedy = "for other values, set contentType to application/json";
+    throw new TypeError(`this content type takes a string or a Uint8Array, not ${typeof value}; ${remedy}`);
   }
   if (data.length === 0) throw new TypeError("an append must not be empty");
   return data;

@@ -1,7 +1,7 @@
 // The web server's side of a chat: it asks, stops and reads. See chat_worker.ts for the side that answers.
 import type { CancelOptions } from "./cancel.js";
 import { answerStreamOf, bucketOf, type Question } from "./chat_layout.js";
-import { type AnswerContent, contentOf, type LoadedTurn, loadTurns, type Turn } from "./chat_turns.js";
+import { type AnswerContent, contentOf, isRetraction, type LoadedTurn, loadTurns, type Turn } from "./chat_turns.js";
 import { hasCode, requirePositive } from "./error.js";
 import { withHeartbeat } from "./heartbeat.js";
 import type { History, HistoryOptions } from "./history.js";
@@ -34,7 +34,7 @@ export interface ChatFollowOptions extends ChatReadOptions {
 export interface AnswerUpdate extends AnswerContent {
   /** That of the question. */
   id: string;
-  /** Another attempt has begun: discard the answer so far. */
+  /** Another attempt has begun, or the model has retracted a step: this update replaces the answer so far. */
   discard: boolean;
   /** Present in the last update of an answer. */
   closeReason?: CloseReason;
@@ -146,18 +146,26 @@ export class Chat {
     }
   }
 
-  async *#eventsOfTurn({ turn, offset }: LoadedTurn, signal: AbortSignal | undefined): AsyncGenerator<ChatEvent, void> {
+  async *#eventsOfTurn(
+    { turn, values, offset }: LoadedTurn,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<ChatEvent, void> {
     const { prompt, ...answer } = turn;
     const { id, next } = answer;
     yield { question: { id, prompt } };
     if (offset) yield { answer: { ...answer, discard: false } };
     if (answer.closeReason) return;
+    let attempt = values;
     for await (const { type, messages, closeReason } of this.#client.history(this.answerStream(id), {
       from: positionAt(offset),
       signal,
     })) {
-      const discard = type === "deleted";
-      const content = contentOf(messages.map(({ value }) => value));
+      if (type === "deleted") attempt = [];
+      const added = messages.map(({ value }) => value);
+      for (const value of added) attempt.push(value);
+      // An update cannot remove a part of the text, so it repeats what remains.
+      const discard = type === "deleted" || added.some(isRetraction);
+      const content = contentOf(discard ? attempt : added);
       if (messages.length > 0 || discard || closeReason) {
         yield { answer: { id, ...content, discard, closeReason, next } };
       }

@@ -13,6 +13,8 @@ export interface Chunk {
   [field: string]: unknown;
 }
 
+type Delta = Chunk & { delta: string };
+
 /** The `data` of the part `data-ending`, which is the last part of every answer that has ended. */
 export interface ChatEnding {
   closeReason: CloseReason;
@@ -44,9 +46,10 @@ export class AttemptChunks {
 
   convert(value: unknown): Chunk[] {
     if (typeof value === "string") return this.#convertString(value);
+    const delta = asDelta(value);
+    if (delta) return this.#convertDelta(delta);
     const chunk = value as Chunk | null;
-    // The SDK would throw.
-    if (typeof chunk?.type !== "string") return this.#show({ type: "data-value", data: value });
+    if (!isChunk(chunk)) return this.#show({ type: "data-value", data: value });
     switch (chunk.type) {
       case "start-step":
         this.#step++;
@@ -56,7 +59,7 @@ export class AttemptChunks {
         // The model retracts one step, but the SDK removes all of them.
         this.#shown.length = this.#shownBeforeStep;
         this.#ends.clear();
-        return [chunk, ...this.#shown];
+        return [chunk, ...this.#shown.splice(0).flatMap((kept) => this.#show(kept))];
       case "finish-step":
       case "abort":
         return [];
@@ -85,16 +88,23 @@ export class AttemptChunks {
   }
 
   #convertString(delta: string): Chunk[] {
-    if (delta === "") return [];
-    const start = this.#ends.has(`text:${STRINGS}`) ? [] : this.#show({ type: "text-start", id: STRINGS });
-    return [...start, ...this.#show({ type: "text-delta", id: STRINGS, delta })];
+    return delta === "" ? [] : this.#convertDelta({ type: "text-delta", id: STRINGS, delta });
+  }
+
+  /** The SDK throws at a delta whose part is not open, and ignores the rest of the answer. */
+  #convertDelta(chunk: Delta): Chunk[] {
+    const { type, id } = chunk;
+    const kind = type.replace("-delta", "");
+    const start = this.#ends.has(`${kind}:${id}`) ? [] : this.#show({ type: `${kind}-start`, id });
+    return [...start, ...this.#show(chunk)];
   }
 
   #show(chunk: Chunk): Chunk[] {
     const { type, id } = chunk;
     const [, kind, edge] = /^(text|reasoning)-(start|end)$/.exec(type) ?? [];
     if (edge === "start") this.#ends.set(`${kind}:${id}`, { type: `${kind}-end`, id });
-    if (edge === "end") this.#ends.delete(`${kind}:${id}`);
+    // The SDK also throws at the end of a part that is not open.
+    if (edge === "end" && !this.#ends.delete(`${kind}:${id}`)) return [];
     if (!chunk.transient) this.#shown.push(chunk);
     return [chunk];
   }
@@ -112,6 +122,13 @@ export class AttemptChunks {
   }
 }
 
+/** The SDK would throw at other values, or show `undefined`. */
+function isChunk(value: Chunk | null): value is Chunk {
+  if (typeof value?.type !== "string") return false;
+  // `fullStream` has parts of these types too, with other fields.
+  return !value.type.startsWith("tool-input-") || value.toolCallId !== undefined;
+}
+
 function metadataOf({ messageMetadata }: Chunk): Chunk[] {
   return messageMetadata === undefined ? [] : [{ type: "message-metadata", messageMetadata }];
 }
@@ -120,15 +137,19 @@ function metadataOf({ messageMetadata }: Chunk): Chunk[] {
 export function joinDeltas(values: unknown[]): unknown[] {
   const joined: unknown[] = [];
   for (const value of values) {
-    const last = joined.at(-1);
-    const continuesLast = isDelta(last) && isDelta(value) && last.type === value.type && last.id === value.id;
-    if (continuesLast) joined[joined.length - 1] = { ...last, ...value, delta: last.delta + value.delta };
+    const last = asDelta(joined.at(-1));
+    const next = asDelta(value);
+    const continuesLast = last && next && last.type === next.type && last.id === next.id;
+    if (continuesLast) joined[joined.length - 1] = { ...last, ...next, delta: last.delta + next.delta };
     else joined.push(value);
   }
   return joined;
 }
 
-function isDelta(value: unknown): value is Chunk & { delta: string } {
-  const { type, delta } = (value ?? {}) as Partial<Chunk>;
-  return (type === "text-delta" || type === "reasoning-delta") && typeof delta === "string";
+/** The value as a chunk with text or reasoning, if it is one. In a part of `fullStream`, the delta is named `text`. */
+export function asDelta(value: unknown): Delta | undefined {
+  const type = (value as Chunk | null | undefined)?.type;
+  if (type !== "text-delta" && type !== "reasoning-delta") return undefined;
+  const { text, delta = text, ...fields } = value as Chunk;
+  return typeof delta === "string" ? { ...fields, delta } : undefined;
 }

@@ -11,12 +11,24 @@ export interface Question {
 /** An id is one segment of a name, so it cannot reach the answers of another chat. */
 const ID = /^[\w-]{1,128}$/;
 
-export const isId = (id: unknown): boolean => typeof id === "string" && ID.test(id);
+/** The server's limit. */
+const NAME_BYTES_MAX = 1024;
+
+/** Why a question with this id could get no answer in this chat, or nothing if it can. */
+export function problemOfId(chat: string, id: unknown): string | undefined {
+  if (typeof id !== "string" || !ID.test(id)) {
+    return `the id of a question must be 1 to 128 letters, digits, "-" or "_", not ${JSON.stringify(id)}`;
+  }
+  if (new TextEncoder().encode(answersOf(chat) + id).length > NAME_BYTES_MAX) {
+    return `the name of the answer would exceed ${NAME_BYTES_MAX} bytes; shorten the name of the chat or the id`;
+  }
+  return undefined;
+}
 
 /** Any client that may append can store other values in a chat. */
-export function isQuestion(value: unknown): value is Question {
+export function isQuestion(chat: string, value: unknown): value is Question {
   const { id, prompt } = (value ?? {}) as Partial<Question>;
-  return isId(id) && typeof prompt === "string";
+  return typeof prompt === "string" && !problemOfId(chat, id);
 }
 
 /** The bucket of a chat or a pattern, which is also the default id of its subscription. */
@@ -30,12 +42,15 @@ export function bucketOf(name: string): string {
   return bucket;
 }
 
-/** Each bucket of chats has its own bucket of answers, so that equal names in two of them share no answer. */
 export function answerStreamOf(chat: string, id: string): string {
-  if (!isId(id)) {
-    throw new TypeError(`the id of a question must be 1 to 128 letters, digits, "-" or "_", not ${JSON.stringify(id)}`);
-  }
+  const problem = problemOfId(chat, id);
+  if (problem) throw new TypeError(problem);
+  return answersOf(chat) + id;
+}
+
+/** Each bucket of chats has its own bucket of answers, so that equal names in two of them share no answer. */
+function answersOf(chat: string): string {
   const bucket = bucketOf(chat);
   const answers = bucket === "chats" ? "answers" : `${bucket}-answers`;
-  return `${answers}${chat.slice(bucket.length)}/${id}`;
+  return `${answers}${chat.slice(bucket.length)}/`;
 }

@@ -8,7 +8,7 @@
 // Every request can be repeated. The writes are PUT, which a browser does not send from another site without CORS.
 import { Chat, type ChatOptions } from "./chat.js";
 import { joinDeltas } from "./chat_chunks.js";
-import { isId, type Question } from "./chat_layout.js";
+import { problemOfId, type Question } from "./chat_layout.js";
 import { requirePositive } from "./error.js";
 import { withHeartbeat } from "./heartbeat.js";
 import type { Holdfast } from "./holdfast.js";
@@ -63,9 +63,8 @@ export async function serveChat(
   if (!action) return turnsOf(chat, last, signal);
 
   const id = parameters.get(action)!;
-  if (!isId(id)) {
-    return new Response('the id of a question must be 1 to 128 letters, digits, "-" or "_"', { status: 400 });
-  }
+  const problem = problemOfId(name, id);
+  if (problem) return new Response(problem, { status: 400 });
   if (action === "answer") {
     const offset = parameters.get("offset");
     return eventStream((ended) => updatesOf(holdfast, chat.answerStream(id), offset, ended), signal);

@@ -125,6 +125,7 @@ export class HoldfastChatTransport<SdkChunk> {
     rejectRequestOptions(options);
     const question = known ?? { id, prompt, isStored: false, isOpen: true };
     this.#questions.set(id, question);
+    this.#forgetRemoved(messages);
     return this.#streamOf([question], options.abortSignal);
   }
 
@@ -136,6 +137,13 @@ export class HoldfastChatTransport<SdkChunk> {
 
   #open(): PageQuestion[] {
     return [...this.#questions.values()].filter(({ isOpen }) => isOpen);
+  }
+
+  /** An application may remove a message that has failed, and send its text again. */
+  #forgetRemoved(messages: readonly PageMessage[]): void {
+    for (const { id, isStored } of this.#questions.values()) {
+      if (!isStored && !messages.some((message) => message.id === id)) this.#questions.delete(id);
+    }
   }
 
   #streamOf(questions: PageQuestion[], signal: AbortSignal | undefined): ReadableStream<SdkChunk> {
@@ -161,7 +169,7 @@ export class HoldfastChatTransport<SdkChunk> {
 
   async *#chunksOf(questions: PageQuestion[], signal: AbortSignal): AsyncGenerator<Chunk, void> {
     for (const question of questions) {
-      await this.#store(question, signal);
+      await this.#storeInOrder(question, signal);
       yield { type: "start", messageId: answerIdOf(question.id) };
       let attempt = new AttemptChunks();
       for await (const { values = [], discard, closeReason } of this.#route.updates(question.id, signal)) {
@@ -178,6 +186,19 @@ export class HoldfastChatTransport<SdkChunk> {
         if (error && question === questions.at(-1)) yield error;
       }
     }
+  }
+
+  /** An earlier question may have failed, or another stream may be repeating it. This one must not overtake it. */
+  async #storeInOrder(question: PageQuestion, signal: AbortSignal): Promise<void> {
+    if (question.isStored) return;
+    const questions = [...this.#questions.values()];
+    for (const earlier of questions.filter((_, index) => index < questions.indexOf(question))) {
+      await this.#store(earlier, signal).catch((error: unknown) => {
+        // A rejected question has no place in the order.
+        if (!(error instanceof Rejection)) throw error;
+      });
+    }
+    await this.#store(question, signal);
   }
 
   async #store(question: PageQuestion, signal: AbortSignal): Promise<void> {

@@ -1,4 +1,5 @@
 // Loads the answers to many questions in few requests, without waiting for those that are missing or open.
+import { asDelta } from "./chat_chunks.js";
 import { answerStreamOf, isQuestion, type Question } from "./chat_layout.js";
 import { HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import type { CloseReason, Message } from "./message.js";
@@ -8,7 +9,7 @@ import { backoffMs, sleep, throwIfAborted } from "./waiting.js";
 
 /** An answer, or a piece of one. */
 export interface AnswerContent {
-  /** Of a JSON answer: its strings, and the deltas of the AI SDK's text parts. */
+  /** Of a JSON answer: its strings, and the deltas of the AI SDK's text parts, without those of retracted steps. */
   text: string;
   /** The values of a JSON answer other than strings. Absent if there are none. */
   parts?: unknown[];
@@ -51,16 +52,28 @@ interface PlainItem {
 /** Below the default of `http.follow_streams`. */
 const STREAMS_MAX = 100;
 
+const typeOf = (chunk: unknown): unknown => (chunk as { type?: unknown } | null)?.type;
+
+/** Whether the chunk removes the output since the last `start-step`. */
+export const isRetraction = (chunk: unknown): boolean => typeOf(chunk) === "reset-step";
+
+/** Chunks with a retraction must begin where the answer does. */
 export function contentOf(chunks: unknown[]): AnswerContent {
-  const text = chunks.map(textOfChunk).join("");
+  let text = "";
+  let beforeStep = "";
+  for (const chunk of chunks) {
+    if (typeOf(chunk) === "start-step") beforeStep = text;
+    else if (isRetraction(chunk)) text = beforeStep;
+    else text += textOfChunk(chunk);
+  }
   const parts = chunks.filter((chunk) => typeof chunk !== "string");
   return parts.length > 0 ? { text, parts } : { text };
 }
 
 function textOfChunk(chunk: unknown): string {
   if (typeof chunk === "string") return chunk;
-  const { type, delta } = (chunk ?? {}) as { type?: unknown; delta?: unknown };
-  return type === "text-delta" && typeof delta === "string" ? delta : "";
+  const delta = asDelta(chunk);
+  return delta?.type === "text-delta" ? delta.delta : "";
 }
 
 /** Yields a turn for each question among the messages, in their order. */
@@ -70,7 +83,7 @@ export async function* loadTurns(
   messages: Message[],
   signal?: AbortSignal,
 ): AsyncGenerator<LoadedTurn, void> {
-  const questions = messages.filter((message): message is Message<Question> => isQuestion(message.value));
+  const questions = messages.filter((message): message is Message<Question> => isQuestion(chat, message.value));
   for (let start = 0; start < questions.length; start += STREAMS_MAX) {
     const page = questions.slice(start, start + STREAMS_MAX);
     const answers = await loadAnswers(

@@ -5,6 +5,7 @@ import { subscribeToChats } from "./chat_subscription.js";
 import { hasCode, requirePositive } from "./error.js";
 import type { Job } from "./job.js";
 import type { Ending } from "./lifecycle.js";
+import { isJson } from "./message.js";
 import type { RespondOptions } from "./responding.js";
 import type { Source } from "./source.js";
 import type { Transport } from "./transport.js";
@@ -91,11 +92,15 @@ function handlerOf(
     throw new RangeError(`turns must be an integer of at least 0, not ${turns}`);
   }
   if (maxAttempts !== undefined) requirePositive({ maxAttempts });
+  // Neither the conversation nor a page could use bytes.
+  if (contentType !== undefined && !isJson(contentType) && !/^text\/./i.test(contentType)) {
+    throw new TypeError(`contentType must be text/* or application/json, not ${JSON.stringify(contentType)}`);
+  }
   return async (message, job) => {
     const { value, offset } = message;
     const chat = job.stream;
     // No retry could answer it, and the later questions must not wait.
-    if (!isQuestion(value)) {
+    if (!isQuestion(chat, value)) {
       return onError(new TypeError(`skipped the message at ${offset}, which is not a question`), chat);
     }
     // The reads are part of the source, so that their errors count as attempts and finally end the answer.

@@ -103,11 +103,11 @@ const COMMANDS = {
     }
     return holdfast.work(subscription, handler, { concurrency, timeoutMs, signal: shutdown.signal, onError() {} });
   },
-  answer({ holdfast, stream, subscription }, call) {
+  answer({ holdfast, stream, subscription, contentType }, call) {
     const shutdown = new AbortController();
     void call("stopped").then(() => shutdown.abort());
     const generate = async (messages, _, { id }) => pull(call, await call("generate", { question: id, messages }));
-    return holdfast.answer(stream, generate, { subscription, signal: shutdown.signal, onError() {} });
+    return holdfast.answer(stream, generate, { subscription, contentType, signal: shutdown.signal, onError() {} });
   },
   question: (fields) => chatOf(fields).ask(fields.question, fields.question),
   stop: async (fields) => (await chatOf(fields).stop(fields.question)).closeReason,

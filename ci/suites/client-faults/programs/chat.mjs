@@ -42,22 +42,27 @@ export class Chat {
   /** A worker is started again if a fault has prevented its subscription. */
   #answer(client, finished) {
     const callbacks = { stopped: () => finished, generate: (request) => this.#generate(request), next: (index) => this.#next(index) };
-    const work = () => client.call("answer", { ...this.#fields, stream: "chats/*" }, callbacks);
+    const work = () => client.call("answer", { ...this.#fields, stream: "chats/*", contentType: this.#plan.contentType }, callbacks);
     return until(`a worker of ${this.#fields.subscription}`, async () => !(await work()).error, RETRY_MS);
   }
 
   /** Returns the number by which the driver asks for the chunks. */
   #generate({ question, messages }) {
     const { models } = this.#record;
-    const { chunks, failsOnce } = this.#plan.questions.find(({ id }) => id === question);
+    const { chunks, failsOnce, retractsAt } = this.#plan.questions.find(({ id }) => id === question);
     const fails = failsOnce && !models.some((model) => model.question === question);
-    return models.push({ question, messages, remaining: chunks, fails, text: "" }) - 1;
+    return models.push({ question, messages, remaining: chunks, fails, retractsAt, text: "" }) - 1;
   }
 
   async #next(index) {
     const { random } = this.#execution;
     const model = this.#record.models[index];
     await sleep(random.below(100));
+    if (model.remaining === model.retractsAt && model.retracted === undefined) {
+      model.retracted = model.text;
+      model.text = "";
+      return { type: "reset-step" };
+    }
     if (model.remaining === 0 && model.fails) throw new ScriptedError("the model has failed");
     model.isComplete = model.remaining === 0;
     if (model.isComplete) return null;
@@ -90,7 +95,8 @@ export class Chat {
     const { cluster, path } = this.#execution;
     for (const { id } of (await cluster.read(path(STREAM))).values) {
       const { values, outcome } = await cluster.read(`${path(STREAM).replace("/", "-answers/")}/${id}`);
-      this.#record.turns.push({ id, text: values.join(""), outcome });
+      const kept = values.slice(values.findLastIndex((value) => value.type === "reset-step") + 1);
+      this.#record.turns.push({ id, text: kept.join(""), outcome });
     }
   }
 }

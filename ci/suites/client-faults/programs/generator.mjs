@@ -45,7 +45,10 @@ function drawChat(seed) {
     ...draw(1 + below(2), "events"),
     ...draw(below(3), "turns"),
   ];
-  return { questions, steps };
+  const isJson = chance(0.5);
+  // The model retracts its output when this many of its chunks remain.
+  for (const question of isJson ? questions : []) question.retractsAt = below(question.chunks + 1);
+  return { questions, steps, contentType: isJson ? "application/json" : "text/plain" };
 }
 
 export function generate(seed) {

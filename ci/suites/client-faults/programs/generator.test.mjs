@@ -39,6 +39,11 @@ test("chats have every kind of call, and each has a worker and a reader", () => 
   assert(kinds.every((ops) => ops.has("answer") && ops.has("events")));
 });
 
+test("models retract output, in JSON answers only", () => {
+  const retracts = ({ chat }) => chat?.questions.some(({ chunks, retractsAt }) => retractsAt < chunks);
+  assert.deepEqual(new Set(programs.filter(retracts).map(({ chat }) => chat.contentType)), new Set(["application/json"]));
+});
+
 test("handlers catch errors, and workers die before and after the call of the model", () => {
   const questions = programs.flatMap((program) => program.questions);
   const deaths = questions.flatMap(({ deaths = [] }) => deaths.filter(Boolean));

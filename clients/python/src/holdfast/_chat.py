@@ -6,7 +6,7 @@ from typing import Any
 
 from ._cancel import cancel_or_create
 from ._chat_layout import answer_stream_of, bucket_of
-from ._chat_turns import LoadedTurn, Turn, content_of, load_turns
+from ._chat_turns import LoadedTurn, Turn, content_of, is_retraction, load_turns
 from ._errors import Conflict, NotFound, require
 from ._loops import AsyncHistory, read_all
 from ._positions import Position
@@ -101,13 +101,19 @@ class AsyncChat:
         if turn.close_reason:
             return
         stream = self.answer_stream(turn.id)
+        attempt = list(loaded.values)
         async with self._history(stream, position=_position_at(loaded.offset), heartbeat=heartbeat) as answer:
             async for update in answer:
-                discard = update.type == "deleted"
+                if update.type == "deleted":
+                    attempt.clear()
+                attempt += update.values
+                # An event cannot remove a part of the text, so it repeats what remains.
+                discard = update.type == "deleted" or any(map(is_retraction, update.values))
                 if update.type == "heartbeat":
                     yield {}
                 elif update.messages or discard or update.closed:
-                    yield _answer_event(turn, *content_of(update.values), update.close_reason, discard=discard)
+                    text, parts = content_of(attempt if discard else update.values)
+                    yield _answer_event(turn, text, parts, update.close_reason, discard=discard)
 
     @operation
     async def _load(self, messages: list[Message]) -> list[LoadedTurn]:

@@ -2,20 +2,29 @@
 
 import re
 
-from ._errors import require
+from ._errors import invalid, require
 from ._wire import stream_path
 
 # An id is one segment of a name, so it cannot reach the answers of another chat.
 _ID = re.compile(r"[\w-]{1,128}", re.ASCII)
+# The server's limit.
+_MAX_NAME_BYTES = 1024
 
 
-def _is_id(id: object) -> bool:
-    return isinstance(id, str) and _ID.fullmatch(id) is not None
+def _problem_of_id(chat: str, id: object) -> str | None:
+    """Why a question with this id could get no answer in this chat."""
+    if not isinstance(id, str) or not _ID.fullmatch(id):
+        return f"the id of a question must be 1 to 128 letters, digits, '-' or '_', not {id!r}"
+    if len((_answers_of(chat) + id).encode()) > _MAX_NAME_BYTES:
+        return f"the name of the answer would exceed {_MAX_NAME_BYTES} bytes; shorten the name of the chat or the id"
+    return None
 
 
-def is_question(value: object) -> bool:
+def is_question(chat: str, value: object) -> bool:
     """Any client that may append can store other values in a chat."""
-    return isinstance(value, dict) and _is_id(value.get("id")) and isinstance(value.get("prompt"), str)
+    if not isinstance(value, dict):
+        return False
+    return isinstance(value.get("prompt"), str) and not _problem_of_id(chat, value.get("id"))
 
 
 def bucket_of(name: str) -> str:
@@ -29,8 +38,13 @@ def bucket_of(name: str) -> str:
 
 
 def answer_stream_of(chat: str, id: str) -> str:
+    if problem := _problem_of_id(chat, id):
+        raise invalid(problem)
+    return _answers_of(chat) + id
+
+
+def _answers_of(chat: str) -> str:
     """Each bucket of chats has its own bucket of answers, so that equal names in two of them share no answer."""
-    require(_is_id(id), f"the id of a question must be 1 to 128 letters, digits, '-' or '_', not {id!r}")
     bucket = bucket_of(chat)
     answers = "answers" if bucket == "chats" else f"{bucket}-answers"
-    return f"{answers}{chat.removeprefix(bucket)}/{id}"
+    return f"{answers}{chat.removeprefix(bucket)}/"

@@ -22,7 +22,7 @@ class Turn:
     id: str
     prompt: str
     text: str
-    """Of a JSON answer: its strings, and the deltas of the AI SDK's text parts."""
+    """Of a JSON answer: its strings, and the deltas of the AI SDK's text parts, without those of retracted steps."""
     parts: list[Any]
     """The values of a JSON answer other than strings."""
     close_reason: str | None
@@ -34,6 +34,8 @@ class Turn:
 @dataclass(frozen=True)
 class LoadedTurn:
     turn: Turn
+    values: list[Any]
+    """The answer as it is stored. A turn lacks the order of strings and parts."""
     offset: str | None
     """The offset at which the answer continues, unless its stream is missing."""
 
@@ -46,18 +48,37 @@ class _Answer:
 
 
 def content_of(chunks: list[Any]) -> tuple[str, list[Any]]:
-    """The text and the parts of an answer, or of a piece of one."""
-    return "".join(map(_text_of, chunks)), [chunk for chunk in chunks if not isinstance(chunk, str)]
+    """The text and the parts of an answer, or of a piece of one that has no retraction."""
+    pieces: list[str] = []
+    step_start = 0
+    for chunk in chunks:
+        if _type_of(chunk) == "start-step":
+            step_start = len(pieces)
+        elif is_retraction(chunk):
+            del pieces[step_start:]
+        else:
+            pieces.append(_text_of(chunk))
+    return "".join(pieces), [chunk for chunk in chunks if not isinstance(chunk, str)]
 
 
-def _text_of(chunk: object) -> str:
-    text = chunk.get("delta") if isinstance(chunk, dict) and chunk.get("type") == "text-delta" else chunk
+def is_retraction(chunk: object) -> bool:
+    """Whether the chunk removes the output since the last `start-step`."""
+    return _type_of(chunk) == "reset-step"
+
+
+def _type_of(chunk: object) -> object:
+    return chunk.get("type") if isinstance(chunk, dict) else None
+
+
+def _text_of(chunk: Any) -> str:
+    # In a part of the AI SDK's `fullStream`, the delta is named `text`.
+    text = chunk.get("delta", chunk.get("text")) if _type_of(chunk) == "text-delta" else chunk
     return text if isinstance(text, str) else ""
 
 
 async def load_turns(transport: Transport, chat: str, messages: list[Message]) -> list[LoadedTurn]:
     """A turn for each question among the messages, in their order."""
-    questions = [message for message in messages if is_question(message.value)]
+    questions = [message for message in messages if is_question(chat, message.value)]
     streams = [answer_stream_of(chat, question.value["id"]) for question in questions]
     answers: dict[str, _Answer] = {}
     for start in range(0, len(streams), _MAX_STREAMS):
@@ -67,7 +88,7 @@ async def load_turns(transport: Transport, chat: str, messages: list[Message]) -
         answer = answers[stream]
         text, parts = content_of(answer.chunks)
         turn = Turn(question.value["id"], question.value["prompt"], text, parts, answer.close_reason, question.next)
-        turns.append(LoadedTurn(turn, answer.offset))
+        turns.append(LoadedTurn(turn, answer.chunks, answer.offset))
     return turns
 
 

@@ -17,7 +17,7 @@ from ._runtime import Interrupted, in_thread, log, run_blocking
 from ._stop import until_overdue, watch_stop
 from ._transport import Transport, operation
 from ._wake import Handler
-from ._wire import Message
+from ._wire import Message, is_json
 
 
 @dataclass(frozen=True)
@@ -72,6 +72,10 @@ class Answerer:
         require(isinstance(self._turns, int) and self._turns >= 0, f"turns must be at least 0, not {self._turns!r}")
         for name, value in _pick(options, "concurrency", "timeout", "max_attempts").items():
             require(value is None or value > 0, f"{name} must be positive, not {value}")
+        # Neither the conversation nor a page could use bytes.
+        content_type = options.get("content_type", "text/plain")
+        is_readable = is_json(content_type) or content_type.lower().startswith("text/")
+        require(is_readable, f"content_type must be text/* or application/json, not {content_type!r}")
 
     @operation
     async def subscribe(self) -> None:
@@ -136,7 +140,7 @@ def _takes_question(generate: Generate) -> bool:
 
 
 def _answer_stream(message: Message, job: Job) -> str | None:
-    if is_question(message.value):
+    if is_question(job.stream, message.value):
         return answer_stream_of(job.stream, message.value["id"])
     # No retry could answer it, and the later questions must not wait.
     log.error("skipped the message of %r at %s, which is not a question", job.stream, message.offset)

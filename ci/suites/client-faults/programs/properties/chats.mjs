@@ -9,7 +9,7 @@ export const CHAT_PROPERTIES = {
     const ids = (turns) => turns.map(({ id }) => id).sort();
     if (!isDeepStrictEqual(ids(chat.turns), ids(program.chat.questions))) yield `the chat has the questions ${ids(chat.turns)}`;
     for (const { id, text, outcome } of chat.turns) {
-      const authors = chat.models.filter((model) => model.question === id && model.text.startsWith(text));
+      const authors = chat.models.filter((model) => model.question === id && [model.text, model.retracted].some((all) => all?.startsWith(text)));
       const hasCause = {
         complete: authors.some((model) => model.isComplete && model.text === text),
         cancelled: calls.some(({ op, question }) => op === "stop" && question === id),
