@@ -37,6 +37,25 @@ fn requirements(path: &str) -> Vec<String> {
 }
 
 #[test]
+fn every_installed_manifest_has_a_lock_file_that_git_does_not_ignore() {
+    let files = repository_files();
+    let is_installed = |manifest: &&String| manifest.starts_with("ci/") || manifest.starts_with("clients/");
+    let mut broken = Vec::new();
+    for (name, lock_name) in [
+        ("package.json", "package-lock.json"),
+        ("requirements.txt", "requirements.lock"),
+    ] {
+        for manifest in files_named(name).iter().filter(is_installed) {
+            let lock = manifest.replace(name, lock_name);
+            if !files.contains(&lock) {
+                broken.push(format!("{lock} is missing or ignored"));
+            }
+        }
+    }
+    assert_none(broken, RELOCK);
+}
+
+#[test]
 fn lock_files_name_no_registry() {
     let mut broken = Vec::new();
     for lock in files_named("package-lock.json") {
