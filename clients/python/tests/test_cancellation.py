@@ -148,3 +148,18 @@ def test_close_of_a_loop(outage):
             until(lambda: outage.requests)
             loop.close()
             assert updates.result() == []
+
+
+def test_a_stop_cancels_an_asynchronous_source_of_the_blocking_api(client, name):
+    closed = threading.Event()
+
+    async def silent():
+        try:
+            yield "a"
+            client.cancel(f"{name}/1")
+            await asyncio.Event().wait()
+        finally:
+            closed.set()
+
+    assert client.respond(f"{name}/1", silent).close_reason == "cancelled"
+    assert closed.wait(60)

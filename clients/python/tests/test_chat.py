@@ -86,6 +86,68 @@ async def test_both_apis_accept_each_kind_of_function(client, aclient, name, gen
         assert ended(chat) == TWO_TURNS
 
 
+def test_the_blocking_api_runs_all_answers_on_one_event_loop(client, name):
+    loops = set()
+
+    async def generate(messages, question):
+        loops.add(asyncio.get_running_loop())
+        if question.id == "exit":
+            raise SystemExit
+        return echo(messages)
+
+    with answering(client, f"{name}/*", generate, max_attempts=1):
+        assert ended(asked(client, f"{name}/1", "exit", "a", "b")) == [("exit", "", "failed"), *TWO_TURNS]
+    assert len(loops) == 1
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_stop_releases_the_chat_of_a_silent_model(client, name, is_async):
+    began, released, closed = threading.Event(), threading.Event(), threading.Event()
+
+    def blocking(_, question):
+        if question.id == "a":
+            began.set()
+            released.wait()
+        yield question.id
+
+    async def asynchronous(_, question):
+        if question.id == "a":
+            began.set()
+            try:
+                await asyncio.Event().wait()
+            finally:
+                closed.set()
+        yield question.id
+
+    chat = asked(client, f"{name}/1", "a", "b")
+    with answering(client, f"{name}/*", asynchronous if is_async else blocking, timeout=None):
+        try:
+            began.wait()
+            chat.stop("a")
+            assert ended(chat) == [("a", "", "cancelled"), ("b", "b", "complete")]
+            assert closed.is_set() == is_async
+        finally:
+            released.set()
+
+
+async def test_blocking_models_do_not_share_the_executor_of_the_application(client, aclient, name):
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+    together, stop = threading.Barrier(3), asyncio.Event()
+
+    def generate(messages):
+        together.wait(60)
+        yield from echo(messages)
+
+    chats = [asked(client, f"{name}/{number}", "a") for number in range(together.parties)]
+    worker = asyncio.create_task(aclient.answer(f"{name}/*", generate, stop=stop, max_attempts=1))
+    for chat in chats:
+        while not chat.read()[0].close_reason:
+            await asyncio.sleep(0.02)
+    stop.set()
+    await worker
+    assert [ended(chat) for chat in chats] == [TWO_TURNS[:1]] * len(chats)
+
+
 async def test_a_turn_is_followed_through_its_attempts_and_resumed(client, aclient, name):
     chat, shown, stop = aclient.chat(f"{name}/1"), asyncio.Event(), asyncio.Event()
 

@@ -41,7 +41,7 @@ export class Chat {
 
   /** A worker is started again if a fault has prevented its subscription. */
   #answer(client, finished) {
-    const callbacks = { stopped: () => finished, generate: (request) => this.#generate(request), next: (index) => this.#next(index) };
+    const callbacks = { stopped: () => finished, generate: (request) => this.#generate(request), next: (index) => this.#next(index, finished) };
     const work = () => client.call("answer", { ...this.#fields, stream: "chats/*", contentType: this.#plan.contentType }, callbacks);
     return until(`a worker of ${this.#fields.subscription}`, async () => !(await work()).error, RETRY_MS);
   }
@@ -49,12 +49,12 @@ export class Chat {
   /** Returns the number by which the driver asks for the chunks. */
   #generate({ question, messages }) {
     const { models } = this.#record;
-    const { chunks, failsOnce, retractsAt } = this.#plan.questions.find(({ id }) => id === question);
+    const { chunks, failsOnce, retractsAt, fallsSilent } = this.#plan.questions.find(({ id }) => id === question);
     const fails = failsOnce && !models.some((model) => model.question === question);
-    return models.push({ question, messages, remaining: chunks, fails, retractsAt, text: "" }) - 1;
+    return models.push({ question, messages, remaining: chunks, fails, retractsAt, fallsSilent, text: "" }) - 1;
   }
 
-  async #next(index) {
+  async #next(index, finished) {
     const { random } = this.#execution;
     const model = this.#record.models[index];
     await sleep(random.below(100));
@@ -63,6 +63,7 @@ export class Chat {
       model.text = "";
       return { type: "reset-step" };
     }
+    if (model.remaining === 0 && model.fallsSilent) await finished;
     if (model.remaining === 0 && model.fails) throw new ScriptedError("the model has failed");
     model.isComplete = model.remaining === 0;
     if (model.isComplete) return null;

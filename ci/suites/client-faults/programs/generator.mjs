@@ -48,6 +48,9 @@ function drawChat(seed) {
   const isJson = chance(0.5);
   // The model retracts its output when this many of its chunks remain.
   for (const question of isJson ? questions : []) question.retractsAt = below(question.chunks + 1);
+  // Only the stop ends such an answer, and the later questions depend on it.
+  const isStopped = ({ id }) => steps.some(({ op, question }) => op === "stop" && question === id);
+  for (const question of questions.filter(isStopped)) question.fallsSilent = chance(0.7);
   return { questions, steps, contentType: isJson ? "application/json" : "text/plain" };
 }
 

@@ -7,10 +7,10 @@ from typing import Any, Concatenate, TypeVar, overload
 from typing_extensions import Self, Unpack
 
 from ._chat import LAST, AsyncChat, ChatEvent
-from ._chat_worker import Answerer, AnswerOptions, Generate, PoolOptions, Receiver
+from ._chat_worker import AnswerOptions, AsyncReceiver, Generate, PoolOptions, Receiver
 from ._client import AsyncHoldfast, Client
 from ._loops import Follow, History
-from ._runtime import Coro, Remote, T, io_loop, run_blocking
+from ._runtime import Coro, Remote, T, io_loop, run_blocking, shared_loop
 from ._stream import AsyncStream, StreamInfo
 from ._subscription import AsyncSubscription
 from ._transport import P, Transport
@@ -171,18 +171,20 @@ class Holdfast(Client):
         With the URL `webhook`, it returns a receiver instead: a function from the header `Webhook-Signature` and the
         raw body to the JSON body for the response.
         """
-        answerer = Answerer(self._transport, pattern, generate, options)
-        handler = answerer.blocking_handler(self.respond)
-        run_blocking(self._transport.operate(answerer.subscribe))
+        # All answers share a loop, because the pooled connections of an SDK belong to one. Unlike in `respond()`, a
+        # blocking source gets a thread of its own, so that a stop does not wait for its next chunk.
+        loop = shared_loop()
+        answering = self._transport.operate(lambda: self._async.answer(pattern, generate, **options))
+        receiver: AsyncReceiver | None = run_blocking(answering, loop)
+        if receiver is None:
+            return None
 
         def receive(signature: str | None, body: bytes | str) -> dict[str, Any]:
-            webhook = self.verify_webhook(answerer.subscription, signature, body)
-            return self.handle_webhook(webhook, handler, timeout=answerer.timeout)
+            # The process may have forked since, so the loop is looked up again.
+            loop = shared_loop()
+            return run_blocking(self._transport.operate(lambda: receiver(signature, body)), loop)
 
-        if answerer.webhook:
-            return receive
-        self.work(answerer.subscription, handler, timeout=answerer.timeout, **answerer.pool)
-        return None
+        return receive
 
     def list_streams(self, prefix: str) -> Iterator[StreamInfo]:
         """Yields the streams of a bucket, or those with a prefix such as `rooms/team-`, sorted by name."""

@@ -13,7 +13,7 @@ from ._chat_layout import answer_stream_of, bucket_of, is_question
 from ._chat_subscription import subscribe_to_chats
 from ._errors import invalid, require
 from ._job import Job
-from ._runtime import Interrupted, in_thread, log, run_blocking
+from ._runtime import Coro, Interrupted, in_thread, log
 from ._stop import until_overdue, watch_stop
 from ._transport import Transport, operation
 from ._wake import Handler
@@ -31,7 +31,7 @@ class QuestionContext:
 
 
 Generate = Callable[[Conversation], object] | Callable[[Conversation, QuestionContext], object]
-AsyncReceiver = Callable[[str | None, bytes | str], Awaitable[dict[str, Any]]]
+AsyncReceiver = Callable[[str | None, bytes | str], Coro[dict[str, Any]]]
 Receiver = Callable[[str | None, bytes | str], dict[str, Any]]
 
 
@@ -50,7 +50,7 @@ class PoolOptions(AnswerOptions, total=False):
 
 
 class Answerer:
-    """One call of `answer()`, for both APIs. It rejects invalid arguments, whose errors would recur in every job."""
+    """One call of `answer()`. It rejects invalid arguments, whose errors would recur in every job."""
 
     def __init__(self, transport: Transport, pattern: str, generate: Generate, options: dict[str, Any]) -> None:
         is_webhook = "webhook" in options
@@ -86,7 +86,7 @@ class Answerer:
         with watch_stop(stop.is_set, stopping), suppress(Interrupted):
             await until_overdue(subscribing, stopping, self._transport.settings.timeout)
 
-    def async_handler(self, respond: Callable[..., Awaitable[object]]) -> Handler:
+    def handler(self, respond: Callable[..., Awaitable[object]]) -> Handler:
         generate = self._generate
         is_async = inspect.iscoroutinefunction(generate) or inspect.isasyncgenfunction(generate)
 
@@ -100,17 +100,6 @@ class Answerer:
 
             if stream := _answer_stream(message, job):
                 await respond(stream, source, job=job, **self._response)
-
-        return handle
-
-    def blocking_handler(self, respond: Callable[..., object]) -> Handler:
-        def handle(message: Message, job: Job) -> None:
-            def source() -> object:
-                arguments = run_blocking(self._transport.operate(lambda: self._arguments(message, job)))
-                return self._generate(*arguments)
-
-            if stream := _answer_stream(message, job):
-                respond(stream, source, job=job, **self._response)
 
         return handle
 

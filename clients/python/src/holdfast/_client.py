@@ -104,7 +104,7 @@ class AsyncHoldfast(Client):
         raw body to the JSON body for the response.
         """
         answerer = Answerer(self._transport, pattern, generate, options)
-        handler = answerer.async_handler(self.respond)
+        handler = answerer.handler(self.respond)
         await answerer.subscribe()
 
         async def receive(signature: str | None, body: bytes | str) -> dict[str, Any]:

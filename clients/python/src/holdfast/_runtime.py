@@ -83,7 +83,7 @@ class Promise(Future[T]):
         self.set_running_or_notify_cancel()
 
 
-class _IoThread(NamedTuple):
+class _LoopThread(NamedTuple):
     loop: asyncio.AbstractEventLoop
     executor: _DaemonThreads
     patched_modules: set[str]
@@ -91,7 +91,8 @@ class _IoThread(NamedTuple):
 
 
 # By process id.
-_io_threads: dict[int, _IoThread] = {}
+_io_threads: dict[int, _LoopThread] = {}
+_shared_threads: dict[int, _LoopThread] = {}
 
 
 def _standard_loop() -> asyncio.AbstractEventLoop:
@@ -101,7 +102,7 @@ def _standard_loop() -> asyncio.AbstractEventLoop:
     return asyncio.SelectorEventLoop()
 
 
-def _run_io_thread(started: Promise[None]) -> None:
+def _run_loop_thread(threads: dict[int, _LoopThread], started: Promise[None]) -> None:
     is_green = _greenlets.are_threads_green()
     try:
         # Created here, because a selector or socket of gevent belongs to the native thread that has created it.
@@ -109,32 +110,44 @@ def _run_io_thread(started: Promise[None]) -> None:
     except Exception as error:  # noqa: BLE001
         started.set_exception(error)
         return
-    own = _IoThread(loop, _DaemonThreads(), _greenlets.patched_modules())
+    own = _LoopThread(loop, _DaemonThreads(), _greenlets.patched_modules())
     loop.set_default_executor(own.executor)
     # Several first calls may each have started a thread.
-    chosen = _io_threads.setdefault(os.getpid(), own)
+    chosen = threads.setdefault(os.getpid(), own)
     started.set_result(None)
     if chosen is not own:
         loop.close()
     elif is_green:
         _greenlets.run_forever(loop)
     else:
-        loop.run_forever()
+        while True:
+            # asyncio lets these escape from a task of the application, which has failed with them.
+            with suppress(KeyboardInterrupt, SystemExit):
+                loop.run_forever()
 
 
-def _io_thread() -> _IoThread:
+def _loop_thread(threads: dict[int, _LoopThread], name: str) -> _LoopThread:
     """Starts it on first use, and again in a forked process."""
     pid = os.getpid()
-    if pid not in _io_threads:
+    if pid not in threads:
         _greenlets.require_host_thread()
         started = Promise[None]()
-        threading.Thread(target=_run_io_thread, args=[started], name="holdfast-io", daemon=True).start()
+        threading.Thread(target=_run_loop_thread, args=[threads, started], name=name, daemon=True).start()
         started.result()
-    return _io_threads[pid]
+    return threads[pid]
+
+
+def _io_thread() -> _LoopThread:
+    return _loop_thread(_io_threads, "holdfast-io")
 
 
 def io_loop() -> asyncio.AbstractEventLoop:
     return _io_thread().loop
+
+
+def shared_loop() -> asyncio.AbstractEventLoop:
+    """An event loop for the coroutines of an application that has none. It lasts, as the connections of an SDK do."""
+    return _loop_thread(_shared_threads, "holdfast-shared").loop
 
 
 def require_supported_runtime(application: asyncio.AbstractEventLoop | None) -> None:
@@ -229,8 +242,11 @@ async def run_async(coroutine: Coro[T]) -> T:
     return task.result()
 
 
-def run_blocking(coroutine: Coro[T]) -> T:
-    """Runs a coroutine on the I/O thread. An exception from a signal handler cancels it, and waits for its cleanup."""
+def run_blocking(coroutine: Coro[T], application: asyncio.AbstractEventLoop | None = None) -> T:
+    """Runs a coroutine on the I/O thread. An exception from a signal handler cancels it, and waits for its cleanup.
+
+    Without the loop `application`, each asynchronous callback gets a loop of its own, which it may block.
+    """
     with _closed_on_error(coroutine):
         require_application_thread()
     callbacks: Inbox[_Task | None] = Inbox()
@@ -250,7 +266,7 @@ def run_blocking(coroutine: Coro[T]) -> T:
             except Exception as error:  # noqa: BLE001
                 future.set_exception(_ordinary(error))
 
-    remote = Remote(io_loop(), run(), None)
+    remote = Remote(io_loop(), run(), application)
     remote.finished.add_done_callback(lambda _: callbacks.put(None))
     try:
         serve()
@@ -312,7 +328,7 @@ async def call_back(
     coroutine = result if inspect.iscoroutine(result) else _await(result)
     loop = application_loop.get()
     if loop is None or loop.is_closed():
-        return await call_back(_run_on_new_loop, coroutine, on_cancel=on_cancel)
+        return await _call_on_new_loop(coroutine, on_cancel)
     remote = Remote(loop, coroutine, loop)
     task = await _wait(asyncio.wrap_future(remote.finished), on_cancel, remote.cancel)
     if task.cancelled():
@@ -322,6 +338,23 @@ async def call_back(
     if error := task.exception():
         raise _ordinary(error)
     return task.result()
+
+
+async def _call_on_new_loop(coroutine: Coro[T], on_cancel: Callable[[], None]) -> T:
+    cancellation = Promise[None]()
+
+    async def run() -> T:
+        task = spawn(coroutine)
+
+        def cancel_task(_: object) -> None:
+            with suppress(RuntimeError):  # The loop is closed.
+                task.get_loop().call_soon_threadsafe(task.cancel)
+
+        cancellation.add_done_callback(cancel_task)
+        return await task
+
+    threaded = spawn(asyncio.to_thread(_run_on_new_loop, run()))
+    return await _wait(threaded, on_cancel, lambda: cancellation.set_result(None))
 
 
 def _run_on_new_loop(coroutine: Coro[T]) -> T:
@@ -336,9 +369,7 @@ def _run_on_new_loop(coroutine: Coro[T]) -> T:
 
 
 async def in_thread(function: Callable[..., T], *args: Any) -> T:
-    """`asyncio.to_thread` for the event loop of the application."""
-    if _greenlets.is_standard_executor_safe():
-        return await asyncio.to_thread(function, *args)
+    """Unlike `asyncio.to_thread`, it takes none of the application's few threads, which a source holds for long."""
     context = contextvars.copy_context()
     call: Future[T] = _io_thread().executor.submit(context.run, function, *args)
     return await asyncio.wrap_future(call)

@@ -73,6 +73,26 @@ def main() -> None:
     with Holdfast(secure_url, tls=ssl.create_default_context(cafile=certificate)) as secure:
         assert secure.stream(f"{name}/answer").read() == ["question"]
 
+    def answer_with(generate) -> None:
+        answered = threading.Event()
+        worker = gevent.spawn(client.answer, f"{name}-chats/*", generate, stop=answered)
+        chat = client.chat(f"{name}-chats/{generate.__name__}")
+        chat.ask("1", "abc")
+        while not chat.read()[0].close_reason:
+            gevent.sleep(0.02)
+        answered.set()
+        worker.get()
+        assert chat.read()[0].text == "abc"
+
+    def plain(messages):
+        return map(query, messages[-1]["content"])
+
+    async def coroutine(messages):
+        return blocking_source()
+
+    answer_with(plain)
+    answer_with(coroutine)
+
     numbers = client.stream(f"{name}/numbers")
     numbers.create()
     with numbers.writer(max_buffer_bytes=1) as writer:
