@@ -301,6 +301,13 @@ def test_an_existing_subscription_keeps_its_tuning_or_is_rejected_with_the_cause
     assert client.subscription(name).status()["lease_ttl_ms"] == 60_000
 
 
+def test_the_default_subscription_has_a_bounded_wake_stream(client, name):
+    chat = asked(client, f"{name}/1", "a")
+    with answering(client, f"{name}/*", echo, subscription=None, content_type="text/markdown; charset=utf-8"):
+        assert ended(chat) == TWO_TURNS[:1]
+    assert client.request("HEAD", f"/v1/stream/wake/{name}").headers["stream-retention-age"] == "3600"
+
+
 def test_invalid_arguments_are_rejected_before_any_request(proxy, proxied):
     chat = proxied.chat("bad/1")
     for id in ("", "a/b", "..", "a\n", None):
@@ -316,8 +323,10 @@ def test_invalid_arguments_are_rejected_before_any_request(proxy, proxied):
     for generate in (None, lambda: ["text"]):
         with pytest.raises(InvalidRequest, match="generate must"):
             proxied.answer("bad/*", generate)
-    options = {"turns": -1, "max_attempts": 0, "timeout": 0, "webhook": None, "content_type": "image/png", "unknown": 1}
-    for option, value in options.items():
+    invalid = {"turns": -1, "max_attempts": 0, "timeout": 0, "webhook": None, "unknown": 1}
+    wrong_types = {"max_attempts": 2.5, "concurrency": None, "timeout": "5", "content_type": None}
+    not_text = [("content_type", "json"), ("content_type", "application/x-ndjson")]
+    for option, value in [*invalid.items(), *wrong_types.items(), *not_text]:
         with pytest.raises(InvalidRequest, match=option):
             proxied.answer("bad/*", echo, **{option: value})
     assert proxy.requests == []

@@ -36,7 +36,7 @@ Receiver = Callable[[str | None, bytes | str], dict[str, Any]]
 
 
 class AnswerOptions(TypedDict, total=False):
-    subscription: str
+    subscription: str | None
     turns: int
     timeout: float | None
     max_attempts: int
@@ -61,7 +61,8 @@ class Answerer:
         self._pattern = pattern
         self._generate: Callable[..., Any] = generate
         self._takes_question = _takes_question(generate)
-        self.subscription: str = options.get("subscription", bucket_of(pattern))
+        bucket = bucket_of(pattern)
+        self.subscription: str = options.get("subscription") or bucket
         self.webhook: str | None = options.get("webhook")
         self.timeout: float | None = options.get("timeout", 300)
         self.pool: dict[str, Any] = {"concurrency": 16} | _pick(options, "concurrency", "stop", "worker")
@@ -69,13 +70,7 @@ class Answerer:
         self._response = _pick(options, "content_type", "max_attempts")
         # An unset variable must not turn a receiver into a worker, which would never return.
         require(not is_webhook or bool(self.webhook), f"webhook must be a URL, not {self.webhook!r}")
-        require(isinstance(self._turns, int) and self._turns >= 0, f"turns must be at least 0, not {self._turns!r}")
-        for name, value in _pick(options, "concurrency", "timeout", "max_attempts").items():
-            require(value is None or value > 0, f"{name} must be positive, not {value}")
-        # Neither the conversation nor a page could use bytes.
-        content_type = options.get("content_type", "text/plain")
-        is_readable = is_json(content_type) or content_type.lower().startswith("text/")
-        require(is_readable, f"content_type must be text/* or application/json, not {content_type!r}")
+        _require_valid(options)
 
     @operation
     async def subscribe(self) -> None:
@@ -109,6 +104,27 @@ class Answerer:
         messages = await conversation_of(self._transport, job.stream, message, self._turns)
         question = QuestionContext(message.value["id"], message.value["prompt"], job.stream, job)
         return [messages, question] if self._takes_question else [messages]
+
+
+def _require_valid(options: dict[str, Any]) -> None:
+    for name, value in options.items():
+        match name:
+            case "turns":
+                is_valid = isinstance(value, int) and value >= 0
+                expected = "an integer of at least 0"
+            case "concurrency" | "max_attempts":
+                is_valid = isinstance(value, int) and value > 0
+                expected = "a positive integer"
+            case "timeout":
+                is_valid = value is None or (isinstance(value, int | float) and value > 0)
+                expected = "a positive number or None"
+            case "content_type":
+                # Neither the conversation nor a page could use bytes.
+                is_valid = isinstance(value, str) and (is_json(value) or value.lower().startswith("text/"))
+                expected = "text/* or application/json"
+            case _:
+                continue
+        require(is_valid, f"{name} must be {expected}, not {value!r}")
 
 
 def _pick(options: dict[str, Any], *names: str) -> dict[str, Any]:
