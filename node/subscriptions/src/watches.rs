@@ -197,7 +197,7 @@ impl Subscriptions {
     /// removal, and no subscription would remove it again.
     pub(super) async fn check_watches(self: Arc<Self>, group: GroupId) -> Result<(), SubscriptionError> {
         let view = self.leaders.groups.view(group);
-        let mut leftovers = Leftovers::new();
+        let mut leftovers = Leftovers::default();
         loop {
             let mut watches: Vec<Watch> = view.subscription_catalog(|catalog| catalog.unconfirmed().cloned().collect());
             if watches.is_empty() {

@@ -378,7 +378,7 @@ fn deletion_result(last: Result<BucketOutcome, WriteError>, held: u64) -> Result
 /// Finishes deletions whose request has given up, as long as this node leads group 0.
 pub(crate) async fn finish_deletions(buckets: Arc<Buckets>) {
     let groups = &buckets.leaders.groups;
-    let mut leftovers = Leftovers::new();
+    let mut leftovers = Leftovers::default();
     loop {
         rt::sleep(CHECK_EVERY).await;
         leftovers.next_round();

@@ -12,14 +12,16 @@ pub struct Leftovers<K> {
     seen: BTreeMap<K, Instant>,
 }
 
-impl<K: Ord> Leftovers<K> {
-    pub fn new() -> Self {
+impl<K> Default for Leftovers<K> {
+    fn default() -> Self {
         Self {
             before: BTreeMap::new(),
             seen: BTreeMap::new(),
         }
     }
+}
 
+impl<K: Ord> Leftovers<K> {
     /// Begins a round. Items that were not seen in the last one are forgotten.
     pub fn next_round(&mut self) {
         self.before = std::mem::take(&mut self.seen);
@@ -41,7 +43,7 @@ mod tests {
     #[test]
     fn an_item_ages_as_long_as_every_round_sees_it() {
         net_testkit::run(async {
-            let mut leftovers = Leftovers::new();
+            let mut leftovers = Leftovers::default();
             for item in [1, 2] {
                 assert!(leftovers.age(item) < Duration::from_millis(5), "it is new");
             }

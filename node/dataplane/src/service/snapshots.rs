@@ -65,7 +65,7 @@ impl Reader {
         let (http, groups) = (&self.leaders.config.http, &self.leaders.groups);
         // The longest that lies between two parts of a body that is not too slow, and the time to store one.
         let timeout = http.stall_timeout * 2 + http.request_deadline;
-        let mut leftovers = Leftovers::new();
+        let mut leftovers = Leftovers::default();
         loop {
             rt::sleep(timeout / CHECKS).await;
             leftovers.next_round();

@@ -61,7 +61,7 @@ enum TokenState {
 /// Finishes what forks left over in the groups that this node leads, until it is dropped.
 pub(crate) async fn reconcile(forks: Arc<Forks>) {
     let groups = &forks.reader.leaders.groups;
-    let mut leftovers = Leftovers::new();
+    let mut leftovers = Leftovers::default();
     loop {
         rt::sleep(EVERY).await;
         leftovers.next_round();
