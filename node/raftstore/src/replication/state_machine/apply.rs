@@ -420,7 +420,6 @@ impl StateMachine {
             rows.put_subscription_rows(&mut changes.batch, std::mem::take(&mut changes.subscriptions));
         }
         std::mem::take(&mut changes.buckets).put(rows, &mut changes.batch);
-        changes.put_counters(state);
         state
             .position
             .put(&mut changes.batch, self.group, changes.has_new_membership);

@@ -93,8 +93,8 @@ impl<'a> Changes<'a> {
         self.rows.index.write(std::mem::take(&mut self.batch))
     }
 
-    /// Puts the rows of the objects and segments whose live bytes have changed so far.
-    pub(super) fn put_counters(&mut self, state: &mut GroupState) {
+    /// Puts the rows of the objects and segments whose live bytes have changed.
+    fn put_counters(&mut self, state: &mut GroupState) {
         self.objects.sort_unstable();
         self.objects.dedup();
         self.segments.sort_unstable();

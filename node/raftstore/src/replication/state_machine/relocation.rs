@@ -100,7 +100,6 @@ impl StateMachine {
             changes.release_live(state, parts[0].at.segment, bytes, parts.len() as u64);
         }
         changes.add_live(state, copy.segment, run.joined.len.into(), 0);
-        changes.put_counters(state);
         state.unflushed_bytes += run.joined.len as usize;
         let ends: Vec<_> = run.joined.append_ends(run.end).collect();
         run.joined.location = Location::Journal(copy);
