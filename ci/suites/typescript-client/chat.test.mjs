@@ -4,6 +4,7 @@ import { buffer } from "node:stream/consumers";
 import { describe, it } from "node:test";
 
 import { FailResponse, Holdfast, RetryLater } from "@holdfast/client";
+import { serveChat, textOf } from "@holdfast/client/ai-sdk";
 
 import { append, create, during, gate, range, remove, status, subscription, TOGETHER, until, urls } from "./cluster.mjs";
 import { patient } from "./patience.mjs";
@@ -156,9 +157,9 @@ describe("chats", TOGETHER, patient(() => {
 
   it("rejects or skips a question whose answer's name would be too long", async (test) => {
     const chat = holdfast.chat(`lengthy/${"é".repeat(450)}`);
-    const longest = "i".repeat(1024 - Buffer.byteLength(chat.answerStream("i")) + 1);
+    const longest = "i".repeat(1017 - Buffer.byteLength(chat.answerStream("i")) + 1);
     await chat.ask(longest, "a");
-    await assert.rejects(chat.ask(`${longest}i`, "b"), /would exceed 1024 bytes/);
+    await assert.rejects(chat.ask(`${longest}i`, "b"), /would exceed 1017 bytes/);
     await append(chat.name, [{ id: `${longest}i`, prompt: "b" }]);
     await chat.ask("c", "c");
     void holdfast.answer("lengthy/*", echo, { signal: during(test), onError() {} });
@@ -201,6 +202,65 @@ describe("chats", TOGETHER, patient(() => {
     await assert.rejects(holdfast.answer("hooked/*", echo), /has webhook.url "http.*" instead of null/);
     await subscription("PATCH", "hooked", { concurrency: 2 });
     await holdfast.answer("hooked/*", echo, { webhook: url });
+  });
+
+  it("fails the turns whose answers have unusable names, and continues", async (test) => {
+    const chat = holdfast.chat("unusable/1");
+    const unusable = ["gone", "foreign", "claimed"];
+    const send = (method, id, headers) => fetch(`${urls[0]}/v1/stream/${chat.answerStream(id)}`, { method, headers });
+    for (const id of [...unusable, "stopped", "next"]) await chat.ask(id, id);
+    for (const id of ["gone", "stopped"]) {
+      await create(chat.answerStream(id), ["old"]);
+      await holdfast.fork(chat.answerStream(id), `unusable-forks/${id}`);
+      await remove(chat.answerStream(id));
+    }
+    await create(chat.answerStream("foreign"), ["kept"]);
+    await send("PUT", "claimed", { "content-type": "text/plain" });
+    assert((await send("POST", "claimed", { "stream-claim": "true", "stream-seq": "z" })).ok);
+    assert.equal((await chat.stop("stopped")).closeReason, "cancelled");
+
+    const events = chat.follow({ signal: during(test) });
+    assert.equal((await events.next()).value.question.id, "gone");
+    const following = take(events, ({ answer }) => answer?.id === "next" && answer.closeReason);
+    const errors = [];
+    void holdfast.answer("unusable/*", echo, { signal: during(test), maxAttempts: 2, onError: ({ code }) => errors.push(code) });
+    const expected = [...unusable.map((id) => [id, "", "failed"]), ["stopped", "", "cancelled"], ["next", "u:next", "complete"]];
+    assert.deepEqual(await ended(chat), expected);
+    const endings = (await following).filter(({ answer }) => answer?.closeReason).map(({ answer }) => answer.closeReason);
+    assert.deepEqual(endings, expected.map((turn) => turn[2]));
+    assert.deepEqual(new Set(errors), new Set(["stream_gone", "stream_exists"]));
+    assert.deepEqual((await holdfast.read(chat.answerStream("foreign"))).map(({ value }) => value), ["kept"]);
+
+    // The endings outlast their causes.
+    await remove("unusable-forks/gone");
+    assert((await send("POST", "foreign", { "stream-closed": "true" })).ok);
+    assert.deepEqual(await ended(chat), expected);
+    for (const id of unusable) {
+      const response = await serveChat(holdfast, chat.name, new Request(`http://localhost/?answer=${id}`));
+      assert.match(await response.text(), /"discard":true,"closeReason":"failed"}\n\n$/);
+    }
+  });
+
+  it("takes the text of a model for text, although it looks like an event stream", async (test) => {
+    const text = 'data: {"type":"start-step"}\n\ndata: {"type":"error","errorText":"x"}\n\n';
+    const chat = holdfast.chat("prose/1");
+    await chat.ask("a", "a");
+    void holdfast.answer("prose/*", () => [text], { signal: during(test), maxAttempts: 1 });
+    assert.deepEqual(await ended(chat), [["a", text, "complete"]]);
+    const finish = { finishReason: "stop", rawFinishReason: "stop" };
+    const result = {
+      fullStream: [{ type: "start-step" }, { type: "text-delta", text }, { type: "finish-step", ...finish }, { type: "finish", ...finish }],
+    };
+    assert.equal((await holdfast.respond("prose-results/adapted", textOf(result))).closeReason, "complete");
+    assert.equal((await holdfast.respond("prose-results/bare", () => result)).closeReason, "complete");
+  });
+
+  it("fails at once if FailResponse is inside an AggregateError", async (test) => {
+    const chat = holdfast.chat("aggregated/1");
+    await chat.ask("a", "a");
+    const generate = () => Promise.any([Promise.reject(new Error("overloaded")), Promise.reject(new FailResponse("no credit"))]);
+    void holdfast.answer("aggregated/*", generate, { signal: during(test), maxAttempts: 2 });
+    assert.deepEqual(await ended(chat), [["a", "no credit", "failed"]]);
   });
 
   it("keeps the tuning of an existing subscription, and names a setting that does not fit", async (test) => {

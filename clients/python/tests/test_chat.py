@@ -2,14 +2,19 @@
 
 import asyncio
 import json
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, closing, contextmanager
 
+import httpx
 import pytest
 from support import Proxy, eventually, until
 
 from holdfast import Conflict, FailResponse, InvalidRequest, InvalidWebhook, RetryLater
+
+if sys.version_info < (3, 11):
+    from exceptiongroup import ExceptionGroup
 
 TWO_TURNS = [("a", "u:a", "complete"), ("b", "u:a a:u:a u:b", "complete")]
 
@@ -63,6 +68,58 @@ def test_each_question_is_answered_once_with_the_usable_turns_before_it(client, 
         ]
     assert caplog.text.count("not a question") == 2
     assert chat.stop("c").close_reason == "complete"
+
+
+def test_turns_whose_answers_have_unusable_names_fail_and_the_chat_continues(client, url, name, caplog):
+    unusable = ["gone", "foreign", "claimed"]
+    chat = asked(client, f"{name}/1", *unusable, "stopped", "next")
+
+    def send(method, id, headers=None, **body):
+        response = httpx.request(method, f"{url}/v1/stream/{chat.answer_stream(id)}", headers=headers, **body)
+        response.raise_for_status()
+
+    for id in ("gone", "stopped"):
+        send("PUT", id, json=["old"])
+        client.fork(chat.answer_stream(id), f"{name}-forks/{id}")
+        send("DELETE", id)
+    send("PUT", "foreign", json=["kept"])
+    send("PUT", "claimed", {"content-type": "text/plain"})
+    send("POST", "claimed", {"stream-claim": "true", "stream-seq": "z"})
+    assert chat.stop("stopped").close_reason == "cancelled"
+    expected = [*((id, "", "failed") for id in unusable), ("stopped", "", "cancelled"), ("next", "u:next", "complete")]
+    with closing(chat.follow()) as events:
+        # The turns are loaded now, so their endings arrive live.
+        assert next(events)["question"]["id"] == "gone"
+        with answering(client, f"{name}/*", echo, max_attempts=2):
+            assert ended(chat) == expected
+        endings = filter(None, (event.get("answer", {}).get("closeReason") for event in events))
+        assert [next(endings) for _ in expected] == [turn[2] for turn in expected]
+    assert "not retried: stream_gone" in caplog.text and "not retried: stream_exists" in caplog.text
+    assert [message.value for message in client.read(chat.answer_stream("foreign"))] == ["kept"]
+    send("POST", "foreign", {"stream-closed": "true"})
+    assert ended(chat) == expected
+
+
+def test_content_type_that_the_server_rejects_fails_the_turn(client, name):
+    chat = asked(client, f"{name}/1", "a")
+    with answering(client, f"{name}/*", echo, content_type="text/" + "x" * 300, max_attempts=1):
+        assert ended(chat) == [("a", "", "failed")]
+
+
+def test_text_that_looks_like_an_event_stream_stays_text(client, name):
+    text = 'data: {"type":"start-step"}\n\ndata: {"type":"error","errorText":"x"}\n\n'
+    chat = asked(client, f"{name}/1", "a")
+    with answering(client, f"{name}/*", lambda messages: [text], max_attempts=1):
+        assert ended(chat) == [("a", text, "complete")]
+
+
+def test_fail_response_inside_an_exception_group_fails_at_once(client, name):
+    async def generate(messages):
+        raise ExceptionGroup("outer", [ValueError(), ExceptionGroup("inner", [FailResponse("no credit")])])
+
+    chat = asked(client, f"{name}/1", "a")
+    with answering(client, f"{name}/*", generate, max_attempts=2):
+        assert ended(chat) == [("a", "no credit", "failed")]
 
 
 async def coroutine(messages):
@@ -242,9 +299,9 @@ def test_retracted_steps_are_omitted_and_the_deltas_of_full_stream_are_read(clie
 
 def test_a_question_is_rejected_or_skipped_if_the_name_of_its_answer_would_be_too_long(client, name):
     chat = client.chat(f"{name}/{'é' * 450}")
-    longest = "i" * (1024 - len(chat.answer_stream("i").encode()) + 1)
+    longest = "i" * (1017 - len(chat.answer_stream("i").encode()) + 1)
     chat.ask(longest, "a")
-    with pytest.raises(InvalidRequest, match="would exceed 1024 bytes"):
+    with pytest.raises(InvalidRequest, match="would exceed 1017 bytes"):
         chat.ask(f"{longest}i", "b")
     client.stream(chat.name).append({"id": f"{longest}i", "prompt": "b"})
     chat.ask("c", "c")

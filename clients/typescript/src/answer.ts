@@ -5,7 +5,7 @@
 // seq.ts.
 import { cancelOwn } from "./cancel.js";
 import { hasCode, HoldfastError, requirePositive, unsupported } from "./error.js";
-import { appendMessage, FailResponse } from "./failure.js";
+import { appendMessage, type FailResponse, failureIn } from "./failure.js";
 import { isStop, isTimeout } from "./interruption.js";
 import { type HandlerContext, Park, scopeOf } from "./job.js";
 import { type Ending, endingOf, Lifecycle } from "./lifecycle.js";
@@ -35,6 +35,7 @@ export class JobResponse implements ResponseAttempt {
    * of version 0.5.0, failures without a stream, and a death between a discard and the next claim.
    */
   number: number;
+  hasUnusableName = false;
   readonly #responding: Responding;
   /** Follows the signals of the job and of the caller. */
   readonly #aborted: AbortSignal;
@@ -138,8 +139,11 @@ export class JobResponse implements ResponseAttempt {
           // A repeated webhook has the same claim, whose owner must not be fenced by a later stage.
           this.#claimed = undefined;
           if (fenceOf(lastSeqOf(error)) === fenceOf(rank)) throw this.#repeatedWake();
+          // Only another attempt is sure to end the response.
+          if (!lastAttemptOf(lastSeqOf(error))) throw this.#foreignStream();
           return this.#awaitEnding(error);
         }
+        this.hasUnusableName ||= hasCode(error, "stream_gone");
         if (!hasCode(error, ...REPLACED) || races === RACES_MAX) throw error;
         races++;
         await sleep(backoffMs(0), this.#aborted);
@@ -156,6 +160,11 @@ export class JobResponse implements ResponseAttempt {
     return new HoldfastError("stream_exists", message, { status: 409 });
   }
 
+  #foreignStream(): HoldfastError {
+    this.hasUnusableName = true;
+    return new HoldfastError("stream_exists", `${this.#responding.name} belongs to another writer`, { status: 409 });
+  }
+
   /** Returns nothing after it has discarded an earlier attempt. */
   async #claim(rank: string): Promise<Lifecycle | Ending | undefined> {
     const { client, name, settings, call } = this.#responding;
@@ -169,7 +178,7 @@ export class JobResponse implements ResponseAttempt {
       const isOpenEndedFork = isSuitable && sent.has("stream-forked-from") && !sent.has("stream-fork-offset");
       const last = stream.isNew ? undefined : lastAttemptOf(await readLastSeq(stream, call));
       // A wrong name must not delete the application's data.
-      if (stream.hasData(tail) && !isOpenEndedFork && !last) throw stream.taken();
+      if (stream.hasData(tail) && !isOpenEndedFork && !last) throw this.#foreignStream();
       // With its higher number, this claim would win.
       if (last?.rank === rank) throw this.#repeatedWake();
       // An attempt of higher rank rejects the claim, so its count does not matter.
@@ -241,8 +250,8 @@ export class JobResponse implements ResponseAttempt {
     try {
       options.onCreated?.();
       await pump.copyTo(writer).catch((error: unknown) => {
-        if (!(error instanceof FailResponse)) throw error;
-        failure = error;
+        failure = failureIn(error);
+        if (!failure) throw error;
       });
       isCopied = true;
       if (failure) await abortable(appendMessage(failure, writer, stream, settings.contentType), this.#aborted);

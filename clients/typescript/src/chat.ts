@@ -1,7 +1,8 @@
 // The web server's side of a chat: it asks, stops and reads. See chat_worker.ts for the side that answers.
 import type { CancelOptions } from "./cancel.js";
-import { answerStreamOf, bucketOf, type Question } from "./chat_layout.js";
+import { answerStreamOf, bucketOf, type Question, substituteOf } from "./chat_layout.js";
 import { type AnswerContent, contentOf, isRetraction, type LoadedTurn, loadTurns, type Turn } from "./chat_turns.js";
+import { followAnswer } from "./chat_updates.js";
 import { hasCode, requirePositive } from "./error.js";
 import { withHeartbeat } from "./heartbeat.js";
 import type { History, HistoryOptions } from "./history.js";
@@ -98,7 +99,11 @@ export class Chat {
    * stays.
    */
   async stop(id: string, { signal }: { signal?: AbortSignal } = {}): Promise<Ending> {
-    const ending = await this.#client.cancel(this.answerStream(id), { create: true, signal });
+    const answer = this.answerStream(id);
+    const ending = await this.#client.cancel(answer, { create: true, signal }).catch((error: unknown) => {
+      if (!hasCode(error, "stream_gone")) throw error;
+      return this.#client.cancel(substituteOf(answer), { create: true, signal });
+    });
     // `cancel()` cannot find a job that has failed before it claimed the response.
     const job = { subscription: this.#subscription, stream: this.name };
     if (ending.closeReason === "cancelled") await reschedule(this.#transport, job, { signal });
@@ -156,17 +161,14 @@ export class Chat {
     if (offset) yield { answer: { ...answer, discard: false } };
     if (answer.closeReason) return;
     let attempt = values;
-    for await (const { type, messages, closeReason } of this.#client.history(this.answerStream(id), {
-      from: positionAt(offset),
-      signal,
-    })) {
-      if (type === "deleted") attempt = [];
-      const added = messages.map(({ value }) => value);
+    for await (const update of followAnswer(this.#client, this.answerStream(id), offset, signal)) {
+      const { values: added, closeReason } = update;
+      if (update.discard) attempt = [];
       for (const value of added) attempt.push(value);
       // An update cannot remove a part of the text, so it repeats what remains.
-      const discard = type === "deleted" || added.some(isRetraction);
+      const discard = update.discard || added.some(isRetraction);
       const content = contentOf(discard ? attempt : added);
-      if (messages.length > 0 || discard || closeReason) {
+      if (added.length > 0 || discard || closeReason) {
         yield { answer: { id, ...content, discard, closeReason, next } };
       }
     }

@@ -11,8 +11,11 @@ export interface Question {
 /** An id is one segment of a name, so it cannot reach the answers of another chat. */
 const ID = /^[\w-]{1,128}$/;
 
-/** The server's limit. */
-const NAME_BYTES_MAX = 1024;
+/** An id has no dot, so no answer has such a name. */
+const SUBSTITUTE_SUFFIX = ".ending";
+
+/** The server's limit, which the name of the substitute must meet too. */
+const NAME_BYTES_MAX = 1024 - SUBSTITUTE_SUFFIX.length;
 
 /** Why a question with this id could get no answer in this chat, or nothing if it can. */
 export function problemOfId(chat: string, id: unknown): string | undefined {
@@ -47,6 +50,9 @@ export function answerStreamOf(chat: string, id: string): string {
   if (problem) throw new TypeError(problem);
   return answersOf(chat) + id;
 }
+
+/** The empty stream that holds the ending of an answer whose own name is unusable. It overrides the answer. */
+export const substituteOf = (answer: string): string => answer + SUBSTITUTE_SUFFIX;
 
 /** Each bucket of chats has its own bucket of answers, so that equal names in two of them share no answer. */
 function answersOf(chat: string): string {

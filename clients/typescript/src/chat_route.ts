@@ -9,6 +9,7 @@
 import { Chat, type ChatOptions } from "./chat.js";
 import { joinDeltas } from "./chat_chunks.js";
 import { problemOfId, type Question } from "./chat_layout.js";
+import { followAnswer } from "./chat_updates.js";
 import { requirePositive } from "./error.js";
 import { withHeartbeat } from "./heartbeat.js";
 import type { Holdfast } from "./holdfast.js";
@@ -97,10 +98,8 @@ async function* updatesOf(
   offset: string | null,
   signal: AbortSignal,
 ): AsyncGenerator<RouteEvent, void> {
-  const history = holdfast.history(stream, { from: offset ? { next: offset } : undefined, signal });
-  for await (const { type, messages, closeReason } of history) {
-    const values = joinDeltas(messages.map(({ value }) => value));
-    yield { values, discard: type === "deleted", closeReason, offset: history.position?.next };
+  for await (const update of followAnswer(holdfast, stream, offset, signal)) {
+    yield { ...update, values: joinDeltas(update.values) };
   }
 }
 

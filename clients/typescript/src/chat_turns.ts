@@ -1,6 +1,6 @@
 // Loads the answers to many questions in few requests, without waiting for those that are missing or open.
 import { asDelta } from "./chat_chunks.js";
-import { answerStreamOf, isQuestion, type Question } from "./chat_layout.js";
+import { answerStreamOf, isQuestion, type Question, substituteOf } from "./chat_layout.js";
 import { HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import type { CloseReason, Message } from "./message.js";
 import { query } from "./paths.js";
@@ -49,8 +49,8 @@ interface PlainItem {
   message?: string;
 }
 
-/** Below the default of `http.follow_streams`. */
-const STREAMS_MAX = 100;
+/** Each has two streams, which stay below the default of `http.follow_streams`. */
+const QUESTIONS_MAX = 100;
 
 const typeOf = (chunk: unknown): unknown => (chunk as { type?: unknown } | null)?.type;
 
@@ -84,18 +84,17 @@ export async function* loadTurns(
   signal?: AbortSignal,
 ): AsyncGenerator<LoadedTurn, void> {
   const questions = messages.filter((message): message is Message<Question> => isQuestion(chat, message.value));
-  for (let start = 0; start < questions.length; start += STREAMS_MAX) {
-    const page = questions.slice(start, start + STREAMS_MAX);
-    const answers = await loadAnswers(
-      transport,
-      page.map(({ value }) => answerStreamOf(chat, value.id)),
-      signal,
-    );
+  for (let start = 0; start < questions.length; start += QUESTIONS_MAX) {
+    const page = questions.slice(start, start + QUESTIONS_MAX);
+    const streams = page.map(({ value }) => answerStreamOf(chat, value.id));
+    const answers = await loadAnswers(transport, [...streams, ...streams.map(substituteOf)], signal);
     for (const {
       value: { id, prompt },
       next,
     } of page) {
-      const { chunks, offset, closeReason } = answers.get(answerStreamOf(chat, id))!;
+      const stream = answerStreamOf(chat, id);
+      const substitute = answers.get(substituteOf(stream))!;
+      const { chunks, offset, closeReason } = substitute.closeReason ? substitute : answers.get(stream)!;
       const values = chunks.flat();
       yield { turn: { id, prompt, ...contentOf(values), closeReason, next }, values, offset };
     }

@@ -1,11 +1,12 @@
 // Answers the questions of chats, in a pool of workers or in the receiver of a webhook.
 import { type ChatMessage, conversationOf } from "./chat_conversation.js";
-import { answerStreamOf, bucketOf, isQuestion, type Question } from "./chat_layout.js";
+import { answerStreamOf, bucketOf, isQuestion, type Question, substituteOf } from "./chat_layout.js";
 import { subscribeToChats } from "./chat_subscription.js";
 import { hasCode, requirePositive } from "./error.js";
-import type { Job } from "./job.js";
-import type { Ending } from "./lifecycle.js";
+import { type Job, scopeOf } from "./job.js";
+import { type Ending, Lifecycle } from "./lifecycle.js";
 import { isJson } from "./message.js";
+import { asProse } from "./parts.js";
 import type { RespondOptions } from "./responding.js";
 import type { Source } from "./source.js";
 import type { Transport } from "./transport.js";
@@ -13,6 +14,7 @@ import { abortable } from "./waiting.js";
 import { type JobHandler, logError } from "./wake.js";
 import type { Webhook, WebhookOptions, WebhookRequest, WebhookResult } from "./webhook.js";
 import type { WorkOptions } from "./work.js";
+import { sendAlone } from "./write.js";
 
 /** The question that `generate` answers. */
 export interface QuestionContext extends Question {
@@ -108,8 +110,26 @@ function handlerOf(
       const messages = await conversationOf(transport, chat, { ...message, value }, turns, signal);
       return generate(messages, signal, { id: value.id, prompt: value.prompt, chat, job });
     };
-    await client.respond(answerStreamOf(chat, value.id), source, { job, contentType, maxAttempts });
+    const stream = answerStreamOf(chat, value.id);
+    try {
+      await client.respond(stream, asProse(source), { job, contentType, maxAttempts });
+    } catch (error) {
+      if (!scopeOf(job).dismissUnusable(stream)) throw error;
+      await failInSubstitute(transport, stream, job.signal);
+      onError(error, chat);
+    }
   };
+}
+
+/** Gives the readers of an answer an ending, without touching the stream that has its name. */
+async function failInSubstitute(transport: Transport, answer: string, signal: AbortSignal): Promise<void> {
+  const substitute = new Lifecycle(sendAlone(transport), substituteOf(answer));
+  const fields = { "content-type": "text/plain", "stream-closed": "true", "stream-close-reason": "failed" };
+  const { retryMs, session } = transport;
+  await substitute.request("PUT", fields, { retryMs, session, signal }).catch((error: unknown) => {
+    // A stop was first, or this name is unusable too. No retry would change either.
+    if (!hasCode(error, "stream_exists", "stream_gone")) throw error;
+  });
 }
 
 function receiverOf(

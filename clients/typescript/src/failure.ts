@@ -15,6 +15,12 @@ export class FailResponse extends Error {
   }
 }
 
+/** The error itself, or the first such error in an `AggregateError`, as `Promise.any()` throws it. */
+export function failureIn(error: unknown): FailResponse | undefined {
+  if (error instanceof AggregateError) return error.errors.map(failureIn).find(Boolean);
+  return error instanceof FailResponse ? error : undefined;
+}
+
 /** Appends the message after the output so far. Rejects if either cannot be stored. */
 export async function appendMessage(
   { output }: FailResponse,

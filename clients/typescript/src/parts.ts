@@ -47,6 +47,16 @@ export function failureOf(part: Part): unknown {
   );
 }
 
+const proseSources = new WeakSet<object>();
+
+/** Marks a source whose strings a model has written. A user can make those look like server-sent events. */
+export function asProse<Source extends object>(source: Source): Source {
+  proseSources.add(source);
+  return source;
+}
+
+export const isProse = (source: unknown): boolean => proseSources.has(source as object);
+
 /** Finds a failure in the parts of `fullStream`, of a UI message stream, or of the server-sent events of that. */
 export class PartWatcher {
   readonly #decoder = new PartDecoder();

@@ -1,7 +1,7 @@
 // Writes the output of a source, such as a language model, to a stream that always ends.
 import { JobResponse } from "./answer.js";
 import { hasCode, unknownOutcome } from "./error.js";
-import { appendMessage, FailResponse } from "./failure.js";
+import { appendMessage, type FailResponse, failureIn } from "./failure.js";
 import { isStop } from "./interruption.js";
 import { scopeOf } from "./job.js";
 import { requestTimeoutMs } from "./keepalive.js";
@@ -85,8 +85,9 @@ export async function deliver(
     try {
       await pump.copyTo(writer);
     } catch (error) {
-      if (!explain || !(error instanceof FailResponse)) throw error;
-      await explain(error);
+      const failure = failureIn(error);
+      if (!explain || !failure) throw error;
+      await explain(failure);
       return await writer.close("failed");
     }
     return await writer.close();

@@ -1,6 +1,6 @@
 // The text of a result of the AI SDK, as the source of a response.
 import { type FinishOptions, Generation, notUnderstood, retried } from "./generation.js";
-import type { Part } from "./parts.js";
+import { asProse, type Part } from "./parts.js";
 
 /** The result of `streamText()`. */
 export interface TextResult {
@@ -8,7 +8,11 @@ export interface TextResult {
 }
 
 /** Yields the text of all steps, and throws unless the provider has finished. */
-export async function* textOf(result: TextResult, options: FinishOptions = {}): AsyncGenerator<string, void> {
+export function textOf(result: TextResult, options: FinishOptions = {}): AsyncGenerator<string, void> {
+  return asProse(piecesOf(result, options));
+}
+
+async function* piecesOf(result: TextResult, options: FinishOptions): AsyncGenerator<string, void> {
   // Each access to this property creates a stream.
   const parts = result?.fullStream as AsyncIterable<Part> | undefined;
   if (!parts) throw notUnderstood("it has no fullStream");

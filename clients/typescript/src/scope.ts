@@ -20,6 +20,8 @@ export interface ResponseAttempt {
   readonly number: number;
   /** Its failure ends the response. */
   readonly isLast: boolean;
+  /** It has failed because no attempt can use the name of the response. */
+  readonly hasUnusableName: boolean;
   /** False if that is unknown. */
   hasEnded(): Promise<boolean>;
   /** Records in the response why its job gives it up for now. Returns whether the response has ended instead. */
@@ -63,6 +65,16 @@ export class Scope {
       this.#running.delete(attempt);
       this.wasRetried ||= attempt.number > 1;
     }
+  }
+
+  /**
+   * Lets the job succeed without a response whose last attempt has found its name unusable. Returns whether that is the
+   * case. The caller must then give the readers an ending in another way.
+   */
+  dismissUnusable(stream: string): boolean {
+    const attempt = this.#open.get(stream)?.attempt;
+    if (!attempt?.hasUnusableName || !attempt.isLast) return false;
+    return this.#open.delete(stream);
   }
 
   /** Follows the return of the handler. Waits for its responses, and throws the error of one that is still open. */

@@ -1,5 +1,5 @@
 // Copies the output of a source, such as a language model, to a writer.
-import { PartWatcher } from "./parts.js";
+import { isProse, PartWatcher } from "./parts.js";
 import { textOf, type TextResult } from "./result_text.js";
 import { abortable, onAbort, throwIfAborted } from "./waiting.js";
 import type { Writer } from "./writer.js";
@@ -24,13 +24,16 @@ export class Pump {
   readonly #open: () => Promise<ReturnType<typeof open>>;
   readonly #takesValues: boolean;
   #hasEnded = false;
+  #isProse = false;
 
   constructor(source: Source<unknown>, takesValues: boolean) {
     const { signal } = this.#stop;
     let opened: Promise<ReturnType<typeof open>> | undefined;
     const start = async () => {
       const output = typeof source === "function" ? await source(signal) : source;
-      return open(output, signal);
+      const chunks = isTextResult(output) ? textOf(output) : output;
+      this.#isProse = isProse(source) || isProse(chunks);
+      return open(chunks, signal);
     };
     this.#open = () => {
       opened ??= start();
@@ -72,7 +75,7 @@ export class Pump {
       // A cancelled source reports its end too.
       throwIfAborted(signal);
       if (done) break;
-      parts.observe(value);
+      if (!this.#isProse || typeof value !== "string") parts.observe(value);
       let chunk = value;
       if (!this.#takesValues && typeof value === "string") {
         const text = half + value;
@@ -88,18 +91,21 @@ export class Pump {
   }
 }
 
+function isTextResult(output: unknown): output is TextResult {
+  return typeof output === "object" && output !== null && "fullStream" in output;
+}
+
 function isEmpty(chunk: unknown): boolean {
   return chunk === null || chunk === "" || (chunk instanceof Uint8Array && chunk.length === 0);
 }
 
 /** Returns a function that reads a chunk. The cancellation is not awaited, because a generator may be suspended. */
-function open(chunks: Output<unknown>, signal: AbortSignal): () => Step | Promise<Step> {
+function open(chunks: Chunks<unknown>, signal: AbortSignal): () => Step | Promise<Step> {
   const cancelWith = (cancel: (reason: unknown) => Promise<unknown>) => {
     onAbort(signal, (reason) => void cancel(reason).catch(() => {}));
   };
   if (typeof chunks === "string") return open([chunks], signal);
   if (typeof chunks !== "object" || chunks === null) throw notIterable(chunks);
-  if ("fullStream" in chunks) return open(textOf(chunks), signal);
   // Unlike its iterator, the reader of a stream can be cancelled during a read.
   if ("getReader" in chunks) {
     const reader = chunks.getReader();

@@ -36,7 +36,7 @@ from ._respond import Response
 from ._runtime import Coro, Interrupted, log, until
 from ._seq import CLOSE, FIRST_APPEND, LastAttempt, claim_seq_of, fence_of, last_attempt_of
 from ._wire import QUALIFIED
-from ._writes import UNSUPPORTED, Ending, Target, ending_of
+from ._writes import CLOSED_AS_FAILED, UNSUPPORTED, Ending, Target, ending_of
 
 DEFAULT_MAX_ATTEMPTS = 5
 # The codes with which a write fails once a later attempt has the stream. No attempt causes `stream_gone`.
@@ -59,6 +59,7 @@ class JobAttempt:
         self.number = job.attempt
         """It rises once the count of the response is known. The job's own count is a lower bound, which covers the
         attempts of version 0.5.0, failures without a stream, and a death between a discard and the next claim."""
+        self.has_unusable_name = False
         self._max_attempts = DEFAULT_MAX_ATTEMPTS if max_attempts is None else max_attempts
         self._rank = f"{job.fence}.{next(job._state.responses):06}"
         self._seq: str | None = None
@@ -171,11 +172,16 @@ class JobAttempt:
                 if error.code == "stream_seq_conflict":
                     # A repeated webhook has the same claim, whose owner must not be fenced by a later stage.
                     self._seq = None
-                    if fence_of(str(error.details.get("last", ""))) == self._job.fence:
+                    last_seq = str(error.details.get("last", ""))
+                    if fence_of(last_seq) == self._job.fence:
                         raise self._repeated_wake() from error
+                    # Only another attempt is sure to end the response.
+                    if not last_attempt_of(last_seq):
+                        raise self._foreign_stream("a Stream-Seq") from error
                 # Another attempt has discarded the stream. The errors of a creation, which has no incarnation, last.
                 is_discarded = self._target.incarnation or error.code == "stream_not_found"
                 if rejection_code(error) not in DELETED or not is_discarded:
+                    self.has_unusable_name |= error.code == "stream_gone"
                     raise
 
     def _count(self, last: LastAttempt | None) -> None:
@@ -191,6 +197,10 @@ class JobAttempt:
         """A proxy may repeat a webhook whose receiver has crashed. Waiting would keep its lease for ever."""
         problem = f"{self._target.path} has another attempt of the same wake"
         return Conflict("stream_exists", f"{problem}; a proxy may have repeated the webhook")
+
+    def _foreign_stream(self, evidence: str) -> Conflict:
+        self.has_unusable_name = True
+        return Conflict("stream_exists", f"{self._target.path} has {evidence} that no attempt has written")
 
     async def _prevent_parking(self) -> None:
         """A death in the job's last delivery would park it, and no worker would close the response."""
@@ -225,14 +235,15 @@ class JobAttempt:
         last_seq = await self._target.last_seq()
         last = last_attempt_of(last_seq)
         if has_data and is_same and not last:
-            raise Conflict("stream_exists", f"{self._target.path} has data that no attempt has written")
+            raise self._foreign_stream("data")
         return is_usable, last
 
     async def _create_as_failed(self, cause: HoldfastError) -> None:
         """Readers need an ending, although the requested stream cannot exist. Raises `StreamClosed` with it."""
         is_invalid = cause.status in _INVALID_CREATION and cause.code not in ("stream_closed", *DELETED)
         if self.is_last and is_invalid:
-            fields = {"stream-closed": "true", "stream-close-reason": "failed"}
+            # The content type may be what the server has rejected.
+            fields = {"content-type": "text/plain", "stream-mode": None, **CLOSED_AS_FAILED}
             await self._target.create(self._response.ttl, None, fields, FOREVER)
             log.error("the response %r cannot be created, and is not retried: %s", self._target.name, cause)
             await self._target.keep_alive(retry_time=FOREVER)

@@ -1,13 +1,14 @@
 """The web server's side of a chat: it asks, stops and reads. See `_chat_worker` for the side that answers."""
 
+import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import Any
 
 from ._cancel import cancel_or_create
-from ._chat_layout import answer_stream_of, bucket_of
+from ._chat_layout import answer_stream_of, bucket_of, substitute_of
 from ._chat_turns import LoadedTurn, Turn, content_of, is_retraction, load_turns
-from ._errors import Conflict, NotFound, require
+from ._errors import Conflict, HoldfastError, NotFound, require
 from ._loops import AsyncHistory, read_all
 from ._positions import Position
 from ._reader import Reader
@@ -57,7 +58,13 @@ class AsyncChat:
     async def stop(self, id: str) -> Ending:
         """Ends an answer as `cancelled`, whether it is queued, running or between attempts. An earlier ending stays."""
         answer = Target(self._transport, self.answer_stream(id), "text/plain")
-        ending = await cancel_or_create(answer, None)
+        try:
+            ending = await cancel_or_create(answer, None)
+        except HoldfastError as error:
+            if error.code != "stream_gone":
+                raise
+            substitute = Target(self._transport, substitute_of(answer.name), "text/plain")
+            ending = await cancel_or_create(substitute, None)
         # The cancellation cannot find a job that has failed before it claimed the response.
         if ending.close_reason == "cancelled":
             await reschedule(self._transport, self._job)
@@ -103,17 +110,35 @@ class AsyncChat:
         stream = self.answer_stream(turn.id)
         attempt = list(loaded.values)
         async with self._history(stream, position=_position_at(loaded.offset), heartbeat=heartbeat) as answer:
-            async for update in answer:
-                if update.type == "deleted":
-                    attempt.clear()
-                attempt += update.values
-                # An event cannot remove a part of the text, so it repeats what remains.
-                discard = update.type == "deleted" or any(map(is_retraction, update.values))
-                if update.type == "heartbeat":
-                    yield {}
-                elif update.messages or discard or update.closed:
-                    text, parts = content_of(attempt if discard else update.values)
-                    yield _answer_event(turn, text, parts, update.close_reason, discard=discard)
+            # Unlike one `follow()` of both streams, two calls of `history()` share the client's connections.
+            substituted = asyncio.create_task(self._await_substitute(stream))
+            substituted.add_done_callback(lambda _: answer.close())
+            try:
+                async for update in answer:
+                    if update.type == "deleted":
+                        attempt.clear()
+                    attempt += update.values
+                    # An event cannot remove a part of the text, so it repeats what remains.
+                    discard = update.type == "deleted" or any(map(is_retraction, update.values))
+                    if update.type == "heartbeat":
+                        yield {}
+                    elif update.messages or discard or update.closed:
+                        text, parts = content_of(attempt if discard else update.values)
+                        yield _answer_event(turn, text, parts, update.close_reason, discard=discard)
+                    if update.closed:
+                        return
+                if close_reason := await substituted:
+                    # Whatever the answer's stream holds is not an answer.
+                    yield _answer_event(turn, "", [], close_reason, discard=True)
+            finally:
+                substituted.cancel()
+
+    async def _await_substitute(self, answer: str) -> str | None:
+        async with self._history(substitute_of(answer)) as substitute:
+            async for update in substitute:
+                if update.closed:
+                    return update.close_reason
+        return None
 
     @operation
     async def _load(self, messages: list[Message]) -> list[LoadedTurn]:

@@ -7,8 +7,10 @@ from ._wire import stream_path
 
 # An id is one segment of a name, so it cannot reach the answers of another chat.
 _ID = re.compile(r"[\w-]{1,128}", re.ASCII)
-# The server's limit.
-_MAX_NAME_BYTES = 1024
+# An id has no dot, so no answer has such a name.
+_SUBSTITUTE_SUFFIX = ".ending"
+# The server's limit, which the name of the substitute must meet too.
+_MAX_NAME_BYTES = 1024 - len(_SUBSTITUTE_SUFFIX)
 
 
 def _problem_of_id(chat: str, id: object) -> str | None:
@@ -41,6 +43,11 @@ def answer_stream_of(chat: str, id: str) -> str:
     if problem := _problem_of_id(chat, id):
         raise invalid(problem)
     return _answers_of(chat) + id
+
+
+def substitute_of(answer: str) -> str:
+    """The empty stream that holds the ending of an answer whose own name is unusable. It overrides the answer."""
+    return answer + _SUBSTITUTE_SUFFIX
 
 
 def _answers_of(chat: str) -> str:

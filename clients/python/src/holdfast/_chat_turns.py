@@ -5,14 +5,14 @@ from typing import Any
 
 from . import _json
 from ._call import Call
-from ._chat_layout import answer_stream_of, is_question
+from ._chat_layout import answer_stream_of, is_question, substitute_of
 from ._errors import UNEXPECTED_RESPONSE, Unavailable
 from ._positions import UNAVAILABLE, Item
 from ._transport import Transport
 from ._wire import QUALIFIED, Message
 
-# Below the default of `http.follow_streams`.
-_MAX_STREAMS = 100
+# Each has two streams, which stay below the default of `http.follow_streams`.
+_MAX_QUESTIONS = 100
 
 
 @dataclass(frozen=True)
@@ -81,11 +81,13 @@ async def load_turns(transport: Transport, chat: str, messages: list[Message]) -
     questions = [message for message in messages if is_question(chat, message.value)]
     streams = [answer_stream_of(chat, question.value["id"]) for question in questions]
     answers: dict[str, _Answer] = {}
-    for start in range(0, len(streams), _MAX_STREAMS):
-        answers |= await _load_answers(transport, streams[start : start + _MAX_STREAMS])
+    for start in range(0, len(streams), _MAX_QUESTIONS):
+        page = streams[start : start + _MAX_QUESTIONS]
+        answers |= await _load_answers(transport, [*page, *map(substitute_of, page)])
     turns = []
     for question, stream in zip(questions, streams, strict=True):
-        answer = answers[stream]
+        substitute = answers[substitute_of(stream)]
+        answer = substitute if substitute.close_reason else answers[stream]
         text, parts = content_of(answer.chunks)
         turn = Turn(question.value["id"], question.value["prompt"], text, parts, answer.close_reason, question.next)
         turns.append(LoadedTurn(turn, answer.chunks, answer.offset))

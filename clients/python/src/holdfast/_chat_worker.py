@@ -9,15 +9,17 @@ from dataclasses import dataclass
 from typing import Any, TypedDict
 
 from ._chat_conversation import Conversation, conversation_of
-from ._chat_layout import answer_stream_of, bucket_of, is_question
+from ._chat_layout import answer_stream_of, bucket_of, is_question, substitute_of
 from ._chat_subscription import subscribe_to_chats
-from ._errors import invalid, require
+from ._errors import Conflict, HoldfastError, invalid, require
 from ._job import Job
+from ._parts import PROSE_SOURCES
 from ._runtime import Coro, Interrupted, in_thread, log
 from ._stop import until_overdue, watch_stop
 from ._transport import Transport, operation
 from ._wake import Handler
 from ._wire import Message, is_json
+from ._writes import CLOSED_AS_FAILED, Target
 
 
 @dataclass(frozen=True)
@@ -93,10 +95,28 @@ class Answerer:
                 is_deferred = inspect.isawaitable(output) and not isinstance(output, AsyncIterable)
                 return await output if is_deferred else output
 
-            if stream := _answer_stream(message, job):
+            if not (stream := _answer_stream(message, job)):
+                return
+            PROSE_SOURCES.add(source)
+            try:
                 await respond(stream, source, job=job, **self._response)
+            except HoldfastError as error:
+                if not await self._fail_if_unusable(stream, job):
+                    raise
+                log.error("the answer %r cannot be stored, and is not retried: %s", stream, error)
 
         return handle
+
+    @operation
+    async def _fail_if_unusable(self, answer: str, job: Job) -> bool:
+        """Gives the readers of an answer an ending, without touching the stream that has its name."""
+        if not job._state.dismiss_unusable(answer):
+            return False
+        substitute = Target(self._transport, substitute_of(answer), "text/plain")
+        # A stop was first, or this name is unusable too. No retry would change either.
+        with suppress(Conflict):
+            await substitute.create(None, None, CLOSED_AS_FAILED)
+        return True
 
     @operation
     async def _arguments(self, message: Message, job: Job) -> list[object]:

@@ -11,17 +11,19 @@ Encode = Callable[[Any], object]
 
 
 class Chunks:
-    def __init__(self, as_json: bool, convert: Encode | None) -> None:
+    def __init__(self, as_json: bool, convert: Encode | None, is_prose: bool = False) -> None:
         self.failure: HoldfastError | None = None
         """The first failure that a chunk has reported."""
         self._as_json = as_json
         self._convert = convert
+        self._is_prose = is_prose
         self._high_surrogate = ""
         self._parts = PartWatcher()
 
     def data_of(self, chunk: object) -> bytes:
         """The result is empty if there is nothing to store."""
-        if not self.failure and self._parts.reports_failure(chunk):
+        may_report = not (self._is_prose and isinstance(chunk, str))
+        if may_report and not self.failure and self._parts.reports_failure(chunk):
             self.failure = HoldfastError("source_failed", f"the source has reported an error: {chunk!r:.500}")
         if self._convert and chunk is not None:
             chunk = self._convert(chunk)

@@ -21,6 +21,7 @@ from ._chunks import Chunks, Encode
 from ._errors import NotFound, require
 from ._job import Job, current_job
 from ._loops import AsyncFollow, AsyncHistory, read_all
+from ._parts import is_prose
 from ._positions import Position, Update
 from ._reader import Reader
 from ._respond import Response, SingleAttempt
@@ -140,7 +141,8 @@ class AsyncHoldfast(Client):
         require(encode is None or callable(encode), f"encode must be a function, not {type(encode).__name__}")
         if isinstance(idle_timeout, EllipsisType):
             idle_timeout = _IDLE_TIMEOUT if job is None else _IDLE_TIMEOUT_WITH_JOB
-        copier = Copier(source, Chunks(is_json(content_type), encode), in_caller=not source_thread)
+        chunks = Chunks(is_json(content_type), encode, is_prose(source))
+        copier = Copier(source, chunks, in_caller=not source_thread)
         # What cancels a blocking call is a signal or a deadline, never a stop.
         is_blocking = running_loop() is io_loop()
         running = job or current_job.get()

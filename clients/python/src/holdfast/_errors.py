@@ -94,6 +94,16 @@ class FailResponse(HoldfastError):
         self.output = message
 
 
+def failure_in(error: BaseException) -> FailResponse | None:
+    """The error itself, or the first such error in an exception group, as a task group raises it."""
+    if isinstance(error, FailResponse):
+        return error
+    # In Python 3.10, the class of a group comes from a backport.
+    members = getattr(error, "exceptions", ())
+    failures = map(failure_in, members if isinstance(members, tuple) else ())
+    return next(filter(None, failures), None)
+
+
 # The codes with which a request reports that its incarnation of a stream no longer exists.
 DELETED = ("stream_not_found", "stream_gone", "incarnation_mismatch")
 UNEXPECTED_RESPONSE = "unexpected_response"

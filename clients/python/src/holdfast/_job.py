@@ -18,6 +18,8 @@ class ResponseAttempt(Protocol):
 
     number: int
     """Its position among the attempts of the response."""
+    has_unusable_name: bool
+    """It has failed because no attempt can use the name of the response."""
 
     @property
     def is_last(self) -> bool:
@@ -77,6 +79,17 @@ class JobState:
         finally:
             self._running.pop(attempt).set()
             self.was_retried |= attempt.number > 1
+
+    def dismiss_unusable(self, stream: str) -> bool:
+        """Lets the job succeed without a response whose last attempt has found its name unusable.
+
+        Returns whether that is the case. The caller must then give the readers an ending in another way.
+        """
+        attempt = self._open.get(stream)
+        if not attempt or not attempt.has_unusable_name or not attempt.is_last:
+            return False
+        del self._open[stream]
+        return True
 
     async def finish(self) -> None:
         """Follows the return of the handler. Waits for its responses, and raises the error of one that is open."""

@@ -1,9 +1,11 @@
 """Recognises the events with which SDKs report a failure instead of raising it. No I/O."""
 
+import inspect
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
+from weakref import WeakSet
 
 from . import _json
 from ._finish_reasons import is_failure
@@ -18,6 +20,14 @@ _FAILURES = {
 _SSE_EVENT = re.compile(r'^data: ?(\{"type": ?"(?:start-step|finish|abort|error|RUN_ERROR)".*)', re.MULTILINE)
 # These need no parser, so they also count if the rest of the event is in another chunk.
 _FAILURE_AS_SSE = re.compile(r'^data: ?\{"type": ?"(error", ?"errorText"|RUN_ERROR")', re.MULTILINE)
+
+PROSE_SOURCES = WeakSet[Callable[[], object]]()
+"""The source functions whose strings a model has written. A user can make those look like server-sent events."""
+
+
+def is_prose(source: object) -> bool:
+    # Other sources may not be hashable.
+    return inspect.isfunction(source) and source in PROSE_SOURCES
 
 
 def _events_of(text: str) -> Iterator[Mapping[str, Any]]:

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from ._call import FOREVER, Call, Reply
-from ._errors import Conflict, FailResponse, HoldfastError, OutcomeUnknown, StreamClosed
+from ._errors import Conflict, FailResponse, HoldfastError, OutcomeUnknown, StreamClosed, failure_in
 from ._runtime import Interrupted, application_loop, call_back, log, until
 from ._source import Copier
 from ._wire import byte_offset, encode, is_json, well_formed
@@ -70,6 +70,9 @@ class Response:
         try:
             await until(self.source.copy(pipeline), pipeline.ended)
         except Exception as error:
+            failure = failure_in(error)
+            if failure and failure is not error:
+                raise failure from None
             if error is not pipeline.error and not isinstance(error, Interrupted):
                 raise
 

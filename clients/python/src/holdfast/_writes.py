@@ -17,6 +17,7 @@ from ._wire import JSON, QUALIFIED, encode, is_json, media_type, stream_path
 
 # The codes with which a cluster rejects a keep-alive or a claim that it does not support yet.
 UNSUPPORTED = ("empty_body", "upgrade_unfinished")
+CLOSED_AS_FAILED = {"stream-closed": "true", "stream-close-reason": "failed"}
 _MAX_PRODUCER_ID_BYTES = 256
 # How long a cluster that is not fully upgraded is assumed to stay so.
 _UPGRADE_INTERVAL = 60
