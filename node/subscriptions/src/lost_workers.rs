@@ -20,32 +20,36 @@ struct Verdict {
     valid_until: Instant,
 }
 
-/// The verdicts on wakes, by subscription and generation. A new leader needs none: it excuses all wakes that it inherits.
+/// The verdicts on wakes, by subscription, incarnation and generation. A new leader needs none: it excuses all wakes that
+/// it inherits.
 #[derive(Default)]
-pub(super) struct LostWorkers(Mutex<BTreeMap<(SubscriptionId, u64), Verdict>>);
+pub(super) struct LostWorkers(Mutex<BTreeMap<(SubscriptionId, u64, u64), Verdict>>);
 
 impl LostWorkers {
-    /// Whether the loss of the worker of an expired lease is excused. Unless that is decided already, `judge` decides it, and
-    /// returns the wakes of that worker.
+    /// Whether the loss of the worker with these wakes is excused. Calls `judge` unless that is decided already.
     pub(super) fn is_excused(
         &self,
         row: &Subscription,
-        lease: &Lease,
-        judge: impl FnOnce() -> Result<(bool, Vec<Lease>), SubscriptionError>,
+        wakes: &[Lease],
+        judge: impl FnOnce() -> Result<bool, SubscriptionError>,
     ) -> Result<bool, SubscriptionError> {
         let now = Instant::now();
+        let key = |wake: &Lease| (row.id.clone(), row.incarnation, wake.generation);
         let mut verdicts = self.0.acquire();
-        let known = verdicts.get(&(row.id.clone(), lease.generation));
-        if let Some(verdict) = known.filter(|verdict| now <= verdict.valid_until) {
-            return Ok(verdict.is_excused);
+        // A worker that has restarted under its name has newer wakes, which no verdict covers.
+        let known = wakes.iter().try_fold(false, |_, wake| {
+            let verdict = verdicts.get(&key(wake))?;
+            (now <= verdict.valid_until).then_some(verdict.is_excused)
+        });
+        if let Some(is_excused) = known {
+            return Ok(is_excused);
         }
-        let (is_excused, wakes) = judge()?;
         let verdict = Verdict {
-            is_excused,
+            is_excused: judge()?,
             valid_until: now + Duration::from_millis(row.config.lease_ttl_ms + EXPIRY_LATE_MS),
         };
         verdicts.retain(|_, verdict| now <= verdict.valid_until);
-        verdicts.extend(wakes.into_iter().map(|wake| ((wake.id, wake.generation), verdict)));
-        Ok(is_excused)
+        verdicts.extend(wakes.iter().map(|wake| (key(wake), verdict)));
+        Ok(verdict.is_excused)
     }
 }

@@ -127,13 +127,13 @@ impl Subscriptions {
         if lease.worker().is_none() || row.limits().max_attempts.is_none() {
             return Ok(false);
         }
-        self.lost_workers.is_excused(row, lease, || {
-            let judged = self.read_home(&row.id, |rows, row| {
-                let mut wakes = rows.leases(&row)?;
-                wakes.retain(|other| other.worker() == lease.worker());
-                Ok(Some((rows.excuses_loss(&row, &wakes)?, wakes)))
-            });
-            judged.map(Option::unwrap_or_default)
+        let wakes: Vec<Lease> = self.home(&row.id).subscription_catalog(|catalog| {
+            let siblings = catalog.leases(&row.id).filter(|other| other.worker() == lease.worker());
+            siblings.cloned().collect()
+        });
+        self.lost_workers.is_excused(row, &wakes, || {
+            let is_excused = self.read_home(&row.id, |rows, row| rows.excuses_loss(&row, &wakes).map(Some))?;
+            Ok(is_excused.unwrap_or(false))
         })
     }
 
