@@ -31,8 +31,13 @@ const RENAMED_MODULES: &[(&str, &[&str])] = &[
     ),
     ("node::server::listener", &["node::listener"]),
     ("node::server", &["node::server", "node::listener"]),
-    ("node::service::subscriptions", &["node_subscriptions"]),
-    ("node::service", &["node::service", "node_subscriptions"]),
+    ("node", CRATES),
+    ("node_dataplane::service::subscriptions", &["node_subscriptions"]),
+    (
+        "node_dataplane::service",
+        &["node_dataplane::service", "node_subscriptions"],
+    ),
+    ("node_dataplane", &["node_dataplane", "node_subscriptions"]),
 ];
 
 /// The module that a directive names, or the level if it names none.
@@ -43,7 +48,7 @@ fn target(directive: &str) -> &str {
 /// The directives for today's modules and crates.
 fn current_directives(directive: &str) -> Vec<String> {
     let mut directives = vec![directive.to_owned()];
-    for (former, current) in RENAMED_MODULES.iter().chain(&[("node", CRATES)]) {
+    for (former, current) in RENAMED_MODULES {
         let rename = |directive: String| match directive.strip_prefix(former) {
             Some(rest) if rest.starts_with([':', '=', '[']) => {
                 current.iter().map(|name| format!("{name}{rest}")).collect()
@@ -127,6 +132,8 @@ mod tests {
             ("node::server::listener=warn,node::server=debug", "server"),
             ("node::objects=warn,node=debug", "log tiering listener server wakes"),
             ("node::service=debug", "wakes"),
+            ("node_dataplane=debug", "wakes"),
+            ("node_dataplane::service::subscriptions=debug", "wakes"),
             ("node::service::subscriptions::wakes=debug", "wakes"),
             ("node::service::subscriptions=warn,node::service=debug", ""),
         ] {
