@@ -55,7 +55,8 @@ async fn fill(groups: &Groups, world: &TestWorld) -> Times {
 async fn tier(groups: &Groups, store: &Store, sequence: u64) {
     let term = term(groups);
     let outcomes = move_all(groups, store, ObjectId { term, sequence }).await;
-    assert!(outcomes.iter().all(|one| *one == Ok(Outcome::APPLIED)));
+    let tiered = Ok(Outcome::Tiered { is_valid: true });
+    assert!(outcomes.iter().all(|one| *one == tiered));
     assert_eq!(groups.view(GROUP).tier_sizes().hot_bytes, 0);
 }
 
