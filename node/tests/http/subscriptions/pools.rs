@@ -13,7 +13,7 @@ use super::{
     status, subscribe, until,
     webhooks::{DONE, webhook},
 };
-use crate::server::{Server, TEXT, with_config, with_server};
+use crate::server::{Server, TEXT, environment, serve, with_config, with_server};
 
 /// Creates streams below `chat/` with five bytes each, and waits until the subscription `s` knows of all.
 pub(super) async fn write(server: &Server, names: &[&str]) {
@@ -117,7 +117,7 @@ fn a_released_stream_returns_after_its_delay_and_is_parked_with_its_error() {
 
 /// Claims all wakes that are ready after any backoff, a little apart, so that their leases expire one after another.
 async fn claim_all(server: &Server, worker: &str) -> Vec<Value> {
-    rt::sleep(Duration::from_secs(90)).await;
+    rt::sleep(Duration::from_secs(20)).await;
     let mut wakes = Vec::new();
     loop {
         let reply = claim(server, "s", worker).await;
@@ -129,15 +129,19 @@ async fn claim_all(server: &Server, worker: &str) -> Vec<Value> {
     }
 }
 
-async fn subscribe_strictly(server: &Server) {
+/// Runs a test with a subscription that parks at the first failure. It may take minutes of virtual time.
+fn with_strict_pool(test: impl AsyncFnOnce(&Server)) {
     let fields = json!({ "pattern": "chat/*", "concurrency": 8, "max_attempts": 1, "lease_ttl_ms": 4000 });
-    subscribe(server, "s", fields).await;
+    let subscribed = async |server: &Server| {
+        subscribe(server, "s", fields).await;
+        test(server).await;
+    };
+    net_testkit::run(serve(environment(), |_| {}, subscribed));
 }
 
 #[test]
 fn the_jobs_of_three_killed_workers_run_in_parallel_and_none_is_blamed() {
-    with_server(async |server: &Server| {
-        subscribe_strictly(server).await;
+    with_strict_pool(async |server: &Server| {
         write(server, &["a", "b"]).await;
         for worker in 0..3 {
             assert_eq!(claim_all(server, &format!("w{worker}")).await.len(), 2 + worker);
@@ -152,8 +156,7 @@ fn the_jobs_of_three_killed_workers_run_in_parallel_and_none_is_blamed() {
 
 #[test]
 fn a_job_that_kills_its_workers_is_parked_although_new_jobs_keep_arriving() {
-    with_server(async |server: &Server| {
-        subscribe_strictly(server).await;
+    with_strict_pool(async |server: &Server| {
         write(server, &["a", "poison", "z"]).await;
         let mut losses = BTreeMap::<String, u32>::new();
         for round in 0..15 {
