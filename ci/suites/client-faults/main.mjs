@@ -16,7 +16,7 @@ import { within } from "./wait.mjs";
 import { Workload } from "./workload.mjs";
 
 /** The generated programs that run beside the other subjects. */
-const GATE_SEEDS = "1-6";
+const GATE_SEEDS = "1-6,9";
 
 const groups = [[]];
 for (const word of process.argv.slice(2)) {

@@ -104,6 +104,32 @@ describe("jobs", TOGETHER, patient(() => {
       assert.notEqual(generations[0], generations[1]);
     });
 
+    it("is left to a duplicate job that claims the response before this one has closed it", async (test) => {
+      const answer = answerOf("outranked", "first");
+      const write = async (method, fence, fields) => {
+        const headers = { "content-type": "text/plain", "stream-seq": `f${fence.repeat(40)}.000000.5.;`, ...fields };
+        assert.ok((await holdfast.fetch(holdfast.url(answer), { method, headers, body: "part" })).ok);
+      };
+      await write("PUT", "0");
+      let overtaken;
+      async function send(url, init) {
+        const request = `${[...new Headers(init.headers)]} ${await new Response(init.body).text()}`;
+        if (request.includes("failed")) await (overtaken ??= write("POST", "e"));
+        return fetch(url, init);
+      }
+      const waiting = gate();
+      const client = new Holdfast({ urls, fetch: send, onRetry: () => overtaken && waiting.open() });
+      const outcome = gate();
+      await chat(test, "outranked", (name, job) => {
+        const responding = client.respond(name, assert.fail, { job });
+        outcome.open(responding.catch((error) => (waiting.open(), error)));
+        return responding;
+      });
+      await waiting.opened;
+      await write("POST", "f", { "stream-closed": "true" });
+      assert.equal((await outcome.opened).closeReason, "complete");
+    });
+
     it("continues after an attempt of version 0.5.0", async (test) => {
       const answer = answerOf("upgraded", "first");
       const headers = { "content-type": "text/plain", "stream-seq": `f${"0".repeat(40)}.000000+` };

@@ -265,10 +265,7 @@ export class JobResponse implements ResponseAttempt {
       // Readers keep the output of a response that ends here.
       if (isFinal || isStop(options.signal)) await writer.release().catch(() => {});
       if (!isFinal) throw error;
-      return this.#fail(stream, error).catch((rejection: unknown) => {
-        if (!hasCode(rejection, ...LOST)) throw rejection;
-        return this.#awaitEnding(rejection);
-      });
+      return this.#fail(stream, error);
     }
   }
 
@@ -311,11 +308,20 @@ export class JobResponse implements ResponseAttempt {
     return undefined;
   }
 
-  /** Ends the response. The job succeeds, so that the later messages of its stream are handled. */
+  /**
+   * Ends the response, unless another attempt has taken it over. The job succeeds, so that the later messages of its
+   * stream are handled.
+   */
   async #fail(stream: Lifecycle, error: unknown): Promise<Ending> {
     // The stream may have data of an earlier attempt.
     stream.firstSeq = undefined;
-    const ending = await stream.close("failed", this.#responding.call);
+    let ending: Ending;
+    try {
+      ending = await stream.close("failed", this.#responding.call);
+    } catch (rejection) {
+      if (!hasCode(rejection, ...LOST)) throw rejection;
+      return this.#awaitEnding(rejection);
+    }
     if (error instanceof Park) throw error;
     this.#scope.origin.onError(error);
     return ending;

@@ -15,6 +15,7 @@ const times = (count, make) => Array.from({ length: count }, (_, index) => make(
 
 /** The seeds of a range such as `1-200`, or a single one. */
 export function parseSeeds(text) {
+  if (text.includes(",")) return text.split(",").flatMap((part) => parseSeeds(part));
   const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(text) ?? [];
   assert(Number(first) <= Number(last), `--programs needs a seed or a range such as 1-200, not ${text}`);
   return times(last - first + 1, (index) => Number(first) + index);
