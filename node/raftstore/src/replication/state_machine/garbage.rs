@@ -19,7 +19,7 @@ use crate::keys::{Chunk, Key, KeyRange, number};
 const STREAMS: Quantum = Quantum::new(1..=32);
 const ROWS: Quantum = Quantum::new(2..=256);
 
-/// The garbage row that makes a sweep delete all chunks of a stream that nobody can read, if it may have any.
+/// The garbage row that makes a sweep delete all unreadable chunks of a stream, if it may have any.
 pub(crate) fn garbage_row(stream: &StreamRow) -> Option<Bytes> {
     match stream.refs {
         0 => (stream.earliest > Offset(0)).then(|| number::encode(stream.earliest.0)),

@@ -1,4 +1,4 @@
-// All requests of one chat. Its name contains the user, so nobody reaches the chat of another.
+// All requests of one chat. Its name contains the user, so no user can reach the chat of another.
 import { serveChat } from "@holdfast/client/ai-sdk";
 
 import { holdfast } from "../../../../holdfast.mjs";

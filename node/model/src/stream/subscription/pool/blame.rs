@@ -98,10 +98,10 @@ impl Ending<'_> {
 }
 
 impl<S: RowSource> View<'_, S> {
-    /// Whether the leader reports the loss of the worker with these wakes as an interruption, so that it makes no suspects.
+    /// Whether the leader reports the loss of the worker with these wakes as an interruption, which makes no suspects.
     ///
-    /// A rolling deployment can kill the worker that has taken over from a killed one, and all its jobs would then run one
-    /// at a time. A stream that crashes its workers goes on doing so, and becomes a suspect two losses later. The leader
+    /// A rolling deployment can kill the worker that has taken over from a killed one, and its jobs would then run one
+    /// at a time. A stream that crashes its workers keeps doing so, and becomes a suspect two losses later. The leader
     /// decides this, because replicas of every version must apply a loss alike.
     pub fn excuses_loss(&self, subscription: &Subscription, wakes: &[Lease]) -> Result<bool, S::Error> {
         // The loss of a single wake counts against its stream.
