@@ -82,9 +82,11 @@
 //! | [`net`], [`disk`], [`index`], [`cold`], [`clock`] | simulated implementations of what a server uses |
 //! | [`fault`] | all faults, in one table |
 //! | [`cluster`], [`invariant`] | Holdfast's nodes in a simulation, and what must hold at every moment |
+//! | [`actor`] | the interface of clients and procedures that act on such a cluster |
 //! | [`environment`], `turmoil`, `madsim` | other engines for the same cluster |
 //! | [`events`], [`trace`], [`log_capture`] | what happened in a run |
 
+pub mod actor;
 #[cfg(any(feature = "turmoil", madsim))]
 mod adapter;
 pub mod clock;

@@ -144,7 +144,9 @@ pub struct Violation {
 }
 
 impl Violation {
-    pub(crate) fn new(name: &'static str, because: String) -> Self {
+    /// A violation of the invariant or property with this name.
+    #[must_use]
+    pub fn new(name: &'static str, because: String) -> Self {
         let (_, invariant) = names::names_of(name);
         Self { invariant, because }
     }
