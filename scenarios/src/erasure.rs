@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Request, Response, StatusCode};
@@ -23,16 +24,25 @@ use node::ids::NodeId;
 use node::stream::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_STORAGE};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
+use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 use sim::invariant::erasure_completeness::{self, Found, NAME as COMPLETENESS};
 
-use crate::ledger::Failure;
+use crate::actor::Feature;
+use crate::execution::Context;
 use crate::transport::SimTransport;
 
 const SAFETY: &str = "erasure-safety";
 
 /// How long the last round may take after the faults have ended.
-pub(crate) const FINISHES_WITHIN: Duration = Duration::from_secs(180);
+const FINISHES_WITHIN: Duration = Duration::from_secs(180);
+
+pub(crate) static FEATURE: Feature = Feature {
+    finishes_within: FINISHES_WITHIN,
+    connections: 25,
+    forks: true,
+    ..Feature::new("eraser", |context| Box::new(Eraser(context.transport(), context)))
+};
 
 const DEADLINE: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(200);
@@ -104,16 +114,21 @@ struct Fork {
     inherited: Vec<String>,
 }
 
-/// Runs rounds until the run is stopped, and one is conclusive.
-pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: RunState) -> Result<(), Failure> {
-    cluster.keep_deleted_rows();
-    rt::race(run_rounds(&cluster, &transport, &state), give_up(&cluster, &state))
-        .await
-        .into_inner()
+struct Eraser(Arc<SimTransport>, Context);
+
+#[async_trait(?Send)]
+impl Actor for Eraser {
+    /// Runs rounds until the run is stopped, and one is conclusive.
+    async fn run(&mut self) -> Result<(), Violation> {
+        let Self(transport, Context { cluster, state, .. }) = self;
+        cluster.keep_deleted_rows();
+        let ended = rt::race(run_rounds(cluster, transport, state), give_up(cluster, state));
+        ended.await.into_inner()
+    }
 }
 
 /// Returns once the run is stopped and no erasure can complete, or the last one is overdue.
-async fn give_up(cluster: &Cluster, state: &RunState) -> Result<(), Failure> {
+async fn give_up(cluster: &Cluster, state: &RunState) -> Result<(), Violation> {
     while !state.is_stopped() {
         cluster.sleep(PAUSE).await;
     }
@@ -125,10 +140,13 @@ async fn give_up(cluster: &Cluster, state: &RunState) -> Result<(), Failure> {
     }
     cluster.sleep(FINISHES_WITHIN.saturating_sub(DEADLINE * 2)).await;
     let status = rt::timeout(DEADLINE, cluster.erasure_status()).await.ok();
-    Err(("erasure-completion", format!("the eraser still waits, at {status:?}")))
+    Err(Violation::new(
+        "erasure-completion",
+        format!("the eraser still waits, at {status:?}"),
+    ))
 }
 
-async fn run_rounds(cluster: &Cluster, transport: &Arc<SimTransport>, state: &RunState) -> Result<(), Failure> {
+async fn run_rounds(cluster: &Cluster, transport: &Arc<SimTransport>, state: &RunState) -> Result<(), Violation> {
     let (mut rng, every) = (cluster.random_stream("eraser"), cluster.shape().config.erasure.every);
     let (mut subjects, mut era) = (Vec::<Subject>::new(), 0);
     loop {
@@ -166,7 +184,7 @@ fn is_rolled_back(cluster: &Cluster, era: usize) -> bool {
 }
 
 /// The report of the next erasure, which all members must confirm. `None` after a rollback, which may lose the request.
-async fn erase(cluster: &Cluster, era: usize, is_periodic: bool) -> Result<Option<Erasure>, Failure> {
+async fn erase(cluster: &Cluster, era: usize, is_periodic: bool) -> Result<Option<Erasure>, Violation> {
     let mut members = cluster.deployed();
     let watch = async {
         while !is_rolled_back(cluster, era) {
@@ -191,14 +209,17 @@ async fn erase(cluster: &Cluster, era: usize, is_periodic: bool) -> Result<Optio
                 .iter()
                 .any(|id| !report.confirmed.contains(&NodeId((*id).into()))) =>
         {
-            Err((COMPLETENESS, format!("not all nodes have confirmed {report:?}")))
+            Err(Violation::new(
+                COMPLETENESS,
+                format!("not all nodes have confirmed {report:?}"),
+            ))
         }
         report => Ok(report),
     }
 }
 
 /// Searches all storage. Returns whether the result is conclusive.
-async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &[Subject]) -> Result<bool, Failure> {
+async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &[Subject]) -> Result<bool, Violation> {
     let (covered, others) = cluster.files_after(report).await;
     let covered = erasure_completeness::find_markers(&covered);
     let mut anywhere = erasure_completeness::find_markers(&others);
@@ -211,7 +232,7 @@ async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &
                 is_conclusive = false
             }
             Err(because) => {
-                return Err((
+                return Err(Violation::new(
                     COMPLETENESS,
                     format!("{} after {:?}: {because}", subject.name, subject.steps),
                 ));
@@ -227,7 +248,7 @@ async fn outlast_backups(
     mut report: Erasure,
     is_exact: bool,
     subjects: &[Subject],
-) -> Result<(), Failure> {
+) -> Result<(), Violation> {
     let retention = cluster.shape().config.cold.backup_retention.unwrap_or_default();
     if report.remains.backup_until_ms.take().is_none() || retention > PERIOD_MAX || !cluster.has_right_clocks() {
         return Ok(());
@@ -237,7 +258,12 @@ async fn outlast_backups(
     loop {
         match search(cluster, &report, is_exact, subjects).await {
             Err(_) if began.elapsed() < SWEPT_WITHIN => cluster.sleep(DEADLINE).await,
-            Err((property, because)) => return Err((property, format!("after the backup retention, {because}"))),
+            Err(found) => {
+                return Err(Violation::new(
+                    COMPLETENESS,
+                    format!("after the backup retention, {}", found.because),
+                ));
+            }
             Ok(_) => return Ok(()),
         }
     }
@@ -482,7 +508,7 @@ impl Subject {
         self.deleted.push(self.name.clone());
     }
 
-    async fn verify(&mut self) -> Result<(), Failure> {
+    async fn verify(&mut self) -> Result<(), Violation> {
         if self.exists {
             self.expect_data(self.stream(), self.live.concat()).await?;
         }
@@ -495,7 +521,7 @@ impl Subject {
         Ok(())
     }
 
-    async fn expect_data(&mut self, stream: String, expected: String) -> Result<(), Failure> {
+    async fn expect_data(&mut self, stream: String, expected: String) -> Result<(), Violation> {
         let (mut read, mut offset) = (Vec::new(), "-1".to_owned());
         loop {
             let response = self
@@ -507,7 +533,7 @@ impl Subject {
                 (Some(next), None) if response.status().is_success() => offset = next.to_owned(),
                 _ if read == expected.as_bytes() => return Ok(()),
                 _ => {
-                    return Err((
+                    return Err(Violation::new(
                         SAFETY,
                         format!(
                             "{stream} after {:?} is {:?}, not {expected:?}",

@@ -23,8 +23,8 @@ pub(crate) struct Evidence<'a> {
     pub object_reads: u64,
     /// Compressed objects and backup files.
     pub compressed_puts: u64,
-    /// What the copier has checked.
-    pub copier: crate::transfers::Counts,
+    /// The events that actors have counted.
+    pub of_actors: &'a BTreeMap<&'static str, u64>,
 }
 
 /// The event that a node has deleted its replica of a group.
@@ -90,10 +90,6 @@ const ALL: &[RareEvent] = &[
         e.logged("snapshot_upload_abandoned")
     }),
     ("drain timed out", |e| e.logged("drain_timeout")),
-    ("copy interrupted", |e| e.copier.interrupted),
-    ("faithful copy compared", |e| e.copier.faithful),
-    ("deletion undone from the backup", |e| e.copier.undone),
-    ("jobs resumed after an undeletion", |e| e.copier.resumed),
 ];
 
 /// The point of an upgrade.
@@ -103,14 +99,21 @@ const SNAPSHOT: &str = "snapshot_installed";
 
 /// Their names.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    ALL.iter().map(|(name, _)| *name)
+    ALL.iter().map(|(name, _)| *name).chain(of_actors())
+}
+
+fn of_actors() -> impl Iterator<Item = &'static str> {
+    crate::actor::all_features().flat_map(|feature| feature.rare_events.iter().copied())
 }
 
 /// How often each of them happened in a run, also those that did not.
 #[must_use]
 pub(crate) fn count(evidence: &Evidence<'_>) -> BTreeMap<String, u64> {
     let counted = ALL.iter().map(|(name, count)| ((*name).to_owned(), count(evidence)));
-    counted.collect()
+    let times = |name| evidence.of_actors.get(name).copied().unwrap_or(0);
+    counted
+        .chain(of_actors().map(|name| (name.to_owned(), times(name))))
+        .collect()
 }
 
 fn is_append(event: &Event) -> bool {
@@ -234,9 +237,13 @@ mod tests {
             rare: Rare::default(),
             object_reads: 0,
             compressed_puts: 0,
-            copier: crate::transfers::Counts::default(),
+            of_actors: &BTreeMap::new(),
         });
-        assert_eq!(counted.len(), ALL.len(), "events that never happened are named, too");
+        assert_eq!(
+            counted.len(),
+            names().count(),
+            "events that never happened are named, too"
+        );
         counted.into_iter().filter(|(_, times)| *times > 0).collect()
     }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::{try_join_all, try_join3};
 use http::{Request, Response, StatusCode};
@@ -20,9 +21,11 @@ use node::config::Config;
 use node::stream::LOG_FORMAT_STORAGE;
 use rand::RngExt;
 use serde_json::json;
+use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption, access};
 
-use crate::ledger::Failure;
+use crate::actor::Feature;
+use crate::execution::Context;
 use crate::transport::SimTransport;
 
 /// How many tokens can be revoked.
@@ -36,16 +39,18 @@ const ATTEMPTS: usize = 4;
 /// How many requests a node gets in quick succession after a revocation, and after its start.
 const BURST: u32 = 6;
 
+pub(crate) static FEATURE: Feature = Feature {
+    tokens,
+    ..Feature::new("revocations", |context| Box::new(Revocations::new(context)))
+};
+
 /// The name of a token, and also its text.
 fn token(number: usize) -> String {
     format!("revocable-{number}")
 }
 
-/// Adds the tokens of this client to the rules.
-pub(crate) fn configure(config: &mut Config) {
-    if are_configured(config) {
-        return;
-    }
+/// The entries of its tokens in the rules.
+fn tokens() -> String {
     let entry = |name: String| {
         NewToken {
             name: &name,
@@ -56,8 +61,15 @@ pub(crate) fn configure(config: &mut Config) {
         }
         .to_toml()
     };
-    let rules = config.access.rules.get_or_insert_with(access::rules);
-    rules.extend((0..TOKENS).map(token).map(entry));
+    (0..TOKENS).map(token).map(entry).collect()
+}
+
+/// Adds the tokens of this client to the rules.
+pub(crate) fn configure(config: &mut Config) {
+    if !are_configured(config) {
+        let rules = config.access.rules.get_or_insert_with(access::rules);
+        rules.push_str(&tokens());
+    }
 }
 
 /// Whether nodes have these rules.
@@ -69,8 +81,8 @@ pub(crate) fn are_configured(config: &Config) -> bool {
         .is_some_and(|rules| rules.contains(&token(0)))
 }
 
-fn violation(node: usize, reason: &str) -> Failure {
-    ("revocation-enforced", format!("n{}: {reason}", node + 1))
+fn violation(node: usize, reason: &str) -> Violation {
+    Violation::new("revocation-enforced", format!("n{}: {reason}", node + 1))
 }
 
 /// A node that has not confirmed a revocation.
@@ -94,26 +106,23 @@ struct Progress {
 }
 
 /// See the [module](self).
-pub(crate) struct Revocations {
+struct Revocations {
     cluster: Cluster,
     transport: Arc<SimTransport>,
     state: RunState,
     progress: Mutex<Progress>,
 }
 
-impl Revocations {
-    pub(crate) fn new(cluster: Cluster, transport: Arc<SimTransport>, state: RunState) -> Self {
-        Self {
-            cluster,
-            transport,
-            state,
-            progress: Mutex::default(),
-        }
-    }
-
-    pub(crate) async fn run(self) -> Result<(), Failure> {
+#[async_trait(?Send)]
+impl Actor for Revocations {
+    async fn run(&mut self) -> Result<(), Violation> {
         let holders = (0..self.nodes()).map(|node| self.use_tokens(node));
         try_join3(self.revoke_tokens(0), self.revoke_tokens(1), try_join_all(holders)).await?;
+        Ok(())
+    }
+
+    /// Every running node must reject every revoked token.
+    async fn finish(&mut self) -> Result<(), Violation> {
         if self.cluster.exempt_if(
             self.cluster.log_format() < LOG_FORMAT_STORAGE,
             Exemption::ActorDuringUpgrade,
@@ -137,8 +146,19 @@ impl Revocations {
         }
         Ok(())
     }
+}
 
-    async fn revoke_tokens(&self, operator: usize) -> Result<(), Failure> {
+impl Revocations {
+    fn new(context: Context) -> Self {
+        Self {
+            transport: context.plain_transport(std::convert::identity),
+            cluster: context.cluster,
+            state: context.state,
+            progress: Mutex::default(),
+        }
+    }
+
+    async fn revoke_tokens(&self, operator: usize) -> Result<(), Violation> {
         let mut rng = self.cluster.random_stream(&format!("revocations of {operator}"));
         // An actor with rules of its own may add further tokens with `operate`.
         let mut own = Config::default();
@@ -163,7 +183,7 @@ impl Revocations {
     }
 
     /// Without a number, `name` is that of the last token with `operate`.
-    async fn revoke(&self, node: usize, number: Option<usize>, name: &str) -> Result<(), Failure> {
+    async fn revoke(&self, node: usize, number: Option<usize>, name: &str) -> Result<(), Violation> {
         self.progress().requested.extend(number);
         let era = self.progress().era;
         let had_operation = self.cluster.unfinished_operation().is_some();
@@ -214,7 +234,7 @@ impl Revocations {
         progress.latest = number;
     }
 
-    async fn use_tokens(&self, node: usize) -> Result<(), Failure> {
+    async fn use_tokens(&self, node: usize) -> Result<(), Violation> {
         let mut rng = self.cluster.random_stream(&format!("revoked tokens at {node}"));
         let (mut seen, mut burst) = ((0, None), 0);
         while !self.state.is_stopped() {
@@ -263,7 +283,7 @@ impl Revocations {
         }
     }
 
-    async fn expect_rejection(&self, node: usize, number: usize) -> Result<(), Failure> {
+    async fn expect_rejection(&self, node: usize, number: usize) -> Result<(), Violation> {
         for _ in 0..ATTEMPTS {
             if self.is_rejected(node, number, true).await == Some(true) {
                 return Ok(());
@@ -339,6 +359,5 @@ mod tests {
         configure(&mut config);
         let rules = config.access.rules.unwrap();
         assert_eq!(admins(&rules), 1);
-        assert_eq!(admins(&(rules + &access::copier_entry())), 2);
     }
 }

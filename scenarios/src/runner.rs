@@ -61,6 +61,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         control: control.clone(),
         cluster: cluster.clone(),
         state,
+        workloads: scenario.clients,
         calls: scenario.calls,
         without: scenario.without.clone(),
         loss: scenario.loss,
@@ -68,12 +69,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         cues,
         record: record.clone(),
     };
-    let execution = execution.run(
-        scenario.clients,
-        scenario.nemeses,
-        scenario.fault_phase,
-        scenario.recovery_phase,
-    );
+    let execution = execution.run(scenario.nemeses, scenario.fault_phase, scenario.recovery_phase);
     let ended = capture_logs(&control, &logs, || simulation.run_until(execution));
 
     let record = std::mem::take(&mut *lock(&record));
@@ -85,7 +81,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     let loss_ns = record.before_loss.as_ref().map(|(at_ns, _)| *at_ns);
     let liveness = liveness_of(&cluster, timing, loss_ns, control.now_ns());
     let during_faults = record.first_fault_ns.unwrap_or(u64::MAX)..faults_ns.end;
-    let guarantees = count_guarantees(&cluster, &history, &liveness, during_faults);
+    let guarantees = count_guarantees(&cluster, &history, &liveness, during_faults, record.coverage);
     let spans = cluster.spans();
     let (rare, object_reads) = cluster.rare();
     let rare_events = rare_events::count(&Evidence {
@@ -95,13 +91,13 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         rare,
         object_reads,
         compressed_puts: cluster.compressed_puts(),
-        copier: record.copier,
+        of_actors: &record.rare_events,
     });
     let coverage = coverage_of(&cluster, &history, &record, &rare_events, guarantees);
     // Calls show when they failed. All other failures have a time of their own.
     let failed_at_ns = cluster
         .broken_at_ns()
-        .or(record.failure.as_ref().map(|failure| failure.at_ns))
+        .or(record.failure.as_ref().map(|(at_ns, _)| *at_ns))
         .or(ended.is_err().then(|| control.now_ns()));
     let context = context_of(&cluster, &record, &history, &liveness);
     let mut run = Run {
@@ -202,10 +198,16 @@ fn liveness_of(cluster: &Cluster, timing: Timing, loss_ns: Option<u64>, ended_ns
 }
 
 /// Counts the requests that overlap this time, those of them that had to succeed, and why the others did not.
-fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, faults_ns: Range<u64>) -> Coverage {
+fn count_guarantees(
+    cluster: &Cluster,
+    history: &History,
+    liveness: &Liveness,
+    faults_ns: Range<u64>,
+    of_actors: Coverage,
+) -> Coverage {
     let mut coverage = Coverage {
         timed_failovers: liveness.failovers(),
-        ..Coverage::default()
+        ..of_actors
     };
     let overlaps =
         |event: &&Event| event.invoked.ns < faults_ns.end && event.returned.is_some_and(|at| at.ns >= faults_ns.start);
@@ -284,12 +286,6 @@ fn coverage_of(
         moved,
         taken_over: rare_events[rare_events::INDEX_MIGRATED],
         upgraded_in_place: cluster.upgraded_in_place(),
-        rejected_resumptions: record.extended_reads.rejected_resumptions,
-        pages: record.extended_reads.pages,
-        timed_records: record.extended_reads.timed_records,
-        followed_records: record.extended_reads.followed_records,
-        completed_wakes: record.subscribers.completed_wakes,
-        webhooks: record.subscribers.webhooks,
         released: rare_events[rare_events::REPLICA_RELEASED],
         stayed_down: record.stayed_down,
         procedures: cluster.completed_procedures().values().sum(),
@@ -316,7 +312,7 @@ fn check(
         properties = vec![minimum_activity::PROPERTY];
     }
     results.extend(record.one_history.check());
-    results.extend(record.subscribers.results(record.converged_after.is_some()));
+    results.extend(record.results.iter().cloned());
 
     results.push(CheckResult {
         law: availability_without_faults::NAME.into(),
@@ -418,7 +414,7 @@ fn check_cluster(cluster: &Cluster, record: &Record, ended: Result<(), Halt>) ->
     if let Err(halt) = ended {
         return violated("run-completion", halt.to_string());
     }
-    let Some(failure) = &record.failure else {
+    let Some((_, failure)) = &record.failure else {
         return CheckResult {
             law: "convergence".into(),
             verdict: Verdict::Holds,
@@ -432,7 +428,7 @@ fn check_cluster(cluster: &Cluster, record: &Record, ended: Result<(), Halt>) ->
         true => failure.because.clone(),
         false => format!("{}; node exits: {}", failure.because, first.join("; ")),
     };
-    violated(failure.property, because)
+    violated(failure.name(), because)
 }
 
 fn violated(property: &str, because: impl Into<String>) -> CheckResult {

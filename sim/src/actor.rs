@@ -9,6 +9,14 @@ pub use crate::invariant::Violation;
 /// Its futures need not be `Send`, because a simulation has one thread.
 #[async_trait(?Send)]
 pub trait Actor {
+    /// Sets up what must exist before the first fault.
+    ///
+    /// # Errors
+    /// The first violation.
+    async fn prepare(&mut self) -> Result<(), Violation> {
+        Ok(())
+    }
+
     /// Acts while faults may be injected, until its work is done or the run is stopped.
     ///
     /// # Errors

@@ -15,16 +15,19 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use http::Request;
 use jepsen::transport::Transport;
-use jepsen::workload::RunState;
 use rand::RngExt;
+use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, access::WATCHER};
 
 use self::backlog::Backlog;
 use self::metrics::Scrapes;
 use self::probes::NOTICES_WITHIN;
+use crate::actor::Feature;
+use crate::execution::Context;
 use crate::finding::{Excuse, Finding, nanos};
 use crate::transport::SimTransport;
 
@@ -34,7 +37,16 @@ const PAUSE: Duration = Duration::from_millis(600);
 /// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+pub(crate) static FEATURE: Feature = Feature::new("auditor", |context| {
+    Box::new(Auditor {
+        cluster: context.cluster.clone(),
+        transport: context.plain_transport(std::convert::identity),
+        context,
+    })
+});
+
 struct Auditor {
+    context: Context,
     cluster: Cluster,
     transport: Arc<SimTransport>,
 }
@@ -47,29 +59,31 @@ struct Reply {
     period: Range<u64>,
 }
 
-/// Audits the cluster until the run is stopped. The transport collects the findings. No stream is older than
-/// `began_ns`.
-pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: RunState, began_ns: u64) {
-    let mut rng = cluster.random_stream("auditor");
-    let (mut scrapes, mut backlog) = (Scrapes::default(), Backlog::new(&state, began_ns));
-    let auditor = Auditor { cluster, transport };
-    // Nodes may not have noticed yet that the cluster has started.
-    let settled_ns = auditor.transport.now_ns() + nanos(NOTICES_WITHIN);
-    while !state.is_stopped() {
-        backlog.check(&auditor);
-        let nodes = auditor.cluster.deployed();
-        let id = nodes[rng.random_range(0..nodes.len())];
-        let has_settled = auditor.transport.now_ns() >= settled_ns;
-        match rng.random_range(0..if has_settled { 6 } else { 2 }) {
-            0 | 1 => scrapes.check(&auditor, id).await,
-            2 => auditor.check_status(id).await,
-            route => {
-                auditor
-                    .check_readiness(id, ["serving", "cluster", "local"][route - 3])
-                    .await
-            }
-        };
-        auditor.cluster.sleep(PAUSE).await;
+#[async_trait(?Send)]
+impl Actor for Auditor {
+    /// Audits the cluster until the run is stopped. The transport collects the findings.
+    async fn run(&mut self) -> Result<(), Violation> {
+        let (state, mut rng) = (&self.context.state, self.cluster.random_stream("auditor"));
+        let mut scrapes = Scrapes::default();
+        let mut backlog = Backlog::new(state, self.context.streams_from_ns());
+        // Nodes may not have noticed yet that the cluster has started.
+        let settled_ns = self.transport.now_ns() + nanos(NOTICES_WITHIN);
+        while !state.is_stopped() {
+            backlog.check(self);
+            let nodes = self.cluster.deployed();
+            let id = nodes[rng.random_range(0..nodes.len())];
+            let has_settled = self.transport.now_ns() >= settled_ns;
+            match rng.random_range(0..if has_settled { 6 } else { 2 }) {
+                0 | 1 => scrapes.check(self, id).await,
+                2 => self.check_status(id).await,
+                route => {
+                    self.check_readiness(id, ["serving", "cluster", "local"][route - 3])
+                        .await
+                }
+            };
+            self.cluster.sleep(PAUSE).await;
+        }
+        Ok(())
     }
 }
 

@@ -7,21 +7,22 @@ mod budgets;
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{Request, Response};
 use jepsen::client::batch;
-use jepsen::transport::Transport;
 use net::serve::Client;
 use node::ids::GroupId;
 use node::stream::{LOG_FORMAT_ATTEMPTS, StreamName, group_of};
 use rand::RngExt;
 use serde_json::{Value, json};
+use sim::actor::{Actor, Violation};
 use sim::cluster::Cluster;
 
 use self::budgets::{Cost, KINDS, Kind, PARTS, RECORDS, Route, SMALL, idle_budget};
-use crate::ledger::Failure;
-use crate::transport::SimTransport;
+use crate::actor::{Begins, Feature};
+use crate::execution::Context;
 
 const REQUEST_COST: &str = "request-cost";
 
@@ -43,35 +44,43 @@ const BYTES: &str = "application/octet-stream";
 
 struct Meter<'a> {
     cluster: &'a Cluster,
-    clock: &'a SimTransport,
+    clock: &'a Context,
     client: Client,
     /// The requests so far.
     count: u32,
 }
 
-/// Measures the idle cluster, and every kind of request through a random node.
-///
-/// # Errors
-/// If one exceeds its budget, or fails.
-pub(crate) async fn measure(cluster: &Cluster, clock: &SimTransport) -> Result<(), Failure> {
-    // The budgets allow no disk reads, so the tail cache must hold all data.
-    if cluster.work().is_none() || cluster.shape().config.cache.tail < 64 << 10 {
-        return Ok(());
+pub(crate) static FEATURE: Feature = Feature {
+    begins: Begins::Alone,
+    ..Feature::new("costs", |context| Box::new(Costs(context)))
+};
+
+struct Costs(Context);
+
+#[async_trait(?Send)]
+impl Actor for Costs {
+    /// Measures the idle cluster, and every kind of request through a random node.
+    async fn run(&mut self) -> Result<(), Violation> {
+        let (cluster, clock) = (&self.0.cluster, &self.0);
+        // The budgets allow no disk reads, so the tail cache must hold all data.
+        if cluster.work().is_none() || cluster.shape().config.cache.tail < 64 << 10 {
+            return Ok(());
+        }
+        let mut meter = Meter {
+            cluster,
+            clock,
+            client: Client::default(),
+            count: 0,
+        };
+        let (mut rng, nodes) = (cluster.random_stream("costs"), cluster.deployed());
+        meter.prepare(nodes[0]).await?;
+        meter.measure_idle().await?;
+        let has_imports = cluster.shape().config.raft.log_format >= u64::from(LOG_FORMAT_ATTEMPTS);
+        for kind in KINDS.iter().filter(|kind| kind.appends == 0 || has_imports) {
+            meter.measure(kind, nodes[rng.random_range(0..nodes.len())]).await?;
+        }
+        Ok(())
     }
-    let mut meter = Meter {
-        cluster,
-        clock,
-        client: Client::default(),
-        count: 0,
-    };
-    let (mut rng, nodes) = (cluster.random_stream("costs"), cluster.deployed());
-    meter.prepare(nodes[0]).await?;
-    meter.measure_idle().await?;
-    let has_imports = cluster.shape().config.raft.log_format >= u64::from(LOG_FORMAT_ATTEMPTS);
-    for kind in KINDS.iter().filter(|kind| kind.appends == 0 || has_imports) {
-        meter.measure(kind, nodes[rng.random_range(0..nodes.len())]).await?;
-    }
-    Ok(())
 }
 
 /// The content type and the body of a request.
@@ -117,7 +126,7 @@ impl Excess {
 }
 
 impl Meter<'_> {
-    async fn send(&self, id: u32, line: &str, headers: &[(&str, &str)], body: usize) -> Result<(), Failure> {
+    async fn send(&self, id: u32, line: &str, headers: &[(&str, &str)], body: usize) -> Result<(), Violation> {
         self.send_body(id, line, headers, (BYTES, ".".repeat(body))).await
     }
 
@@ -127,7 +136,7 @@ impl Meter<'_> {
         line: &str,
         headers: &[(&str, &str)],
         (content_type, body): (&str, String),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Violation> {
         let numbered = |text: &str| text.replace('#', &format!("{:05}", self.count));
         let (method, target) = line.split_once(' ').expect("a method and a target");
         let uri = format!("http://{}{}", self.cluster.authority(id as usize - 1), numbered(target));
@@ -141,14 +150,14 @@ impl Meter<'_> {
         let request = request.body(Bytes::from(body).into()).expect("a valid request");
         match self.client.call(request, TIMEOUT).await {
             Ok(response) if has_succeeded(&response) => Ok(()),
-            failure => Err((
+            failure => Err(Violation::new(
                 "availability-without-faults",
                 format!("`{line}` on n{id} ended with {failure:?}"),
             )),
         }
     }
 
-    async fn prepare(&self, id: u32) -> Result<(), Failure> {
+    async fn prepare(&self, id: u32) -> Result<(), Violation> {
         self.send(id, "PUT /v1/stream/cost-write", &[], 0).await?;
         self.send(id, "PUT /v1/stream/cost-other", &[], 0).await?;
         self.send(id, "PUT /v1/stream/cost-lease", &[("Stream-TTL", "3600")], 0)
@@ -161,7 +170,7 @@ impl Meter<'_> {
     }
 
     /// The cost of an action.
-    async fn cost_of(&self, action: impl Future<Output = Result<(), Failure>>) -> Result<Cost, Failure> {
+    async fn cost_of(&self, action: impl Future<Output = Result<(), Violation>>) -> Result<Cost, Violation> {
         let work = || self.cluster.work().unwrap_or_default();
         let (before, began_ns) = (work(), self.clock.now_ns());
         action.await?;
@@ -170,7 +179,7 @@ impl Meter<'_> {
         Ok(Cost::between(before, work(), latency_ns))
     }
 
-    async fn measure_idle(&self) -> Result<(), Failure> {
+    async fn measure_idle(&self) -> Result<(), Violation> {
         let shape = self.cluster.shape();
         let time = shape.config.raft.heartbeat * IDLE_HEARTBEATS;
         let budget = idle_budget(shape.nodes.into(), shape.groups.into(), IDLE_HEARTBEATS.into(), time);
@@ -182,10 +191,13 @@ impl Meter<'_> {
                 None => return Ok(()),
             }
         }
-        Err((REQUEST_COST, format!("in {time:?}, an idle cluster takes {exceeded}")))
+        Err(Violation::new(
+            REQUEST_COST,
+            format!("in {time:?}, an idle cluster takes {exceeded}"),
+        ))
     }
 
-    async fn measure(&mut self, kind: &Kind, id: u32) -> Result<(), Failure> {
+    async fn measure(&mut self, kind: &Kind, id: u32) -> Result<(), Violation> {
         let (mut excess, mut exceeded) = (Excess::new(), String::new());
         for _ in 0..ATTEMPTS {
             self.count += 1;
@@ -204,7 +216,7 @@ impl Meter<'_> {
         let Kind {
             line, headers, body, ..
         } = kind;
-        Err((
+        Err(Violation::new(
             REQUEST_COST,
             format!("`{line}` on n{id}, with {headers:?} and {body} bytes, takes {exceeded}"),
         ))

@@ -1,44 +1,43 @@
 //! A run from within: start, fault phase, recovery phase, and the final checks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{self, Either, TryFutureExt};
+use futures_util::future::{self, Either};
 use jepsen::client::Client;
 use jepsen::history::{History, Recorder};
-use jepsen::subscriptions::FINISHES_WITHIN;
+use jepsen::verdict::CheckResult;
 use jepsen::workload::{self, Cue, Cues, RunState, Workload};
 use net::rt::{self, JoinHandle};
+use sim::actor::Violation;
 use sim::cluster::{Cluster, Exemption, Transfers};
 use sim::engine::HostId;
 use sim::environment::EngineHandle;
 use sim::fault::{Fault, Target};
 
-use crate::actor::Actor;
-use crate::extended_reads::{self, ExtendedReaders};
-use crate::ledger::{self, Ledger};
+use crate::actor::{Actor, Begins, Feature};
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
-use crate::revocations::{self, Revocations};
+use crate::run::Coverage;
 use crate::scenario::Loss;
-use crate::tenants::{self, Tenants};
 use crate::transport::{Batches, SimTransport};
-use crate::{audit, costs, erasure, subscribers, transfers};
 
+mod actors;
 mod backup_history;
 mod convergence;
 mod eras;
 mod loss;
 
+pub(crate) use actors::Context;
 use convergence::LOOK;
 
 /// How long a client waits for an answer: a little more than an election and a retry take.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(4);
 
 /// After the stop signal a client makes at most one more call; a read may take several requests.
-const STOPS_WITHIN: Duration = DEADLINE.saturating_mul(8);
+pub(crate) const STOPS_WITHIN: Duration = DEADLINE.saturating_mul(8);
 
 /// How often a node that is stopping is looked at before it is started again.
 const STOPPING_LOOKS: u32 = 50;
@@ -72,12 +71,11 @@ pub(crate) struct Record {
     pub(crate) converged_after: Option<Duration>,
     /// The transfers of snapshots up to then.
     transfers: Transfers,
-    /// How much the extended readers have checked.
-    pub(crate) extended_reads: extended_reads::Counts,
-    /// How much the copier has checked.
-    pub(crate) copier: transfers::Counts,
-    /// What the subscribers have found, once they have finished.
-    pub(crate) subscribers: subscribers::Report,
+    /// How much the actors have checked.
+    pub(crate) coverage: Coverage,
+    pub(crate) rare_events: BTreeMap<&'static str, u64>,
+    /// What the checkers of the actors' own histories have found.
+    pub(crate) results: Vec<CheckResult>,
     /// The transport of each client.
     pub(crate) transports: Vec<Arc<SimTransport>>,
     /// What the transports share if they batch their writes.
@@ -85,26 +83,15 @@ pub(crate) struct Record {
     /// The stop signal and the task of each client of a workload.
     states: Vec<RunState>,
     clients: Vec<JoinHandle<()>>,
-    /// The first failure that no call shows.
-    pub(crate) failure: Option<ClusterFailure>,
+    /// The first violation that no call shows, with its time.
+    pub(crate) failure: Option<(u64, Violation)>,
 }
 
 impl Record {
-    /// Records a failure of the cluster as a whole, if it is the first.
-    fn fail(&mut self, property: &'static str, because: String, at_ns: u64) {
-        self.failure.get_or_insert(ClusterFailure {
-            property,
-            because,
-            at_ns,
-        });
+    /// Records a violation, if it is the first.
+    fn fail(&mut self, violation: Violation, at_ns: u64) {
+        self.failure.get_or_insert((at_ns, violation));
     }
-}
-
-/// A failure of the cluster as a whole: the violated property, the reason, and when.
-pub(crate) struct ClusterFailure {
-    pub(crate) property: &'static str,
-    pub(crate) because: String,
-    pub(crate) at_ns: u64,
 }
 
 pub(crate) type SharedRecord = Arc<Mutex<Record>>;
@@ -114,10 +101,12 @@ pub(crate) fn lock(record: &SharedRecord) -> MutexGuard<'_, Record> {
 }
 
 /// What the parts of a run share.
+#[derive(Clone)]
 pub(crate) struct Execution {
     pub(crate) control: EngineHandle,
     pub(crate) cluster: Cluster,
     pub(crate) state: RunState,
+    pub(crate) workloads: Vec<Workload>,
     /// After how many calls a client stops; 0: at the end of the run.
     pub(crate) calls: u32,
     /// Kinds of faults that are not injected.
@@ -131,13 +120,7 @@ pub(crate) struct Execution {
 
 impl Execution {
     /// Runs to the end, or until the cluster can't go on.
-    pub(crate) async fn run(
-        self,
-        workloads: Vec<Workload>,
-        nemeses: Vec<Box<dyn Nemesis>>,
-        fault_phase: Duration,
-        recovery_phase: Duration,
-    ) {
+    pub(crate) async fn run(self, nemeses: Vec<Box<dyn Nemesis>>, fault_phase: Duration, recovery_phase: Duration) {
         self.cluster.start();
         let watched = self.cluster.clone();
         let watch = rt::spawn("watch", async move { watched.watch().await });
@@ -149,34 +132,10 @@ impl Execution {
         if !self.start(&mut manager).await {
             return;
         }
-        if self.has(Actor::Costs) {
-            self.measure_costs().await;
-        }
-        if let Some(cues) = self.cues.clone() {
-            self.cluster.aim(move |id| cues.cue(Cue::after_change(id as usize - 1)));
-        }
-        let ledger = match self.spawn_ledger().await {
-            Ok(ledger) => ledger,
-            Err((property, because)) => {
-                self.fail(property, because);
-                return;
-            }
+        let (mut clients, actors) = match self.start_actors().await {
+            Ok(tasks) => tasks,
+            Err(violation) => return lock(&self.record).fail(violation, self.control.now_ns()),
         };
-        lock(&self.record).faults_from_ns = self.control.now_ns();
-        let has_long_records = workloads.iter().any(|workload| workload.long_one_in > 0);
-        let mut clients = Vec::from_iter(ledger);
-        clients.extend(self.spawn_restores());
-        clients.push(self.spawn_auditor());
-        if revocations::are_configured(&self.cluster.shape().config) {
-            clients.push(self.spawn_revocations());
-        }
-        let tenants = tenants::are_configured(&self.cluster.shape().config).then(|| self.spawn_tenants());
-        let eraser = self.has(Actor::Eraser).then(|| self.spawn_eraser());
-        let copier = self.has(Actor::Copier).then(|| self.spawn_copier());
-        if self.has(Actor::ExtendedReaders) {
-            clients.push(self.spawn_extended_readers(has_long_records));
-        }
-        let subscribers = self.has(Actor::Subscribers).then(|| self.spawn_subscribers());
         let phases = async {
             self.inject_faults(nemeses, fault_phase).await;
             let is_back = self.lose_under_load().await;
@@ -186,18 +145,19 @@ impl Execution {
             is_back
         };
         let has_recovered = matches!(
-            future::select(pin!(self.run_eras(&mut manager, &workloads)), pin!(phases)).await,
+            future::select(pin!(self.run_eras(&mut manager, &self.workloads)), pin!(phases)).await,
             Either::Right((true, _))
         );
         clients.append(&mut lock(&self.record).clients);
-        if has_recovered
-            && self.finish(clients, STOPS_WITHIN).await
-            && self.finish(tenants, tenants::FINISHES_WITHIN).await
-            && self.finish(copier, transfers::FINISHES_WITHIN + DEADLINE).await
-            && self.finish(eraser, erasure::FINISHES_WITHIN).await
-            && self.finish(subscribers, FINISHES_WITHIN + STOPS_WITHIN).await
-            && self.check_the_end(&mut manager).await
-        {
+        if !has_recovered || !self.finish(clients, STOPS_WITHIN).await {
+            return;
+        }
+        for (feature, task) in actors {
+            if !self.finish([task], feature.finishes_within).await {
+                return;
+            }
+        }
+        if self.check_the_end(&mut manager).await {
             watch.abort();
         }
     }
@@ -214,100 +174,22 @@ impl Execution {
         self.begins_restorable_period().await
     }
 
-    /// Ages the data, and starts the ledger, if the scenario has one.
-    async fn spawn_ledger(&self) -> Result<Option<JoinHandle<()>>, ledger::Failure> {
-        if !self.has(Actor::Ledger) {
-            return Ok(None);
+    /// Starts the actors. Returns the tasks that stop as soon as clients do, and those that take longer.
+    async fn start_actors(&self) -> Result<(Vec<JoinHandle<()>>, Vec<(&'static Feature, JoinHandle<()>)>), Violation> {
+        for (_, task) in self.spawn_actors(Begins::Alone).await? {
+            task.await.expect("the host of the clients stays up");
         }
-        let mut ledger = Ledger::new(self.cluster.clone(), self.transport());
-        // Its node-local data must survive the growth of the cluster.
-        if self.cluster.shape().begins_alone {
-            ledger.age_data().await?;
+        if let Some(cues) = self.cues.clone() {
+            self.cluster.aim(move |id| cues.cue(Cue::after_change(id as usize - 1)));
         }
-        Ok(Some(self.spawn_checked("ledger", ledger.run(self.state.clone()))))
-    }
-
-    async fn measure_costs(&self) {
-        let (cluster, clock) = (self.cluster.clone(), self.plain_transport());
-        let measuring = self.spawn_checked("costs", async move { costs::measure(&cluster, &clock).await });
-        measuring.await.expect("the host of the clients stays up");
-    }
-
-    fn spawn_auditor(&self) -> JoinHandle<()> {
-        let streams_from_ns = lock(&self.record).streams_from_ns;
-        let run = audit::run(
-            self.cluster.clone(),
-            self.register(self.plain_transport()),
-            self.state.clone(),
-            streams_from_ns,
-        );
-        self.control.spawn_on(self.cluster.clients()[0], "auditor", run)
-    }
-
-    fn spawn_revocations(&self) -> JoinHandle<()> {
-        let transport = self.register(self.plain_transport());
-        let revocations = Revocations::new(self.cluster.clone(), transport, self.state.clone());
-        self.spawn_checked("revocations", revocations.run())
-    }
-
-    fn spawn_tenants(&self) -> JoinHandle<()> {
-        // They count their requests and bytes.
-        let transport = self.register(self.plain_transport().reporting_errors());
-        let tenants = Tenants::new(self.cluster.clone(), transport);
-        self.spawn_checked("tenants", tenants.run(self.state.clone()))
-    }
-
-    fn spawn_eraser(&self) -> JoinHandle<()> {
-        let run = erasure::run(self.cluster.clone(), self.transport(), self.state.clone());
-        self.spawn_checked("eraser", run)
-    }
-
-    fn spawn_copier(&self) -> JoinHandle<()> {
-        let run = transfers::run(self.cluster.clone(), self.transport(), self.state.clone());
-        let record = self.record.clone();
-        // The commands are not `Send`, and a simulation has one thread.
-        let run = fragile::Fragile::new(Box::pin(run));
-        self.spawn_checked("copier", run.map_ok(move |counts| lock(&record).copier = counts))
-    }
-
-    fn spawn_extended_readers(&self, has_long_records: bool) -> JoinHandle<()> {
-        let readers = ExtendedReaders::new(self.cluster.clone(), self.transport(), has_long_records);
-        let (state, record) = (self.state.clone(), self.record.clone());
-        self.spawn_checked("extended readers", async move {
-            let counts = readers.run(state).await?;
-            lock(&record).extended_reads = counts;
-            Ok(())
-        })
-    }
-
-    fn spawn_subscribers(&self) -> JoinHandle<()> {
-        let run = subscribers::run(
-            self.cluster.clone(),
-            self.transport(),
-            self.state.clone(),
-            DEADLINE,
-            self.has(Actor::JobAttempts),
-        );
-        let record = self.record.clone();
-        self.spawn_checked("subscribers", async move {
-            let report = run.await;
-            lock(&record).subscribers = report;
-            Ok(())
-        })
-    }
-
-    /// Starts a client that checks its own responses.
-    fn spawn_checked(
-        &self,
-        name: &'static str,
-        client: impl Future<Output = Result<(), ledger::Failure>> + Send + 'static,
-    ) -> JoinHandle<()> {
-        let (control, record) = (self.control.clone(), self.record.clone());
-        self.control.spawn_on(self.cluster.clients()[0], name, async move {
-            if let Err((property, because)) = client.await {
-                lock(&record).fail(property, because, control.now_ns());
-            }
-        })
+        let first = self.spawn_actors(Begins::First).await?;
+        lock(&self.record).faults_from_ns = self.control.now_ns();
+        let mut clients = Vec::from_iter(first.into_iter().map(|(_, task)| task));
+        clients.extend(self.spawn_restores());
+        let mut actors = self.spawn_actors(Begins::WithClients).await?;
+        let quick = actors.extract_if(.., |(feature, _)| feature.finishes_within == STOPS_WITHIN);
+        clients.extend(quick.map(|(_, task)| task));
+        Ok((clients, actors))
     }
 
     fn has(&self, actor: Actor) -> bool {
@@ -481,7 +363,7 @@ impl Execution {
 
     /// Records a failure of the cluster as a whole, if it is the first. Always `false`.
     fn fail(&self, property: &'static str, because: impl Into<String>) -> bool {
-        lock(&self.record).fail(property, because.into(), self.control.now_ns());
+        lock(&self.record).fail(Violation::new(property, because.into()), self.control.now_ns());
         false
     }
 }

@@ -5,6 +5,7 @@
 
 use futures_util::future::join_all;
 use rand::RngExt;
+use sim::actor::Violation;
 
 use super::attempt_model::{Attempt, Fact};
 use super::client::{Call, Client, Reply};
@@ -70,7 +71,7 @@ impl Client {
         for (token, fact) in facts {
             let mut others = facts.iter().filter(|(other, _)| other == token);
             if let Some(rule) = others.find_map(|(_, other)| fact.contradiction(*other)) {
-                return Err((ONE_ANSWER, format!("{stream}: {rule}: {facts:?}")).into());
+                return Err(Violation::new(ONE_ANSWER, format!("{stream}: {rule}: {facts:?}")).into());
             }
         }
         let read = self.call_any(Call::to(ONE_ANSWER, "GET", stream)).await?;

@@ -41,7 +41,7 @@ impl Client {
                 // After an unknown outcome, the later items may find the stream in any state.
                 let is_fault = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
                 return Err(if is_fault {
-                    CheckError::Interrupted(failure.1)
+                    CheckError::Interrupted(failure.because)
                 } else {
                     failure.into()
                 });

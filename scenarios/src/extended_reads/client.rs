@@ -12,12 +12,12 @@ use net::rng::RngStream;
 use node::stream::LOG_FORMAT_HISTORY;
 use rand::RngExt;
 use serde_json::Value;
+use sim::actor::Violation;
 use sim::cluster::Cluster;
 
 use super::observations::{Observations, Source};
 use super::records::parse_offset;
 use super::violation::{CheckError, CheckResult};
-use crate::ledger::Failure;
 use crate::transport::SimTransport;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(4);
@@ -98,8 +98,8 @@ impl Reply {
         self.headers.get(name)?.to_str().ok()
     }
 
-    pub(super) fn violation(&self, reason: impl std::fmt::Display) -> Failure {
-        (self.source.property, format!("{}: {reason}", self.source.request))
+    pub(super) fn violation(&self, reason: impl std::fmt::Display) -> Violation {
+        Violation::new(self.source.property, format!("{}: {reason}", self.source.request))
     }
 
     pub(super) fn describe(&self) -> String {
@@ -129,13 +129,13 @@ impl Reply {
         self.status == StatusCode::NOT_FOUND || self.status == StatusCode::GONE && self.code() != "offset_trimmed"
     }
 
-    pub(super) fn offset(&self, name: &str) -> Result<u64, Failure> {
+    pub(super) fn offset(&self, name: &str) -> Result<u64, Violation> {
         let offset = self.header(name).and_then(parse_offset);
         offset.ok_or_else(|| self.violation(format!("no valid {name} in {}", self.describe())))
     }
 
     /// What it says about this stream, which must have an incarnation token.
-    pub(super) fn about(&self, stream: &str) -> Result<Source, Failure> {
+    pub(super) fn about(&self, stream: &str) -> Result<Source, Violation> {
         match self.header("Stream-Incarnation") {
             Some(token) => Ok(self.about_incarnation(stream, token)),
             None => Err(self.violation(format!("no Stream-Incarnation in {}", self.describe()))),
@@ -325,7 +325,7 @@ impl Client {
         self.date(&mut reply.source)?;
         match reply.status.as_u16() {
             503 if reply.code() == "upgrade_unfinished" => {
-                Err(CheckError::UpgradeUnfinished(reply.violation(reply.describe()).1))
+                Err(CheckError::UpgradeUnfinished(reply.violation(reply.describe()).because))
             }
             408 | 429 | 500.. => Err(interrupted(&reply.source, reply.describe())),
             _ => Ok(reply),

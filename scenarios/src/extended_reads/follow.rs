@@ -90,10 +90,10 @@ impl Client {
                     break;
                 }
                 if !self.receive(&mut subscription, &mut events, until_ns).await? {
-                    let (property, reason) = events.head.violation(format!("{undelivered:?} not delivered"));
+                    let violation = events.head.violation(format!("{undelivered:?} not delivered"));
                     return Err(match self.now_ns() < until_ns {
-                        true => CheckError::Interrupted(reason),
-                        false => CheckError::Violation((property, reason)),
+                        true => CheckError::Interrupted(violation.because),
+                        false => violation.into(),
                     });
                 }
             }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use rand::RngExt;
 use serde_json::{Value, json};
+use sim::actor::Violation;
 
 use super::client::{Call, Client, Reply};
 use super::records::parse_offset;
@@ -134,7 +135,7 @@ impl Client {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let previous = std::mem::replace(&mut brancher.fence, text(&wake["fence"]));
         if brancher.fence <= previous {
-            return Err((FENCES, format!("the fence {} follows {previous}", brancher.fence)).into());
+            return Err(Violation::new(FENCES, format!("the fence {} follows {previous}", brancher.fence)).into());
         }
         let (mut streams, mut acks) = (Vec::new(), Vec::new());
         let entries = wake["streams"].as_array().ok_or_else(|| reply.unexpected())?;

@@ -81,7 +81,7 @@ impl Client {
                 .map(drop),
         };
         match result {
-            Err(CheckError::Violation((_, reason))) if self.epoch() != epoch => Err(CheckError::Interrupted(reason)),
+            Err(CheckError::Violation(found)) if self.epoch() != epoch => Err(CheckError::Interrupted(found.because)),
             result => result,
         }
     }

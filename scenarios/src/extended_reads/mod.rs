@@ -44,23 +44,39 @@ mod writer;
 use std::ops::Range;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use futures_util::future::{BoxFuture, FutureExt, try_join, try_join_all};
 use jepsen::workload::RunState;
 use node::stream::LOG_FORMAT;
+use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 
 use self::client::{Client, SharedObservations};
-pub(crate) use self::observations::Counts;
 use self::records::{PERMANENT, is_json};
 use self::violation::{
     BATCH_ORDER, CREATION, CheckError, CheckResult, ENDING, FOLLOW, FORK_START, IMPORT, ONE_ANSWER, PAGES, RESUMPTION,
     SINCE, STATE_OFFSETS, TIMES,
 };
-use crate::ledger::Failure;
+use crate::actor::Feature;
+use crate::execution::Context;
 use crate::transport::SimTransport;
 
 /// How often a check is tried on a cluster without faults: a connection may have died during the faults.
 const ATTEMPTS: usize = 3;
+
+pub(crate) static FEATURE: Feature = Feature {
+    waiters: 50,
+    connections: 90,
+    forks: true,
+    ..Feature::new("extended readers", |context| {
+        Box::new(ExtendedReaders {
+            cluster: context.cluster.clone(),
+            transport: context.transport(),
+            observations: SharedObservations::default(),
+            context,
+        })
+    })
+};
 
 /// What a client does in each of its turns.
 enum Role {
@@ -97,26 +113,18 @@ enum FinalCheck {
 }
 
 /// See the [module](self).
-pub(crate) struct ExtendedReaders {
+struct ExtendedReaders {
+    context: Context,
     cluster: Cluster,
     transport: Arc<SimTransport>,
     observations: SharedObservations,
-    has_long_records: bool,
 }
 
-impl ExtendedReaders {
-    /// `has_long_records`: whether records may span several sectors. Their corruption could look like a torn write.
-    pub(crate) fn new(cluster: Cluster, transport: Arc<SimTransport>, has_long_records: bool) -> Self {
-        Self {
-            cluster,
-            transport,
-            observations: SharedObservations::default(),
-            has_long_records,
-        }
-    }
-
-    /// Runs all clients until the run is stopped. Then each check must be conclusive.
-    pub(crate) async fn run(self, state: RunState) -> Result<Counts, Failure> {
+#[async_trait(?Send)]
+impl Actor for ExtendedReaders {
+    /// Runs all clients until the run is stopped.
+    async fn run(&mut self) -> Result<(), Violation> {
+        let state = &self.context.state;
         let roles = [
             (Role::Writer, 20..300),
             (Role::Writer, 20..300),
@@ -134,21 +142,34 @@ impl ExtendedReaders {
             (Role::Batcher, 1000..5000),
         ];
         let clients = roles.into_iter().enumerate();
-        let turns = clients.map(|(number, (role, pause_ms))| self.take_turns(number, role, pause_ms, &state));
+        let turns = clients.map(|(number, (role, pause_ms))| self.take_turns(number, role, pause_ms, state));
         let observer = self.client("observer");
-        try_join(try_join_all(turns), observer.watch_outages(&state).map(Ok)).await?;
+        try_join(try_join_all(turns), observer.watch_outages(state).map(Ok)).await?;
+        Ok(())
+    }
+
+    /// Each check must be conclusive.
+    async fn finish(&mut self) -> Result<(), Violation> {
         // Otherwise the cluster has not converged, which is reported.
         if self.cluster.unfinished_operation().is_none() {
-            self.check_at_end(&state).await?;
+            self.check_at_end(&self.context.state).await?;
         }
         let has_true_clocks = self.cluster.has_right_clocks();
         self.cluster
             .exempt_if(!has_true_clocks, Exemption::CommitTimeWithWrongClocks);
         let observations = self.observations.lock();
         observations.check_times(has_true_clocks)?;
-        Ok(observations.counts)
+        self.context.cover(|coverage| {
+            coverage.rejected_resumptions = observations.counts.rejected_resumptions;
+            coverage.pages = observations.counts.pages;
+            coverage.timed_records = observations.counts.timed_records;
+            coverage.followed_records = observations.counts.followed_records;
+        });
+        Ok(())
     }
+}
 
+impl ExtendedReaders {
     fn client(&self, name: &str) -> Client {
         let rng = self.cluster.random_stream(&format!("extended reads: {name}"));
         Client::new(
@@ -165,11 +186,12 @@ impl ExtendedReaders {
         mut role: Role,
         pause_ms: Range<u64>,
         state: &RunState,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Violation> {
         let mut client = self.client(&number.to_string());
         while !state.is_stopped() {
             let turn: BoxFuture<'_, CheckResult> = match &mut role {
-                Role::Writer => client.write(self.has_long_records).boxed(),
+                // The corruption of a record that spans several sectors could look like a torn write.
+                Role::Writer => client.write(self.context.has_long_records()).boxed(),
                 Role::Pager => client.read_pages_and_since().boxed(),
                 Role::Resumer(reader) => client.resume_any(reader).boxed(),
                 Role::Follower(subscription) => client.follow_any(subscription).boxed(),
@@ -192,7 +214,7 @@ impl ExtendedReaders {
         Ok(())
     }
 
-    async fn check_at_end(&self, state: &RunState) -> Result<(), Failure> {
+    async fn check_at_end(&self, state: &RunState) -> Result<(), Violation> {
         let running = state.present_nodes().into_iter();
         let running = running.filter(|node| self.cluster.node(*node).is_some());
         // First, because it creates the streams that the other checks read.
@@ -213,7 +235,7 @@ impl ExtendedReaders {
         try_join_all(checks.map(|check| self.conclude(check))).await.map(drop)
     }
 
-    async fn conclude(&self, check: FinalCheck) -> Result<(), Failure> {
+    async fn conclude(&self, check: FinalCheck) -> Result<(), Violation> {
         let property = match check {
             FinalCheck::Times(_) => TIMES,
             FinalCheck::Pages => PAGES,
@@ -240,7 +262,7 @@ impl ExtendedReaders {
                 }
                 Err(_) if attempt < ATTEMPTS => attempt += 1,
                 Err(CheckError::Interrupted(reason) | CheckError::UpgradeUnfinished(reason)) => {
-                    return Err((property, format!("on a healthy cluster: {reason}")));
+                    return Err(Violation::new(property, format!("on a healthy cluster: {reason}")));
                 }
             }
         }

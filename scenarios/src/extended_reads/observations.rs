@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use sim::actor::Violation;
+
 use super::ending_model::EndingModel;
 use super::records::{self, FORKS, Message, Time, true_time};
 use super::violation::{RESUMPTION, SINCE, TIMES};
-use crate::ledger::Failure;
 
 /// How much was checked.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,13 +40,13 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn violation(&self, reason: impl std::fmt::Display) -> Failure {
+    pub(super) fn violation(&self, reason: impl std::fmt::Display) -> Violation {
         self.violation_of(self.property, reason)
     }
 
-    fn violation_of(&self, property: &'static str, reason: impl std::fmt::Display) -> Failure {
+    fn violation_of(&self, property: &'static str, reason: impl std::fmt::Display) -> Violation {
         let Self { request, stream, .. } = self;
-        (property, format!("{request}: {stream} ({}): {reason}", self.token))
+        Violation::new(property, format!("{request}: {stream} ({}): {reason}", self.token))
     }
 }
 
@@ -189,7 +190,7 @@ impl Observations {
     }
 
     /// A response shows that the stream exists with this token.
-    pub(super) fn see_incarnation(&mut self, source: &Source) -> Result<(), Failure> {
+    pub(super) fn see_incarnation(&mut self, source: &Source) -> Result<(), Violation> {
         let known = self.incarnations.entry(source.token.clone()).or_insert_with(|| {
             self.streams.entry(source.stream.clone()).or_default().token = Some(source.token.clone());
             Incarnation {
@@ -213,7 +214,7 @@ impl Observations {
     }
 
     /// A response shows that the stream no longer has this token.
-    pub(super) fn see_end(&mut self, source: &Source) -> Result<(), Failure> {
+    pub(super) fn see_end(&mut self, source: &Source) -> Result<(), Violation> {
         let Some(known) = self.incarnations.get_mut(&source.token) else {
             return Err(source.violation("reported as gone, but never announced"));
         };
@@ -225,7 +226,7 @@ impl Observations {
     }
 
     /// A response, which has no token, shows that the stream does not exist.
-    pub(super) fn see_absence(&self, source: &Source) -> Result<(), Failure> {
+    pub(super) fn see_absence(&self, source: &Source) -> Result<(), Violation> {
         let Some(token) = self.token(&source.stream, source.epoch) else {
             return Ok(());
         };
@@ -237,7 +238,7 @@ impl Observations {
     }
 
     /// A response says that a reader at this offset is up to date.
-    pub(super) fn see_up_to_date(&self, source: &Source, offset: u64) -> Result<(), Failure> {
+    pub(super) fn see_up_to_date(&self, source: &Source, offset: u64) -> Result<(), Violation> {
         match self.tail_before(source) {
             tail if offset < tail => Err(source.violation(format!("up to date at {offset}, but the tail was {tail}"))),
             _ => Ok(()),
@@ -245,7 +246,7 @@ impl Observations {
     }
 
     /// A response shows that the data before this offset is trimmed.
-    pub(super) fn see_trim(&mut self, source: &Source, offset: u64) -> Result<(), Failure> {
+    pub(super) fn see_trim(&mut self, source: &Source, offset: u64) -> Result<(), Violation> {
         if offset > 0 && !records::may_be_trimmed(&source.stream) {
             return Err(source.violation(format!("the data before {offset} is omitted, but was never trimmed")));
         }
@@ -255,7 +256,7 @@ impl Observations {
     }
 
     /// A response has this `Stream-Earliest-Offset`.
-    pub(super) fn see_earliest(&mut self, source: &Source, earliest: u64) -> Result<(), Failure> {
+    pub(super) fn see_earliest(&mut self, source: &Source, earliest: u64) -> Result<(), Violation> {
         self.see_trim(source, earliest)?;
         match self.incarnation(source).earliest.before(source) {
             (trimmed, property) if earliest < trimmed => Err(source.violation_of(
@@ -267,7 +268,7 @@ impl Observations {
     }
 
     /// A response shows that the incarnation has these records.
-    pub(super) fn see_messages(&mut self, source: &Source, messages: &[Message]) -> Result<(), Failure> {
+    pub(super) fn see_messages(&mut self, source: &Source, messages: &[Message]) -> Result<(), Violation> {
         self.see_incarnation(source)?;
         for message in messages {
             let offset = message.offset;
@@ -289,7 +290,7 @@ impl Observations {
         known.expect("the incarnation was seen first")
     }
 
-    fn identify(&self, source: &Source, message: &Message) -> Result<usize, Failure> {
+    fn identify(&self, source: &Source, message: &Message) -> Result<usize, Violation> {
         let is_sent = |id: &usize| {
             self.records.get(*id).is_some_and(|record| {
                 (record.stream == source.stream || source.stream.starts_with(FORKS))
@@ -305,7 +306,7 @@ impl Observations {
         records::id_of(content).filter(is_sent).ok_or_else(unsent)
     }
 
-    fn see_record(&mut self, source: &Source, id: usize, message: &Message) -> Result<(), Failure> {
+    fn see_record(&mut self, source: &Source, id: usize, message: &Message) -> Result<(), Violation> {
         let (record, offset) = (&mut self.records[id], message.offset);
         record.seen_ns = record.seen_ns.min(source.received_ns);
         let first = *record.offset.get_or_insert(offset);
@@ -336,7 +337,7 @@ impl Observations {
 
     /// Checks the order of commit times, and every read with `since`. With true clocks, a record is committed after it was sent and
     /// before it was seen.
-    pub(super) fn check_times(&self, has_true_clocks: bool) -> Result<(), Failure> {
+    pub(super) fn check_times(&self, has_true_clocks: bool) -> Result<(), Violation> {
         for (token, Incarnation { stream, .. }) in &self.incarnations {
             let mut latest: Option<&String> = None;
             for (offset, record) in self.records(token).filter(|(_, record)| record.stream == *stream) {
@@ -353,14 +354,17 @@ impl Observations {
                     }
                     _ => continue,
                 };
-                return Err((TIMES, format!("{stream} ({token}): the record at {offset} {problem}")));
+                return Err(Violation::new(
+                    TIMES,
+                    format!("{stream} ({token}): the record at {offset} {problem}"),
+                ));
             }
         }
         let mut seeks = self.seeks.iter();
         seeks.try_for_each(|seek| self.check_seek(seek, has_true_clocks))
     }
 
-    fn check_seek(&self, seek: &Seek, has_true_clocks: bool) -> Result<(), Failure> {
+    fn check_seek(&self, seek: &Seek, has_true_clocks: bool) -> Result<(), Violation> {
         let Seek { since, start, .. } = seek;
         let retained = self.records(&seek.source.token);
         for (offset, record) in retained.filter(|(offset, _)| (seek.earliest..=*start).contains(offset)) {
@@ -417,8 +421,8 @@ mod tests {
         observations
     }
 
-    fn violated<T>(result: Result<T, Failure>) -> Option<&'static str> {
-        result.err().map(|(property, _)| property)
+    fn violated<T>(result: Result<T, Violation>) -> Option<&'static str> {
+        result.err().map(|violation| violation.name())
     }
 
     #[test]

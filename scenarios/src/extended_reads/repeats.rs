@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::join;
 use http::StatusCode;
 use rand::RngExt;
+use sim::actor::Violation;
 
 use super::client::{Call, Client};
 use super::violation::{AT_MOST_ONCE, CheckError, CheckResult};
@@ -61,7 +62,7 @@ impl Client {
         let effects = effects?;
         if effects > 1 {
             let because = format!("{stream}: one {write:?} took effect {effects} times");
-            return Err((AT_MOST_ONCE, because).into());
+            return Err(Violation::new(AT_MOST_ONCE, because).into());
         }
         match reply? {
             reply if reply.status != expected => Err(reply.unexpected()),

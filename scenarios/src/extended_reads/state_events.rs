@@ -73,7 +73,7 @@ impl Client {
         let epoch = self.epoch();
         match self.append_and_read_events().await {
             // The stream may have lost what the earlier requests saw.
-            Err(CheckError::Violation((_, reason))) if self.epoch() != epoch => Err(CheckError::Interrupted(reason)),
+            Err(CheckError::Violation(found)) if self.epoch() != epoch => Err(CheckError::Interrupted(found.because)),
             result => result,
         }
     }
@@ -196,7 +196,9 @@ impl Client {
             let (start, messages) = item.unwrap_or((from, &values));
             return Ok((events.head, start, messages.clone()));
         }
-        Err(CheckError::Interrupted(events.head.violation("no event arrived").1))
+        Err(CheckError::Interrupted(
+            events.head.violation("no event arrived").because,
+        ))
     }
 }
 

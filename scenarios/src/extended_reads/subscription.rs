@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use node::stream::{StreamName, group_of};
 use serde_json::{Value, json};
+use sim::actor::Violation;
 
 use super::observations::{Observations, Source};
 use super::records::{Position, envelopes, is_json, parse_offset};
-use crate::ledger::Failure;
 
 /// How often a stream with undelivered data may be overtaken on one connection, each time by a record of its group that was sent after
 /// the previous one had arrived. Such a record shows that the node has the data, and streams are served in turn.
@@ -183,7 +183,7 @@ impl Subscription {
         id: Option<String>,
         items: &[Value],
         may_lag: impl Fn() -> bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Violation> {
         if id.is_some() == self.tracks_positions {
             return Err(response.violation(format!("an event has the id {id:?}")));
         }
@@ -226,7 +226,7 @@ impl Subscription {
         self.check_backlogs(observations, response, &newest, may_lag)
     }
 
-    fn end(&mut self, observations: &mut Observations, source: &Source) -> Result<(), Failure> {
+    fn end(&mut self, observations: &mut Observations, source: &Source) -> Result<(), Violation> {
         let known = self.followed.get_mut(&source.token);
         match known.and_then(|known| known.position.take()) {
             Some(_) => observations.see_end(source),
@@ -235,7 +235,7 @@ impl Subscription {
     }
 
     /// Checks an item with data or a trim, and returns its next offset.
-    fn advance(&mut self, observations: &mut Observations, source: &Source, item: &Value) -> Result<u64, Failure> {
+    fn advance(&mut self, observations: &mut Observations, source: &Source, item: &Value) -> Result<u64, Violation> {
         let offsets = ["offset", "streamNextOffset"].map(|key| item[key].as_str().and_then(parse_offset));
         let [Some(offset), Some(next)] = offsets else {
             return Err(source.violation(format!("malformed item {item}")));
@@ -273,7 +273,7 @@ impl Subscription {
     }
 
     /// Checks where the first item of an incarnation starts.
-    fn announce(&mut self, observations: &mut Observations, source: &Source, offset: u64) -> Result<(), Failure> {
+    fn announce(&mut self, observations: &mut Observations, source: &Source, offset: u64) -> Result<(), Violation> {
         let mut current = self.followed.values().filter(|known| known.position.is_some());
         if current.any(|known| known.stream == source.stream) {
             return Err(source.violation("announced before the deletion of its predecessor"));
@@ -308,7 +308,7 @@ impl Subscription {
         response: &Source,
         newest: &BTreeMap<u32, u64>,
         may_lag: impl Fn() -> bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Violation> {
         for stream in self.undelivered(observations, response.epoch) {
             let sent_ns = newest.get(&self.group(&stream)).copied().unwrap_or(0);
             let backlog = self.backlogs.entry(stream.clone()).or_insert(Backlog {

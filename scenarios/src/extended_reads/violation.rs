@@ -1,6 +1,6 @@
 //! The names of the properties, and the ways in which a check does not pass.
 
-use crate::ledger::Failure;
+use sim::actor::Violation;
 
 pub(super) const RESUMPTION: &str = "resumption-safety";
 pub(super) const PAGES: &str = "pagination-completeness";
@@ -24,13 +24,13 @@ pub(super) enum CheckError {
     Interrupted(String),
     /// It needs a log format that the cluster does not write yet.
     UpgradeUnfinished(String),
-    Violation(Failure),
+    Violation(Violation),
 }
 
 pub(super) type CheckResult<T = ()> = Result<T, CheckError>;
 
-impl From<Failure> for CheckError {
-    fn from(failure: Failure) -> Self {
+impl From<Violation> for CheckError {
+    fn from(failure: Violation) -> Self {
         Self::Violation(failure)
     }
 }

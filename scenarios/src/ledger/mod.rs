@@ -14,14 +14,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use jepsen::transport::Transport;
 use jepsen::workload::RunState;
 use node::stream::{StreamName, group_of};
 use rand::RngExt;
+use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 
+use crate::actor::{Begins, Feature};
+use crate::execution::Context;
 use crate::transport::SimTransport;
 use model::StreamModel;
 
@@ -32,7 +36,7 @@ const ETAG: &str = "etag-uniqueness";
 const RECORD_LENS: [usize; 3] = [16, 200, EXTERNAL_BODY];
 
 /// A body of this length is uploaded before its log entry, if `cold.reference` is no larger.
-pub(crate) const EXTERNAL_BODY: usize = 1 << 10;
+const EXTERNAL_BODY: usize = 1 << 10;
 
 /// The pause between two appends.
 const PACE: Duration = Duration::from_millis(200);
@@ -45,12 +49,15 @@ const DEADLINE: Duration = Duration::from_secs(4);
 /// How often a request is sent to a cluster without faults: a connection may have died during the faults.
 const ATTEMPTS: usize = 3;
 
-/// A violated property, and the reason.
-pub(crate) type Failure = (&'static str, String);
+pub(crate) static FEATURE: Feature = Feature {
+    begins: Begins::First,
+    ..Feature::new("ledger", |context| Box::new(Ledger::new(context)))
+};
 
 /// See the [module](self).
-pub(crate) struct Ledger {
+struct Ledger {
     cluster: Cluster,
+    state: RunState,
     transport: Arc<SimTransport>,
     streams: [StreamModel; RECORD_LENS.len()],
     /// The body of each response, by request target and `ETag`.
@@ -80,20 +87,15 @@ fn header<'a>(response: &'a Response<Bytes>, name: &str) -> Option<&'a str> {
     response.headers().get(name)?.to_str().ok()
 }
 
-impl Ledger {
-    pub(crate) fn new(cluster: Cluster, transport: Arc<SimTransport>) -> Self {
-        Self {
-            cluster,
-            transport,
-            streams: Default::default(),
-            tagged: BTreeMap::new(),
-            rollbacks: 0,
-        }
-    }
-
-    /// Leaves tiered data, external bodies, and a stream that was deleted after it was tiered.
-    pub(crate) async fn age_data(&mut self) -> Result<(), Failure> {
+#[async_trait(?Send)]
+impl Actor for Ledger {
+    /// Leaves tiered data, external bodies, and a stream that was deleted after it was tiered. The node-local data of a
+    /// single node must survive the growth of the cluster.
+    async fn prepare(&mut self) -> Result<(), Violation> {
         const DELETED: &str = "ledger-deleted";
+        if !self.cluster.shape().begins_alone {
+            return Ok(());
+        }
         for stream in 0..RECORD_LENS.len() {
             self.append(0, stream).await;
         }
@@ -103,13 +105,13 @@ impl Ledger {
         }
         self.cluster.sleep(TIERED_WITHIN).await;
         is_done &= self.succeeds(0, Method::DELETE, DELETED, Bytes::new()).await;
-        let failure = || ("cluster-startup", format!("a write to {DELETED} failed"));
+        let failure = || Violation::new("cluster-startup", format!("a write to {DELETED} failed"));
         is_done.then_some(()).ok_or_else(failure)
     }
 
-    /// Appends and reads until the run is stopped. Then every node must serve every stream.
-    pub(crate) async fn run(mut self, state: RunState) -> Result<(), Failure> {
-        let mut rng = self.cluster.random_stream("ledger");
+    /// Appends and reads until the run is stopped.
+    async fn run(&mut self) -> Result<(), Violation> {
+        let (state, mut rng) = (self.state.clone(), self.cluster.random_stream("ledger"));
         while !state.is_stopped() {
             let stream = rng.random_range(0..RECORD_LENS.len());
             self.append(rng.random_range(0..state.nodes), stream).await;
@@ -119,25 +121,46 @@ impl Ledger {
             }
             self.cluster.sleep(PACE).await;
         }
+        Ok(())
+    }
+
+    /// Every node must serve every stream.
+    async fn finish(&mut self) -> Result<(), Violation> {
         // The cluster has not converged, or may have no quorum, which is reported.
         if self.cluster.unfinished_operation().is_some() || self.cluster.may_have_diverged() {
             return Ok(());
         }
-        for node in state.present_nodes() {
+        for node in self.state.present_nodes() {
             for stream in 0..RECORD_LENS.len() {
                 self.expect_read(node, stream).await?;
             }
         }
         Ok(())
     }
+}
 
-    async fn expect_read(&mut self, node: usize, stream: usize) -> Result<(), Failure> {
+impl Ledger {
+    fn new(context: Context) -> Self {
+        Self {
+            transport: context.transport(),
+            cluster: context.cluster,
+            state: context.state,
+            streams: Default::default(),
+            tagged: BTreeMap::new(),
+            rollbacks: 0,
+        }
+    }
+
+    async fn expect_read(&mut self, node: usize, stream: usize) -> Result<(), Violation> {
         for _ in 0..ATTEMPTS {
             if self.read(node, stream).await? {
                 return Ok(());
             }
         }
-        Err((INTACT, format!("n{} does not serve {}", node + 1, name(stream))))
+        Err(Violation::new(
+            INTACT,
+            format!("n{} does not serve {}", node + 1, name(stream)),
+        ))
     }
 
     async fn append(&mut self, node: usize, stream: usize) {
@@ -155,7 +178,7 @@ impl Ledger {
     }
 
     /// Reads and checks a whole stream. Returns whether the node served it.
-    async fn read(&mut self, node: usize, stream: usize) -> Result<bool, Failure> {
+    async fn read(&mut self, node: usize, stream: usize) -> Result<bool, Violation> {
         self.follow_rollbacks();
         let (mut bytes, mut offset) = (Vec::new(), "-1".to_owned());
         loop {
@@ -184,11 +207,11 @@ impl Ledger {
         let bound = self.cluster.applied_bound(self.group(stream));
         let records = parse(stream, &bytes).ok_or_else(|| "the stream contains bytes that no client sent".to_owned());
         let checked = records.and_then(|records| self.streams[stream].read(records, bound));
-        checked.map_err(|reason| (INTACT, format!("{} on n{}: {reason}", name(stream), node + 1)))?;
+        checked.map_err(|reason| Violation::new(INTACT, format!("{} on n{}: {reason}", name(stream), node + 1)))?;
         Ok(true)
     }
 
-    fn check_etag(&mut self, target: String, response: &Response<Bytes>) -> Result<(), Failure> {
+    fn check_etag(&mut self, target: String, response: &Response<Bytes>) -> Result<(), Violation> {
         let Some(etag) = header(response, "ETag") else {
             return Ok(());
         };
@@ -196,7 +219,10 @@ impl Ledger {
         if first.or_insert_with(|| response.body().clone()) == response.body() {
             return Ok(());
         }
-        Err((ETAG, format!("{target}: two different bodies have the ETag {etag}")))
+        Err(Violation::new(
+            ETAG,
+            format!("{target}: two different bodies have the ETag {etag}"),
+        ))
     }
 
     /// Tells the models of new rollbacks. Returns whether there were any: a response may then be from before or after them.

@@ -13,17 +13,19 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use futures_util::future;
 use jepsen::subscriptions::{self, JOB_QUEUE, Options, Subscribers};
 use jepsen::transport::Transport;
-use jepsen::verdict::CheckResult;
-use jepsen::workload::RunState;
 use net::rt;
 use node::stream::LOG_FORMAT_STORAGE;
 use node::stream::subscription::SubscriptionId;
+use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 
 use self::signatures::Signatures;
+use crate::actor::{Actor::JobAttempts, Feature};
+use crate::execution::{Context, DEADLINE, STOPS_WITHIN};
 use crate::transport::SimTransport;
 
 /// The properties that need a cluster which makes progress.
@@ -41,33 +43,29 @@ const ROLLBACK_POLL: Duration = Duration::from_millis(10);
 /// How often the cluster is polled for the leader of the job queue.
 const LEADER_POLL: Duration = Duration::from_millis(100);
 
-/// What the subscribers have found.
-#[derive(Default)]
-pub(crate) struct Report {
-    results: Vec<CheckResult>,
-    /// How many wakes workers have completed.
-    pub(crate) completed_wakes: u64,
-    /// How many webhooks have arrived.
-    pub(crate) webhooks: u64,
-}
+pub(crate) static FEATURE: Feature = Feature {
+    finishes_within: subscriptions::FINISHES_WITHIN.saturating_add(STOPS_WITHIN),
+    waiters: 10,
+    connections: 50,
+    ..Feature::new("subscribers", |context| {
+        Box::new(Workload(context.transport(), context))
+    })
+};
 
-impl Report {
-    /// The verdicts. A cluster that has not converged cannot deliver its wakes, and that is reported as its cause.
-    pub(crate) fn results(&self, has_converged: bool) -> impl Iterator<Item = CheckResult> {
-        let is_decided = move |result: &&CheckResult| has_converged || !NEED_PROGRESS.contains(&result.law.as_str());
-        self.results.iter().filter(is_decided).cloned()
+struct Workload(Arc<SimTransport>, Context);
+
+#[async_trait(?Send)]
+impl Actor for Workload {
+    async fn run(&mut self) -> Result<(), Violation> {
+        run(&self.1, self.0.clone()).await;
+        Ok(())
     }
 }
 
-/// Runs the workload until it is stopped and has drained, and checks its history. Call it on the host of the webhook endpoint. The
-/// receiver serves until the end of the simulation.
-pub(crate) async fn run(
-    cluster: Cluster,
-    transport: Arc<SimTransport>,
-    state: RunState,
-    deadline: Duration,
-    checks_attempts: bool,
-) -> Report {
+/// Runs the workload until it is stopped and has drained, and checks its history. The receiver serves on the host of the
+/// caller until the end of the simulation.
+async fn run(context: &Context, transport: Arc<SimTransport>) {
+    let (cluster, state, deadline) = (context.cluster.clone(), context.state.clone(), DEADLINE);
     let endpoint = cluster.webhook_endpoint().expect("a scenario has a client host");
     let options = Options {
         webhook_url: Some(endpoint.url),
@@ -85,7 +83,7 @@ pub(crate) async fn run(
         follow_failovers(&cluster, &transport, &subscribers),
     );
     let workload = async {
-        if !checks_attempts {
+        if !context.has(JobAttempts) {
             return subscribers.run().await;
         }
         while cluster.log_format() < LOG_FORMAT_STORAGE {
@@ -105,11 +103,13 @@ pub(crate) async fn run(
     let mut results = subscriptions::check(&history);
     let signatures = signatures.since_last_rollback(&cluster);
     results.push(signatures.check(&*transport, &state, deadline).await);
-    Report {
-        results,
-        completed_wakes: history.completed_wakes() as u64,
-        webhooks: history.deliveries() as u64,
-    }
+    // A cluster that has not converged cannot deliver its wakes, and that is reported as its cause.
+    results.retain(|result| context.has_converged() || !NEED_PROGRESS.contains(&result.law.as_str()));
+    context.add_results(results);
+    context.cover(|coverage| {
+        coverage.completed_wakes = history.completed_wakes() as u64;
+        coverage.webhooks = history.deliveries() as u64;
+    });
 }
 
 /// Tells the subscribers when each rollback begins and ends. It never returns.

@@ -11,7 +11,7 @@ use rand::RngExt;
 use serde::Deserialize;
 use sim::cluster::access;
 
-use crate::actor::Actor;
+use crate::actor::{self, Actor};
 use crate::nemesis::{
     DeadlineJumps, MeetingFaults, Nemesis, Procedures, RollingRestart, SnapshotInterruptions, millis,
 };
@@ -25,16 +25,9 @@ const LINKS_MAX: u32 = 100;
 /// deferred.
 pub(super) const DEFERRAL_PER_STEP: Duration = Duration::from_micros(40);
 
-/// The waiters and the connections that an actor uses on one node.
-const DEMANDS: [(Actor, u64, u64); 7] = [
-    (Actor::Copier, 0, 25),
-    (Actor::Eraser, 0, 25),
-    (Actor::ExtendedReaders, 50, 90),
-    (Actor::Subscribers, 10, 50),
-    (Actor::Aiming, 0, 30),
-    (Actor::RequestForms, 0, 30),
-    (Actor::Batches, 0, 30),
-];
+/// The behaviours of all clients that use further connections, and how many each uses on one node.
+const CONNECTING: [Actor; 3] = [Actor::Aiming, Actor::RequestForms, Actor::Batches];
+const FURTHER_CONNECTIONS: u64 = 30;
 
 /// A change of a scenario whose settings and clients are known.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -125,23 +118,28 @@ pub(super) fn reconcile(scenario: &mut Scenario) {
     for group in clients.iter_mut().filter(|group| group.kind == WorkloadKind::Retention) {
         group.long_one_in = 0;
     }
-    if let (true, Some(rules)) = (actors.contains(&Actor::Copier), &mut shape.config.access.rules) {
-        rules.push_str(&access::copier_entry());
+    let features = actor::features(actors, &shape.config);
+    if let Some(rules) = &mut shape.config.access.rules {
+        for tokens in features.iter().map(|feature| (feature.tokens)()) {
+            if !rules.contains(&tokens) {
+                rules.push_str(&tokens);
+            }
+        }
     }
-    let has_tenants = tenants::are_configured(&shape.config);
     let http = &mut shape.config.http;
     // Forks must be abandoned within the run.
     let has_forkers = clients.iter().any(|group| group.kind == WorkloadKind::Forkers);
-    let forking = [Actor::ExtendedReaders, Actor::Eraser, Actor::Copier];
-    if has_forkers || has_tenants || forking.iter().any(|actor| actors.contains(actor)) {
+    if has_forkers || features.iter().any(|feature| feature.forks) {
         http.request_deadline = millis(3000);
     }
     // Tight limits must still suffice for all clients.
     if http.max_connections < 1000 {
-        for (_, waiters, connections) in DEMANDS.iter().filter(|(actor, ..)| actors.contains(actor)) {
-            http.max_waiters += waiters;
-            http.max_connections += connections;
+        for feature in &features {
+            http.max_waiters += feature.waiters;
+            http.max_connections += feature.connections;
         }
+        let connecting = CONNECTING.iter().filter(|actor| actors.contains(actor));
+        http.max_connections += FURTHER_CONNECTIONS * connecting.count() as u64;
     }
     // Two holds in a row must not cause an election.
     engine.hold_max = engine

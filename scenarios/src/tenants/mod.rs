@@ -20,6 +20,7 @@ mod subscriptions;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{Request, Response, StatusCode};
@@ -30,19 +31,24 @@ use node::access::Rules;
 use node::stream::{LOG_FORMAT, LOG_FORMAT_POOLS};
 use rand::RngExt;
 use rand::seq::SliceRandom;
+use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption, access::USER};
 
 pub(crate) use rules::{are_configured, configure};
 
-use crate::ledger::Failure;
+use crate::actor::Feature;
+use crate::execution::Context;
 use crate::transport::SimTransport;
 
 /// The timeout of a request. It is short, so that a fault does not hold up the checks for long.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// How long [`Tenants::run`] may continue after the stop signal. Its final checks are a few hundred sequential requests, and over
-/// slow links most take up to half a second.
-pub(crate) const FINISHES_WITHIN: Duration = Duration::from_secs(200);
+pub(crate) static FEATURE: Feature = Feature {
+    // The final checks are a few hundred sequential requests, and over slow links most take up to half a second.
+    finishes_within: Duration::from_secs(200),
+    forks: true,
+    ..Feature::new("tenants", |context| Box::new(Tenants::new(context)))
+};
 
 /// The shortest pause between two checks.
 const PACE: Duration = Duration::from_millis(100);
@@ -94,7 +100,10 @@ impl Check {
 }
 
 /// See the [module](self).
-pub(crate) struct Tenants {
+struct Tenants {
+    state: RunState,
+    /// Each check, and whether its last attempt has passed.
+    checks: [(Check, bool); Check::ALL.len()],
     cluster: Cluster,
     transport: Arc<SimTransport>,
     rng: RngStream,
@@ -104,7 +113,6 @@ pub(crate) struct Tenants {
     names: usize,
     /// The node of the current check.
     node: usize,
-
     /// The ids of the subscriptions that checks may have created, and have not deleted.
     subscriptions: Vec<String>,
 }
@@ -159,25 +167,11 @@ fn retry_after(response: &Response<Bytes>) -> CheckResult<Duration> {
     Ok(Duration::from_secs(seconds).mul_f64(1.05))
 }
 
-impl Tenants {
-    pub(crate) fn new(cluster: Cluster, transport: Arc<SimTransport>) -> Self {
-        let mut rng = cluster.random_stream("tenants");
-        Self {
-            node: rng.random_range(0..cluster.shape().nodes as usize),
-            cluster,
-            transport,
-            rng,
-            deadline: DEADLINE,
-            names: 0,
-
-            subscriptions: Vec::new(),
-        }
-    }
-
-    /// Runs the checks in random order on random nodes until the run is stopped. Then each whose last attempt
-    /// was interrupted must be conclusive.
-    pub(crate) async fn run(mut self, state: RunState) -> Result<(), Failure> {
-        let mut checks = Check::ALL.map(|check| (check, false));
+#[async_trait(?Send)]
+impl Actor for Tenants {
+    /// Runs the checks in random order on random nodes until the run is stopped.
+    async fn run(&mut self) -> Result<(), Violation> {
+        let (state, mut checks) = (self.state.clone(), self.checks);
         while !state.is_stopped() {
             checks.shuffle(&mut self.rng);
             for (check, has_passed) in checks.iter_mut().take_while(|_| !state.is_stopped()) {
@@ -192,15 +186,39 @@ impl Tenants {
                 self.cluster.sleep(self.rng.random_range(PACE..PACE * 8)).await;
             }
         }
+        self.checks = checks;
+        Ok(())
+    }
+
+    /// Each check whose last attempt was interrupted must be conclusive.
+    async fn finish(&mut self) -> Result<(), Violation> {
         // A timeout now fails the run, and over slow links the creation of a subscription takes about two seconds.
         self.deadline = DEADLINE * 2;
-        for (check, _) in checks.into_iter().filter(|(_, has_passed)| !has_passed) {
+        for (check, _) in self.checks.into_iter().filter(|(_, has_passed)| !has_passed) {
             self.check_conclusively(check).await?;
         }
         Ok(())
     }
+}
 
-    async fn check_conclusively(&mut self, check: Check) -> Result<(), Failure> {
+impl Tenants {
+    fn new(context: Context) -> Self {
+        let mut rng = context.cluster.random_stream("tenants");
+        Self {
+            node: rng.random_range(0..context.cluster.shape().nodes as usize),
+            // They count their requests and bytes, which the variations would change.
+            transport: context.plain_transport(SimTransport::reporting_errors),
+            cluster: context.cluster,
+            state: context.state,
+            checks: Check::ALL.map(|check| (check, false)),
+            rng,
+            deadline: DEADLINE,
+            names: 0,
+            subscriptions: Vec::new(),
+        }
+    }
+
+    async fn check_conclusively(&mut self, check: Check) -> Result<(), Violation> {
         let mut attempt = 1;
         self.choose_next_node();
         loop {
@@ -299,8 +317,8 @@ impl Tenants {
         }
     }
 
-    fn failure(&self, check: Check, reason: &str) -> Failure {
-        (check.property(), format!("n{}: {reason}", self.node + 1))
+    fn failure(&self, check: Check, reason: &str) -> Violation {
+        Violation::new(check.property(), format!("n{}: {reason}", self.node + 1))
     }
 
     /// Sends a request to the current node. A timeout or a 5xx response is inconclusive.

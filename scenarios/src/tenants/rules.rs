@@ -4,7 +4,7 @@ use node::access::{Right, Secret, SigningKey};
 use node::config::Config;
 use sim::cluster::access;
 
-use crate::revocations;
+use crate::actor;
 
 /// `{"sub":"ann","exp":4102444800}`, signed with [`access::JWT_SECRET`].
 pub(super) const ANN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4iLCJleHAiOjQxMDI0NDQ4MDB9.\
@@ -49,13 +49,10 @@ stored = "100B"
 
 /// The rules of the other clients of a cluster, followed by `more`.
 pub(super) fn with_clients(config: &Config, more: &str) -> String {
-    let mut others = Config::default();
-    if revocations::are_configured(config) {
-        revocations::configure(&mut others);
-    }
     let present = config.access.rules.as_deref().unwrap_or_default();
-    let copier = Some(access::copier_entry()).filter(|entry| present.contains(entry));
-    others.access.rules.unwrap_or_else(access::rules) + &copier.unwrap_or_default() + more
+    let tokens = actor::all_features().map(|feature| (feature.tokens)());
+    let tokens: String = tokens.filter(|tokens| present.contains(tokens)).collect();
+    access::rules() + &tokens + more
 }
 
 /// The table that gives these permissions to all requests.
@@ -92,6 +89,7 @@ pub(crate) fn are_configured(config: &Config) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::revocations;
 
     #[test]
     fn the_rules_of_all_actors_compose_in_any_order() {

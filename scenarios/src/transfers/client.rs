@@ -14,18 +14,15 @@ use node_transfer::{Console, Failure, Notice};
 use rand::RngExt;
 use sim::cluster::Cluster;
 
-use super::Counts;
+use crate::execution::{Context, DEADLINE};
 use crate::transport::SimTransport;
-
-/// The time limit of one request.
-const DEADLINE: Duration = Duration::from_secs(4);
 
 /// What all rounds share.
 pub(super) struct Client {
+    pub(super) context: Context,
     pub(super) cluster: Cluster,
     pub(super) transport: Arc<SimTransport>,
     pub(super) rng: RefCell<RngStream>,
-    pub(super) counts: RefCell<Counts>,
     /// The number of the last append.
     pub(super) appends: Cell<u64>,
     /// The path of each `PUT` that may still be in flight.
@@ -35,6 +32,18 @@ pub(super) struct Client {
 }
 
 impl Client {
+    pub(super) fn new(context: Context) -> Self {
+        Self {
+            cluster: context.cluster.clone(),
+            transport: context.transport(),
+            rng: RefCell::new(context.cluster.random_stream("copier")),
+            appends: Cell::default(),
+            in_doubt: RefCell::default(),
+            notices: RefCell::default(),
+            context,
+        }
+    }
+
     pub(super) fn draw(&self, range: Range<u64>) -> u64 {
         self.rng.borrow_mut().random_range(range)
     }

@@ -8,11 +8,12 @@ use net::rt;
 use node_transfer::archive::{Archive, ArchiveWriter, MemoryArchive};
 use node_transfer::backup::{Moment, Undo, UndoRequest};
 use node_transfer::{Failure, Remote, Selection, ServerSource, Transfer};
+use sim::actor::Violation;
 use sim::cluster::Exemption;
-use sim::cluster::access::{COPIER, READER};
+use sim::cluster::access::READER;
 
 use super::round::{Kind, Round};
-use super::{COMPLETION, client::Connection};
+use super::{COMPLETION, COPIER, INTERRUPTED, client::Connection};
 use crate::finding::{Excuse, Finding};
 
 /// Longer than any run.
@@ -39,7 +40,7 @@ impl Round {
     }
 
     /// Deletes streams by mistake, and mostly opens the backup to undo that.
-    pub(super) async fn delete(&self, paths: &[&String]) -> Result<Option<Undo>, crate::ledger::Failure> {
+    pub(super) async fn delete(&self, paths: &[&String]) -> Result<Option<Undo>, Violation> {
         let (client, cluster) = (&self.client, &self.client.cluster);
         let since_ms = cluster.true_time_ms();
         client.pause(1..20).await;
@@ -63,7 +64,8 @@ impl Round {
             destination: None,
         };
         let undo = Box::pin(Undo::open(request, &mut ())).await;
-        undo.map(Some).map_err(|failure| (COMPLETION, failure.to_string()))
+        undo.map(Some)
+            .map_err(|failure| Violation::new(COMPLETION, failure.to_string()))
     }
 
     /// Runs a command once, and interrupts it after `limit_ms`. `None` if it had not ended by then.
@@ -114,7 +116,7 @@ impl Round {
                     excuse: Excuse::AnyFault,
                 });
             }
-            None => client.counts.borrow_mut().interrupted += 1,
+            None => client.context.count(INTERRUPTED),
         }
         // Its last requests arrive meanwhile.
         client.pause(300..900).await;

@@ -8,12 +8,12 @@ use futures_util::future::{join, join_all};
 use node::stream::LOG_FORMAT;
 use node_transfer::archive::MemoryArchive;
 use serde_json::Value;
+use sim::actor::Violation;
 use sim::cluster::Exemption;
-use sim::cluster::access::{COPIER, USER};
+use sim::cluster::access::USER;
 
 use super::commands::{Command, UNLIMITED_MS};
-use super::{FIDELITY, ISOLATION, client::Client, worker::Worker};
-use crate::ledger::Failure;
+use super::{COMPARED, COPIER, FIDELITY, ISOLATION, UNDONE, client::Client, worker::Worker};
 
 /// The streams that are compared. No writer deletes the first, so that the selection is never empty.
 const KEPT: [&str; 3] = ["kept/a", "kept/b", "kept/c"];
@@ -59,7 +59,7 @@ impl Round {
         }
     }
 
-    pub(super) async fn run(&self, number: u64) -> Result<(), Failure> {
+    pub(super) async fn run(&self, number: u64) -> Result<(), Violation> {
         let (client, file) = (&*self.client, MemoryArchive::default());
         let [sources, copies] = [&self.source, &self.destination].map(|to| KEPT.map(|name| format!("{to}/{name}")));
         let [expiring, retained] = VOLATILE.map(|name| format!("{}/{name}", self.source));
@@ -153,7 +153,7 @@ impl Round {
         }
         if let Some(undo) = undo {
             undo.shutdown().await;
-            client.counts.borrow_mut().undone += 1;
+            client.context.count(UNDONE);
         }
         Ok(())
     }
@@ -183,7 +183,7 @@ impl Round {
     }
 
     /// Repeats a command until it succeeds, while the worker takes every job that it can get.
-    async fn bring_back(&self, command: &Command<'_>, mut worker: Option<&mut Worker<'_>>) -> Result<(), Failure> {
+    async fn bring_back(&self, command: &Command<'_>, mut worker: Option<&mut Worker<'_>>) -> Result<(), Violation> {
         let is_done = Cell::new(false);
         let passes = async {
             while !self.pass(command).await {}
@@ -198,11 +198,13 @@ impl Round {
         join(passes, work).await.1
     }
 
-    fn compare(&self, paths: &[&String], source: Option<Value>, copy: Option<Value>) -> Result<(), Failure> {
+    fn compare(&self, paths: &[&String], source: Option<Value>, copy: Option<Value>) -> Result<(), Violation> {
         let (cluster, mut parts) = (&self.client.cluster, vec!["content"]);
         let is_faithful = self.omitted.borrow().iter().all(|what| what.contains("subscription"));
         if is_faithful {
-            self.client.counts.borrow_mut().faithful += u64::from(source.is_some());
+            if source.is_some() {
+                self.client.context.count(COMPARED);
+            }
             parts.extend(["writers", "boundaries", "public fencing"]);
             // A destination stores no time that is in its future, and old log formats store none at all.
             if !cluster.exempt_if(!cluster.has_right_clocks(), Exemption::CopyWithWrongClocks) {
@@ -225,7 +227,7 @@ impl Round {
         join_all(paths.iter().map(|path| self.client.version(path))).await
     }
 
-    async fn expect_unchanged(&self, paths: &[String], before: &[Value], context: &str) -> Result<(), Failure> {
+    async fn expect_unchanged(&self, paths: &[String], before: &[Value], context: &str) -> Result<(), Violation> {
         let mut all = paths.iter().zip(before).zip(self.versions(paths).await);
         match all.find(|((_, before), after)| !before.is_null() && *before != after) {
             Some(((path, before), after)) => {
@@ -235,7 +237,7 @@ impl Round {
         }
     }
 
-    fn fail(&self, property: &'static str, paths: &[&String], what: String) -> Result<(), Failure> {
+    fn fail(&self, property: &'static str, paths: &[&String], what: String) -> Result<(), Violation> {
         let in_doubt = self.client.in_doubt.borrow();
         let is_late = paths
             .iter()
@@ -246,7 +248,7 @@ impl Round {
             .exempt_if(is_late, Exemption::TransferBeforeLateCreation)
         {
             true => Ok(()),
-            false => Err((property, format!("{paths:?}: {what}"))),
+            false => Err(Violation::new(property, format!("{paths:?}: {what}"))),
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use sim::actor::Violation;
 
 use super::client::Client;
-use crate::ledger::Failure;
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 
@@ -35,7 +35,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Processes one wake, if there is any.
-    pub(super) async fn work(&mut self) -> Result<(), Failure> {
+    pub(super) async fn work(&mut self) -> Result<(), Violation> {
         let (client, url) = (self.client, &self.url);
         let claim = json!({ "worker": "w", "claim_id": client.draw(0..u64::MAX).to_string() }).to_string();
         let claimed = client.send(&format!("POST {url}/claim"), &[JSON], &claim).await;
@@ -52,7 +52,7 @@ impl<'a> Worker<'a> {
                     (state.earliest_offset, self.progress.entry(path.clone()).or_default());
                 if !(*finished..=earliest.max(*sent)).contains(&earliest.max(from)) {
                     let because = format!("a wake has {job}, but the jobs are done up to {finished}..={sent}");
-                    return Err(("transfer-job-continuity", because));
+                    return Err(Violation::new("transfer-job-continuity", because));
                 }
                 *sent = to.max(*sent);
                 acks.push(json!({ "stream": path, "offset": format!("{to}~{token}") }));
@@ -74,7 +74,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Works until these streams have no jobs left.
-    pub(super) async fn drain(&mut self, paths: &[String]) -> Result<(), Failure> {
+    pub(super) async fn drain(&mut self, paths: &[String]) -> Result<(), Violation> {
         for path in paths {
             self.client.notices.replace(vec![format!("{path} has jobs left")]);
             while let Some(state) = self.client.state(path).await
@@ -83,7 +83,7 @@ impl<'a> Worker<'a> {
                 self.work().await?;
             }
         }
-        self.client.counts.borrow_mut().resumed += 1;
+        self.client.context.count(super::RESUMED);
         Ok(())
     }
 }

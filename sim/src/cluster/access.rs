@@ -13,8 +13,6 @@ pub const USER: &str = "of the users";
 /// The token of the operator.
 pub const OPERATOR: &str = "of the operator";
 
-/// The token of a faithful copy, with every permission. See [`copier_entry`].
-pub const COPIER: &str = "of the copier";
 /// The token for the source of a copy.
 pub const READER: &str = "of the source of a copy";
 /// The token of a monitoring system.
@@ -31,27 +29,13 @@ pub const JWT_SECRET: &str = "secret-of-the-simulated-backend-0123456789";
 pub const OTHERS: [Option<&str>; 4] = [None, Some("unknown"), Some(WATCHER), Some("of a stranger")];
 
 /// The permissions of [`USER`].
-const USER_RIGHTS: [Right; 5] = [
+pub const USER_RIGHTS: [Right; 5] = [
     Right::Read,
     Right::Append,
     Right::Create,
     Right::Delete,
     Right::Subscribe,
 ];
-
-/// The entry of [`COPIER`]. Only runs with a copier add it to the [`rules`], so that in the others [`OPERATOR`] is the
-/// last admin, whose revocation must be rejected.
-#[must_use]
-pub fn copier_entry() -> String {
-    NewToken {
-        name: "copier",
-        token: COPIER,
-        rights: &[&USER_RIGHTS[..], &[Right::Metrics, Right::Operate]].concat(),
-        on: &[],
-        expires_ms: None,
-    }
-    .to_toml()
-}
 
 /// Rules with the other tokens, and limits that no run reaches.
 #[must_use]

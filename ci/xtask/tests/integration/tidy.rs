@@ -539,3 +539,24 @@ fn every_ignored_test_is_run_by_something_else() {
     let arguments = format!("--ignored --exact cli::tests::reference::{}", IGNORED[1].1);
     assert!(script.contains(&arguments), "ci/differential/run lacks: {arguments}");
 }
+
+#[test]
+fn the_simulation_of_a_feature_stays_in_its_module() {
+    let sources = root().join("scenarios/src");
+    let list = code(&sources.join("actor.rs"));
+    let rows = list.lines();
+    let modules = Vec::from_iter(rows.filter_map(|row| row.split_once("\" in ")?.1.strip_suffix(',')));
+    assert!(modules.contains(&"transfers"), "the list has changed its form");
+    let mut broken = Vec::new();
+    for path in rust_files(&sources) {
+        let text = code(&path);
+        let paths = text.split(|it: char| !it.is_alphanumeric() && it != '_' && it != ':');
+        let used: BTreeSet<&str> = paths.flat_map(|path| path.rsplit("::").skip(1)).collect();
+        for module in &modules {
+            if used.contains(module) && !path.starts_with(sources.join(module)) {
+                broken.push(format!("{} uses `{module}`", relative(&path)));
+            }
+        }
+    }
+    assert_none(broken, "state it in the module's `Feature`, or use its `Context`");
+}
