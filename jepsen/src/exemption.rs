@@ -2,14 +2,15 @@
 //!
 //! [`Context`](crate::context::Context) counts how often each one applied, so that an exemption that hides a bug can be noticed.
 
-/// Defines [`Exemption`] with the name and the reason of each.
+/// Defines [`Exemption`] with the name and the reason of each. Retired variants remain for programs that name them.
 macro_rules! exemptions {
-    ($($variant:ident $name:literal $reason:literal,)*) => {
+    ($($variant:ident $name:literal $reason:literal,)* ; retired: $($old:ident $old_name:literal,)*) => {
         /// See the [module](self).
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[non_exhaustive]
         pub enum Exemption {
             $(#[doc = $reason] $variant,)*
+            $(#[doc(hidden)] $old,)*
         }
 
         impl Exemption {
@@ -21,6 +22,7 @@ macro_rules! exemptions {
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)*
+                    $(Self::$old => $old_name,)*
                 }
             }
 
@@ -29,6 +31,7 @@ macro_rules! exemptions {
             pub fn reason(self) -> &'static str {
                 match self {
                     $(Self::$variant => $reason,)*
+                    $(Self::$old)|* => "It no longer applies.",
                 }
             }
         }
@@ -44,22 +47,19 @@ exemptions! {
         "A live read gets a new record only after the earlier ones, which can take long if they have 64 KiB or more.",
     MissingPredecessor "missing-predecessor"
         "An append waits for its predecessor again at each new leader, which can exceed the client's timeout.",
-    AmbiguousDuplicate "ambiguous-duplicate"
-        "If two producers share a sequence number, a duplicate response does not say whose record is stored.",
-    ForkSourceChanged "fork-source-changed"
-        "A fork fails if another client recreates its source concurrently.",
-    BucketBusy "bucket-busy"
-        "A request to a bucket fails while another client is deleting the bucket.",
     UpgradeUnfinished "upgrade-unfinished"
         "A new feature is unavailable while a node runs an older version.",
     StaleOffset "stale-offset"
         "An offset from a deleted incarnation of a stream may point into the middle of a record.",
-    UnknownEtag "unknown-etag"
-        "The model cannot predict a precondition on an ETag whose state it does not know.",
     RetriedAppend "retried-append"
         "A server that retries a producer's append after a failover reports its own first attempt as a duplicate.",
-    UnboundedClockError "unbounded-clock-error"
-        "Without a bound on the clock error, the latest time of expiry or deletion of a shared stream is not checked.",
     LateRenewal "late-renewal"
         "A local read renews the TTL in the background, which is delayed while the group has no leader.",
+    ;
+    retired:
+    AmbiguousDuplicate "ambiguous-duplicate",
+    ForkSourceChanged "fork-source-changed",
+    BucketBusy "bucket-busy",
+    UnknownEtag "unknown-etag",
+    UnboundedClockError "unbounded-clock-error",
 }

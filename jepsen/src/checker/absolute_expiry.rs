@@ -1,13 +1,12 @@
 //! A stream with an expiry time (`Stream-Expires-At`) expires at that time, regardless of activity.
 //!
 //! Let M be the expiry time and E the largest error of a server's clock. No call may find the stream absent before M − E. A call that finds
-//! a stream after M + E must have found another one, with a later expiry. If the error is unlimited but known, no call may find the stream
-//! absent before some clock has shown M; if it is unknown, nothing is checked. That an expired stream doesn't come back is part of
+//! a stream after M + E must have found another one, with a later expiry. If the error is unlimited but known, the limits are the times at
+//! which some clock has shown M, and at which all clocks show more; if it is unknown, nothing is checked. That an expired stream doesn't come back is part of
 //! linearizability.
 
-use crate::context::Context;
-use crate::exemption::Exemption;
 use crate::history::{Event, History, Op, StreamHistory};
+use crate::single_client::{Clocks, Moment};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -15,17 +14,7 @@ pub const PROPERTY: Property = Property::new("absolute-expiry", check);
 
 deprecated_names!(property);
 
-const MS: u64 = 1_000_000;
-
-/// Clock readings are rounded to the millisecond.
-const ROUNDED_MS: u64 = 2;
-
 fn check(history: &History) -> Verdict {
-    check_in(history, &Context::default())
-}
-
-pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
-    let error_ms = history.clock_error_ms;
     for StreamHistory { stream, events, .. } in history.by_stream() {
         // Every attempt to create the stream, with its expiry time.
         let creates: Vec<(&Event, u64)> = events
@@ -35,15 +24,8 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
         if creates.is_empty() || events.iter().any(|event| event.op == Op::Delete) {
             continue;
         }
-        if error_ms.is_none() {
-            context.exempt(Exemption::UnboundedClockError);
-        }
         for event in events {
-            let violation = match error_ms {
-                _ if event.shows_absence() => too_early(&creates, event, latest_ms(history, event)),
-                Some(error_ms) if event.shows_presence() => too_late(&creates, event, error_ms),
-                _ => None,
-            };
+            let violation = too_early(&creates, event, history).or_else(|| too_late(&creates, event, history));
             if let Some((other, what)) = violation {
                 let because = format!("{stream}: request {event} {what} set by request {other}");
                 return PROPERTY.broken(because, [other.id, event.id]);
@@ -53,33 +35,26 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     Verdict::Holds
 }
 
-/// The latest time that any clock can have shown when this call returned, in milliseconds of the run, if it is known.
-fn latest_ms(history: &History, event: &Event) -> Option<u64> {
-    let at_ns = event.returned?.ns;
-    match history.clock_error_ms {
-        Some(error_ms) => Some(at_ns.div_ceil(MS) + error_ms),
-        // A group's time doesn't go back when its leader's clock does.
-        None => Some(u64::try_from(history.shown_ms(0..=at_ns)?.1).unwrap_or(0) + ROUNDED_MS),
-    }
-}
-
 /// A create, and what a later call did in spite of its expiry time.
 type Violation<'a> = (&'a Event, &'static str);
 
 /// A stream that had not expired by any clock when this call found none.
-fn too_early<'a>(creates: &[(&'a Event, u64)], absent: &Event, latest_ms: Option<u64>) -> Option<Violation<'a>> {
-    let latest_ms = latest_ms?;
-    let existed = |(create, ms): &&(&Event, u64)| create.stored() && create.precedes(absent) && latest_ms < *ms;
+fn too_early<'a>(creates: &[(&'a Event, u64)], absent: &Event, history: &History) -> Option<Violation<'a>> {
+    let absent_ns = absent.returned.filter(|_| absent.shows_absence())?.ns;
+    let existed = |(create, ms): &&(&Event, u64)| {
+        create.stored() && create.precedes(absent) && !history.may_have_shown(absent_ns, *ms)
+    };
     let (create, _) = creates.iter().find(existed)?;
     Some((*create, "did not find the stream before the expiry time"))
 }
 
 /// The stream with the latest expiry that this call can have found, if that time had passed.
-fn too_late<'a>(creates: &[(&'a Event, u64)], found: &Event, error_ms: u64) -> Option<Violation<'a>> {
+fn too_late<'a>(creates: &[(&'a Event, u64)], found: &Event, history: &History) -> Option<Violation<'a>> {
     let may_exist =
         |(create, _): &&(&'a Event, u64)| create.invoked.order < found.returned_order() && !create.is_refused();
     let (create, ms) = creates.iter().filter(may_exist).max_by_key(|(_, ms)| *ms)?;
-    ((ms + error_ms) * MS < found.invoked.ns).then_some((*create, "found the stream after the expiry time"))
+    let is_late = found.shows_presence() && history.must_show(Moment::of(found, history).span, *ms);
+    is_late.then_some((*create, "found the stream after the expiry time"))
 }
 
 #[cfg(test)]

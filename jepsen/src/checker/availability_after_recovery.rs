@@ -7,7 +7,7 @@ use super::concurrent_deletion::may_have_lost_its_data;
 use crate::client::BEGINNING;
 use crate::context::Context;
 use crate::exemption::Exemption;
-use crate::history::{Answer, Ending, Event, History, Op, Producer, Refusal, Seen, node_name};
+use crate::history::{Answer, BucketOp, Ending, Event, History, Op, Producer, Refusal, Seen, node_name};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -59,7 +59,9 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     };
     for call in after() {
         let (event, _) = call;
-        let Some(why) = failure(event) else { continue };
+        let Some(why) = failure(event).filter(|_| !has_lost_a_race(event, history)) else {
+            continue;
+        };
         let exemption = match &event.ending {
             _ if event.invoked.ns <= recovery_ns + GRACE_NS => Some(Exemption::RecoveryGrace),
             Ending::Unknown(_) if is_aborted_read(event, history) => Some(Exemption::AbortedRead),
@@ -91,17 +93,33 @@ fn failure(event: &Event) -> Option<&str> {
 
 /// The exemption for an error code that a healthy server may return.
 pub(super) fn exemption_of_code(code: &str) -> Option<Exemption> {
-    match code {
-        "fork_source_changed" => Some(Exemption::ForkSourceChanged),
-        "upgrade_unfinished" => Some(Exemption::UpgradeUnfinished),
-        _ => None,
-    }
+    (code == "upgrade_unfinished").then_some(Exemption::UpgradeUnfinished)
+}
+
+/// Whether a rejection is the documented response to a concurrent request of the history: a deletion of a bucket, which
+/// seals all groups, or a creation or deletion of the source of a fork.
+pub(super) fn has_lost_a_race(event: &Event, history: &History) -> bool {
+    let Ending::Refused(Refusal::Unavailable { code }) = &event.ending else {
+        return false;
+    };
+    let is_rival = |other: &&Event| match (code.as_str(), &event.op) {
+        ("bucket_busy", _) => other.op == Op::Bucket(BucketOp::Drop),
+        ("fork_source_changed", Op::Fork(fork)) => {
+            other.stream == fork.source && other.writes() && other.append().is_none()
+        }
+        _ => false,
+    };
+    // The server finishes a deletion that has failed in the background.
+    let has_settled =
+        |other: &Event| !other.uncertain() && other.returned.is_some_and(|at| at.ns + GRACE_NS < event.invoked.ns);
+    let mut rivals = history.all_events().filter(is_rival);
+    rivals.any(|other| !std::ptr::eq(other, event) && !event.precedes(other) && !has_settled(other))
 }
 
 /// Whether a call may contain an offset that was valid only before the stream was deleted and created again.
 fn may_have_old_offset((event, of): Call<'_>, history: &History) -> bool {
     match &event.op {
-        Op::Publish(_) | Op::Trim { .. } => true,
+        Op::Publish(_) | Op::Trim { .. } => !history.stream(&event.stream).lives_once,
         Op::Read(read) => read.from != BEGINNING && (!of.is_empty() || !history.stream(&event.stream).lives_once),
         _ => false,
     }
@@ -338,7 +356,7 @@ mod tests {
         assert!(matches!(check(&history), Verdict::Broken { operations, .. } if operations.is_empty()));
         let code = "fork_source_changed".into();
         history.forks[0].ending = Ending::Refused(Refusal::Unavailable { code });
-        assert_eq!(check(&history), Verdict::Holds);
+        assert!(!check(&history).passes(), "no request has changed a source");
     }
 
     #[test]

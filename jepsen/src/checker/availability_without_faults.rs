@@ -1,6 +1,6 @@
 //! Before the first fault, no request times out or fails with a server error.
 
-use super::availability_after_recovery::{exemption_of_code, is_aborted_read};
+use super::availability_after_recovery::{exemption_of_code, has_lost_a_race, is_aborted_read};
 use crate::context::Context;
 use crate::exemption::Exemption;
 use crate::history::{Ending, Event, History, Refusal, node_name};
@@ -39,9 +39,9 @@ pub fn check_in(history: &History, first_fault_ns: u64, context: &Context) -> Ve
 /// Why a request failed, unless an exemption applies.
 pub(super) fn failure<'a>(event: &'a Event, history: &History, context: &Context) -> Option<&'a str> {
     let (why, exemption) = match &event.ending {
-        Ending::Unknown(why) if event.ending.is_ambiguous_duplicate() => (why, Some(Exemption::AmbiguousDuplicate)),
+        // These are responses. `producer-idempotence` checks that one of the duplicate's records is stored.
+        _ if event.ending.is_ambiguous_duplicate() || has_lost_a_race(event, history) => return None,
         Ending::Unknown(why) => (why, is_aborted_read(event, history).then_some(Exemption::AbortedRead)),
-        Ending::Refused(Refusal::Unavailable { code }) if code == "bucket_busy" => (code, Some(Exemption::BucketBusy)),
         Ending::Refused(Refusal::Unavailable { code }) => (code, exemption_of_code(code)),
         Ending::Refused(Refusal::NotSent) => return Some("the request could not be sent"),
         _ => return None,
@@ -66,6 +66,24 @@ mod tests {
             }
             run.end(read, Ending::Unknown("the connection broke".into()));
             assert_eq!(check(&run.history(), u64::MAX) == Verdict::Holds, is_deleted);
+        }
+    }
+
+    #[test]
+    fn a_bucket_is_busy_only_while_another_request_deletes_one() {
+        use crate::history::{Answer, BucketAnswer, BucketOp, Op};
+        for (earlier_ms, is_valid) in [(0, true), (5000, false)] {
+            let mut run = HistoryBuilder::new();
+            run.call(
+                Op::Bucket(BucketOp::Drop),
+                Ending::Done(Answer::Bucket(BucketAnswer::Dropped)),
+            );
+            let code = "bucket_busy".into();
+            run.pass(earlier_ms).call(
+                Op::Bucket(BucketOp::Drop),
+                Ending::Refused(Refusal::Unavailable { code }),
+            );
+            assert_eq!(check(&run.history(), u64::MAX) == Verdict::Holds, is_valid);
         }
     }
 

@@ -122,8 +122,7 @@ type ContextualChecker = fn(&History, &Context) -> Verdict;
 
 /// The checker of a property that uses a [`Context`].
 fn contextual(property: &Property) -> Option<ContextualChecker> {
-    const CHECKERS: [(Property, ContextualChecker); 8] = [
-        (absolute_expiry::PROPERTY, absolute_expiry::check_in),
+    const CHECKERS: [(Property, ContextualChecker); 6] = [
         (api_conformance::PROPERTY, api_conformance::check_in),
         (
             availability_after_recovery::PROPERTY,
@@ -132,7 +131,6 @@ fn contextual(property: &Property) -> Option<ContextualChecker> {
         (consistent_prefix_reads::PROPERTY, consistent_prefix_reads::check_in),
         (live_read_delivery::PROPERTY, live_read_delivery::check_in),
         (read_integrity::PROPERTY, read_integrity::check_in),
-        (retention_enforced::PROPERTY, retention_enforced::check_in),
         (ttl_expiry::PROPERTY, ttl_expiry::check_in),
     ];
     let found = CHECKERS.into_iter().find(|(known, _)| known.name == property.name);

@@ -79,7 +79,8 @@ fn contents(part: &StreamHistory<'_>, claims: &[(&Producer, &Event)]) -> Verdict
             continue;
         };
         for (claim, event) in claims {
-            let must_be_there = event.ending.is_repeat() && event.tag().is_some() && event.precedes(read);
+            let is_duplicate = event.ending.is_repeat() || event.ending.is_ambiguous_duplicate();
+            let must_be_there = is_duplicate && event.tag().is_some() && event.precedes(read);
             if must_be_there && found.get(claim).is_none_or(|place| *place >= count) {
                 let because =
                     format!("{stream}: {claim} was acknowledged as a duplicate, but is missing from read {read}");

@@ -6,7 +6,7 @@ use rustc_hash::FxHashMap;
 
 use crate::context::Context;
 use crate::exemption::Exemption;
-use crate::history::{Event, History};
+use crate::history::{Event, History, StreamHistory};
 use crate::record::Tag;
 use crate::verdict::{Property, Verdict};
 
@@ -40,16 +40,16 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
             let broken = |what: String, operations: &[u32]| {
                 PROPERTY.broken(format!("{}: read {event} {what}", part.stream), operations)
             };
-            // A session that continues in a recreated stream may begin inside a record.
-            if part.lives_once || read.begins() {
+            let is_damaged = seen.garbage.is_some() || (seen.up_to_date && seen.inside_a_record);
+            if is_damaged && !part.lives_once && !read.begins() && may_span_incarnations(&part, event) {
+                context.exempt(Exemption::StaleOffset);
+            } else {
                 if let Some(garbage) = &seen.garbage {
                     return broken(format!("returned bytes that were never sent: {garbage}"), &[event.id]);
                 }
                 if seen.up_to_date && seen.inside_a_record {
                     return broken("reached the tail inside a record".into(), &[event.id]);
                 }
-            } else if seen.garbage.is_some() || (seen.up_to_date && seen.inside_a_record) {
-                context.exempt(Exemption::StaleOffset);
             }
             for tag in &seen.tags {
                 let attempts = written
@@ -74,6 +74,22 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
         }
     }
     Verdict::Holds
+}
+
+/// Whether the stream may have been recreated since the session of a read began. It then continues inside a record.
+fn may_span_incarnations(part: &StreamHistory<'_>, event: &Event) -> bool {
+    let session = event.seen().map(|(read, _)| read.session);
+    let mut reads = part
+        .reads()
+        .filter(|(other, read, _)| other.client == event.client && Some(read.session) == session);
+    // A local read may have begun in an incarnation that had ended before.
+    let Some((first, ..)) = reads.next().filter(|(_, read, _)| read.begins() && !read.local) else {
+        return true;
+    };
+    let mut creates = part
+        .calls()
+        .filter(|other| other.create().is_some() && (other.stored() || other.uncertain()));
+    creates.any(|create| !event.precedes(create) && create.settled_order() > first.invoked.order)
 }
 
 #[cfg(test)]

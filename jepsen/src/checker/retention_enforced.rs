@@ -1,7 +1,7 @@
 //! A stream with a retention policy deletes its oldest records neither earlier nor later than the policy specifies.
 //!
 //! Offsets never change, so every record has one position for ever, and a read from any offset returns the records that lie there. The
-//! earliest offset only grows. A record may only be deleted if it is older than the age, by clocks with an error of at most E, or if as many
+//! earliest offset only grows. A record may only be deleted if it is older than the age, by what the clocks may have shown, or if as many
 //! bytes as the size lie behind it. At most an eighth more than the size is kept, and one append. In the recovery phase records that are
 //! older than the age and an eighth are deleted after some time.
 //!
@@ -12,10 +12,9 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 
 use crate::client::BEGINNING;
-use crate::context::Context;
-use crate::exemption::Exemption;
 use crate::history::{Answer, Ending, Event, History, Op, Policy, Read, Refusal, Seen};
 use crate::record::{LEN_MIN, Tag};
+use crate::single_client::{Clocks, Moment, Span, max_age_ms};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -30,17 +29,10 @@ const MS: u64 = 1_000_000;
 const DELETED_WITHIN_NS: u64 = 3_000 * MS;
 
 fn check(history: &History) -> Verdict {
-    check_in(history, &Context::default())
-}
-
-pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     if !history.offsets_are_bytes {
         return Verdict::Holds;
     }
     for part in history.by_stream().iter().filter(|part| part.lives_once) {
-        if history.clock_error_ms.is_none() && part.policy.is_some_and(|policy| policy.age_s.is_some()) {
-            context.exempt(Exemption::UnboundedClockError);
-        }
         let result = earliest_offset_grows(&part.events).and_then(|()| match part.policy {
             None => Ok(()),
             Some(policy) => Positions::of(&part.events, policy, history)?.check(),
@@ -114,8 +106,7 @@ struct Position {
 struct Positions<'a> {
     events: &'a [&'a Event],
     policy: Policy,
-    /// The largest error of a clock, if it is limited.
-    error_ns: Option<u64>,
+    history: &'a History,
     /// When the recovery phase began.
     recovery_ns: u64,
     /// By the offset at which the record begins.
@@ -126,11 +117,11 @@ struct Positions<'a> {
 }
 
 impl<'a> Positions<'a> {
-    fn of(events: &'a [&'a Event], policy: Policy, history: &History) -> Result<Self, Violation> {
+    fn of(events: &'a [&'a Event], policy: Policy, history: &'a History) -> Result<Self, Violation> {
         let mut positions = Self {
             events,
             policy,
-            error_ns: history.clock_error_ms.map(|ms| ms * MS),
+            history,
             recovery_ns: history.first_of_recovery().map_or(u64::MAX, |first| first.invoked.ns),
             by_start: BTreeMap::new(),
             writers: FxHashMap::default(),
@@ -257,10 +248,14 @@ impl<'a> Positions<'a> {
         });
         let writer = last_deleted.and_then(|(_, place)| self.writers.get(&place.tag));
         let exceeds_age = policy.age_s.is_some_and(|age_s| {
-            let since = writer.zip(self.error_ns);
-            since.is_none_or(|(writer, error_ns)| {
-                let returned_ns = event.returned.map_or(0, |returned| returned.ns);
-                writer.invoked.ns + u64::from(age_s) * 1000 * MS <= returned_ns + 2 * error_ns
+            let until_ns = Moment::of(event, self.history).span.ended_ns;
+            writer.is_none_or(|writer| {
+                // A retry, or an attempt with an unknown outcome, may have stored it at any later time.
+                let since = Span {
+                    began_ns: writer.invoked.ns,
+                    ended_ns: until_ns,
+                };
+                self.history.may_have_passed(since, until_ns, u64::from(age_s) * 1000)
             })
         });
         if exceeds_size || exceeds_age {
@@ -288,14 +283,17 @@ impl<'a> Positions<'a> {
 
     /// In the recovery phase records that are too old are deleted.
     fn is_not_too_old(&self, event: &Event, begins: u64) -> Result<(), Violation> {
-        if let Some((age_s, error_ns)) = self.policy.age_s.zip(self.error_ns)
+        if let Some(age_s) = self.policy.age_s
             && let Some(Position { tag, .. }) = self.by_start.get(&begins)
             && let Some(writer) = self.writers.get(tag).filter(|writer| !writer.uncertain())
             && let Some(stored) = writer.returned
         {
-            let age_ns = u64::from(age_s) * 1000 * MS;
-            let due_ns = (stored.ns + age_ns + age_ns / 8 + 2 * error_ns).max(self.recovery_ns);
-            if event.invoked.ns > due_ns.saturating_add(DELETED_WITHIN_NS) {
+            let began_ns = event.invoked.ns.saturating_sub(DELETED_WITHIN_NS);
+            let before = Span {
+                began_ns,
+                ended_ns: event.invoked.ns,
+            };
+            if began_ns > self.recovery_ns && self.history.must_have_passed(stored.ns, before, max_age_ms(age_s)) {
                 let because = format!(
                     "request {event} found record {tag} of request {writer} retained beyond the limit of {age_s} s"
                 );

@@ -6,14 +6,15 @@
 //! call may find it after T + W + W/16 + 2E.
 //!
 //! If the error is unlimited but known, let S be the lowest time that any clock showed during a use. No call may find the stream absent
-//! before some clock has shown S + W, at whatever time, because a node's time doesn't go back when its clock does. That a stream must
-//! expire isn't checked then, and nothing is if the error is unknown.
+//! before some clock has shown S + W, at whatever time, because a node's time doesn't go back when its clock does. It must have
+//! expired when all clocks are W + W/16 beyond the highest time that any showed until its last use. Nothing is checked if the error is unknown.
 //!
 //! That an expired stream doesn't come back is part of linearizability.
 
 use crate::context::Context;
 use crate::exemption::Exemption;
 use crate::history::{Answer, Ending, Event, History, Op, Refusal, StreamHistory};
+use crate::single_client::{Clocks, Moment, max_idle_ms};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -53,29 +54,26 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
         if events.iter().any(|event| event.op == Op::Delete) {
             continue;
         }
-        if history.clock_error_ms.is_none() {
-            context.exempt(Exemption::UnboundedClockError);
-        }
         let ttl_ms = u64::from(ttl_s) * 1000;
         for event in &events {
             let violation = match history.clock_error_ms {
                 None if event.shows_absence() => too_early_by_clocks(history, &events, event, ttl_ms as i64),
-                None => None,
                 Some(error_ms) if event.shows_absence() => {
                     let least_ns = ttl_ms.saturating_sub(2 * error_ms) * MS;
                     too_early(&events, event, least_ns, can_renew)
                 }
-                Some(error_ms) if event.shows_presence() => {
-                    let most_ns = (ttl_ms + (ttl_ms / 16).min(60_000) + 2 * error_ms) * MS;
-                    too_late(&events, event, most_ns, 0).and_then(|_| {
-                        let violation = too_late(&events, event, most_ns, LOCAL_RENEWAL_NS);
+                _ if event.shows_presence() => {
+                    let found = Moment::of(event, history).span;
+                    let has_elapsed = |used_ns| history.must_have_passed(used_ns, found, max_idle_ms(ttl_s));
+                    too_late(&events, event, has_elapsed, 0).and_then(|_| {
+                        let violation = too_late(&events, event, has_elapsed, LOCAL_RENEWAL_NS);
                         if violation.is_none() {
                             context.exempt(Exemption::LateRenewal);
                         }
                         violation
                     })
                 }
-                Some(_) => None,
+                _ => None,
             };
             if let Some((used, what)) = violation {
                 let because = format!("{stream}: request {event} {what} its renewal by request {used}");
@@ -129,7 +127,12 @@ fn too_early<'a>(
 
 /// The last possible use before a call that found the stream, if it should have expired by then.
 /// A local read counts as a use until `local_ns` after its end.
-fn too_late<'a>(events: &[&'a Event], found: &Event, most_ns: u64, local_ns: u64) -> Option<Violation<'a>> {
+fn too_late<'a>(
+    events: &[&'a Event],
+    found: &Event,
+    has_elapsed: impl Fn(u64) -> bool,
+    local_ns: u64,
+) -> Option<Violation<'a>> {
     let end_ns = |event: &Event| match &event.op {
         Op::Read(read) if read.local => end_ns(event) + local_ns,
         _ => end_ns(event),
@@ -138,7 +141,7 @@ fn too_late<'a>(events: &[&'a Event], found: &Event, most_ns: u64, local_ns: u64
         .iter()
         .filter(|event| event.id != found.id && may_be_use(event) && event.invoked.order < found.returned_order());
     let last = others.max_by_key(|event| end_ns(event))?;
-    (end_ns(last) + most_ns < found.invoked.ns)
+    (end_ns(last) < found.invoked.ns && has_elapsed(end_ns(last)))
         .then_some((*last, "found the stream, although the TTL had elapsed since"))
 }
 
@@ -339,8 +342,8 @@ mod tests {
             );
         }
         let mut ahead = wrong_clocks();
-        create(&mut ahead).pass(2_500);
-        ahead.stored(1).pass(1_000);
+        create(&mut ahead).pass(1_900);
+        ahead.stored(1).pass(1_500);
         finds_none(&mut ahead);
         assert!(!broken(&ahead), "by one clock an hour has passed");
         let mut later = wrong_clocks();
@@ -350,6 +353,15 @@ mod tests {
             !broken(&later),
             "it may be created by one clock, and expire by the other"
         );
+    }
+
+    #[test]
+    fn with_wrong_clocks_a_stream_expires_once_all_have_passed_its_ttl() {
+        for (passes, late) in [(2_000, false), (2_300, true)] {
+            let mut run = wrong_clocks();
+            finds_one(create(&mut run).pass(passes));
+            assert_eq!(broken(&run), late, "{passes}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! in [`OwnCall::if_none_match`] and [`Details`] in [`OwnReply::etag`], each as a JSON array that also holds the field's own value. No
 //! entity tag begins with `[`. Only this file knows the encoding: all other code uses [`Call`] and [`Reply`].
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
@@ -48,6 +49,28 @@ pub(crate) struct Options {
     pub(crate) json_mode: bool,
     /// `Stream-Create: true`.
     pub(crate) create: Option<Creation>,
+    /// Selects `/{bucket}/{stream}` instead of `/v1/stream/{path}`.
+    pub(crate) in_bucket: bool,
+    /// The write has no `Content-Type`.
+    pub(crate) omits_type: bool,
+    /// The `Content-Type` of a snapshot.
+    pub(crate) blob_type: Option<String>,
+    /// `Stream-Claim: true`.
+    pub(crate) claim: bool,
+    /// `Stream-Keep-Alive: true`.
+    pub(crate) keep_alive: bool,
+    /// `Stream-Discard: true`.
+    pub(crate) discard: bool,
+    pub(crate) close_reason: Option<String>,
+    /// `Stream-Idle-Timeout`.
+    pub(crate) idle_s: Option<u32>,
+    /// `Producer-Transient: true`.
+    pub(crate) transient: bool,
+    pub(crate) retry_age_s: Option<u32>,
+    /// `Stream-Start-Offset`.
+    pub(crate) start: Option<u64>,
+    /// `Stream-Snapshot-Lost: true`.
+    pub(crate) snapshot_lost: bool,
     pub(crate) malformed: Option<Malformed>,
 }
 
@@ -111,6 +134,8 @@ pub(crate) enum Malformed {
     Mode,
     Create,
     Retention,
+    Start,
+    Idle,
 }
 
 /// A response with its details.
@@ -138,6 +163,9 @@ pub(crate) struct Details {
     pub(crate) no_store: bool,
     /// The start of the run in Unix milliseconds, which relates commit times to the history's clocks.
     pub(crate) epoch_ms: Option<u64>,
+    /// The `Stream-*` and `Producer-*` headers that say nothing about positions, with times in Unix milliseconds.
+    /// `None` in histories that do not record them.
+    pub(crate) others: Option<BTreeMap<String, String>>,
 }
 
 impl Call {
@@ -180,6 +208,7 @@ impl Call {
             ..NewStream::default()
         }));
         call.options.json_mode = self.options.json_mode;
+        call.options.idle_s = self.options.idle_s;
         Some(call)
     }
 
@@ -270,30 +299,11 @@ impl fmt::Display for OwnCall {
 
 impl fmt::Display for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (name, value) in [
-            ("tail", self.tail),
-            ("before", self.before),
-            ("since", self.since_ms),
-            ("incarnation", self.incarnation),
-            ("qualified with", self.qualifier),
-        ] {
-            if let Some(value) = value {
-                write!(f, " {name} {value}")?;
-            }
-        }
-        for (name, is_set) in [
-            ("envelope", self.envelope),
-            ("last-event-id", self.reconnects),
-            ("offsets=qualified", self.wants_qualified),
-            ("by path", self.by_path),
-            ("json mode", self.json_mode),
-            ("stream-create", self.create.is_some()),
-        ] {
-            if is_set {
-                write!(f, " ({name})")?;
-            }
-        }
-        self.malformed.map_or(Ok(()), |what| write!(f, " (malformed {what:?})"))
+        let [own, default] = [self, &Self::default()].map(|options| serde_json::json!(options));
+        let fields = own.as_object().into_iter().flatten();
+        fields
+            .filter(|(name, value)| **value != default[name] && !["support", "operation"].contains(&name.as_str()))
+            .try_for_each(|(name, value)| write!(f, " {name} {value}"))
     }
 }
 

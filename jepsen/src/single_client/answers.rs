@@ -6,12 +6,15 @@ use super::contents::media_type;
 use super::expected::{Expected, first, precondition_failed};
 use super::identity::{MISMATCH, incarnation_mismatch};
 use super::stream::{Appended, Stream};
-use super::{Exchange, Kind, Mismatch, Moment, World, has_json_suffix, validation};
+use super::{Exchange, Kind, Mismatch, Moment, World, has_json_suffix, headers, validation};
 use crate::client::BEGINNING;
 use crate::history::extensions::{Call, Limit, Operation, Reply};
 use crate::history::{Action, NewStream, Policy, Producer, Source, Write};
 
 const TYPE_MISMATCH: &str = "content_type_mismatch";
+
+/// Of so many appends of a transient producer, a duplicate gets the original offset.
+const TAILS_KEPT: u64 = 8;
 
 /// The rejections of a fork that concern its source.
 const SOURCE_ERRORS: &[&str] = &[
@@ -22,25 +25,35 @@ const SOURCE_ERRORS: &[&str] = &[
     TYPE_MISMATCH,
 ];
 
+/// The rejection of an append whose predecessors are missing.
+fn sequence_gap(expected: u64, received: u64) -> Expected {
+    Expected::refused(409, "producer_seq_conflict")
+        .with_number("producer-expected-seq", expected)
+        .with_number("producer-received-seq", received)
+}
+
+/// The close reason that a request stores.
+fn close_reason(call: &Call) -> Option<String> {
+    call.options.close_reason.clone().filter(|reason| reason != "complete")
+}
+
 impl Stream {
-    /// Whether an entity tag is that of the stream as it is. The answer decides if it is not known what the tag stands for.
-    fn is_at(&self, etag: &str, exchange: Exchange<'_>, if_unknown: bool) -> bool {
-        match exchange.known.tagged(exchange.name, etag) {
-            _ if etag == "*" => true,
-            Some(tagged) => tagged.is_tail_of(self),
-            None => exchange.reply.is_some_and(|reply| reply.status == 412) != if_unknown,
-        }
+    /// Whether a condition names the stream as it is; `None` without a condition.
+    fn is_at(&self, etag: Option<&String>, Exchange { name, known, .. }: Exchange<'_>) -> Option<bool> {
+        etag.map(|etag| etag == "*" || known.tagged(name, etag).iter().any(|tagged| tagged.is_tail_of(self)))
     }
 
     fn fails_if_match(&self, exchange: Exchange<'_>) -> bool {
-        let condition = exchange.call.if_match.as_ref();
-        condition.is_some_and(|etag| !self.is_at(etag, exchange, true))
+        self.is_at(exchange.call.if_match.as_ref(), exchange) == Some(false)
+    }
+
+    fn fails_if_none_match(&self, exchange: Exchange<'_>) -> bool {
+        self.is_at(exchange.call.if_none_match.as_ref(), exchange) == Some(true)
     }
 
     /// Whether the conditions of a write forbid it.
     fn forbids(&self, exchange: Exchange<'_>) -> bool {
-        let condition = exchange.call.if_none_match.as_ref();
-        self.fails_if_match(exchange) || condition.is_some_and(|etag| self.is_at(etag, exchange, false))
+        self.fails_if_match(exchange) || self.fails_if_none_match(exchange)
     }
 
     fn is_repeat(&self, producer: &Producer) -> bool {
@@ -49,7 +62,7 @@ impl Stream {
     }
 
     /// Stores a write that is accepted.
-    fn store(&mut self, write: &Write, Exchange { name, moment, .. }: Exchange<'_>) {
+    fn store(&mut self, write: &Write, Exchange { name, call, moment, .. }: Exchange<'_>) {
         if !write.stored.is_empty() {
             self.delete_overdue(moment.span, moment.clocks);
             // A JSON body can also reach a stream of bytes: one with a `+json` type, or one that the append has created.
@@ -63,15 +76,20 @@ impl Stream {
                 at: moment.span,
             });
         }
-        self.renew(moment.span);
-        if write.stored.is_empty() && !write.close {
+        self.keep_alive(moment.span);
+        if write.stored.is_empty() && !write.close && !call.options.claim {
             return;
         }
         if let Some(Producer { id, epoch, seq }) = &write.producer {
-            self.producers.insert(id.clone(), (*epoch, *seq));
+            let is_new = self.producers.insert(id.clone(), (*epoch, *seq)).is_none();
+            // Its first append decides whether a producer is transient.
+            if is_new && call.options.transient || self.tails_after.contains_key(id) {
+                self.tails_after.entry(id.clone()).or_default().push(self.tail);
+            }
         }
         if write.close {
             self.closed = true;
+            self.close_reason = close_reason(call);
             self.closed_by.clone_from(&write.producer);
         }
         if write.seq.is_some() {
@@ -83,47 +101,68 @@ impl Stream {
         self.producers.get(&producer?.id).copied()
     }
 
+    /// The response to a duplicate. That of a transient producer has the offset of the original response.
+    fn duplicate(&self, status: u16, producer: &Producer) -> Expected {
+        let accepted = self.last_accepted(Some(producer));
+        let age = accepted
+            .map(|(_, last)| last - producer.seq)
+            .filter(|age| *age < TAILS_KEPT);
+        let tails = self.tails_after.get(&producer.id).zip(age);
+        let original = tails.and_then(|(tails, age)| tails.iter().nth_back(age as usize).copied());
+        let next = original.unwrap_or(self.tail);
+        Expected {
+            status,
+            next: Some(next),
+            closed: Some(self.closed && next == self.tail),
+            producer: accepted,
+            ..Expected::default()
+        }
+    }
+
     fn append(&mut self, write: &Write, exchange: Exchange<'_>) -> Expected {
         let (producer, moment) = (write.producer.as_ref(), exchange.moment);
-        if self.closed {
-            let is_repeat = match producer {
-                Some(_) => self.closed_by.as_ref() == producer,
-                None => write.stored.is_empty(),
-            };
-            if !is_repeat {
-                return Expected::at(409, self).with_code("stream_closed");
-            }
-            self.renew(moment.span);
-            let producer = self.last_accepted(producer);
-            return Expected {
-                producer,
-                ..Expected::at(204, self)
+        let closed = Expected::at(409, self).with_code("stream_closed");
+        let has_body = !write.stored.is_empty();
+        let is_other_type = has_body && media_type(&write.content_type) != media_type(&self.content_type);
+        // Unlike `If-Match`, this precedes all but the rejections of a body.
+        if self.fails_if_none_match(exchange) {
+            return match (has_body && self.closed, is_other_type) {
+                (true, _) => closed,
+                (false, true) => Expected::refused(409, TYPE_MISMATCH),
+                (false, false) => precondition_failed(self),
             };
         }
-        if !write.stored.is_empty() && media_type(&write.content_type) != media_type(&self.content_type) {
+        let duplicate = producer.filter(|producer| self.is_repeat(producer));
+        if self.closed {
+            let is_known = self.closed_by.as_ref() == producer || exchange.call.options.transient;
+            let expected = match duplicate.filter(|_| is_known) {
+                Some(producer) => self.duplicate(204, producer),
+                None if producer.is_none() && write.close && !has_body => Expected::at(204, self),
+                None => return closed,
+            };
+            self.renew(moment.span);
+            return expected;
+        }
+        if is_other_type {
             return Expected::refused(409, TYPE_MISMATCH);
         }
-        if let Some(producer) = producer.filter(|producer| self.is_repeat(producer)) {
+        if let Some(producer) = duplicate {
             self.renew(moment.span);
-            let producer = self.last_accepted(Some(producer));
-            return Expected {
-                producer,
-                ..Expected::at(204, self)
-            };
+            return self.duplicate(204, producer);
         }
         if write.seq.is_some() && write.seq <= self.seq {
             return Expected::at(409, self).with_code("stream_seq_conflict");
         }
         if let Some(Producer { id, epoch, seq }) = producer {
             match self.producers.get(id) {
-                Some((known, _)) if epoch < known => return Expected::refused(403, "producer_fenced"),
+                Some((known, _)) if epoch < known => {
+                    return Expected::refused(403, "producer_fenced").with_number("producer-epoch", *known);
+                }
                 Some((known, _)) if epoch > known && *seq > 0 => {
                     return Expected::refused(400, "producer_seq_not_zero");
                 }
-                Some((known, last)) if epoch == known && *seq != last + 1 => {
-                    return Expected::refused(409, "producer_seq_conflict");
-                }
-                None if *seq > 0 => return Expected::refused(409, "producer_seq_conflict"),
+                Some((known, last)) if epoch == known && *seq != last + 1 => return sequence_gap(last + 1, *seq),
+                None if *seq > 0 => return sequence_gap(0, *seq),
                 _ => {}
             }
         }
@@ -144,7 +183,7 @@ impl Stream {
         let Exchange {
             name, known, moment, ..
         } = exchange;
-        if self.fails_if_match(exchange) {
+        if self.forbids(exchange) {
             return precondition_failed(self);
         }
         let keeps = Policy {
@@ -174,7 +213,8 @@ impl World {
             None => {}
         }
         let mut expected = self.execute(exchange);
-        let objection = self.identify(exchange);
+        let stream = self.streams.get(name).filter(|stream| !stream.is_deleted);
+        let objection = headers::objection(stream, &expected, exchange).or(self.identify(exchange));
         expected.objection = expected.objection.or(objection);
         expected
     }
@@ -199,6 +239,7 @@ impl World {
             (None, Action::Create(_)) => Expected::default(),
             (None, Action::Append(write)) => stream.append(write, exchange),
             (None, Action::Delete) if stream.forbids(exchange) => precondition_failed(stream),
+            (None, Action::Delete) if call.options.discard => self.discard(exchange),
             (None, Action::Delete) => {
                 self.remove(name);
                 Expected::refused(204, "")
@@ -211,10 +252,31 @@ impl World {
                     from, max_bytes, live, ..
                 },
             ) => stream.read(from, (*max_bytes, *live), exchange, &mut self.times),
-            (None, Action::Publish { at, blob }) => stream.publish(*at, blob, exchange.moment),
+            (None, Action::Publish { at, blob }) => stream.publish(*at, blob, exchange),
             (None, Action::Fetch { at }) => stream.fetch(*at, exchange.reply),
             (None, Action::Trim { at }) => stream.trim(*at, exchange.reply),
         }
+    }
+
+    /// A discard leaves no tombstone, because it is rejected while any fork refers to the stream.
+    fn discard(
+        &mut self,
+        Exchange {
+            name, reply, moment, ..
+        }: Exchange<'_>,
+    ) -> Expected {
+        const HAS_FORKS: &str = "stream_has_forks";
+        let stream = &self.streams[name];
+        if stream.closed {
+            return Expected::at(409, stream).with_code("stream_closed");
+        }
+        // A fork that is gone, or has failed, releases its source in the background.
+        let is_unreleased = stream.was_source && reply.is_some_and(|reply| reply.code == HAS_FORKS);
+        if is_unreleased || self.is_needed(stream.id, moment) {
+            return Expected::refused(409, HAS_FORKS);
+        }
+        self.streams.remove(name);
+        Expected::refused(204, "")
     }
 
     fn create(&mut self, new: &NewStream, exchange: Exchange<'_>) -> Expected {
@@ -233,21 +295,32 @@ impl World {
         }
         let mut stream = Stream::new(moment.event, new, moment.span);
         stream.json_mode = call.options.json_mode && has_json_suffix(&stream.content_type);
+        stream.idle_s = call.options.idle_s;
+        stream.earliest = call.options.start.unwrap_or(0);
+        stream.tail = stream.earliest;
+        stream.records_snapshot = call.options.snapshot_lost && stream.earliest > 0;
         if let Some(base) = &new.source
-            && let Err(refused) = self.begin_fork(&mut stream, base, exchange)
+            && let Some(refused) = self.begin_fork(&mut stream, base, exchange)
         {
             return refused;
         }
+        let producer = new.write.producer.as_ref();
+        if let Some(first) = producer.filter(|it| it.seq > 0 && (!new.write.stored.is_empty() || new.write.close)) {
+            return sequence_gap(0, first.seq);
+        }
         stream.store(&new.write, exchange);
-        let expected = Expected::at(201, &stream);
+        let expected = Expected {
+            producer: stream.last_accepted(producer),
+            ..Expected::at(201, &stream)
+        };
         self.streams.insert(name.clone(), stream);
         expected
     }
 
-    /// Gives a new stream what it has of its source.
-    fn begin_fork(&mut self, fork: &mut Stream, base: &Source, exchange: Exchange<'_>) -> Result<(), Expected> {
+    /// Gives a new stream what it has of its source. Returns the rejection, if there is one.
+    fn begin_fork(&mut self, fork: &mut Stream, base: &Source, exchange: Exchange<'_>) -> Option<Expected> {
         let moment = exchange.moment;
-        let refused = |status, code| Err(Expected::refused(status, code));
+        let refused = |status, code| Some(Expected::refused(status, code));
         let Some(source) = self.streams.get_mut(&base.stream) else {
             return refused(404, "fork_source_not_found");
         };
@@ -256,9 +329,9 @@ impl World {
         }
         if source.rejects(exchange.call.options.qualifier) {
             source.was_source = true;
-            return Err(incarnation_mismatch(exchange));
+            return Some(incarnation_mismatch(exchange));
         }
-        if media_type(&source.content_type) != media_type(&fork.content_type) {
+        if !exchange.call.options.omits_type && media_type(&source.content_type) != media_type(&fork.content_type) {
             return refused(409, TYPE_MISMATCH);
         }
         source.was_source = true;
@@ -270,8 +343,7 @@ impl World {
             return refused(410, "offset_trimmed");
         }
         let kind = source.kind();
-        // The offsets may be from an earlier incarnation of the source.
-        if kind == Kind::Json && !source.begins_a_message(offset) {
+        if source.splits_a_message(offset) {
             return refused(400, "bad_offset");
         }
         let at = offset + kind.length_of(base.sub, &source.slice(offset, source.tail));
@@ -297,7 +369,7 @@ impl World {
             ..base.clone()
         };
         fork.base = Some((asked, source.id));
-        Ok(())
+        None
     }
 
     /// Deletes a stream. One that has had forks may stay for them.
@@ -347,7 +419,8 @@ impl World {
         };
         // The token in the rejection of a qualified fork offset is that of the source.
         let shows_stream = reply.next.is_some() || reply.details.token.is_some() && call.options.qualifier.is_none();
-        let matches_none = matches!(call.action, Action::Create(_)) && reply.status == 412 && !shows_stream;
+        let found_none = reply.status == 412 && !shows_stream || reply.code == "producer_seq_conflict";
+        let matches_none = matches!(call.action, Action::Create(_)) && found_none;
         let is_free =
             reply.status == 201 || matches_none || refused_source.is_some() || reply.code == "stream_not_found";
         self.let_end(name, is_free, reply.code == "stream_gone", moment);
@@ -419,16 +492,41 @@ impl Stream {
         let is_same_end = new.write.close == self.closed || self.closed && producer.is_some();
         let keeps_same = new.keeps.age_s.is_none_or(|age_s| self.keeps.age_s == Some(age_s))
             && new.keeps.bytes.is_none_or(|bytes| self.keeps.bytes == Some(bytes));
-        let is_same_type = media_type(&new.write.content_type) == media_type(&self.content_type);
+        let inherits_type = options.omits_type && new.source.is_some();
+        let is_same_type = inherits_type || media_type(&new.write.content_type) == media_type(&self.content_type);
         // A fork inherits the mode.
         let json_mode = options.json_mode && has_json_suffix(&self.content_type);
         let is_same_mode = json_mode == self.json_mode || new.source.is_some() && !json_mode;
-        if !is_same_kind || !is_same_type || !is_same_mode || !is_same_end || !keeps_same {
+        let is_same_ending = options.idle_s.or(self.idle_s) == self.idle_s
+            && close_reason(exchange.call).is_none_or(|reason| self.close_reason == Some(reason));
+        let is_same_start = options
+            .start
+            .is_none_or(|start| producer.is_some() || self.begins_at(start, exchange));
+        if !(is_same_kind
+            && is_same_type
+            && is_same_mode
+            && is_same_end
+            && keeps_same
+            && is_same_ending
+            && is_same_start)
+        {
             return Expected::at(409, self).with_code("stream_exists");
         }
-        if producer.is_none() && self.forbids(exchange) {
-            return precondition_failed(self);
+        match producer {
+            Some(_) if new.source.is_some() && self.fails_if_match(exchange) => precondition_failed(self),
+            Some(producer) if new.source.is_some() => Expected {
+                producer: self.last_accepted(Some(producer)),
+                ..Expected::at(200, self)
+            },
+            Some(producer) => self.duplicate(200, producer),
+            None if self.forbids(exchange) => precondition_failed(self),
+            None => Expected::at(200, self),
         }
-        Expected::at(200, self)
+    }
+
+    /// Whether this is the earliest offset. If retention may have moved that, the response to the PUT decides.
+    fn begins_at(&self, start: u64, Exchange { reply, moment, .. }: Exchange<'_>) -> bool {
+        let beginnings = self.possible_beginnings(moment.span.ended_ns, moment.clocks);
+        beginnings == [start] || beginnings.contains(&start) && reply.is_some_and(|reply| reply.status != 409)
     }
 }

@@ -16,6 +16,8 @@ pub(super) struct Expected {
     pub(super) next: Option<u64>,
     pub(super) closed: Option<bool>,
     pub(super) producer: Option<(u64, u64)>,
+    /// Further headers of a rejection.
+    pub(super) numbers: Vec<(&'static str, Option<u64>)>,
     /// What is wrong with the rest of the answer.
     pub(super) objection: Option<Mismatch>,
 }
@@ -41,6 +43,11 @@ impl Expected {
 
     pub(super) fn with_code(self, code: &'static str) -> Self {
         Self { code, ..self }
+    }
+
+    pub(super) fn with_number(mut self, header: &'static str, value: u64) -> Self {
+        self.numbers.push((header, Some(value)));
+        self
     }
 
     pub(super) fn objecting(self, objection: Option<Mismatch>) -> Self {

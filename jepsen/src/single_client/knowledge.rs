@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::stream::Stream;
-use super::{Mismatch, Span};
+use super::{Mismatch, STABLE_NS, Span};
 use crate::client::BEGINNING;
 use crate::history::Action;
-use crate::history::extensions::{Call, Reply, SNAPSHOT};
+use crate::history::extensions::{Call, Reply};
 
 /// What an entity tag stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,11 @@ pub(super) struct Tagged {
 }
 
 impl Tagged {
+    /// Whether it satisfies the condition of a snapshot.
+    pub(super) fn is_of(self, stream: &Stream) -> bool {
+        self.stream == stream.id && !self.has_envelopes
+    }
+
     /// Whether it satisfies the condition of a write.
     pub(super) fn is_tail_of(self, stream: &Stream) -> bool {
         self == Self {
@@ -37,16 +42,28 @@ impl Tagged {
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Knowledge {
-    tags: BTreeMap<Arc<str>, BTreeMap<String, Tagged>>,
+    /// A tag has several meanings if the candidate states differed when a response showed it.
+    tags: BTreeMap<Arc<str>, BTreeMap<String, Vec<Tagged>>>,
     /// Each token with its stream, oldest first.
     pub(super) tokens: Vec<(Arc<str>, u64)>,
     /// Since when each name's group certainly records commit times, in nanoseconds of the run.
     history_ns: BTreeMap<Arc<str>, u64>,
+    /// Since when the cluster certainly supports transient producers, and the other options of log format 10.
+    pub(super) endings_ns: Option<u64>,
 }
 
 impl Knowledge {
-    pub(super) fn tagged(&self, name: &str, etag: &str) -> Option<Tagged> {
-        self.tags.get(name)?.get(etag).copied()
+    /// What a tag may stand for. A client cannot know a tag before a response has shown it, so any other matches nothing.
+    pub(super) fn tagged(&self, name: &str, etag: &str) -> &[Tagged] {
+        self.tags
+            .get(name)
+            .and_then(|tags| tags.get(etag))
+            .map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether every node of a stable cluster has learned of log format 10 by this time.
+    pub(super) fn has_endings_everywhere(&self, at_ns: u64) -> bool {
+        self.endings_ns.is_some_and(|since_ns| since_ns + STABLE_NS <= at_ns)
     }
 
     pub(super) fn has_token(&self, token: u64) -> bool {
@@ -81,34 +98,39 @@ impl Knowledge {
         {
             self.history_ns.entry(name.clone()).or_insert(span.ended_ns);
         }
+        if call.options.transient && reply.status < 300 {
+            self.endings_ns.get_or_insert(span.ended_ns);
+        }
         self.learn_tag(name, call, reply, streams)
     }
 
     fn learn_tag(&mut self, name: &Arc<str>, call: &Call, reply: &Reply, streams: &[&Stream]) -> Result<(), Mismatch> {
-        let (Some(etag), Some(end), [stream, others @ ..]) = (&reply.etag, reply.next, streams) else {
+        let (Some(etag), Some(next), [_, ..]) = (&reply.etag, reply.next, streams) else {
             return Ok(());
         };
-        let is_tail = match &call.action {
-            _ if others.iter().any(|other| other.id != stream.id) => return Ok(()),
-            // The offset is that of the snapshot, and the tag that of the stream.
-            Action::Fetch { .. } => return Ok(()),
-            Action::Read { from, .. } if from == SNAPSHOT && call.options.operation.is_none() => return Ok(()),
-            Action::Read { .. } if call.options.before.is_none() => reply.up_to_date || reply.closed,
-            // A read that reaches `before` is up to date, too.
-            Action::Read { .. } if others.iter().any(|other| other.tail != stream.tail) => return Ok(()),
-            Action::Read { .. } => end == stream.tail,
-            _ => true,
+        let meaning = |stream: &&Stream| {
+            let (end, closed, is_tail) = match &call.action {
+                // The offset is that of the snapshot, and the tag that of the stream.
+                Action::Fetch { .. } => (stream.tail, stream.closed, true),
+                Action::Read { .. } => (next, reply.closed, next == stream.tail),
+                _ => (next, reply.closed, true),
+            };
+            Tagged {
+                stream: stream.id,
+                end,
+                closed,
+                is_tail,
+                has_envelopes: call.options.envelope,
+            }
         };
-        let tagged = Tagged {
-            stream: stream.id,
-            end,
-            closed: reply.closed,
-            is_tail,
-            has_envelopes: call.options.envelope,
-        };
-        match self.tags.entry(name.clone()).or_default().insert(etag.clone(), tagged) {
-            Some(before) if before != tagged => Err(Mismatch::ReusedEtag(etag.clone())),
-            _ => Ok(()),
+        let mut meanings: Vec<Tagged> = streams.iter().map(meaning).collect();
+        meanings.dedup();
+        let tags = self.tags.entry(name.clone()).or_default();
+        let known = tags.entry(etag.clone()).or_insert_with(|| meanings.clone());
+        known.retain(|tagged| meanings.contains(tagged));
+        match known.is_empty() {
+            true => Err(Mismatch::ReusedEtag(etag.clone())),
+            false => Ok(()),
         }
     }
 }

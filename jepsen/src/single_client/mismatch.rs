@@ -35,6 +35,10 @@ pub(crate) enum Mismatch {
     Closed(bool),
     #[error("expected Producer-Epoch {epoch} and Producer-Seq {seq}")]
     Producer { epoch: u64, seq: u64 },
+    #[error("expected {} to be {}", .0, header(.1.as_ref()))]
+    Header(String, Option<String>),
+    #[error("{0} is missing, wrong or unexpected")]
+    WrongHeader(&'static str),
     #[error("expected the content type {0}")]
     ContentType(String),
     #[error("expected Stream-TTL to be {}", header(*.0))]

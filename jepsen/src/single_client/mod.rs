@@ -11,6 +11,7 @@
 //! | `window` | where a read with `tail` or `since` starts |
 //! | `times` | commit times, and the envelopes that report them |
 //! | `identity` | incarnation tokens and qualified offsets |
+//! | `headers` | the remaining headers of a response, and the absence of others |
 //! | `knowledge` | the opaque values that the server has revealed |
 //! | `expected`, `mismatch` | a predicted response, and how the actual one differs |
 //! | `contents` | generated request bodies |
@@ -30,6 +31,7 @@ mod answers;
 mod clocks;
 mod contents;
 mod expected;
+mod headers;
 mod identity;
 mod idleness;
 mod knowledge;
@@ -162,6 +164,17 @@ impl World {
             && self.times == other.times
     }
 
+    /// The state after the idle timeout has closed a stream, if it may have.
+    fn abandoned(&self, name: &str, moment: &Moment<'_>) -> Option<Self> {
+        let stream = self.streams.get(name)?;
+        let mut after = stream
+            .may_be_abandoned(moment.span.ended_ns, moment.clocks)
+            .then(|| self.clone())?;
+        let stream = after.streams.get_mut(name)?;
+        (stream.closed, stream.close_reason) = (true, Some("abandoned".into()));
+        Some(after)
+    }
+
     /// Whether a pending write can affect the response to a request.
     fn affects(&self, pending: &Pending, name: &str, call: &OwnCall) -> bool {
         let stream = self.streams.get(&pending.name);
@@ -214,7 +227,12 @@ impl Worlds {
 
     /// Whether it can be predicted how a condition with this tag turns out.
     pub(crate) fn knows(&self, name: &str, etag: &str) -> bool {
-        self.known.tagged(name, etag).is_some()
+        self.known.tagged(name, etag).len() == 1
+    }
+
+    /// Whether the cluster is known to support log format 10.
+    pub(crate) fn has_endings(&self) -> bool {
+        self.known.endings_ns.is_some()
     }
 
     /// The incarnation tokens seen so far with their streams, oldest first.
@@ -323,7 +341,8 @@ impl Worlds {
         }
     }
 
-    /// Adds the states in which pending writes have taken effect before a request, in any order. `None` if there are more than `limit`.
+    /// Adds the states in which pending writes and the idle timeout have taken effect before a request, in any order.
+    /// `None` if there are more than `limit`.
     fn expand(
         &self,
         mut worlds: Vec<World>,
@@ -334,6 +353,8 @@ impl Worlds {
     ) -> Option<Vec<World>> {
         let mut next = 0;
         while next < worlds.len() {
+            let abandoned = worlds[next].abandoned(name, moment);
+            worlds.extend(abandoned.filter(|after| !worlds.iter().any(|world| world.subsumes(after))));
             for place in 0..worlds[next].pending.len() {
                 if !worlds[next].affects(&worlds[next].pending[place], name, call) {
                     continue;
@@ -430,8 +451,6 @@ impl Worlds {
         if let Some(mismatch) = objection.filter(|_| self.possible.is_empty()) {
             return Err(mismatch);
         }
-        let mut etags = call.if_match.iter().chain(&call.if_none_match);
-        let has_unknown_etag = etags.any(|etag| etag != "*" && !self.knows(name, etag));
         let streams: Vec<&Stream> = self
             .possible
             .iter()
@@ -443,7 +462,6 @@ impl Worlds {
             && !call.writes();
         let exemptions = [
             (needs_retry, Exemption::RetriedAppend),
-            (has_unknown_etag, Exemption::UnknownEtag),
             (is_old_version, Exemption::UpgradeUnfinished),
         ];
         Ok(exemptions.into_iter().find_map(|(applies, it)| applies.then_some(it)))

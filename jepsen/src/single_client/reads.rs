@@ -33,7 +33,8 @@ fn incomplete_character(text: &[u8]) -> u64 {
 }
 
 fn is_known(call: &OwnCall, reply: &OwnReply) -> bool {
-    call.if_none_match.is_some() && reply.etag == call.if_none_match
+    let conditions = call.if_none_match.as_ref().zip(reply.etag.as_ref());
+    conditions.is_some_and(|(sent, etag)| sent == "*" || sent == etag)
 }
 
 impl Stream {
@@ -57,6 +58,7 @@ impl Stream {
             (reply.keeps != self.keeps).then_some(Mismatch::Retention(self.keeps)),
             (reply.snapshot != snapshot).then_some(Mismatch::SnapshotOffset(snapshot)),
             reply.is_fresh.then_some(Mismatch::Cacheable),
+            self.objection_to_earliest(reply.earliest, moment),
             start,
         ];
         let status = if is_known(call, reply) { 304 } else { 200 };
@@ -82,8 +84,13 @@ impl Stream {
             Some(rejection) if has_no_messages => return rejection.or_codes(&["bad_query"]),
             Some(rejection) => return rejection,
             None if has_no_messages => return Expected::refused(400, "bad_query"),
-            None => self.renew(moment.span),
+            None => {}
         }
+        // Only a successful response shows its own tag, which is the one that `If-Match` must name.
+        if call.if_match.as_ref().is_some_and(|etag| etag != "*") && call.if_match != reply.etag {
+            return Expected::refused(412, "precondition_failed");
+        }
+        self.renew(moment.span);
         let is_selected = from == BEGINNING && (call.options.tail.is_some() || call.options.since_ms.is_some());
         let starts = match is_selected {
             true => self.starts(end, options.0.filter(|_| !call.is_for_events()), exchange, times),
@@ -104,6 +111,8 @@ impl Stream {
         let status = match options.1 {
             _ if is_known(call, reply) => 304,
             Some(Live::LongPoll) if is_at_tail => 204,
+            // The idle timeout may close the stream after the response has begun.
+            Some(Live::Sse) if self.idle_s.is_some() && self.closed_by.is_none() && reply.status == 200 => 200,
             Some(Live::Sse) if is_at_tail && self.closed && call.options.reconnects => 204,
             _ => 200,
         };
@@ -144,8 +153,8 @@ impl Stream {
         if offset < self.earliest {
             return Some(Expected::refused(410, "offset_trimmed"));
         }
-        let is_inside_a_message = self.kind() == Kind::Json && !self.begins_a_message(offset);
-        is_inside_a_message.then(|| Expected::refused(400, "bad_offset"))
+        self.splits_a_message(offset)
+            .then(|| Expected::refused(400, "bad_offset"))
     }
 
     /// Checks `Stream-Earliest-Offset`, if a response has it.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::expected::{Expected, differs, first};
+use super::expected::{Expected, differs, first, precondition_failed};
 use super::stream::Stream;
-use super::{Exchange, Kind, Mismatch, Moment};
+use super::{Exchange, Kind, Mismatch};
 use crate::history::Policy;
 use crate::history::extensions::Reply;
 
@@ -12,17 +12,35 @@ use crate::history::extensions::Reply;
 const BLOB_TYPE: &str = "application/octet-stream";
 
 impl Stream {
-    pub(super) fn publish(&mut self, at: u64, blob: &[u8], moment: &Moment<'_>) -> Expected {
+    pub(super) fn publish(&mut self, at: u64, blob: &[u8], exchange: Exchange<'_>) -> Expected {
+        let Exchange {
+            name,
+            call,
+            known,
+            moment,
+            ..
+        } = exchange;
         let refused = |status, code| Expected::refused(status, code);
+        let content_type = call.options.blob_type.as_deref().unwrap_or(BLOB_TYPE);
+        let is_own = |etag: &String| etag == "*" || known.tagged(name, etag).iter().any(|it| it.is_of(self));
         match &self.snapshot {
-            _ if at > self.tail => return refused(409, "snapshot_beyond_tail"),
+            _ if at > self.tail => return Expected::at(409, self).with_code("snapshot_beyond_tail"),
             _ if at < self.earliest => return refused(410, "offset_trimmed"),
             Some((newest, _)) if at < *newest => return refused(409, "snapshot_older"),
-            Some((newest, known)) if at == *newest && **known != blob => return refused(409, "snapshot_exists"),
+            _ if self.splits_a_message(at) => return refused(400, "bad_offset"),
+            _ if !call.if_match.iter().all(is_own) => return precondition_failed(self),
+            Some((newest, known)) if at == *newest && (**known != blob || self.snapshot_type != content_type) => {
+                return refused(409, "snapshot_exists");
+            }
             Some((newest, _)) if at == *newest => return refused(204, ""),
             _ => {}
         }
         self.snapshot = Some((at, Arc::new(blob.to_vec())));
+        self.snapshot_type = content_type.into();
+        // With `http.on_snapshot`, the data before it is trimmed.
+        self.may_begin_at.push(at);
+        self.records_snapshot |=
+            exchange.reply.is_some() && moment.is_stable && known.has_endings_everywhere(moment.span.began_ns);
         self.had_snapshot = true;
         self.covered = self.covered.max(at);
         self.renew(moment.span);
@@ -41,8 +59,12 @@ impl Stream {
     }
 
     pub(super) fn trim(&mut self, at: u64, reply: Option<&Reply>) -> Expected {
-        if self.snapshot.as_ref().is_none_or(|(newest, _)| at > *newest) {
-            return Expected::refused(409, "no_snapshot");
+        let is_covered = self.snapshot.as_ref().is_some_and(|(newest, _)| at <= *newest);
+        match (self.splits_a_message(at), is_covered) {
+            (true, true) => return Expected::refused(400, "bad_offset"),
+            (true, false) => return Expected::refused(400, "bad_offset").or_codes(&["no_snapshot"]),
+            (false, false) => return Expected::refused(409, "no_snapshot"),
+            (false, true) => {}
         }
         self.forget(at);
         let earliest = self.earliest;
@@ -58,13 +80,13 @@ impl Stream {
         }
     }
 
-    /// The rejection after retention has deleted the snapshot. It is optional, because a cluster records only the
-    /// snapshots that are published with log format 10, and the source of a fork may publish one at any time.
+    /// The rejection after retention has deleted the snapshot. It can be optional, because a cluster records only
+    /// the snapshots that are published with log format 10, and the source of a fork may publish one at any time.
     fn lost_snapshot(&self, reply: &Reply) -> Option<Expected> {
         let may_be_trimmed =
             self.earliest > 0 || self.may_begin_at.iter().any(|at| *at > 0) || self.keeps != Policy::default();
         let may_be_incomplete = self.had_snapshot || (self.base.is_some() && may_be_trimmed);
-        (may_be_incomplete && self.snapshot.is_none() && reply.status == 410)
+        (self.snapshot.is_none() && (self.records_snapshot || may_be_incomplete && reply.status == 410))
             .then(|| Expected::refused(410, "offset_trimmed"))
     }
 
@@ -125,7 +147,10 @@ impl Stream {
             let head = format!("--{boundary}\r\nContent-Type: {content_type}\r\n\r\n");
             body.extend([head.as_bytes(), content, b"\r\n"].concat());
         };
-        add(BLOB_TYPE, self.snapshot.as_ref().map_or(&[], |(_, blob)| blob));
+        match &self.snapshot {
+            Some((_, blob)) => add(&self.snapshot_type, blob),
+            None => add(BLOB_TYPE, &[]),
+        }
         let terminator = u64::from(self.kind() == Kind::Json);
         for record in self.records(start, self.tail) {
             add(&self.content_type, &self.slice(record.start, record.end - terminator));

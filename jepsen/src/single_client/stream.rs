@@ -52,6 +52,11 @@ pub(crate) struct Stream {
     pub(crate) json_mode: bool,
     pub(crate) closed: bool,
     pub(super) closed_by: Option<Producer>,
+    /// `None` if it is open or complete.
+    pub(super) close_reason: Option<String>,
+    pub(super) idle_s: Option<u32>,
+    /// The latest request that has restarted its idle timeout.
+    active: Span,
     pub(crate) ttl_s: Option<u32>,
     pub(super) expires_ms: Option<u64>,
     pub(super) keeps: Policy,
@@ -70,8 +75,13 @@ pub(crate) struct Stream {
     pub(crate) tail: u64,
     pub(crate) seq: Option<String>,
     pub(crate) producers: BTreeMap<String, (u64, u64)>,
+    /// The tails after the appends of each transient producer.
+    pub(super) tails_after: BTreeMap<String, Vec<u64>>,
     /// The newest snapshot.
     pub(crate) snapshot: Option<(u64, Arc<Vec<u8>>)>,
+    pub(super) snapshot_type: String,
+    /// Whether the server has certainly recorded that it had a snapshot.
+    pub(super) records_snapshot: bool,
     /// Whether a snapshot was ever published.
     pub(crate) had_snapshot: bool,
     /// Snapshots allow to delete what lies before this.
@@ -92,6 +102,9 @@ impl Stream {
             json_mode: false,
             closed: false,
             closed_by: None,
+            close_reason: None,
+            idle_s: None,
+            active: Span::default(),
             ttl_s: options.ttl_s,
             expires_ms: options.expires_ms,
             keeps: options.keeps,
@@ -105,7 +118,10 @@ impl Stream {
             tail: 0,
             seq: None,
             producers: BTreeMap::new(),
+            tails_after: BTreeMap::new(),
             snapshot: None,
+            snapshot_type: String::new(),
+            records_snapshot: false,
             had_snapshot: false,
             covered: 0,
             used: at,
@@ -125,14 +141,14 @@ impl Stream {
         let pieces = self.pieces.iter().map(|piece| piece.at);
         pieces
             .chain(self.appends.iter().map(|append| append.at))
-            .chain([self.used])
+            .chain([self.used, self.active])
     }
 
     fn without_spans(&self) -> Self {
         let mut stream = self.clone();
         let pieces = stream.pieces.iter_mut().map(|piece| &mut Arc::make_mut(piece).at);
         let appends = stream.appends.iter_mut().map(|append| &mut append.at);
-        for span in pieces.chain(appends).chain([&mut stream.used]) {
+        for span in pieces.chain(appends).chain([&mut stream.used, &mut stream.active]) {
             *span = Span::default();
         }
         stream
@@ -175,6 +191,20 @@ impl Stream {
         }
     }
 
+    /// Renews the TTL, and restarts the idle timeout.
+    pub(super) fn keep_alive(&mut self, request: Span) {
+        self.renew(request);
+        if self.idle_s.is_some() && request.began_ns >= self.active.began_ns {
+            self.active = request;
+        }
+    }
+
+    /// Whether its idle timeout may have closed it.
+    pub(super) fn may_be_abandoned(&self, until_ns: u64, clocks: &dyn Clocks) -> bool {
+        let has_passed = |idle_s| clocks.may_have_passed(self.active, until_ns, u64::from(idle_s) * 1000);
+        !self.closed && !self.is_deleted && self.idle_s.is_some_and(has_passed)
+    }
+
     pub(super) fn push(&mut self, bytes: Vec<u8>, at: Span) {
         if !bytes.is_empty() {
             let start = self.tail;
@@ -197,9 +227,9 @@ impl Stream {
         out
     }
 
-    /// Whether a message begins at this offset of a JSON stream, or the stream ends there.
-    pub(super) fn begins_a_message(&self, at: u64) -> bool {
-        at <= self.earliest || at >= self.tail || self.slice(at - 1, at) == b"\n"
+    /// Whether an offset lies inside a message of a JSON stream.
+    pub(super) fn splits_a_message(&self, at: u64) -> bool {
+        self.kind() == Kind::Json && self.earliest < at && at < self.tail && self.slice(at - 1, at) != b"\n"
     }
 
     /// Whether it may have expired.
@@ -217,7 +247,9 @@ impl Stream {
 
     /// Whether it must have expired before a call.
     pub(super) fn must_have_expired(&self, used: LastUse, call: Span, clocks: &dyn Clocks) -> bool {
-        let by_ttl = |ttl_s| used.has_elapsed(ttl_s, call, clocks);
+        // The close by an idle timeout renews the TTL once more. The third lifetime covers the slack of the second.
+        let lifetimes = if self.idle_s.is_some() { 3 } else { 1 };
+        let by_ttl = |ttl_s: u32| used.has_elapsed(ttl_s.saturating_mul(lifetimes), call, clocks);
         self.ttl_s.is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.must_show(call, ms))
     }
 

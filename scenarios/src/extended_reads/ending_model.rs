@@ -26,24 +26,25 @@ impl EndingModel {
     }
 
     /// Records that no node runs. A writer that is not late yet gets a whole timeout after the outage.
-    pub(super) fn outage(&mut self, now_ns: u64) {
-        if now_ns < self.alive_until_ns {
+    /// By the clocks of the nodes it may be `spread_ns` later.
+    pub(super) fn outage(&mut self, now_ns: u64, spread_ns: u64) {
+        if now_ns.saturating_add(spread_ns) < self.alive_until_ns {
             self.written(now_ns);
         }
     }
 
-    /// Checks the reason in a response, which is `None` for an open stream. `now_ns` is `None` if clocks were changed.
-    pub(super) fn observe(&mut self, reason: Option<&str>, now_ns: Option<u64>) -> Result<(), String> {
+    /// Checks the reason in a response, which is `None` for an open stream. `now_ns` includes the spread of the clocks.
+    pub(super) fn observe(&mut self, reason: Option<&str>, now_ns: u64) -> Result<(), String> {
         if self.ended.is_some() && self.ended.as_deref() != reason {
             return Err(format!("the close reason was {:?}, and is now {reason:?}", self.ended));
         }
         self.ended = reason.map(str::to_owned);
-        match (reason, now_ns) {
-            (Some("abandoned"), Some(now_ns)) if now_ns < self.alive_until_ns => {
+        match reason {
+            Some("abandoned") if now_ns < self.alive_until_ns => {
                 let early_ms = (self.alive_until_ns - now_ns) / MILLISECOND_NS;
                 Err(format!("the stream was abandoned at least {early_ms} ms early"))
             }
-            (None | Some("abandoned"), _) => Ok(()),
+            None | Some("abandoned") => Ok(()),
             _ if reason == self.requested => Ok(()),
             _ => Err(format!(
                 "the close reason is {reason:?}, but the writer sent {:?}",
@@ -74,13 +75,9 @@ mod tests {
                 ..EndingModel::default()
             };
             model.written(0);
-            model.outage(at(outage));
-            assert_eq!(
-                model.observe(Some(reason), Some(at(second))).is_ok(),
-                is_valid,
-                "{model:?}"
-            );
-            assert!(model.observe(None, None).is_err());
+            model.outage(at(outage), 0);
+            assert_eq!(model.observe(Some(reason), at(second)).is_ok(), is_valid, "{model:?}");
+            assert!(model.observe(None, 0).is_err());
         }
     }
 }

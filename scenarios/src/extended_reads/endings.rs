@@ -9,6 +9,7 @@ use serde_json::Value;
 use sim::cluster::Exemption;
 
 use super::client::{Call, Client, DEADLINE, Reply};
+use super::clocks::Clocks;
 use super::ending_model::EndingModel;
 use super::violation::{CheckError, CheckResult, ENDING};
 use crate::finding::nanos;
@@ -18,6 +19,9 @@ const OUTAGE_POLL: Duration = Duration::from_millis(100);
 
 /// How long one attempt of the final check waits for streams to close: longer than every idle timeout.
 const PATIENCE: Duration = Duration::from_secs(8);
+
+/// By how much the time of a group may be ahead of the clocks, if its streams are to close in that time.
+const AHEAD_MS_MAX: u64 = 5000;
 
 /// Every append has this length.
 const RECORD: &str = "token\n";
@@ -69,7 +73,9 @@ impl Client {
         let until_ns = self.now_ns() + nanos(PATIENCE);
         while let Some(&number) = self.ending_streams().first() {
             // A group's time stands still until its leader's clock has caught up with it.
-            if self.judged_time().is_none() {
+            let stamps_ms = Clocks::of(&self.cluster).stamps_ms(self.now_ns()..=self.now_ns());
+            let is_ahead = stamps_ms.end() - stamps_ms.start() > AHEAD_MS_MAX;
+            if self.cluster.exempt_if(is_ahead, Exemption::RequestNeedsClocks) {
                 return Ok(());
             }
             if self.now_ns() > until_ns {
@@ -89,7 +95,7 @@ impl Client {
                 self.observations()
                     .endings
                     .values_mut()
-                    .for_each(|model| model.outage(self.now_ns()));
+                    .for_each(|model| model.outage(self.now_ns(), Clocks::of(&self.cluster).spread_ns()));
             }
             self.cluster.sleep(OUTAGE_POLL).await;
         }
@@ -115,15 +121,8 @@ impl Client {
         )
     }
 
-    fn judged_time(&self) -> Option<u64> {
-        let has_true_clocks = self.cluster.has_right_clocks();
-        self.cluster
-            .exempt_if(!has_true_clocks, Exemption::CommitTimeWithWrongClocks);
-        has_true_clocks.then(|| self.now_ns())
-    }
-
     fn observe_ending(&self, number: usize, reply: &Reply, reason: Option<&str>) -> CheckResult {
-        let now_ns = self.judged_time();
+        let now_ns = self.now_ns().saturating_add(Clocks::of(&self.cluster).spread_ns());
         let checked = self.update(number, |model| model.observe(reason, now_ns));
         checked.map_err(|because| reply.violation(because).into())
     }

@@ -1,4 +1,6 @@
 //! `import-fidelity`: a stream that is created at an offset behaves as if the data before it had been trimmed.
+//!
+//! These streams have a bucket with a reserved name, and outlive faults. The single-client model checks forks and rejections.
 
 use http::StatusCode;
 use rand::RngExt;
@@ -16,15 +18,11 @@ const LOST: &str = "Stream-Snapshot-Lost";
 /// How many streams are kept, so that they are tiered, moved and repaired.
 const IMPORTS_MAX: usize = 4;
 
-/// The kinds of requests in [`Client::check_import_rejection`].
-const REJECTIONS: u32 = 8;
-
 /// A stream whose creation was acknowledged.
 pub(super) struct Import {
     stream: String,
     epoch: usize,
     is_json: bool,
-    has_lost_snapshot: bool,
     start: u64,
     tail: u64,
 }
@@ -68,13 +66,8 @@ impl Client {
             return Ok(());
         };
         let result = match self.rng.random_range(0..16) {
-            0..10 => self.read_import(import, &import.stream).await,
-            10..13 => {
-                let kind = self.rng.random_range(0..REJECTIONS);
-                self.check_import_rejection(import, kind).await
-            }
-            13 => self.list_import(import).await,
-            14 => self.fork_import(import).await,
+            0..13 => self.read_import(import).await,
+            13..15 => self.list_import(import).await,
             _ => self
                 .call_any(Call::to(IMPORT, "DELETE", &imports.swap_remove(at).stream))
                 .await
@@ -88,10 +81,7 @@ impl Client {
 
     pub(super) async fn import_conclusively(&mut self) -> CheckResult {
         let import = self.begin_import().await?;
-        for kind in 0..REJECTIONS {
-            self.check_import_rejection(&import, kind).await?;
-        }
-        self.read_import(&import, &import.stream).await
+        self.read_import(&import).await
     }
 
     async fn begin_import(&mut self) -> CheckResult<Import> {
@@ -101,21 +91,21 @@ impl Client {
             stream: format!("{BUCKET}/import-{number}"),
             epoch: self.epoch(),
             is_json: self.rng.random_bool(0.5),
-            has_lost_snapshot: self.rng.random_bool(0.5),
             start,
             tail: start + self.one_of(&[0, 2, 5]) * record_len(),
         };
         let put = import
             .write("PUT", import.content(start, import.tail))
             .header(START, start.to_string())
-            .header(LOST, import.has_lost_snapshot.to_string());
+            .header(LOST, self.rng.random::<bool>().to_string());
         let reply = self.call_any(put).await?;
         expect(&reply, reply.status == StatusCode::CREATED)?;
         expect(&reply, reply.offset("Stream-Next-Offset")? == import.tail)?;
         Ok(import)
     }
 
-    async fn read_import(&mut self, import: &Import, stream: &str) -> CheckResult {
+    async fn read_import(&mut self, import: &Import) -> CheckResult {
+        let stream = &import.stream;
         let from = self
             .one_of(&["offset=-1", "tail=10000", &format!("offset={}", import.start)])
             .to_owned();
@@ -142,34 +132,6 @@ impl Client {
         )
     }
 
-    async fn check_import_rejection(&mut self, import: &Import, kind: u32) -> CheckResult {
-        let put = |start: String| import.write("PUT", String::new()).header(START, start);
-        let (call, status) = match kind {
-            0 => (put(import.start.to_string()), 200),
-            1 => (put((import.start - 1).to_string()), 409),
-            2 => (import.write("PUT", String::new()).header(LOST, "true"), 400),
-            3 => (put(self.one_of(&["-1", "now", "4503599627370497"]).to_owned()), 400),
-            4 => (
-                put("1".to_owned()).header("Stream-Forked-From", "/v1/stream/other"),
-                400,
-            ),
-            5 => (import.write("POST", record(0)).header(START, "1"), 400),
-            6 => {
-                let target = format!("/v1/bootstrap/{}?consistency=linearizable", import.stream);
-                (
-                    Call::new(IMPORT, "HEAD", target),
-                    if import.has_lost_snapshot { 410 } else { 200 },
-                )
-            }
-            _ => {
-                let target = format!("{}?offset={}&consistency=linearizable", import.stream, import.start - 1);
-                (Call::to(IMPORT, "GET", &target), 410)
-            }
-        };
-        let reply = self.call_any(call).await?;
-        expect(&reply, reply.status == status)
-    }
-
     async fn list_import(&mut self, import: &Import) -> CheckResult {
         let name = &import.stream[BUCKET.len() + 1..];
         let target = format!("/{BUCKET}/streams?prefix={name}&limit=1&consistency=linearizable");
@@ -180,20 +142,5 @@ impl Client {
             &reply,
             entry["earliest_offset"] == import.start && entry["tail_offset"] == import.tail,
         )
-    }
-
-    async fn fork_import(&mut self, import: &Import) -> CheckResult {
-        let fork = format!("{BUCKET}/fork-{}", self.observations().next_number());
-        let put = Call::to(IMPORT, "PUT", &fork)
-            .header("Stream-Forked-From", format!("/v1/stream/{}", import.stream))
-            .header("Stream-Closed", "true")
-            .header("Stream-Close-Reason", "abandoned");
-        let reply = self.call_any(put).await?;
-        expect(
-            &reply,
-            reply.status.is_success() && reply.header("Stream-Close-Reason") == Some("abandoned"),
-        )?;
-        self.read_import(import, &fork).await?;
-        self.call_any(Call::to(IMPORT, "DELETE", &fork)).await.map(drop)
     }
 }

@@ -24,6 +24,7 @@ mod attempt_model;
 mod attempts;
 mod batch_order;
 mod client;
+mod clocks;
 mod creators;
 mod ending_model;
 mod endings;
@@ -154,11 +155,8 @@ impl Actor for ExtendedReaders {
         if self.cluster.unfinished_operation().is_none() {
             self.check_at_end(&self.context.state).await?;
         }
-        let has_true_clocks = self.cluster.has_right_clocks();
-        self.cluster
-            .exempt_if(!has_true_clocks, Exemption::CommitTimeWithWrongClocks);
         let observations = self.observations.lock();
-        observations.check_times(has_true_clocks)?;
+        observations.check_times(&clocks::Clocks::of(&self.cluster))?;
         self.context.cover(|coverage| {
             coverage.rejected_resumptions = observations.counts.rejected_resumptions;
             coverage.pages = observations.counts.pages;

@@ -3,11 +3,13 @@
 //! Each record is sent once, so it has one offset and one commit time, in its stream and in all forks, before and after a rollback.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use sim::actor::Violation;
 
+use super::clocks::Clocks;
 use super::ending_model::EndingModel;
-use super::records::{self, FORKS, Message, Time, true_time};
+use super::records::{self, FORKS, Message, Time, format_time};
 use super::violation::{RESUMPTION, SINCE, TIMES};
 
 /// How much was checked.
@@ -131,6 +133,13 @@ pub(super) struct Observations {
     pub(super) endings: BTreeMap<usize, EndingModel>,
     pub(super) counts: Counts,
     numbers: usize,
+}
+
+impl Record {
+    fn commit_period(&self, clocks: &Clocks) -> RangeInclusive<String> {
+        let stamps_ms = clocks.stamps_ms(self.sent_ns..=self.seen_ns);
+        format_time(*stamps_ms.start())..=format_time(*stamps_ms.end())
+    }
 }
 
 impl Observations {
@@ -335,9 +344,8 @@ impl Observations {
         Ok(())
     }
 
-    /// Checks the order of commit times, and every read with `since`. With true clocks, a record is committed after it was sent and
-    /// before it was seen.
-    pub(super) fn check_times(&self, has_true_clocks: bool) -> Result<(), Violation> {
+    /// Checks the order of commit times, and every read with `since`. A record is committed after it was sent and before it was seen.
+    pub(super) fn check_times(&self, clocks: &Clocks) -> Result<(), Violation> {
         for (token, Incarnation { stream, .. }) in &self.incarnations {
             let mut latest: Option<&String> = None;
             for (offset, record) in self.records(token).filter(|(_, record)| record.stream == *stream) {
@@ -346,8 +354,8 @@ impl Observations {
                     (Time::At(time), Some(latest)) if time < latest => format!("has {time} after {latest}"),
                     (Time::At(time), _) => {
                         latest = Some(time);
-                        let period = true_time(record.sent_ns)..=true_time(record.seen_ns);
-                        if !has_true_clocks || period.contains(time) {
+                        let period = record.commit_period(clocks);
+                        if period.contains(time) {
                             continue;
                         }
                         format!("has {time}, but was committed in {period:?}")
@@ -361,10 +369,10 @@ impl Observations {
             }
         }
         let mut seeks = self.seeks.iter();
-        seeks.try_for_each(|seek| self.check_seek(seek, has_true_clocks))
+        seeks.try_for_each(|seek| self.check_seek(seek, clocks))
     }
 
-    fn check_seek(&self, seek: &Seek, has_true_clocks: bool) -> Result<(), Violation> {
+    fn check_seek(&self, seek: &Seek, clocks: &Clocks) -> Result<(), Violation> {
         let Seek { since, start, .. } = seek;
         let retained = self.records(&seek.source.token);
         for (offset, record) in retained.filter(|(offset, _)| (seek.earliest..=*start).contains(offset)) {
@@ -372,7 +380,7 @@ impl Observations {
                 Time::At(time) if offset == *start && seek.has_record && time < since => format!("is older: {time}"),
                 _ if offset == *start => continue,
                 Time::At(time) if time >= since => format!("is omitted: it has {time}"),
-                _ if has_true_clocks && true_time(record.sent_ns) >= *since => "is omitted: it was sent later".into(),
+                _ if record.commit_period(clocks).start() >= since => "is omitted: it was sent later".into(),
                 _ => continue,
             };
             let reason = format!("the read starts at {start}, but the record at {offset} {problem}");
@@ -384,11 +392,17 @@ impl Observations {
 
 #[cfg(test)]
 mod tests {
-    use super::super::records::{JSON, LEN_MIN, TRIMMED};
+    use super::super::records::{JSON, LEN_MIN, TRIMMED, true_time};
     use super::super::violation::PAGES;
     use super::*;
 
     const SECOND: u64 = 1_000_000_000;
+
+    /// A right clock, and one that may be two seconds behind.
+    fn clocks(is_true: bool) -> Clocks {
+        let errors_ms = [0, if is_true { 0 } else { -2000 }];
+        Clocks(errors_ms.map(|ms| jepsen::history::Track(vec![(0, ms)])).into())
+    }
 
     fn source(token: &str, epoch: usize, at_s: u64) -> Source {
         Source {
@@ -487,10 +501,11 @@ mod tests {
             (1, false, Some(TIMES)),
             (2, true, Some(TIMES)),
             (6, true, Some(TIMES)),
+            (6, false, Some(TIMES)),
         ] {
             let mut observations = observed();
             let seen = observations.see_messages(&source("a", 0, 5), &[message(2, 32, at_s)]);
-            let checked = seen.and_then(|()| observations.check_times(has_true_clocks));
+            let checked = seen.and_then(|()| observations.check_times(&clocks(has_true_clocks)));
             assert_eq!(violated(checked), expected, "{at_s} {has_true_clocks}");
         }
     }
@@ -506,7 +521,7 @@ mod tests {
                 start,
                 has_record: start < 32,
             });
-            assert_eq!(violated(observations.check_times(false)), expected, "{start}");
+            assert_eq!(violated(observations.check_times(&clocks(false))), expected, "{start}");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The streams of these clients, and the form of their records. The name of a stream tells its format, and whether it is ever trimmed.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use serde_json::{Value, json};
 
 pub(super) const JSON: &str = "reads/json";
@@ -177,23 +179,8 @@ pub(super) fn true_time(run_ns: u64) -> String {
     format_time(sim::clock::EPOCH_MS + run_ns / 1_000_000)
 }
 
-fn format_time(ms: u64) -> String {
-    // The civil date, by 400-year eras and years that begin in March.
-    let days = ms / 86_400_000 + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    format!(
-        "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}Z",
-        era * 400 + year + month / 10,
-        (month + 2) % 12 + 1,
-        day - (153 * month + 2) / 5 + 1,
-        ms / 3_600_000 % 24,
-        ms / 60_000 % 60,
-        ms / 1000 % 60,
-        ms % 1000
-    )
+pub(super) fn format_time(ms: u64) -> String {
+    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms)).to_string()
 }
 
 #[cfg(test)]

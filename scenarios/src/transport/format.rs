@@ -94,7 +94,19 @@ pub(super) fn broken_rule(
             .any(has);
     let is_immutable = is_read && asks("offset=") && !may_change && !request.uri().path().contains("/snapshot");
     let is_subscription = request.uri().path().contains("/__ds/subscriptions/") && !is_compressed;
+    let path = request.uri().path();
+    let creates_stream = status == StatusCode::CREATED && has("stream-next-offset") && path.starts_with("/v1/stream/");
+    let scheme = header_text(request.headers(), &HeaderName::from_static("x-forwarded-proto"));
+    let location = text(header::LOCATION).strip_prefix(if scheme == "https" { "https://" } else { "http://" });
     let rules = [
+        (
+            !creates_stream || location.is_some_and(|rest| rest.ends_with(path)),
+            "a new stream has its URL in `Location`",
+        ),
+        (
+            !is_read || path.starts_with("/v1/copy/") || text(header::VARY).contains("stream-incarnation"),
+            "a read varies by `Stream-Incarnation`",
+        ),
         (
             !is_immutable || caching.contains("max-age=60"),
             "a read that ends before the tail may be cached",

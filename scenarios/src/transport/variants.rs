@@ -17,10 +17,11 @@ const ONE_IN: u32 = 6;
 const BODY_MAX: usize = 100 << 10;
 
 /// Headers that change nothing, or only the handling of the connection.
-const HEADERS: [(&str, &str); 5] = [
+const HEADERS: [(&str, &str); 6] = [
     ("origin", "https://page.example"),
     ("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"),
     ("x-forwarded-proto", "http"),
+    ("x-forwarded-proto", "https"),
     ("accept", "*/*"),
     ("cookie", "theme=dark; holdfast=1"),
 ];

@@ -57,5 +57,9 @@ fn results(response: Response<Bytes>) -> Vec<Response<Bytes>> {
 /// Whether a request may have failed before it was authorized.
 fn failed_early(response: &Response<Bytes>) -> bool {
     let status = response.status();
-    status.is_server_error() || matches!(status, StatusCode::BAD_REQUEST | StatusCode::METHOD_NOT_ALLOWED)
+    // These rejections follow from the state of a stream, which a client without permission must not learn.
+    let of_stream = ["offset_beyond_tail", "producer_", "fork_sub_offset"];
+    let code = super::format::error_code(response).unwrap_or_default();
+    let is_invalid = status == StatusCode::BAD_REQUEST && !of_stream.iter().any(|it| code.starts_with(it));
+    is_invalid || status.is_server_error() || status == StatusCode::METHOD_NOT_ALLOWED
 }

@@ -162,12 +162,11 @@ exemptions! {
         "While a disk or the object store has faults, `/v1/follow` may serve other streams before one whose read is slow.",
     ReadCheckDuringUpgrade "read-check-during-upgrade"
         "If an upgrade is unfinished at the end of a run, the checks that need a newer log format are skipped.",
-    CommitTimeWithWrongClocks "commit-time-with-wrong-clocks"
-        "If a clock was changed, commit times are compared with each other, but not with the times of the requests, and idle timeouts are not timed.",
     MemoryWithSuspension "memory-with-suspension"
         "A task that is suspended within a destructor when its node crashes frees only part of its memory.",
     ;
     retired:
+    CommitTimeWithWrongClocks "commit-time-with-wrong-clocks",
     HistoryAfterRollback "history-after-rollback",
     AnswersAfterRollback "availability-after-rollback",
     VotersAfterProcedure "voters-after-procedure",

@@ -1,6 +1,7 @@
 //! The parts of a response that the single-client model checks.
 
 use std::io::Read as _;
+use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
@@ -9,6 +10,20 @@ use http::{HeaderMap, Response};
 use crate::client::{error_code, is_true, text};
 use crate::history::extensions::{Call, Details, Reply};
 use crate::history::{Action, OwnReply, Policy};
+
+/// The headers that have a field of their own, and so are not among [`Details::others`].
+const PARSED: [&str; 10] = [
+    "stream-next-offset",
+    "stream-earliest-offset",
+    "stream-snapshot-offset",
+    "stream-offset",
+    "stream-incarnation",
+    "stream-mode",
+    "stream-cursor",
+    "stream-closed",
+    "stream-up-to-date",
+    "stream-sse-data-encoding",
+];
 
 pub(super) fn of_response(call: &Call, response: &Response<Bytes>) -> Reply {
     let is_error = response.status().is_client_error();
@@ -38,7 +53,15 @@ pub(super) fn of_response(call: &Call, response: &Response<Bytes>) -> Reply {
 pub(super) fn of_headers(headers: &HeaderMap) -> Reply {
     let number = |name| text(headers, name).and_then(|value| value.parse::<u64>().ok());
     let caching = text(headers, "Cache-Control").unwrap_or_default();
+    let others = headers.keys().map(http::HeaderName::as_str);
+    let others = others.filter(|name| name.starts_with("stream-") || name.starts_with("producer-"));
+    let others = others.filter(|name| !PARSED.contains(name));
     let mut details = Details {
+        others: Some(
+            others
+                .map(|name| (name.to_owned(), normalized(headers, name)))
+                .collect(),
+        ),
         token: text(headers, "Stream-Incarnation").map(|token| token.parse().unwrap_or(0)),
         json_mode: text(headers, "Stream-Mode").is_some_and(|mode| mode == "json"),
         has_cursor: headers.contains_key("Stream-Cursor"),
@@ -72,6 +95,14 @@ pub(super) fn of_headers(headers: &HeaderMap) -> Reply {
         ..OwnReply::default()
     };
     Reply { base, details }
+}
+
+/// The value of a header. A time has many spellings, so it becomes Unix milliseconds.
+fn normalized(headers: &HeaderMap, name: &str) -> String {
+    let value = text(headers, name).unwrap_or_default();
+    let time = humantime::parse_rfc3339(&value).ok();
+    let since_epoch = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    since_epoch.map_or(value, |since_epoch| since_epoch.as_millis().to_string())
 }
 
 /// Parses a plain or qualified offset, and records its token.

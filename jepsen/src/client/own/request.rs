@@ -8,7 +8,7 @@ use http::{Method, Request, request::Builder};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::client::{BEGINNING, OptionalHeader, long_names, rfc3339, with_policy};
-use crate::history::extensions::{Call, Limit, Malformed, Operation, Options};
+use crate::history::extensions::{Call, Limit, Malformed, Operation, Options, Support};
 use crate::history::{Action, Live, NewStream, Write};
 
 /// `form` selects among equivalent spellings. `epoch_ms` is the start of the run in Unix milliseconds.
@@ -23,7 +23,19 @@ pub(super) fn build(stream: &str, call: &Call, form: u32, epoch_ms: Option<u64>)
             call.if_none_match.as_ref().map(|tag| condition(tag, form)),
         )
         .optional_header("Stream-Incarnation", options.incarnation)
-        .optional_header("Stream-Mode", options.json_mode.then_some("json"));
+        .optional_header("Stream-Mode", options.json_mode.then_some("json"))
+        .optional_header("Stream-Claim", options.claim.then_some("true"))
+        .optional_header("Stream-Keep-Alive", options.keep_alive.then_some("true"))
+        .optional_header("Stream-Discard", options.discard.then_some("true"))
+        .optional_header("Stream-Close-Reason", options.close_reason.as_ref())
+        .optional_header("Stream-Idle-Timeout", options.idle_s)
+        .optional_header("Stream-Start-Offset", options.start)
+        .optional_header("Stream-Snapshot-Lost", options.snapshot_lost.then_some("true"))
+        .optional_header("Producer-Transient", options.transient.then_some("true"))
+        .optional_header("Producer-Retry-Age", options.retry_age_s)
+        .optional_header("Content-Type", options.blob_type.as_ref());
+    // Whether to use another spelling. The periods are coprime, so that spellings occur in all combinations.
+    let every = |period| options.support == Support::Confirmed && form.is_multiple_of(period);
     let mut body = Bytes::new();
     match (options.operation, &call.action) {
         (Some(Operation::SetRetention { age_s, bytes }), _) => {
@@ -33,7 +45,12 @@ pub(super) fn build(stream: &str, call: &Call, form: u32, epoch_ms: Option<u64>)
         }
         (Some(_), _) | (_, Action::Delete | Action::Head | Action::Fetch { .. } | Action::Trim { .. }) => {}
         (_, Action::Create(new)) => {
-            (request, body) = with_write(with_new_stream(request, new, options, epoch_ms), &new.write)
+            (request, body) = with_write(
+                with_new_stream(request, new, options, epoch_ms),
+                &new.write,
+                options,
+                every(5),
+            );
         }
         (_, Action::Append(write)) => {
             if let Some(creation) = options.create {
@@ -41,7 +58,7 @@ pub(super) fn build(stream: &str, call: &Call, form: u32, epoch_ms: Option<u64>)
                     .header("Stream-Create", "true")
                     .optional_header("Stream-TTL", creation.ttl_s);
             }
-            (request, body) = with_write(request, write);
+            (request, body) = with_write(request, write, options, every(5));
         }
         (_, Action::Publish { blob, .. }) => body = blob.clone().into(),
         (
@@ -55,6 +72,7 @@ pub(super) fn build(stream: &str, call: &Call, form: u32, epoch_ms: Option<u64>)
         ) => {
             let from = match from.parse() {
                 Ok(at) if options.qualifier.is_some() || options.reconnects => offset(at, options),
+                Ok(at) if every(3) => at.to_string(),
                 _ => from.clone(),
             };
             let is_implied = from == BEGINNING && (options.tail.is_some() || options.since_ms.is_some());
@@ -69,7 +87,10 @@ pub(super) fn build(stream: &str, call: &Call, form: u32, epoch_ms: Option<u64>)
                 Live::LongPoll => "long-poll",
                 Live::Sse => "sse",
             });
-            add(&mut uri, "live", live);
+            add(&mut uri, "live", live.or(every(5).then_some("false")));
+            let ends_at_tail = live.is_none() && options.before.is_none() && options.malformed.is_none();
+            add(&mut uri, "before", (ends_at_tail && every(7)).then_some("now"));
+            add(&mut uri, "consistency", every(11).then_some("linearizable"));
             request = request
                 .optional_header("Accept-Encoding", gzip.then_some("gzip"))
                 .optional_header("Last-Event-ID", options.reconnects.then_some(&from));
@@ -99,6 +120,7 @@ fn target(stream: &str, call: &Call) -> (Method, String) {
             (false, None) => format!("/_default/{stream}/{name}"),
         }
     };
+    let path = |stream| path(stream, &call.options);
     match (call.options.operation, &call.action) {
         (Some(Operation::SetRetention { .. }), _) => (Method::PATCH, path(stream)),
         (Some(Operation::Bootstrap), _) => (Method::GET, route("bootstrap", None)),
@@ -149,6 +171,8 @@ fn malformed(what: Malformed, form: u32) -> (&'static str, &'static str) {
         Malformed::Mode => ("Stream-Mode", ["text", "true", "json5"]),
         Malformed::Create => ("Stream-Create", ["1", "yes", "tru"]),
         Malformed::Retention => ("Stream-Retention-Bytes", ["-1", "1k", "nothing"]),
+        Malformed::Start => ("Stream-Start-Offset", ["-1", "now", "4503599627370497"]),
+        Malformed::Idle => ("Stream-Idle-Timeout", ["0", "1.5", "31536001"]),
     };
     (name, values[form as usize % values.len()])
 }
@@ -171,7 +195,7 @@ fn with_new_stream(request: Builder, new: &NewStream, options: &Options, epoch_m
             "Stream-Expires-At",
             expires_at.map(|(ms, epoch_ms)| rfc3339(epoch_ms + ms)),
         )
-        .optional_header("Stream-Forked-From", source.map(|source| path(&source.stream)))
+        .optional_header("Stream-Forked-From", source.map(|source| path(&source.stream, options)))
         .optional_header(
             "Stream-Fork-Offset",
             source.and_then(|source| source.offset).map(|at| offset(at, options)),
@@ -186,16 +210,26 @@ fn encoded(stream: &str) -> String {
     utf8_percent_encode(&long_names::on_the_server(stream), NON_ALPHANUMERIC).to_string()
 }
 
-fn path(stream: &str) -> String {
-    crate::client::path(&encoded(stream))
+fn path(stream: &str, options: &Options) -> String {
+    match options.in_bucket && long_names::may_have_snapshots(stream) {
+        true => format!("/_default/{}", encoded(stream)),
+        false => crate::client::path(&encoded(stream)),
+    }
 }
 
-fn with_write(request: Builder, write: &Write) -> (Builder, Bytes) {
+fn with_write(request: Builder, write: &Write, options: &Options, is_respelled: bool) -> (Builder, Bytes) {
+    let closed = match (write.close, is_respelled) {
+        (true, false) => Some("true"),
+        (true, true) => Some("True"),
+        // Any other value is ignored, except by a keep-alive, which excludes the header.
+        (false, true) if !options.keep_alive => Some("1"),
+        (false, _) => None,
+    };
     let producer = write.producer.as_ref();
     let request = request
-        .header("Content-Type", &write.content_type)
+        .optional_header("Content-Type", (!options.omits_type).then_some(&write.content_type))
         .optional_header("Content-Encoding", write.gzip.then_some("gzip"))
-        .optional_header("Stream-Closed", write.close.then_some("true"))
+        .optional_header("Stream-Closed", closed)
         .optional_header("Producer-Id", producer.map(|producer| &producer.id))
         .optional_header("Producer-Epoch", producer.map(|producer| producer.epoch))
         .optional_header("Producer-Seq", producer.map(|producer| producer.seq))

@@ -496,3 +496,41 @@ fn a_failed_append_may_leave_an_empty_stream() {
         assert_eq!(["", "d"].map(is_valid), valid);
     }
 }
+
+#[test]
+fn a_claim_without_a_producer_takes_its_stream_seq() {
+    let claim = || {
+        let seq = Some("1".into());
+        with(Action::Append(Write { seq, ..text("") }), |it| it.claim = true)
+    };
+    for (status_again, code, is_valid) in [(409, "stream_seq_conflict", true), (204, "", false)] {
+        let mut play = Play::of_text();
+        play.send(A, claim(), tokened(status(204, 6))).unwrap();
+        let again = changed(tokened(status(status_again, 6)), |it| it.base.code = code.into());
+        assert_eq!(play.send(A, claim(), again).is_ok(), is_valid);
+    }
+}
+
+#[test]
+fn a_response_has_exactly_the_predicted_headers() {
+    let reason = ("stream-close-reason", "failed");
+    for (headers, is_valid) in [
+        (&[reason][..], true),
+        (&[], false),
+        (&[reason, ("producer-seq", "0")], false),
+    ] {
+        let close = Action::Append(Write {
+            close: true,
+            ..text("")
+        });
+        let close = with(close, |it| it.close_reason = Some("failed".into()));
+        let others = headers
+            .iter()
+            .map(|&(name, value)| (name.into(), value.into()))
+            .collect();
+        let reply = changed(tokened(status(204, 6)), |it| {
+            (it.base.closed, it.base.etag, it.details.others) = (true, Some("tag".into()), Some(others));
+        });
+        assert_eq!(Play::of_text().send(A, close, reply).is_ok(), is_valid, "{headers:?}");
+    }
+}

@@ -11,9 +11,10 @@ use super::{ClientTask, RunState};
 use crate::client::{BEGINNING, Client, long_names};
 use crate::history::extensions::{Call, Reply, Support};
 use crate::history::{Action, Answer, Ending, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
-use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds};
+use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds, has_json_suffix};
 
 pub(super) mod deadlines;
+mod lifecycle;
 mod options;
 mod recreation;
 
@@ -188,7 +189,7 @@ impl User {
             80..84 => Action::Create(again(task, stream)),
             84..89 => Action::Delete,
             89..94 => {
-                let at = boundary(task.rng.as_mut(), stream);
+                let at = any_offset(task, stream);
                 let len = task.rng.random_range(0..300);
                 let blob = match &stream.snapshot {
                     Some((newest, blob)) if *newest == at && task.one_in(2) => blob.to_vec(),
@@ -197,10 +198,10 @@ impl User {
                 Action::Publish { at, blob }
             }
             94..97 => Action::Fetch {
-                at: stream.snapshot.as_ref().map_or(0, |(at, _)| *at),
+                at: stream.snapshot.as_ref().map_or(0, |(at, _)| *at) + u64::from(task.one_in(8)),
             },
             _ => Action::Trim {
-                at: boundary(task.rng.as_mut(), stream),
+                at: any_offset(task, stream),
             },
         };
         self.add_conditions(task, name, &mut call);
@@ -210,22 +211,21 @@ impl User {
         call
     }
 
-    /// Some calls have a condition, with a tag that may be old.
+    /// Some calls have conditions, with tags that may be old.
     fn add_conditions(&self, task: &mut ClientTask, name: &Arc<str>, call: &mut OwnCall) {
-        let mut own = self.tags.iter().filter(|(of, _)| of == name);
-        let etag = own.nth(task.rng.random_range(0..2)).map(|(_, etag)| etag.clone());
-        if !task.one_in(5) {
-            return;
-        }
-        let any = Some("*".to_owned());
-        match (&call.action, task.rng.random_range(0..3)) {
-            (Action::Append(write), _) if write.producer.is_some() => {}
-            (Action::Create(_), 0) => call.if_none_match = any,
-            (Action::Create(new), 1) if new.source.is_none() => call.if_match = etag.or(any),
-            (Action::Append(_) | Action::Delete, 0 | 1) | (Action::Head, 0) => call.if_match = etag,
-            (Action::Delete | Action::Head | Action::Read { live: None, .. }, _) => call.if_none_match = etag,
-            _ => {}
-        }
+        let mut condition = |one_in| {
+            let mut own = self.tags.iter().filter(|(of, _)| of == name);
+            let etag = own.nth(task.rng.random_range(0..3)).filter(|_| !task.one_in(5));
+            task.one_in(one_in)
+                .then(|| etag.map_or("*".into(), |(_, etag)| etag.clone()))
+        };
+        (call.if_match, call.if_none_match) = match call.action {
+            Action::Create(_) | Action::Append(_) => (condition(10), condition(15)),
+            Action::Delete | Action::Head => (condition(6), condition(6)),
+            Action::Read { live: None, .. } => (condition(15), condition(5)),
+            Action::Publish { .. } => (condition(4), None),
+            Action::Read { .. } | Action::Fetch { .. } | Action::Trim { .. } => (None, None),
+        };
     }
 
     /// A new stream, with any options; sometimes as a fork.
@@ -276,7 +276,7 @@ fn any_read(task: &mut ClientTask, stream: &Stream) -> Action {
         4 => ("now".into(), true),
         5 => ((stream.tail + 1).to_string(), false),
         _ => {
-            let at = boundary(task.rng.as_mut(), stream);
+            let at = any_offset(task, stream);
             (format!("{at:020}"), at == stream.tail)
         }
     };
@@ -311,10 +311,14 @@ fn fork_of(task: &mut ClientTask, name: &Arc<str>, stream: &Stream) -> Source {
         source.offset = Some(piece.start);
         if task.one_in(2) {
             source.sub = match stream.kind() {
-                Kind::Json => 1,
-                _ => task.rng.random_range(0..=piece.bytes.len() as u64),
+                Kind::Json => task
+                    .rng
+                    .random_range(1..piece.bytes.split(|byte| *byte == b'\n').count() as u64),
+                _ => task.rng.random_range(0..=piece.bytes.len() as u64 + 1),
             };
         }
+    } else if task.one_in(3) {
+        source.offset = Some(any_offset(task, stream));
     }
     source
 }
@@ -322,6 +326,22 @@ fn fork_of(task: &mut ClientTask, name: &Arc<str>, stream: &Stream) -> Source {
 /// The options that a stream was created with, sometimes with a difference.
 fn again(task: &mut ClientTask, stream: &Stream) -> NewStream {
     let mut again = stream.as_created();
+    if task.one_in(2) {
+        // Its body is valid in either mode.
+        let kind = if has_json_suffix(&stream.content_type) {
+            Kind::Json
+        } else {
+            stream.kind()
+        };
+        let Write {
+            content_type, close, ..
+        } = again.write;
+        again.write = Write {
+            content_type,
+            close,
+            ..write(task, kind, Some(stream))
+        };
+    }
     match task.rng.random_range(0..8) {
         0 | 1 => (again.ttl_s, again.expires_ms) = (Some(7), None),
         2 => again.keeps.bytes = Some(77),
@@ -330,6 +350,16 @@ fn again(task: &mut ClientTask, stream: &Stream) -> NewStream {
         _ => {}
     }
     again
+}
+
+/// Mostly the end of an append; otherwise any byte, or an offset just outside the stream.
+fn any_offset(task: &mut ClientTask, stream: &Stream) -> u64 {
+    match task.one_in(5) {
+        true => task
+            .rng
+            .random_range(stream.earliest.saturating_sub(1)..=stream.tail + 1),
+        false => boundary(task.rng.as_mut(), stream),
+    }
 }
 
 fn boundary(rng: &mut dyn Rng, stream: &Stream) -> u64 {
@@ -362,36 +392,27 @@ fn write(task: &mut ClientTask, kind: Kind, stream: Option<&Stream>) -> Write {
         gzip: task.one_in(5),
         ..Write::default()
     };
-    // One user of four has headers as long as they may be.
-    let (id_bytes, seq_digits) = if task.client.id.is_multiple_of(4) {
-        (HEADER_BYTES_MAX, HEADER_BYTES_MAX)
-    } else {
-        (1, 8)
-    };
-    let id = "p".repeat(id_bytes);
+    let letter = if task.one_in(4) { "q" } else { "p" };
+    let id = letter.repeat(header_bytes(task, 1));
     let known = stream.and_then(|stream| stream.producers.get(&id).copied());
     if !task.one_in(3) {
         let (epoch, seq) = match known {
             None if task.one_in(10) => (EPOCH_MAX - 1, 0),
-            None => (0, 0),
+            None => (0, u64::from(task.one_in(100))),
             Some((epoch, last)) => match task.rng.random_range(0..40) {
-                0 if epoch < EPOCH_MAX => (epoch + 1, 0),
+                0 if epoch < EPOCH_MAX => (epoch + 1, u64::from(task.one_in(8))),
                 1 if epoch > 0 => (epoch - 1, last),
                 2..6 => (epoch, last.saturating_sub(task.rng.random_range(0..2))),
+                7..9 => (epoch, last.saturating_sub(task.rng.random_range(2..10))),
                 6 if task.one_in(4) => (epoch, last + 2),
                 _ => (epoch, last + 1),
             },
         };
         write.producer = Some(Producer { id, epoch, seq });
     }
-    let Some(stream) = stream else { return write };
-    if task.one_in(6) {
-        let last = stream
-            .seq
-            .as_ref()
-            .and_then(|seq| seq.parse::<u64>().ok())
-            .unwrap_or(10);
-        write.seq = Some(format!("{:0seq_digits$}", last + task.rng.random_range(0..3)));
+    write.seq = task.one_in(6).then(|| stream_seq(task, stream));
+    if stream.is_none() {
+        return write;
     }
     if task.one_in(25) {
         write.close = true;
@@ -403,6 +424,25 @@ fn write(task: &mut ClientTask, kind: Kind, stream: Option<&Stream>) -> Write {
         write.content_type = "application/x-other".into();
     }
     write
+}
+
+/// A `Stream-Seq` near the last one of a stream.
+fn stream_seq(task: &mut ClientTask, stream: Option<&Stream>) -> String {
+    let last = stream.and_then(|stream| stream.seq.as_ref()?.parse::<u64>().ok());
+    let digits = header_bytes(task, 8);
+    format!(
+        "{:0digits$}",
+        (last.unwrap_or(10) + task.rng.random_range(0..5)).saturating_sub(1)
+    )
+}
+
+/// One client of four has headers as long as they may be.
+fn header_bytes(task: &ClientTask, usual: usize) -> usize {
+    if task.client.id.is_multiple_of(4) {
+        HEADER_BYTES_MAX
+    } else {
+        usual
+    }
 }
 
 /// Reads every such stream on every node.

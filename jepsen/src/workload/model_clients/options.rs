@@ -24,7 +24,7 @@ pub(super) struct Chooser<'a> {
 }
 
 impl<'a> Chooser<'a> {
-    /// Adds options to a request, or replaces it with an operation. At most one thing in the result is invalid.
+    /// Adds options to a request, or replaces it with an operation.
     pub(super) fn extend(&mut self, call: &mut Call) {
         self.choose_operation(call);
         match &call.action {
@@ -38,8 +38,15 @@ impl<'a> Chooser<'a> {
             {
                 call.options.since_ms = self.time();
             }
+            Action::Publish { .. } if self.task.one_in(2) => {
+                call.options.blob_type = Some(self.pick(&["application/json", "text/plain; charset=utf-8"]).into());
+            }
             _ => {}
         }
+        self.extend_write(call);
+        self.omit_type(call);
+        // Only an existing stream proves that the bucket exists.
+        call.options.in_bucket = self.stream().is_some() && self.task.one_in(6);
         call.options.by_path = !long_names::may_have_snapshots(self.name) || self.task.one_in(2);
         call.options.wants_qualified = call.action != Action::Head && self.task.one_in(8);
         if self.task.one_in(30) {
@@ -57,11 +64,11 @@ impl<'a> Chooser<'a> {
             .filter(|stream| !stream.is_deleted)
     }
 
-    fn stream(&self) -> Option<&'a Stream> {
+    pub(super) fn stream(&self) -> Option<&'a Stream> {
         self.stream_named(self.name)
     }
 
-    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.task.rng.random_range(0..all.len())]
     }
 
@@ -85,9 +92,22 @@ impl<'a> Chooser<'a> {
             }
             _ => return,
         };
-        let if_match = call.if_match.take();
+        let conditions = (call.if_match.take(), call.if_none_match.take());
         *call = Call::of_operation(operation);
-        call.if_match = if_match;
+        if matches!(operation, Operation::SetRetention { .. }) {
+            (call.if_match, call.if_none_match) = conditions;
+        }
+    }
+
+    /// Omits `Content-Type` where that cannot change what is stored.
+    fn omit_type(&mut self, call: &mut Call) {
+        let may_omit = match &call.action {
+            Action::Create(new) if new.source.is_some() => new.write.sent.is_empty() && !call.options.json_mode,
+            Action::Create(new) => new.write.content_type == "application/octet-stream",
+            Action::Append(write) => call.options.create.is_none() && (write.sent.is_empty() || self.task.one_in(50)),
+            _ => false,
+        };
+        call.options.omits_type = may_omit && self.task.one_in(2);
     }
 
     /// Gives a write a `+json` type. Its body is valid JSON, so it is accepted in either mode.
@@ -173,7 +193,7 @@ impl<'a> Chooser<'a> {
                 30
             })
         {
-            (*from, base.if_none_match) = (SNAPSHOT.into(), None);
+            (*from, base.if_match, base.if_none_match) = (SNAPSHOT.into(), None, None);
             return;
         }
         let is_json = stream.is_some_and(|stream| stream.kind() == Kind::Json);
@@ -219,8 +239,8 @@ impl<'a> Chooser<'a> {
 
     /// Adds the current token or a stale one, as a header or in the request's offsets.
     fn add_token(&mut self, call: &mut Call) {
-        // `Stream-Create` excludes a token, and the order of a token and `If-None-Match` is not documented for writes.
-        if call.options.create.is_some() || call.writes() && call.if_none_match.is_some() {
+        // `Stream-Create` excludes a token.
+        if call.options.create.is_some() {
             return;
         }
         if call.action == Action::Head && !self.worlds.has_history(self.name) {
@@ -247,7 +267,7 @@ impl<'a> Chooser<'a> {
     }
 
     /// The token of a stream, of its previous incarnation, or of any other stream, such as its source.
-    fn token_for(&mut self, name: &str) -> u64 {
+    pub(super) fn token_for(&mut self, name: &str) -> u64 {
         let current = self.stream_named(name).and_then(|stream| stream.token);
         let tokens = self.worlds.tokens().iter().rev();
         let mut stale = tokens.filter(|(_, token)| Some(*token) != current);
@@ -284,7 +304,7 @@ impl<'a> Chooser<'a> {
             }
             (None, Action::Create(new)) if !options.json_mode && self.task.one_in(2) => {
                 options.json_mode = new.source.is_none() && self.task.one_in(2);
-                (!options.json_mode).then_some(Malformed::Mode)
+                (!options.json_mode).then(|| self.pick(&[Malformed::Mode, Malformed::Start, Malformed::Idle]))
             }
             (None, Action::Append(_)) if options.create.is_some() => {
                 match self.task.one_in(2) {
