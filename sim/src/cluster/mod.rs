@@ -23,40 +23,54 @@
 
 pub mod access;
 mod aim;
+#[path = "../checks/leaks.rs"]
 mod at_rest;
+#[path = "../checks/backup_history.rs"]
 mod backup_history;
 mod chunks;
 mod cold;
+#[path = "../checks/compaction.rs"]
 mod compaction;
 mod damage;
 mod deployment;
 mod downtime;
+#[path = "../checks/durability.rs"]
 mod durability;
+#[path = "../checks/duties.rs"]
 mod duties;
+#[path = "../operator/erasure.rs"]
 mod erasure;
 mod exemptions;
 pub mod fault;
 mod forks;
+#[path = "../load/greedy.rs"]
 mod greedy;
 mod health;
 mod inject;
+#[path = "../checks/leases.rs"]
 mod leases;
 mod levels;
+#[path = "../operator/procedures/mod.rs"]
 mod lifecycle;
 pub mod links;
 mod machine;
+#[path = "../checks/members.rs"]
 mod members;
+#[path = "../operator/operations.rs"]
 mod operator;
+#[path = "../load/overload.rs"]
 mod overload;
 mod placement;
 mod rare;
 mod replicas;
+#[path = "../operator/restore.rs"]
 mod restore;
 mod spans;
 mod store_access;
 mod subscriptions;
 mod truncation;
 mod upgrade;
+#[path = "../checks/watch.rs"]
 mod watch;
 mod webhooks;
 mod work;
