@@ -2,9 +2,14 @@
 //!
 //! The module of each present name re-exports its part of this file.
 
+use std::collections::BTreeMap;
+
+use crate::cluster::Cluster;
 use crate::engine::Control;
 use crate::environment::EngineHandle;
+use crate::operator::erasure::Files;
 use net::rng::RngSource;
+use node::admin_api::Erasure;
 
 macro_rules! renamed {
     ($($visible:vis mod $module:ident { $($old:ident $(<$of:ident>)? = $new:path),* $(,)? })*) => {$(
@@ -147,4 +152,77 @@ impl crate::events::EventSink {
     pub fn nobody() -> Self {
         Self::none()
     }
+}
+
+/// Methods of [`Cluster`] that have become functions. Each row is the path of one, and its other arguments.
+macro_rules! moved_methods {
+    ($($actor:ident::$file:ident::$name:ident($($argument:ident: $of:ty),*) $(.$wait:tt)? $(-> $result:ty)?;)*) => {
+        impl Cluster {$(
+            moved_methods!(@$($wait)? $name($($argument: $of),*) ($($result)?) crate::$actor::$file::$name);
+        )*}
+    };
+    (@$name:ident($($argument:ident: $of:ty),*) ($($result:ty)?) $new:path) => {
+        #[doc(hidden)]
+        pub fn $name(&self $(, $argument: $of)*) $(-> $result)? { $new(self $(, $argument)*) }
+    };
+    (@$wait:tt $name:ident($($argument:ident: $of:ty),*) ($($result:ty)?) $new:path) => {
+        #[doc(hidden)]
+        pub async fn $name(&self $(, $argument: $of)*) $(-> $result)? { $new(self $(, $argument)*).await }
+    };
+}
+
+moved_methods! {
+    checks::backup_history::backed_up_revocations() -> node::access::Revoked;
+    checks::backup_history::backup_since(since_ms: u64).await -> Option<(node::config::Config, std::sync::Arc<dyn storage::cold::ColdStore>, Option<node::identity::UniqueId>)>;
+    checks::backup_history::check_backup_on_request().await -> bool;
+    checks::backup_history::check_random_restore().await;
+    checks::backup_history::check_restored_to(at_ms: u64, lost_ms: u64);
+    checks::backup_history::restorable_time(era: usize, end_ms: u64).await -> Option<u64>;
+    checks::backup_history::stop_as_planned().await;
+    checks::backup_history::wait_for_restorable_period().await;
+    checks::chunks::check_chunks().await;
+    checks::chunks::unrepaired_chunk() -> Option<String>;
+    checks::chunks::untiered_chunk() -> Option<String>;
+    checks::cold::cold_store_problem() -> Option<String>;
+    checks::compaction::uncompacted_segment() -> Option<String>;
+    checks::convergence::exempts_repair().await -> bool;
+    checks::convergence::pending() -> Option<String>;
+    checks::convergence::pending_up_to(marks: &BTreeMap<u32, u64>) -> Option<String>;
+    checks::convergence::placement_problem().await -> Option<String>;
+    checks::convergence::unreplaced_voter() -> Option<String>;
+    checks::durability::check_durability().await;
+    checks::duties::reported_stalls() -> u64;
+    checks::leaks::leaked_fork_state() -> Option<String>;
+    checks::leaks::leaked_subscription_state() -> Option<String>;
+    checks::leaks::leftover() -> Option<String>;
+    checks::watch::observations() -> (u64, u64);
+    checks::watch::watch().await;
+    operator::erasure::await_periodic_erasure().await -> Erasure;
+    operator::erasure::erase().await -> Erasure;
+    operator::erasure::erasure_status().await -> Erasure;
+    operator::erasure::files_after(erasure: &Erasure).await -> (Files, Files);
+    operator::erasure::stored_files().await -> Files;
+    operator::restore::finish_restore();
+    operator::restore::lose_all();
+    operator::restore::prepare_restore().await -> Result<(), String>;
+    operator::restore::prepare_restore_to(at_ms: Option<u64>).await -> Result<(), String>;
+    operator::restore::record_rollback();
+    operator::restore::restart_restored().await;
+    operator::restore::restore_twice_at_once().await -> [Result<u64, String>; 2];
+    operator::restore::restore_while_running().await -> Result<(), String>;
+}
+
+macro_rules! methods_of_operator {
+    ($($name:ident -> $result:ty;)*) => {
+        impl Cluster {$(
+            #[doc(hidden)]
+            pub fn $name(&self) -> $result { self.operator().$name() }
+        )*}
+    };
+}
+
+methods_of_operator! {
+    unfinished_procedure -> Option<String>;
+    unfinished_operation -> Option<String>;
+    completed_procedures -> BTreeMap<&'static str, u64>;
 }

@@ -8,10 +8,10 @@ use node::keys::Key;
 use node::replication::{GroupStatus, applied_index};
 use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord};
 
-use super::Cluster;
-use super::exemptions::Exemption;
-use super::machine::Machine;
-use super::watch::place;
+use super::chunks::check_chunk_rows;
+use crate::cluster::machine::Machine;
+use crate::cluster::observation::place;
+use crate::cluster::{Cluster, Exemption};
 use crate::invariant::{Durable, Violation, commit_durability, flush_durability};
 
 /// What is committed in a group.
@@ -62,92 +62,90 @@ impl Committed {
     }
 }
 
-impl Cluster {
-    /// Reads the disks now. Right before a power loss, data that was only written would be missed.
-    pub async fn check_durability(&self) {
-        if self.state().restoring {
-            return self.exempt(Exemption::DurabilityDuringRestore);
-        }
-        if let Err(broken) = self.check_disks().await {
-            self.record_violation(broken);
-        }
+/// Reads the disks now. Right before a power loss, data that was only written would be missed.
+pub async fn check_durability(cluster: &Cluster) {
+    if cluster.state().restoring {
+        return cluster.exempt(Exemption::DurabilityDuringRestore);
     }
-
-    /// Compares what a node counts as flushed with the rows that every crash keeps.
-    pub(super) fn check_flushed(&self, id: u32, status: &GroupStatus) -> Result<(), Violation> {
-        let group = status.group;
-        let row = self.machine(id).index.durable_row(&Key::Applied { group }.encode());
-        let durable = row.and_then(|row| applied_index(&row).ok());
-        flush_durability(id, group.0, status.flushed.map(|entry| entry.index), durable)
+    if let Err(broken) = check_disks(cluster).await {
+        cluster.record_violation(broken);
     }
+}
 
-    /// Looks for committed entries on the disks; reads only as many disks as are needed for a majority.
-    pub(super) async fn check_disks(&self) -> Result<(), Violation> {
-        self.check_chunk_rows()?;
-        // Committed entries first, then the disks: durable data only grows, so this order reports no false violations.
-        let mut committed: BTreeMap<u32, Committed> = BTreeMap::new();
-        let machines = &self.0.machines;
-        for node in machines.iter().filter_map(Machine::node) {
-            for status in node.groups().status() {
-                let Some(found) = Committed::of(&node, &status) else {
-                    continue;
-                };
-                if committed
-                    .get(&status.group.0)
-                    .is_none_or(|known| known.entry < found.entry)
-                {
-                    committed.insert(status.group.0, found);
-                }
-            }
-        }
-        let members = machines.iter().map(|machine| (machine, self.member_on(machine)));
-        let members: Vec<_> = members
-            .filter_map(|(machine, member)| Some((machine, member?)))
-            .collect();
-        // Disks that are yet to be read count as empty.
-        let unread = members.iter().map(|(_, member)| (*member, BTreeMap::new()));
-        let mut disks: BTreeMap<u64, BTreeMap<u32, Durable>> = unread.collect();
-        for (machine, member) in members {
-            match self.durable_on(machine).await {
-                Some(found) if self.member_on(machine) == Some(member) => disks.insert(member, found),
-                _ => disks.remove(&member),
+/// Compares what a node counts as flushed with the rows that every crash keeps.
+pub(super) fn check_flushed(cluster: &Cluster, id: u32, status: &GroupStatus) -> Result<(), Violation> {
+    let group = status.group;
+    let row = cluster.machine(id).index.durable_row(&Key::Applied { group }.encode());
+    let durable = row.and_then(|row| applied_index(&row).ok());
+    flush_durability(id, group.0, status.flushed.map(|entry| entry.index), durable)
+}
+
+/// Looks for committed entries on the disks; reads only as many disks as are needed for a majority.
+pub(super) async fn check_disks(cluster: &Cluster) -> Result<(), Violation> {
+    check_chunk_rows(cluster)?;
+    // Committed entries first, then the disks: durable data only grows, so this order reports no false violations.
+    let mut committed: BTreeMap<u32, Committed> = BTreeMap::new();
+    let machines = cluster.machines();
+    for node in machines.iter().filter_map(Machine::node) {
+        for status in node.groups().status() {
+            let Some(found) = Committed::of(&node, &status) else {
+                continue;
             };
-            let mut checks = committed
-                .iter()
-                .map(|(group, committed)| committed.check(*group, &disks));
-            if checks.all(|checked| checked.is_ok()) {
-                break;
+            if committed
+                .get(&status.group.0)
+                .is_none_or(|known| known.entry < found.entry)
+            {
+                committed.insert(status.group.0, found);
             }
         }
-        committed
-            .iter()
-            .try_for_each(|(group, committed)| committed.check(*group, &disks))?;
-        self.state().confirmed_on_disks += committed.len() as u64;
-        Ok(())
     }
-
-    /// What a power loss would certainly leave of each group on a disk. `None` if the disk is damaged: it had what it acknowledged.
-    pub(super) async fn durable_on(&self, machine: &Machine) -> Option<BTreeMap<u32, Durable>> {
-        if self.exempts_replicas(machine.id) {
-            return None;
-        }
-        let mut found = BTreeMap::new();
-        let Some(options) = self.journal_options(machine) else {
-            return Some(found);
+    let members = machines.iter().map(|machine| (machine, cluster.member_on(machine)));
+    let members: Vec<_> = members
+        .filter_map(|(machine, member)| Some((machine, member?)))
+        .collect();
+    // Disks that are yet to be read count as empty.
+    let unread = members.iter().map(|(_, member)| (*member, BTreeMap::new()));
+    let mut disks: BTreeMap<u64, BTreeMap<u32, Durable>> = unread.collect();
+    for (machine, member) in members {
+        match durable_on(cluster, machine).await {
+            Some(found) if cluster.member_on(machine) == Some(member) => disks.insert(member, found),
+            _ => disks.remove(&member),
         };
-        let disk = machine.disk.durable_snapshot(&self.0.control.rng()).mount();
-        let mut visit = |record: RecoveredRecord| collect(&mut found, &record);
-        let replayed = Journal::replay(&disk, "journal", &options, &mut visit).await;
-        match replayed {
-            Ok(()) => Some(found),
-            Err(JournalError::Damaged { .. }) if self.exempts_majority_corruption() => None,
-            Err(_) if self.state().corruption.machines.contains(&machine.id) => {
-                self.exempt(Exemption::CorruptJournal);
-                None
-            }
-            // An unreadable journal holds nothing for certain; a majority must still have everything.
-            Err(_) => Some(BTreeMap::new()),
+        let mut checks = committed
+            .iter()
+            .map(|(group, committed)| committed.check(*group, &disks));
+        if checks.all(|checked| checked.is_ok()) {
+            break;
         }
+    }
+    committed
+        .iter()
+        .try_for_each(|(group, committed)| committed.check(*group, &disks))?;
+    cluster.checks().confirmed_on_disks += committed.len() as u64;
+    Ok(())
+}
+
+/// What a power loss would certainly leave of each group on a disk. `None` if the disk is damaged: it had what it acknowledged.
+pub(crate) async fn durable_on(cluster: &Cluster, machine: &Machine) -> Option<BTreeMap<u32, Durable>> {
+    if cluster.exempts_replicas(machine.id) {
+        return None;
+    }
+    let mut found = BTreeMap::new();
+    let Some(options) = cluster.journal_options(machine) else {
+        return Some(found);
+    };
+    let disk = machine.disk.durable_snapshot(&cluster.engine().rng()).mount();
+    let mut visit = |record: RecoveredRecord| collect(&mut found, &record);
+    let replayed = Journal::replay(&disk, "journal", &options, &mut visit).await;
+    match replayed {
+        Ok(()) => Some(found),
+        Err(JournalError::Damaged { .. }) if cluster.exempts_majority_corruption() => None,
+        Err(_) if cluster.state().corruption.machines.contains(&machine.id) => {
+            cluster.exempt(Exemption::CorruptJournal);
+            None
+        }
+        // An unreadable journal holds nothing for certain; a majority must still have everything.
+        Err(_) => Some(BTreeMap::new()),
     }
 }
 

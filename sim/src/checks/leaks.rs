@@ -1,71 +1,85 @@
 //! A cluster at rest: nothing is left that nothing refers to, and nothing stays reserved.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 
 use node::Node;
+use node::ids::GroupId;
+use node::replication::GroupView;
 
-use super::Cluster;
+use crate::cluster::Cluster;
+use crate::cluster::machine::Machine;
+use crate::invariant::{no_fork_leaks, no_subscription_leaks};
 
-/// How many transfers of snapshots have begun, by node, incarnation and group.
-pub type Transfers = BTreeMap<(u32, u64, u32), u64>;
+/// Why the state of all groups cannot be inspected.
+pub(super) const NO_HOLDER: &str = "a group has no replica on any running node";
 
-impl Cluster {
-    /// How many transfers of snapshots each running replica has begun to receive.
-    #[must_use]
-    pub fn transfers(&self) -> Transfers {
-        let nodes = self.members().filter_map(|machine| Some((machine, machine.node()?)));
-        let begun = nodes.flat_map(|(machine, node)| {
-            let groups = node.groups().status().into_iter();
-            groups.map(|status| {
-                (
-                    (machine.id, machine.incarnation(), status.group.0),
-                    status.snapshots_begun,
-                )
-            })
-        });
-        begun.collect()
-    }
+/// What running nodes keep, though nothing refers to it. It may be about to be deleted, so ask again.
+#[must_use]
+pub fn leftover(cluster: &Cluster) -> Option<String> {
+    cluster.members().find_map(|machine| {
+        let node = machine.node()?;
+        let leftover = match node.groups().leftover() {
+            Ok(leftover) => leftover.or_else(|| unpurged_log(cluster, &node))?,
+            Err(error) => format!("cannot read the index: {error}"),
+        };
+        Some(format!("n{}: {leftover}", machine.id))
+    })
+}
 
-    /// What running nodes keep, though nothing refers to it. It may be about to be deleted, so ask again.
-    #[must_use]
-    pub fn leftover(&self) -> Option<String> {
-        self.members().find_map(|machine| {
-            let node = machine.node()?;
-            let leftover = match node.groups().leftover() {
-                Ok(leftover) => leftover.or_else(|| self.unpurged_log(&node))?,
-                Err(error) => format!("cannot read the index: {error}"),
-            };
-            Some(format!("n{}: {leftover}", machine.id))
-        })
-    }
+/// A log with more flushed entries than `raft.keep_entries`. At rest, neither a follower nor the backup needs them.
+fn unpurged_log(cluster: &Cluster, node: &Node) -> Option<String> {
+    let limit = cluster.shape().config.raft.keep_entries;
+    node.groups().status().into_iter().find_map(|status| {
+        let first = status.purged.map_or(0, |purged| purged.index + 1);
+        let kept = (status.flushed?.index + 1).saturating_sub(first);
+        let group = status.group;
+        (kept > limit)
+            .then(|| format!("group {group}: the log has {kept} flushed entries, but `raft.keep_entries` is {limit}"))
+    })
+}
 
-    /// A log with more flushed entries than `raft.keep_entries`. At rest, neither a follower nor the backup needs them.
-    fn unpurged_log(&self, node: &Node) -> Option<String> {
-        let limit = self.0.shape.config.raft.keep_entries;
-        node.groups().status().into_iter().find_map(|status| {
-            let first = status.purged.map_or(0, |purged| purged.index + 1);
-            let kept = (status.flushed?.index + 1).saturating_sub(first);
-            let group = status.group;
-            (kept > limit).then(|| {
-                format!("group {group}: the log has {kept} flushed entries, but `raft.keep_entries` is {limit}")
-            })
-        })
-    }
+/// State that failed forks have left on running nodes, and that is still to be cleaned up.
+#[must_use]
+pub fn leaked_fork_state(cluster: &Cluster) -> Option<String> {
+    cluster.machines().iter().find_map(|machine| {
+        let Some(holders) = holders_for(cluster, &machine.node()?) else {
+            return Some(NO_HOLDER.into());
+        };
+        let views: Vec<GroupView> = holders
+            .iter()
+            .map(|(group, holder)| holder.groups().view(*group))
+            .collect();
+        let left = match GroupView::cross_group_state_of(&views) {
+            Ok(cross_group_state) => no_fork_leaks(&cross_group_state)?,
+            Err(error) => format!("cannot read the fork state: {error}"),
+        };
+        Some(format!("n{}: {left}", machine.id))
+    })
+}
 
-    /// Whether a node is stopping in an orderly way, and still runs.
-    #[must_use]
-    pub fn is_stopping(&self) -> bool {
-        self.members().any(|machine| machine.state().is_stopping)
-    }
+/// For each group, a running node that has its rows: this one if it does. `None` if some group has no such node.
+pub(super) fn holders_for(cluster: &Cluster, node: &Node) -> Option<Vec<(GroupId, Node)>> {
+    let holder = |group| {
+        let others = cluster.members().filter_map(Machine::node);
+        let mut nodes = std::iter::once(node.clone()).chain(others);
+        Some((group, nodes.find(|node| node.groups().is_local(group))?))
+    };
+    node.groups().ids().map(holder).collect()
+}
 
-    /// What requests of clients hold now, by node and kind. Without any, each kind is free at some moment.
-    #[must_use]
-    pub fn reserved(&self) -> BTreeSet<(u32, &'static str)> {
-        let nodes = self.members().filter_map(|machine| Some((machine.id, machine.node()?)));
-        let taken = nodes.flat_map(|(id, node)| {
-            let all = node.reservations().into_iter().filter(|(_, taken)| *taken > 0);
-            all.map(move |(kind, _)| (id, kind))
-        });
-        taken.collect()
-    }
+/// State of subscriptions on running nodes that is still to be cleaned up.
+#[must_use]
+pub fn leaked_subscription_state(cluster: &Cluster) -> Option<String> {
+    cluster.members().find_map(|machine| {
+        let Some(holders) = holders_for(cluster, &machine.node()?) else {
+            return Some(NO_HOLDER.into());
+        };
+        let rows_of =
+            |(group, holder): &(GroupId, Node)| Ok(holder.groups().subscription_rows()?.swap_remove(group.index()));
+        let left = match holders.iter().map(rows_of).collect::<io::Result<Vec<_>>>() {
+            Ok(rows) => no_subscription_leaks(&rows)?,
+            Err(error) => format!("cannot read the subscriptions: {error}"),
+        };
+        Some(format!("n{}: {left}", machine.id))
+    })
 }

@@ -7,90 +7,90 @@ use node::Node;
 use node::ids::GroupId;
 
 use super::durability::is_settled;
-use super::machine::Machine;
-use super::watch::leads;
-use super::{Cluster, Exemption};
+use crate::cluster::machine::Machine;
+use crate::cluster::observation::leads;
+use crate::cluster::{Cluster, Exemption};
 use crate::invariant::{Confirmed, Violation};
 
 /// By how many of a hundred the clocks of two machines may differ in speed, and a little more.
 const DRIFT_PERCENT: u32 = 3;
 
-impl Cluster {
-    /// Checks the last reads that each group has confirmed here. Nodes that forgot votes with their disks are exempt.
-    pub(super) fn check_leases(&self, machine: &Machine, node: &Node) -> Result<(), Violation> {
-        if self.exempts_majority_corruption() || self.is_damaged(machine.id) {
-            return Ok(());
-        }
-        let groups = node.groups();
-        for status in &groups.status() {
-            // A sole voter, and a node that has never voted, have promised nothing.
-            if status.voters.len() > 1 && status.saved_vote.is_some() {
-                self.check_promise(machine, node, status.group)?;
-            }
-            let Some((term, asked)) = groups.last_confirmed(status.group).filter(|_| leads(status)) else {
-                continue;
-            };
-            let ago = self.elapsed_on(machine, asked) * (100 + DRIFT_PERCENT) / 100;
-            let ago_ns = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
-            let mut unbound = self.unbound_for(status.group.0, ago);
-            // While the voters change, half of them may be a majority of both sets.
-            let is_settled = is_settled(&groups.applied_members(status.group).0, status);
-            unbound.retain(|member| *member != node.member_id().0);
-            let voters: Vec<u64> = status.voters.iter().map(|voter| voter.0).collect();
-            if self.exempt_if(
-                !is_settled && !unbound.is_empty(),
-                Exemption::LeaseDuringMembershipChange,
-            ) {
-                unbound.clear();
-            }
-            self.state().leases.confirmed(&Confirmed {
-                group: status.group.0,
-                leader: node.member_id().0,
-                term,
-                asked_ns: self.engine().now_ns().saturating_sub(ago_ns),
-                voters: &voters,
-                unbound: &unbound,
-            })?;
-        }
-        Ok(())
+/// Checks the last reads that each group has confirmed here. Nodes that forgot votes with their disks are exempt.
+pub(super) fn check_leases(cluster: &Cluster, machine: &Machine, node: &Node) -> Result<(), Violation> {
+    if cluster.exempts_majority_corruption() || cluster.is_damaged(machine.id) {
+        return Ok(());
     }
-
-    /// Checks that a node keeps the promises of its earlier processes, whether or not a leader relies on them now.
-    fn check_promise(&self, machine: &Machine, node: &Node, group: GroupId) -> Result<(), Violation> {
-        let left = node
-            .groups()
-            .promised_until(group)
-            .saturating_duration_since(self.now_on(machine));
-        // After a start, it withholds its vote for longer than it has promised.
-        let promised = left.min(node.service().config.raft.election_min) * (100 - 2 * DRIFT_PERCENT) / 100;
-        let [kept_ns, promised_ns] = [left, promised].map(|time| self.engine().now_ns() + time.as_nanos() as u64);
-        self.state()
-            .leases
-            .promise(group.0, node.member_id().0, promised_ns, kept_ns)
-    }
-
-    /// The running members whose last promise in a group ended more than this time ago.
-    fn unbound_for(&self, group: u32, time: Duration) -> Vec<u64> {
-        let nodes = self
-            .0
-            .machines
-            .iter()
-            .filter_map(|machine| Some((machine, machine.node()?)));
-        let is_unbound = |(machine, node): &(&Machine, Node)| {
-            let has_group = group < node.groups().count() && !self.is_damaged(machine.id);
-            has_group && self.elapsed_on(machine, node.groups().promised_until(GroupId(group))) > time
+    let groups = node.groups();
+    for status in &groups.status() {
+        // A sole voter, and a node that has never voted, have promised nothing.
+        if status.voters.len() > 1 && status.saved_vote.is_some() {
+            check_promise(cluster, machine, node, status.group)?;
+        }
+        let Some((term, asked)) = groups.last_confirmed(status.group).filter(|_| leads(status)) else {
+            continue;
         };
-        nodes.filter(is_unbound).map(|(_, node)| node.member_id().0).collect()
+        let ago = elapsed_on(cluster, machine, asked) * (100 + DRIFT_PERCENT) / 100;
+        let ago_ns = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
+        let mut unbound = unbound_for(cluster, status.group.0, ago);
+        // While the voters change, half of them may be a majority of both sets.
+        let is_settled = is_settled(&groups.applied_members(status.group).0, status);
+        unbound.retain(|member| *member != node.member_id().0);
+        let voters: Vec<u64> = status.voters.iter().map(|voter| voter.0).collect();
+        if cluster.exempt_if(
+            !is_settled && !unbound.is_empty(),
+            Exemption::LeaseDuringMembershipChange,
+        ) {
+            unbound.clear();
+        }
+        cluster.checks().leases.confirmed(&Confirmed {
+            group: status.group.0,
+            leader: node.member_id().0,
+            term,
+            asked_ns: cluster.engine().now_ns().saturating_sub(ago_ns),
+            voters: &voters,
+            unbound: &unbound,
+        })?;
     }
+    Ok(())
+}
 
-    /// How long ago a time of a machine's clock was; zero if it is yet to come.
-    fn elapsed_on(&self, machine: &Machine, at: Instant) -> Duration {
-        self.now_on(machine).saturating_duration_since(at)
-    }
+/// Checks that a node keeps the promises of its earlier processes, whether or not a leader relies on them now.
+fn check_promise(cluster: &Cluster, machine: &Machine, node: &Node, group: GroupId) -> Result<(), Violation> {
+    let left = node
+        .groups()
+        .promised_until(group)
+        .saturating_duration_since(now_on(cluster, machine));
+    // After a start, it withholds its vote for longer than it has promised.
+    let promised = left.min(node.service().config.raft.election_min) * (100 - 2 * DRIFT_PERCENT) / 100;
+    let [kept_ns, promised_ns] = [left, promised].map(|time| cluster.engine().now_ns() + time.as_nanos() as u64);
+    cluster
+        .checks()
+        .leases
+        .promise(group.0, node.member_id().0, promised_ns, kept_ns)
+}
 
-    fn now_on(&self, machine: &Machine) -> Instant {
-        let mut now = None;
-        self.engine().as_host(machine.host, &mut || now = Some(Instant::now()));
-        now.expect("the engine has called the closure")
-    }
+/// The running members whose last promise in a group ended more than this time ago.
+fn unbound_for(cluster: &Cluster, group: u32, time: Duration) -> Vec<u64> {
+    let nodes = cluster
+        .machines()
+        .iter()
+        .filter_map(|machine| Some((machine, machine.node()?)));
+    let is_unbound = |(machine, node): &(&Machine, Node)| {
+        let has_group = group < node.groups().count() && !cluster.is_damaged(machine.id);
+        has_group && elapsed_on(cluster, machine, node.groups().promised_until(GroupId(group))) > time
+    };
+    nodes.filter(is_unbound).map(|(_, node)| node.member_id().0).collect()
+}
+
+/// How long ago a time of a machine's clock was; zero if it is yet to come.
+fn elapsed_on(cluster: &Cluster, machine: &Machine, at: Instant) -> Duration {
+    now_on(cluster, machine).saturating_duration_since(at)
+}
+
+fn now_on(cluster: &Cluster, machine: &Machine) -> Instant {
+    let mut now = None;
+    cluster
+        .engine()
+        .as_host(machine.host, &mut || now = Some(Instant::now()));
+    now.expect("the engine has called the closure")
 }

@@ -19,8 +19,8 @@ pub const READER: &str = "of the source of a copy";
 pub const WATCHER: &str = "of the watcher";
 
 /// The tokens of the two tenants of the fault `greedy-tenant`.
-pub(super) const GREEDY: &str = "of the greedy tenant";
-pub(super) const MODEST: &str = "of the modest tenant";
+pub(crate) const GREEDY: &str = "of the greedy tenant";
+pub(crate) const MODEST: &str = "of the modest tenant";
 
 /// The HMAC secret of every node with rules. It is no setting of a scenario, because written parameters mask secrets.
 pub const JWT_SECRET: &str = "secret-of-the-simulated-backend-0123456789";

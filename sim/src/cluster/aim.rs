@@ -1,15 +1,11 @@
 //! Races on purpose: the nodes and the moments at which requests and procedures are most likely to meet one.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use node::ids::GroupId;
-use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::Cluster;
-use super::fault::{Fault, Target};
-use crate::engine::Down;
 
 /// Receives the id of a node to aim at.
 pub(super) type Listener = Arc<dyn Fn(u32) + Send + Sync>;
@@ -36,42 +32,12 @@ impl Cluster {
     }
 
     /// A group has changed; `at`: on this node only.
-    pub(super) fn announce_change(&self, group: u32, at: Option<u32>) {
+    pub(crate) fn announce_change(&self, group: u32, at: Option<u32>) {
         let listener = self.state().aim.clone();
         if let Some(listener) = listener
             && let Some(id) = at.or_else(|| self.least_informed(group))
         {
             listener(id);
-        }
-    }
-
-    /// Before some procedures, a node has just returned from a partition or a crash, or has just lost its leadership.
-    pub(super) async fn unsettle(&self) {
-        let aims = self.state().aim.is_some();
-        if !aims || self.deployed().len() < 3 || self.rng().random_bool(0.4) {
-            return;
-        }
-        let group = self.rng().random_range(0..self.0.shape.groups);
-        let victim = match self.rng().random_bool(0.5) {
-            true => None,
-            false => Some(group as usize),
-        };
-        let victim = victim.and_then(|group| self.leaders()[group]);
-        let Some(victim) = victim.or_else(|| self.least_informed(group)) else {
-            return;
-        };
-        let (is_partition, lasts_ms) = {
-            let mut rng = self.rng();
-            (rng.random_bool(0.5), rng.random_range(100..2500))
-        };
-        match is_partition {
-            true => self.perform(Fault::Isolate(Target::node(victim))),
-            false => self.kill(victim, Down::Crash),
-        }
-        self.sleep(Duration::from_millis(lasts_ms)).await;
-        match is_partition {
-            true => self.repair_network(),
-            false => self.boot(victim),
         }
     }
 }

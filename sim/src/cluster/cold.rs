@@ -1,23 +1,18 @@
-//! The cold store of a cluster: how nodes reach it, and whether it is consistent with their references.
+//! The object store of a cluster: how nodes reach it, and what it holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use net::clock::Clock;
-use node::config::{ColdBackend, NodeRole};
-use node::ids::GroupId;
-use node::objects::named;
-use node::stream::ObjectId;
+use node::config::ColdBackend;
 use storage::cold::ColdStore;
 
+use super::Cluster;
 use super::machine::Machine;
-use super::replicas::NO_HOLDER;
-use super::{Cluster, Exemption};
-use crate::cold::ColdFaults;
-use crate::invariant::{
-    OfGroup, Referring, Violation, compression_deferral, incomplete_backup, object_reference_integrity, unowned_object,
-};
+use crate::cold::{ColdFaults, SimulatedColdStore};
+use crate::events::EventSink;
+use crate::invariant::incomplete_backup;
 
 /// How nodes access the cold store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,30 +25,9 @@ pub enum ColdLevel {
     Sdk,
 }
 
-/// The names in the cold store at the last check. Most are there at the next one, too, and need not be parsed again.
-#[derive(Debug, Default)]
-pub(super) struct Names(BTreeMap<String, Option<(u128, u32, ObjectId)>>);
-
-impl Names {
-    /// The objects of a cluster among these names.
-    fn read(&mut self, cluster: u128, stored: BTreeSet<String>) -> BTreeSet<OfGroup> {
-        let mut known = std::mem::take(&mut self.0);
-        let read = |name: String| {
-            known.remove_entry(&name).unwrap_or_else(|| {
-                let object = named(&name).map(|(cluster, group, object)| (cluster, group.0, object));
-                (name, object)
-            })
-        };
-        self.0 = stored.into_iter().map(read).collect();
-        let objects = self.0.values().flatten();
-        let ours = objects.filter(|(whose, ..)| *whose == cluster);
-        ours.map(|(_, group, object)| (*group, *object)).collect()
-    }
-}
-
 impl Cluster {
     /// The cold store for a node with this clock.
-    pub(super) fn mount_cold(&self, clock: Arc<dyn Clock>) -> Arc<dyn ColdStore> {
+    pub(crate) fn mount_cold(&self, clock: Arc<dyn Clock>) -> Arc<dyn ColdStore> {
         #[cfg(feature = "sdk")]
         if let Some(s3) = &self.0.s3 {
             let config = &self.0.shape.config.s3;
@@ -73,7 +47,7 @@ impl Cluster {
     }
 
     /// Changes the faults of the cold store, on the level on which nodes access it.
-    pub(crate) fn change_cold(&self, change: impl FnOnce(&mut ColdFaults)) {
+    pub(super) fn change_cold(&self, change: impl FnOnce(&mut ColdFaults)) {
         self.0.cold.change(change);
         #[cfg(feature = "sdk")]
         if let Some(s3) = &self.0.s3 {
@@ -137,7 +111,7 @@ impl Cluster {
     }
 
     /// The names in the object store that the node on this machine was started with.
-    pub(super) fn objects_within_reach(&self, machine: &Machine) -> BTreeSet<String> {
+    pub(crate) fn objects_within_reach(&self, machine: &Machine) -> BTreeSet<String> {
         let backend = machine.state().backend;
         match backend {
             Some(ColdBackend::S3) => self.cold_names(),
@@ -146,95 +120,25 @@ impl Cluster {
         }
     }
 
-    /// The first inconsistency between the cold store and the running nodes: a dangling reference, an unreferenced object, or a missing
-    /// backup. After recovery and the grace period there is none.
+    /// Whether `cold.backup_retention` is set. The cluster may get its S3 bucket later.
     #[must_use]
-    pub fn cold_store_problem(&self) -> Option<String> {
-        self.0.machines.iter().find_map(|machine| {
-            let node = machine.node().filter(|_| self.role_of(machine.id) != NodeRole::Edge)?;
-            let mut stored = self.objects_within_reach(machine);
-            let cluster = node.status().membership.cluster?.0;
-            let Some(holders) = self.holders_for(&node) else {
-                return Some(NO_HOLDER.into());
-            };
-            let groups = node.groups();
-            for group in 0..groups.count() {
-                match groups.view(GroupId(group)).check_tier_accounting() {
-                    Ok(None) => {}
-                    Ok(Some(wrong)) => return Some(format!("n{}, group {group}: {wrong}", machine.id)),
-                    Err(error) => return Some(format!("n{}, group {group} cannot be read: {error}", machine.id)),
-                }
-            }
-            let referred = holders
-                .iter()
-                .map(|(group, holder)| holder.groups().view(*group).objects());
-            let referred: Vec<_> = referred.collect();
-            if self.retains_backups() && self.exempt_if(!self.has_right_clocks(), Exemption::RetainedGarbage) {
-                stored.retain(|key| named(key).is_none_or(|(_, group, id)| referred[group.index()].contains_key(&id)));
-            }
-            let applied = holders
-                .iter()
-                .map(|(group, holder)| holder.groups().applied(*group).map(|id| id.index));
-            let records = self.has_backup();
-            let not_backed_up = || incomplete_backup(cluster, &applied.collect::<Vec<_>>(), &stored);
-            let wrong = object_reference_integrity(cluster, &referred, &stored)
-                .or_else(|| records.then(not_backed_up).flatten())?;
-            Some(format!("n{}: {wrong}", machine.id))
-        })
+    pub fn retains_backups(&self) -> bool {
+        self.0.shape.config.cold.backup_retention > Some(Duration::ZERO)
     }
 
-    /// Checks that objects are deleted only when they may be. It is called in this interval.
-    pub(super) fn check_cold_store(&self, every: Duration) -> Result<(), Violation> {
-        if self.0.cold.puts() == 0 {
-            return Ok(());
-        }
-        let mut replicas = Vec::new();
-        let mut running = None;
-        for machine in &self.0.machines {
-            let Some(node) = machine.node() else { continue };
-            let Some(cluster) = node.status().membership.cluster else {
-                continue;
-            };
-            running = Some(cluster.0);
-            let groups = node.groups();
-            // A node that leads is a member, unlike one that waits to join or was removed.
-            let leads = || groups.ids().any(|group| groups.leading_term(group).is_some());
-            let lacks_compression = self.0.shape.earlier_log_format() < node::stream::LOG_FORMAT_STORAGE.into();
-            let is_old_member = lacks_compression && machine.state().runs_old_version && leads();
-            compression_deferral::check(self.0.cold.compressed_puts(), is_old_member.then_some(machine.id))?;
-            for group in 0..groups.count() {
-                // The applied entry first: references may be newer, never older.
-                let Some(applied) = groups
-                    .applied(GroupId(group))
-                    .filter(|_| !groups.view(GroupId(group)).is_released())
-                else {
-                    continue;
-                };
-                replicas.push(Referring {
-                    group,
-                    applied: applied.index,
-                    objects: groups.view(GroupId(group)).objects().into_keys().collect(),
-                });
+    pub(crate) fn empty_store(&self) -> SimulatedColdStore {
+        let name = format!("other store {}", self.engine().now_ns());
+        SimulatedColdStore::new(&self.engine().rng().fork(&name), EventSink::none())
+    }
+
+    pub(crate) async fn copy_of_store(&self) -> SimulatedColdStore {
+        let store = self.empty_store();
+        let (from, to) = (self.0.cold.objects(), store.objects());
+        for name in from.keys() {
+            if let Ok(bytes) = from.get_range(&name, 0..u64::MAX).await {
+                to.put_if_absent(&name, vec![bytes]).await.expect("the store is new");
             }
         }
-        // No node runs that could delete anything, or name the cluster.
-        let Some(cluster) = running else { return Ok(()) };
-        let mut stored = self.0.cold.objects().keys();
-        stored.extend(self.state().lifecycle.vanished.iter().cloned());
-        if self.has_backup()
-            && let Some(key) = unowned_object(&stored)
-        {
-            return Err(Violation::new(
-                "object-store-ownership",
-                format!("{key} exists without an ownership claim"),
-            ));
-        }
-        let ns = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        let (at_ns, grace) = (self.0.control.now_ns(), self.0.shape.config.cold.grace);
-        let mut state = self.state();
-        let stored = state.names.read(cluster, stored);
-        state
-            .grace_period
-            .observe(at_ns, &replicas, &stored, ns(grace), ns(every))
+        store
     }
 }

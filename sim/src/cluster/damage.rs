@@ -22,7 +22,7 @@ const EXITS_WITHIN: Duration = Duration::from_secs(8);
 
 /// A fault of a disk that may stop its node.
 #[derive(Clone, Copy)]
-pub(super) enum DiskFault {
+pub(crate) enum DiskFault {
     Active,
     /// It has ended at this time, during or after this incarnation of the node.
     Repaired {
@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     /// Whether the running process has met a fault of its disk that may still stop it.
-    pub(super) fn has_met_disk_fault(&self, machine: &Machine) -> bool {
+    pub(crate) fn has_met_disk_fault(&self, machine: &Machine) -> bool {
         let state = machine.state();
         state.disk_fault.is_some_and(|fault| match fault {
             DiskFault::Active => true,
@@ -55,14 +55,14 @@ impl Cluster {
     }
 
     /// Whether this node may be damaged: it is already, or enough others are intact. If so, it counts as damaged.
-    pub(super) fn may_damage(&self, id: u32) -> bool {
+    pub(crate) fn may_damage(&self, id: u32) -> bool {
         // The number of voters may be lowered to three at any time, and a procedure may have done so.
         let may_have_three = self.is_spread() || self.state().lifecycle.has_begun;
         let nodes = self.storage_nodes().len();
         let voters = if may_have_three { nodes.min(3) } else { nodes };
         let most = (voters - 1) / 2;
         // No operator expects a second loss.
-        let is_busy = self.is_rejoining(id) || self.unfinished_procedure().is_some();
+        let is_busy = self.is_rejoining(id) || self.operator().unfinished_procedure().is_some();
         let lacks_copies = is_busy || !self.state().corruption.machines.is_empty();
         if self.machine(id).state().is_spare || lacks_copies && !self.state().may_damage_all {
             self.exempt(Exemption::DamageWithoutRedundancy);
@@ -98,7 +98,7 @@ impl Cluster {
 
     /// Whether this node is damaged, or any node has forgotten what it acknowledged: then others may come to contradict each other, which
     /// they must detect by themselves.
-    pub(super) fn is_damaged(&self, id: u32) -> bool {
+    pub(crate) fn is_damaged(&self, id: u32) -> bool {
         let is_new = self.is_new_member(self.machine(id));
         let state = self.state();
         let has_lost_data = state.damaged.contains(&id) || state.replaced_disks.contains_key(&id);
@@ -106,7 +106,7 @@ impl Cluster {
     }
 
     /// Whether the invariants skip the replicas of this node. Counts the exemption.
-    pub(super) fn exempts_replicas(&self, id: u32) -> bool {
+    pub(crate) fn exempts_replicas(&self, id: u32) -> bool {
         let exemption = match self.state().has_forgotten {
             true => Exemption::DiskRollback,
             false => Exemption::CorruptReplica,
@@ -115,7 +115,7 @@ impl Cluster {
     }
 
     /// Whether a majority of the disks may be corrupt, so that a check is skipped. Counts the exemption.
-    pub(super) fn exempts_majority_corruption(&self) -> bool {
+    pub(crate) fn exempts_majority_corruption(&self) -> bool {
         let applies = self.state().may_damage_all;
         self.exempt_if(applies, Exemption::MajorityCorruption)
     }
@@ -152,11 +152,11 @@ impl Cluster {
     }
 
     /// A machine loses power, and comes back with the last copy of its disk, if there is one.
-    pub(crate) fn restore_disk_copy(&self, machine: &Machine) {
+    pub(super) fn restore_disk_copy(&self, machine: &Machine) {
         let id = machine.id;
         self.kill(id, Down::PowerLoss);
         // An operation might never end if the cluster forgot a part of it.
-        if self.busy_operator().is_none() && machine.restore_copy() {
+        if self.operator().busy_operator().is_none() && machine.restore_copy() {
             self.state().has_forgotten = true;
             let line = format_args!("the disk of n{id} is rolled back to its last copy");
             self.engine().tell(HostId::WORLD, u64::from(id), line);

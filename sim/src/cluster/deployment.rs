@@ -18,26 +18,26 @@ use crate::cold::SimulatedColdStore;
 const LOCAL_STORE: &str = "cold";
 
 /// The `raft.election_min` of a node with long timeouts. Its lease outlasts the election timeouts of the others.
-pub(super) const LONG_ELECTION: Duration = Duration::from_secs(8);
+pub(crate) const LONG_ELECTION: Duration = Duration::from_secs(8);
 
 /// What the operator has written into the configuration files. A node reads it when it starts.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Deployment {
+pub(crate) struct Deployment {
     /// Whether there is a `[cluster]` section.
-    pub(super) is_clustered: bool,
-    pub(super) bootstrap_node: u32,
+    pub(crate) is_clustered: bool,
+    pub(crate) bootstrap_node: u32,
     /// The node that takes itself for the bootstrap node, and has no `cluster.routes`.
-    pub(super) without_routes: Option<u32>,
-    pub(super) backend: ColdBackend,
-    pub(super) existing_backup: ExistingBackup,
+    pub(crate) without_routes: Option<u32>,
+    pub(crate) backend: ColdBackend,
+    pub(crate) existing_backup: ExistingBackup,
     /// Whether sizes and intervals differ from those of the [`Shape`].
-    pub(super) is_retuned: bool,
+    pub(crate) is_retuned: bool,
     /// The learner that was made a storage node, for a forced recovery.
-    pub(super) promoted: Option<u32>,
+    pub(crate) promoted: Option<u32>,
 }
 
 impl Deployment {
-    pub(super) fn of(shape: &Shape) -> Self {
+    pub(crate) fn of(shape: &Shape) -> Self {
         Self {
             is_clustered: !shape.begins_alone,
             bootstrap_node: 1,
@@ -51,11 +51,11 @@ impl Deployment {
 }
 
 impl Cluster {
-    pub(super) fn deployment(&self) -> Deployment {
+    pub(crate) fn deployment(&self) -> Deployment {
         *self.0.deployment.borrow_mut()
     }
 
-    pub(super) fn change_deployment(&self, change: impl FnOnce(&mut Deployment)) {
+    pub(crate) fn change_deployment(&self, change: impl FnOnce(&mut Deployment)) {
         change(&mut self.0.deployment.borrow_mut());
     }
 
@@ -67,14 +67,14 @@ impl Cluster {
     }
 
     /// The deployed machines whose nodes may vote.
-    pub(super) fn storage_nodes(&self) -> Vec<u32> {
+    pub(crate) fn storage_nodes(&self) -> Vec<u32> {
         let mut nodes = self.deployed();
         nodes.retain(|id| self.role_of(*id) == NodeRole::Storage);
         nodes
     }
 
     /// The `server.role` of the node on a machine.
-    pub(super) fn role_of(&self, id: u32) -> NodeRole {
+    pub(crate) fn role_of(&self, id: u32) -> NodeRole {
         match self.deployment().promoted {
             Some(promoted) if promoted == id => NodeRole::Storage,
             _ => self.0.shape.role_of(id),
@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     /// The machine itself if it is deployed, or else one that is, and that will not stay down.
-    pub(super) fn or_deployed(&self, id: u32) -> u32 {
+    pub(crate) fn or_deployed(&self, id: u32) -> u32 {
         if !self.machine(id).state().is_spare {
             return id;
         }
@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// The configuration of one node.
-    pub(super) fn config(&self, id: u32) -> Config {
+    pub(crate) fn config(&self, id: u32) -> Config {
         let deployment = self.deployment();
         let machine = self.machine(id);
         let mut config = self.0.shape.config.clone();
@@ -162,7 +162,7 @@ impl Cluster {
     }
 
     /// What `holdfast serve` hands to a node that starts on this machine now.
-    pub(super) fn environment(&self, machine: &Machine, config: &Config) -> Environment {
+    pub(crate) fn environment(&self, machine: &Machine, config: &Config) -> Environment {
         let rng = machine.rng.fork(&format!("life {}", machine.incarnation()));
         // A restored copy of the cluster has the same subscriptions, and receivers cannot tell its webhooks apart.
         let endpoint = self.webhook_endpoint().filter(|_| machine.id != self.0.outsider.id);

@@ -49,7 +49,7 @@ impl Cluster {
         open.for_each(visit);
     }
 
-    pub(super) fn has_downtime_since(&self, node: u32, since_ns: u64) -> bool {
+    pub(crate) fn has_downtime_since(&self, node: u32, since_ns: u64) -> bool {
         let downtimes = &self.state().health.downtimes;
         downtimes.iter().any(|it| it.node == node && it.until_ns > since_ns)
     }

@@ -9,8 +9,8 @@ use node::replication::GroupStatus;
 
 use super::fault::Fault;
 use super::machine::Machine;
+use super::observation::leads;
 use super::replicas::machine_of;
-use super::watch::leads;
 use super::{Cluster, Downtime};
 
 /// A term of a group. Times are simulated nanoseconds.
@@ -67,7 +67,7 @@ pub struct Health {
     /// The periods in which a restore or a forced recovery was observed, each from the observation before.
     pub rollbacks: Vec<Range<u64>>,
     /// What is added to the terms since the last rollback.
-    pub(super) term_base: u64,
+    pub(crate) term_base: u64,
     /// The machines whose nodes the cluster has forgotten, until they run again.
     retired: BTreeSet<u32>,
     /// By the id of a machine that was spare: from when on which node has received its requests.
@@ -97,7 +97,7 @@ impl Health {
     }
 
     /// The cluster has ended, and a restore or a forced recovery begins.
-    pub(super) fn end_era(&mut self, now_ns: u64) {
+    pub(crate) fn end_era(&mut self, now_ns: u64) {
         extend(&mut self.rollbacks, self.observed_ns..now_ns);
         self.term_base = self.terms.keys().map(|(_, term)| term + 1).max().unwrap_or(0);
     }
@@ -121,26 +121,28 @@ impl Cluster {
     pub fn health(&self) -> Health {
         self.state().health.clone()
     }
+}
 
-    pub(super) fn record_terms(&self, id: u32, groups: &[GroupStatus]) {
-        let now_ns = self.engine().now_ns();
-        let Health { terms, term_base, .. } = &mut self.state().health;
-        for status in groups {
-            let term = terms.entry((status.group.0, *term_base + status.term)).or_insert(Term {
-                began_ns: now_ns,
-                elected: None,
-                serving_ns: None,
-            });
-            if leads(status) {
-                term.elected.get_or_insert((id, now_ns));
-                if status.applied.is_some_and(|entry| entry.term == status.term) {
-                    term.serving_ns.get_or_insert(now_ns);
-                }
+pub(crate) fn record_terms(cluster: &Cluster, id: u32, groups: &[GroupStatus]) {
+    let now_ns = cluster.engine().now_ns();
+    let Health { terms, term_base, .. } = &mut cluster.state().health;
+    for status in groups {
+        let term = terms.entry((status.group.0, *term_base + status.term)).or_insert(Term {
+            began_ns: now_ns,
+            elected: None,
+            serving_ns: None,
+        });
+        if leads(status) {
+            term.elected.get_or_insert((id, now_ns));
+            if status.applied.is_some_and(|entry| entry.term == status.term) {
+                term.serving_ns.get_or_insert(now_ns);
             }
         }
     }
+}
 
-    pub(super) fn record_action(&self, fault: Fault) {
+impl Cluster {
+    pub(crate) fn record_action(&self, fault: Fault) {
         let now_ns = self.engine().now_ns();
         self.state().health.actions.push((now_ns, fault));
     }
@@ -153,96 +155,95 @@ impl Cluster {
             health.stand_ins.entry(id).or_default().push((now_ns, to));
         }
     }
+}
 
-    fn record_conditions(&self, machine: &Machine, now_ns: u64) {
-        let (id, own, mut state) = (machine.id, machine.state(), self.state());
-        let is_absent = own.is_spare && own.incarnation > 0
-            || own.removed
-            || state.health.retired.contains(&id)
-            || state.replaced_disks.contains_key(&id)
-            || state.lost_disks.contains(&id)
-            || state.lifecycle.may_exit.contains(&id)
-            || state.rejoining.contains(&id) && !state.draining.contains(&id)
-            || state.damaged.contains(&id) && own.node.is_none();
-        let health = &mut state.health;
-        for (condition, applies) in [
-            (Condition::Absent, is_absent),
-            (
-                Condition::DiskFault,
-                machine.disk.is_frozen() || machine.disk.is_filled(),
-            ),
-            (
-                Condition::Misconfigured,
-                own.other_store.is_some() || own.has_long_timeouts,
-            ),
-        ] {
-            if applies {
-                extend(
-                    health.conditions.entry((id, condition)).or_default(),
-                    health.observed_ns..now_ns,
-                );
-            }
+fn record_conditions(cluster: &Cluster, machine: &Machine, now_ns: u64) {
+    let (id, own, mut state) = (machine.id, machine.state(), cluster.state());
+    let is_absent = own.is_spare && own.incarnation > 0
+        || own.removed
+        || state.health.retired.contains(&id)
+        || state.replaced_disks.contains_key(&id)
+        || state.lost_disks.contains(&id)
+        || state.lifecycle.may_exit.contains(&id)
+        || state.rejoining.contains(&id) && !state.draining.contains(&id)
+        || state.damaged.contains(&id) && own.node.is_none();
+    let health = &mut state.health;
+    for (condition, applies) in [
+        (Condition::Absent, is_absent),
+        (
+            Condition::DiskFault,
+            machine.disk.is_frozen() || machine.disk.is_filled(),
+        ),
+        (
+            Condition::Misconfigured,
+            own.other_store.is_some() || own.has_long_timeouts,
+        ),
+    ] {
+        if applies {
+            extend(
+                health.conditions.entry((id, condition)).or_default(),
+                health.observed_ns..now_ns,
+            );
         }
     }
+}
 
-    /// Whether a machine is spare again, and every member has forgotten its node.
-    fn has_retired(&self, machine: &Machine) -> bool {
-        let has_forgotten = |node: Node| !node.status().membership.members.contains(&NodeId(machine.id.into()));
-        let (was_retired, has_run) = (
-            self.state().health.retired.contains(&machine.id),
-            machine.incarnation() > 0,
-        );
-        let is_spare = machine.state().is_spare;
-        is_spare && has_run && (was_retired || self.members().all(|it| it.node().is_some_and(has_forgotten)))
+/// Whether a machine is spare again, and every member has forgotten its node.
+fn has_retired(cluster: &Cluster, machine: &Machine) -> bool {
+    let has_forgotten = |node: Node| !node.status().membership.members.contains(&NodeId(machine.id.into()));
+    let (was_retired, has_run) = (
+        cluster.state().health.retired.contains(&machine.id),
+        machine.incarnation() > 0,
+    );
+    let is_spare = machine.state().is_spare;
+    is_spare && has_run && (was_retired || cluster.members().all(|it| it.node().is_some_and(has_forgotten)))
+}
+
+/// Records the state of a node at a periodic observation; `None` if it does not run.
+pub(crate) fn record_node_state(cluster: &Cluster, machine: &Machine, node: Option<&Node>) {
+    let now_ns = cluster.engine().now_ns();
+    if node.is_none() && has_retired(cluster, machine) {
+        // Its downtime ends here, or it would excuse every delay in the rest of the run.
+        cluster.record_start(machine.id);
+        let health = &mut cluster.state().health;
+        health.retired.insert(machine.id);
+        return health
+            .nodes
+            .entry(machine.id)
+            .or_default()
+            .push((now_ns, NodeState::CaughtUp));
     }
-
-    /// Records the state of a node at a periodic observation; `None` if it does not run.
-    pub(super) fn record_node_state(&self, machine: &Machine, node: Option<&Node>) {
-        let now_ns = self.engine().now_ns();
-        if node.is_none() && self.has_retired(machine) {
-            // Its downtime ends here, or it would excuse every delay in the rest of the run.
-            self.record_start(machine.id);
-            let health = &mut self.state().health;
-            health.retired.insert(machine.id);
-            return health
-                .nodes
-                .entry(machine.id)
-                .or_default()
-                .push((now_ns, NodeState::CaughtUp));
-        }
-        self.record_conditions(machine, now_ns);
-        let is_stopping = machine.state().is_stopping;
-        let health = &mut self.state().health;
-        let is_current = |status: &GroupStatus| {
-            status.applied.map(|entry| entry.index) >= health.applied.get(&status.group.0).copied()
-        };
-        let has_caught_up = |node: &Node| {
-            let has_leaders = node
-                .groups()
-                .ids()
-                .all(|group| self.leader_known_on(machine.id, node, group).is_some());
-            has_leaders && self.replicas_on(node).iter().all(is_current)
-        };
-        let state = match node.filter(|_| !is_stopping) {
-            None => NodeState::Down,
-            Some(node) if has_caught_up(node) => NodeState::CaughtUp,
-            Some(_) => NodeState::Lagging,
-        };
-        health.nodes.entry(machine.id).or_default().push((now_ns, state));
-        if let Some(node) = node {
-            health.retired.remove(&machine.id);
-            health.record_voters(node, now_ns);
-        }
+    record_conditions(cluster, machine, now_ns);
+    let is_stopping = machine.state().is_stopping;
+    let health = &mut cluster.state().health;
+    let is_current =
+        |status: &GroupStatus| status.applied.map(|entry| entry.index) >= health.applied.get(&status.group.0).copied();
+    let has_caught_up = |node: &Node| {
+        let has_leaders = node
+            .groups()
+            .ids()
+            .all(|group| cluster.leader_known_on(machine.id, node, group).is_some());
+        has_leaders && cluster.replicas_on(node).iter().all(is_current)
+    };
+    let state = match node.filter(|_| !is_stopping) {
+        None => NodeState::Down,
+        Some(node) if has_caught_up(node) => NodeState::CaughtUp,
+        Some(_) => NodeState::Lagging,
+    };
+    health.nodes.entry(machine.id).or_default().push((now_ns, state));
+    if let Some(node) = node {
+        health.retired.remove(&machine.id);
+        health.record_voters(node, now_ns);
     }
+}
 
-    /// Ends a periodic observation of all nodes.
-    pub(super) fn end_node_states(&self) {
-        let mut state = self.state();
-        state.health.applied = state.applied_marks.clone();
-        let between = state.health.observed_ns..self.engine().now_ns();
-        state.health.observed_ns = between.end;
-        if state.restoring {
-            extend(&mut state.health.rollbacks, between);
-        }
+/// Ends a periodic observation of all nodes.
+pub(crate) fn end_node_states(cluster: &Cluster) {
+    let mut state = cluster.state();
+    state.health.applied = state.applied_marks.clone();
+    let between = state.health.observed_ns..cluster.engine().now_ns();
+    state.health.observed_ns = between.end;
+    if state.restoring {
+        extend(&mut state.health.rollbacks, between);
     }
 }

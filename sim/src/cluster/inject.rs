@@ -5,15 +5,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use fragile::Fragile;
 use net::rng::RngStream;
+use net::rt::JoinHandle;
 use node::stream::{StreamName, group_of};
 use rand::RngExt;
 
 use super::damage::DiskFault;
+use super::fault::{Fault, Target};
+use super::links::Links;
 use super::machine::Machine;
 use super::{Cluster, Exemption};
-use crate::cluster::fault::{Fault, Target};
-use crate::cluster::links::Links;
+use crate::actor::Actor;
 use crate::engine::{Down, HostId};
 use crate::environment::EngineHandle;
 use crate::net::Link;
@@ -41,7 +44,7 @@ impl Cluster {
             }
             return fault;
         }
-        if fault.is_operation() && (self.unfinished_procedure().is_some() || !self.is_operable()) {
+        if fault.is_operation() && (self.operator().unfinished_procedure().is_some() || !self.is_operable()) {
             self.exempt(Exemption::ProcedureSkipped);
             return fault;
         }
@@ -74,13 +77,13 @@ impl Cluster {
     }
 
     /// The operator causes a network fault, whose targets are ids.
-    pub(super) fn perform(&self, fault: Fault) {
+    pub(crate) fn perform(&self, fault: Fault) {
         self.record_action(fault.clone());
         fault.inject(self);
     }
 
     /// The operator cuts the link between two nodes.
-    pub(super) fn cut_link(&self, one: u32, other: u32) {
+    pub(crate) fn cut_link(&self, one: u32, other: u32) {
         for (from, to) in [(one, other), (other, one)] {
             let (from, to) = (Target::node(from), Target::node(to));
             self.perform(Fault::OneWay { from, to });
@@ -143,7 +146,7 @@ impl Cluster {
     }
 
     /// Partitions these nodes from the voters of the roster's group.
-    pub(crate) fn cut_from_roster(&self, target: &Target) {
+    pub(super) fn cut_from_roster(&self, target: &Target) {
         let voters = self.voters_of(group_of(&StreamName::roster(), self.0.shape.groups).0);
         let hosts: Vec<HostId> = voters.into_iter().map(|id| self.machine(id).host).collect();
         self.cut(target, &hosts);
@@ -157,17 +160,17 @@ impl Cluster {
         &*self.0.net
     }
 
-    pub(super) fn machine(&self, id: u32) -> &Machine {
+    pub(crate) fn machine(&self, id: u32) -> &Machine {
         &self.0.machines[id as usize - 1]
     }
 
     /// Does something to each machine of a resolved target.
-    pub(crate) fn each(&self, target: &Target, mut act: impl FnMut(&Machine)) {
+    pub(super) fn each(&self, target: &Target, mut act: impl FnMut(&Machine)) {
         target.ids().iter().for_each(|id| act(self.machine(*id)));
     }
 
     /// Does something to the hosts of each two different nodes of two targets.
-    pub(crate) fn each_pair(&self, from: &Target, to: &Target, act: impl Fn(HostId, HostId)) {
+    pub(super) fn each_pair(&self, from: &Target, to: &Target, act: impl Fn(HostId, HostId)) {
         self.each(from, |a| {
             self.each(to, |b| {
                 if a.id != b.id {
@@ -177,7 +180,7 @@ impl Cluster {
         });
     }
 
-    pub(crate) fn node_hosts(&self) -> Vec<HostId> {
+    pub(super) fn node_hosts(&self) -> Vec<HostId> {
         self.0.machines.iter().map(|machine| machine.host).collect()
     }
 
@@ -191,7 +194,7 @@ impl Cluster {
     }
 
     /// Partitions each of these nodes from these hosts.
-    pub(crate) fn cut(&self, target: &Target, others: &[HostId]) {
+    pub(super) fn cut(&self, target: &Target, others: &[HostId]) {
         self.each(target, |it| {
             let others = others.iter().filter(|other| **other != it.host);
             others.for_each(|other| self.links().cut(it.host, *other));
@@ -199,7 +202,7 @@ impl Cluster {
     }
 
     /// Partitions these nodes from the other nodes.
-    pub(crate) fn split(&self, target: &Target) {
+    pub(super) fn split(&self, target: &Target) {
         let is_here = |machine: &&Machine| target.ids().contains(&machine.id);
         let (here, there): (Vec<&Machine>, Vec<&Machine>) = self.0.machines.iter().partition(is_here);
         for a in here {
@@ -208,7 +211,7 @@ impl Cluster {
     }
 
     /// Changes both directions of each link between these nodes and all other hosts, or only those nodes.
-    pub(crate) fn change_links(&self, target: &Target, to: Option<&Target>, change: impl Fn(&mut Link)) {
+    pub(super) fn change_links(&self, target: &Target, to: Option<&Target>, change: impl Fn(&mut Link)) {
         let hosts = |target: &Target| -> Vec<HostId> { target.ids().iter().map(|id| self.machine(*id).host).collect() };
         let others = to.map_or_else(|| self.all_hosts(), hosts);
         let mut directions = BTreeSet::new();
@@ -225,7 +228,7 @@ impl Cluster {
     }
 
     /// A node loses power in the middle of a disk operation, after so many others.
-    pub(crate) fn lose_power_in_operation(&self, id: u32, after: u32) {
+    pub(super) fn lose_power_in_operation(&self, id: u32, after: u32) {
         let (cluster, disk) = (self.clone(), self.machine(id).disk.clone());
         disk.change(|faults| faults.hang_after = Some(after));
         let power_loss = async move {
@@ -237,7 +240,7 @@ impl Cluster {
         drop(self.engine().spawn_on(HostId::WORLD, "power", power_loss));
     }
 
-    pub(crate) fn repair_clock(&self, machine: &Machine) {
+    pub(super) fn repair_clock(&self, machine: &Machine) {
         machine.clock.repair();
         self.engine().set_drift(machine.host, 0);
     }
@@ -245,7 +248,7 @@ impl Cluster {
     pub(crate) fn repair_network(&self) {
         self.record_action(Fault::Heal);
         self.links().heal_all();
-        self.end_overload();
+        self.load().end();
     }
 
     /// Ends every fault, and starts every node. The order, node by node, is part of what a seed means.
@@ -259,6 +262,25 @@ impl Cluster {
             machine.thaw(self.engine());
             self.boot(machine.id);
         }
+    }
+
+    /// Runs an actor on a host, and records its violation.
+    pub(crate) fn spawn_actor(
+        &self,
+        host: HostId,
+        name: &'static str,
+        mut actor: impl Actor + 'static,
+    ) -> JoinHandle<()> {
+        let cluster = self.clone();
+        let life = async move {
+            let result = match actor.run().await {
+                Ok(()) => actor.finish().await,
+                violated => violated,
+            };
+            result.unwrap_or_else(|violation| cluster.record_violation(violation));
+        };
+        // An actor is not `Send`, and a simulation has one thread.
+        self.engine().spawn_on(host, name, Fragile::new(Box::pin(life)))
     }
 
     /// The random numbers of this name in the run.

@@ -19,14 +19,14 @@ pub struct Level {
 
 /// The progress of all nodes.
 #[derive(Debug, Default)]
-pub(super) struct Levels {
-    pub(super) all: Vec<Level>,
+pub(crate) struct Levels {
+    pub(crate) all: Vec<Level>,
     last: BTreeMap<u32, (u64, u64)>,
 }
 
 impl Levels {
     /// Records the progress of a node, if it has changed.
-    pub(super) fn observe(&mut self, node: u32, at_ns: u64, groups: &[Observation]) {
+    pub(crate) fn observe(&mut self, node: u32, at_ns: u64, groups: &[Observation]) {
         let sum = |place: fn(&Observation) -> Option<(u64, u64)>| {
             let places = groups.iter().filter_map(place);
             places.map(|(index, _)| index).sum()

@@ -7,13 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rng::RngSource;
+use node::backup::restore::Scratch;
 use node::config::ColdBackend;
 use node::{Ending, Node};
+use storage::journal::Options;
 
 use super::Cluster;
-use super::compaction::Layout;
 use super::damage::DiskFault;
 use super::store_access::StoreAccess;
+use super::truncation::check_not_truncated;
+use crate::checks::compaction::Layout;
+use crate::checks::watch::follow;
 use crate::clock::SimulatedClock;
 use crate::cold::SimulatedColdStore;
 use crate::disk::{DiskCopy, PowerLoss, SimulatedDisk};
@@ -22,6 +26,8 @@ use crate::environment::EngineHandle;
 use crate::events::EventSink;
 use crate::index::{IndexCopy, Keep, SimulatedIndex};
 use crate::net::Net;
+use crate::operator::operations::{note_refill, refused, set_damage_aside};
+use crate::operator::procedures::inspection::check_seal;
 use crate::thread_bound::ThreadBound;
 
 /// The port that every node serves on at first.
@@ -43,66 +49,66 @@ pub(crate) struct Machine {
     pub(crate) index: SimulatedIndex,
     pub(crate) clock: SimulatedClock,
     pub(crate) store_access: StoreAccess,
-    pub(super) rng: RngSource,
+    pub(crate) rng: RngSource,
     state: Arc<ThreadBound<State>>,
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(crate) struct State {
     /// Counts starts.
-    pub(super) incarnation: u64,
-    pub(super) node: Option<Node>,
+    pub(crate) incarnation: u64,
+    pub(crate) node: Option<Node>,
     /// Whether it is meant to run.
-    pub(super) should_run: bool,
+    pub(crate) should_run: bool,
     /// How often it was booted. Only the supervisor of the last boot starts a node.
     boots: u64,
     /// Whether it was told to stop, and still runs.
-    pub(super) is_stopping: bool,
+    pub(crate) is_stopping: bool,
     /// The incarnation that is frozen, if one is.
-    pub(super) frozen: Option<u64>,
+    pub(crate) frozen: Option<u64>,
     /// How often it got another address.
-    pub(super) moves: u16,
+    pub(crate) moves: u16,
     /// Whether the cluster took it for none of its members since it got its disk.
-    pub(super) is_rejected: bool,
+    pub(crate) is_rejected: bool,
     /// Whether it never runs again.
-    pub(super) removed: bool,
+    pub(crate) removed: bool,
     /// Whether it is not part of the deployment.
-    pub(super) is_spare: bool,
+    pub(crate) is_spare: bool,
     /// Whether the operator keeps its node stopped.
-    pub(super) is_held: bool,
+    pub(crate) is_held: bool,
     /// The `cold.backend` that its node was last started with.
-    pub(super) backend: Option<ColdBackend>,
+    pub(crate) backend: Option<ColdBackend>,
     /// The object store in its data directory, once it is used.
     local_store: Option<SimulatedColdStore>,
     /// The object store that it is configured with by mistake, instead of the cluster's.
-    pub(super) other_store: Option<SimulatedColdStore>,
+    pub(crate) other_store: Option<SimulatedColdStore>,
     /// Whether it is configured with longer Raft timeouts than those of the [`Shape`](super::Shape).
-    pub(super) has_long_timeouts: bool,
+    pub(crate) has_long_timeouts: bool,
     /// Whether it runs an earlier version.
-    pub(super) runs_old_version: bool,
+    pub(crate) runs_old_version: bool,
     pub(super) exit_reasons: Vec<String>,
     /// The identity of the journal on the disk, once a node has reported it.
-    pub(super) identity: Option<[u8; 16]>,
+    pub(crate) identity: Option<[u8; 16]>,
     /// The member that the node was at its last start.
-    pub(super) member: Option<u64>,
+    pub(crate) member: Option<u64>,
     /// The highest applied entry of each group when the node was last started.
-    pub(super) applied_at_start: BTreeMap<u32, u64>,
+    pub(crate) applied_at_start: BTreeMap<u32, u64>,
     /// The last fault of its disk that may stop its node without damaging data.
-    pub(super) disk_fault: Option<DiskFault>,
+    pub(crate) disk_fault: Option<DiskFault>,
     /// The journal of the running node, as last observed.
-    pub(super) layout: Layout,
+    pub(crate) layout: Layout,
     /// The last copy of the disk.
-    pub(super) copy: Option<(DiskCopy, IndexCopy)>,
+    pub(crate) copy: Option<(DiskCopy, IndexCopy)>,
 }
 
 impl Machine {
-    pub(super) fn new(control: &EngineHandle, rng: &RngSource, id: u32) -> Self {
+    pub(crate) fn new(control: &EngineHandle, rng: &RngSource, id: u32) -> Self {
         let host = control.host(format!("n{id}"));
         Self::on_host(control, rng.fork(&format!("n{id}")), id, host)
     }
 
     /// A machine with an empty disk that takes the place of this one on the network, while this one is down.
-    pub(super) fn substitute(&self, control: &EngineHandle) -> Self {
+    pub(crate) fn substitute(&self, control: &EngineHandle) -> Self {
         let rng = self.rng.fork(&format!("substitute {}", self.incarnation()));
         Self::on_host(control, rng, self.id, self.host)
     }
@@ -122,27 +128,27 @@ impl Machine {
         }
     }
 
-    pub(super) fn freeze(&self, engine: &EngineHandle) {
+    pub(crate) fn freeze(&self, engine: &EngineHandle) {
         let incarnation = self.incarnation();
         self.state().frozen = Some(incarnation);
         engine.freeze(self.host);
     }
 
-    pub(super) fn thaw(&self, engine: &EngineHandle) {
+    pub(crate) fn thaw(&self, engine: &EngineHandle) {
         self.state().frozen = None;
         engine.thaw(self.host);
     }
 
-    pub(super) fn node(&self) -> Option<Node> {
+    pub(crate) fn node(&self) -> Option<Node> {
         self.state().node.clone()
     }
 
     /// `host:port` of the node.
-    pub(super) fn authority(&self) -> String {
+    pub(crate) fn authority(&self) -> String {
         Net::addr(self.host, PORT + self.state().moves).to_string()
     }
 
-    pub(super) fn incarnation(&self) -> u64 {
+    pub(crate) fn incarnation(&self) -> u64 {
         self.state().incarnation
     }
 
@@ -151,7 +157,7 @@ impl Machine {
     }
 
     /// The object store in its data directory, which no other node can read.
-    pub(super) fn local_store(&self) -> SimulatedColdStore {
+    pub(crate) fn local_store(&self) -> SimulatedColdStore {
         let latency = Duration::from_micros(50)..Duration::from_millis(2);
         let new = || SimulatedColdStore::new(&self.rng, EventSink::none()).with_latency(latency);
         self.state().local_store.get_or_insert_with(new).clone()
@@ -163,7 +169,7 @@ impl Machine {
     }
 
     /// Restores the last copy of the disk; `false` if there is none.
-    pub(super) fn restore_copy(&self) -> bool {
+    pub(crate) fn restore_copy(&self) -> bool {
         let Some((disk, index)) = self.state().copy.clone() else {
             return false;
         };
@@ -173,7 +179,7 @@ impl Machine {
     }
 
     /// Whether its node has stopped for good, which a file in its data directory records.
-    pub(super) fn is_permanently_stopped(&self) -> bool {
+    pub(crate) fn is_permanently_stopped(&self) -> bool {
         self.disk.has(STOPPED)
     }
 
@@ -186,7 +192,7 @@ impl Machine {
         (state.local_store, state.copy) = (None, None);
     }
 
-    pub(super) fn state(&self) -> RefMut<'_, State> {
+    pub(crate) fn state(&self) -> RefMut<'_, State> {
         self.state.borrow_mut()
     }
 }
@@ -242,7 +248,7 @@ impl Cluster {
             );
             if self.state().rebuilding.contains(&id) {
                 let cluster = self.clone();
-                let setting_aside = async move { drop(cluster.set_damage_aside(id).await) };
+                let setting_aside = async move { drop(set_damage_aside(&cluster, id).await) };
                 if control
                     .spawn_on(machine.host, "set aside", setting_aside)
                     .await
@@ -265,10 +271,10 @@ impl Cluster {
                             state.member = Some(node.member_id().0);
                             state.node = Some(node.clone());
                         }
-                        cluster.check_not_truncated(id);
-                        cluster.note_refill(id, &node);
+                        check_not_truncated(&cluster, id);
+                        note_refill(&cluster, id, &node);
                         let engine = cluster.engine().clone();
-                        let follow = cluster.clone().follow(id, incarnation, node.clone());
+                        let follow = follow(cluster.clone(), id, incarnation, node.clone());
                         drop(engine.spawn_on(host, "watched", follow));
                         let ending = node.fatal().await;
                         if matches!(ending, Ending::StartAgain(_)) {
@@ -278,7 +284,7 @@ impl Cluster {
                         }
                         ending
                     }
-                    Err(refused) => cluster.refused(id, refused).await,
+                    Err(error) => refused(&cluster, id, error).await,
                 }
             });
             // An error: a fault took the machine down, and decides what happens next.
@@ -319,7 +325,7 @@ impl Cluster {
         self.kill_machine(self.machine(id), how);
     }
 
-    pub(super) fn kill_machine(&self, machine: &Machine, how: Down) {
+    pub(crate) fn kill_machine(&self, machine: &Machine, how: Down) {
         self.record_kill(machine.id, how);
         let node = {
             let mut state = machine.state();
@@ -358,11 +364,75 @@ impl Cluster {
             if machine.incarnation() == incarnation && machine.state().should_run {
                 cluster.record_end_of_shutdown(id);
                 if is_first_signal && has_completed {
-                    cluster.check_seal(machine);
+                    check_seal(&cluster, machine);
                 }
                 cluster.kill(id, Down::Crash);
             }
         };
         drop(self.0.control.spawn_on(HostId::WORLD, "sigterm", end));
+    }
+
+    /// An empty disk and index, outside of the cluster.
+    #[must_use]
+    pub fn scratch(&self) -> Scratch {
+        let (rng, events) = (
+            self.0.control.rng().fork("scratch"),
+            EventSink::for_host(&self.0.control, HostId::WORLD),
+        );
+        Scratch {
+            disk: SimulatedDisk::new(&rng, events.clone()).mount(),
+            index: SimulatedIndex::new(&rng, events).mount(),
+            clock: self.0.outsider.clock.mount(),
+        }
+    }
+
+    /// The machine gets an empty disk.
+    pub(crate) fn renew(&self, machine: &Machine) {
+        machine.replace();
+        self.note_renewed(machine.id);
+    }
+
+    pub(crate) fn note_renewed(&self, id: u32) {
+        let applied = self.highest_applied();
+        self.machine(id).state().member = None;
+        self.state().replaced_disks.insert(id, applied);
+        self.state().corruption.machines.remove(&id);
+        self.state().truncated.remove(&id);
+    }
+
+    /// The member whose log is on the disk of this machine, if there is one.
+    pub(crate) fn member_on(&self, machine: &Machine) -> Option<u64> {
+        if machine.state().is_spare {
+            return None;
+        }
+        let first = u64::from(machine.id);
+        let member = machine.state().member;
+        if self.state().replaced_disks.contains_key(&machine.id) {
+            // Until it is added, a new node has the number that the lost one may have had as a member.
+            return member.filter(|member| *member != first);
+        }
+        Some(member.unwrap_or(first))
+    }
+
+    /// Whether the node is another member than the one that had its place before.
+    pub(super) fn is_new_member(&self, machine: &Machine) -> bool {
+        let is_renewed = self.state().replaced_disks.contains_key(&machine.id);
+        is_renewed && self.member_on(machine).is_some()
+    }
+
+    /// From now on, indexes keep deleted and replaced rows until they are compacted, as RocksDB does.
+    pub fn keep_deleted_rows(&self) {
+        self.0
+            .machines
+            .iter()
+            .for_each(|machine| machine.index.keep_deleted_rows());
+    }
+
+    pub(crate) fn journal_options(&self, machine: &Machine) -> Option<Options> {
+        Some(Options {
+            identity: machine.state().identity?,
+            segment_bytes: self.0.shape.config.journal.segment,
+            ..Options::default()
+        })
     }
 }

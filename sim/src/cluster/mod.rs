@@ -1,77 +1,42 @@
 //! Simulated cluster: real nodes, started by `Node::start`, each on a simulated machine.
 //!
+//! A [`Cluster`] has machines, faults and observations. The [operator](crate::operator) and the [checks](crate::checks)
+//! use it from outside.
+//!
 //! | file | holds |
 //! |---|---|
 //! | `mod.rs` | size, settings and state of a cluster |
-//! | `deployment.rs` | which machines are in use, and their configuration |
-//! | `placement.rs`, `replicas.rs` | zones, roles and number of voters; which nodes have replicas, and whether they should |
-//! | `lifecycle/` | procedures and mistakes of an operator |
-//! | `chunks.rs` | corruption of single records; whether every chunk can be read |
-//! | `compaction.rs` | which chunks were relocated, and which segments remain |
-//! | `machine.rs` | start, stop and restart of nodes |
-//! | `inject.rs`, `overload.rs`, `greedy.rs` | fault injection; more clients than a node admits; a greedy tenant |
-//! | `cold.rs`, `duties.rs`, `forks.rs` | checks of the cold store, of stalled duties and of forks |
-//! | `subscriptions.rs`, `webhooks.rs` | leaks of subscriptions; entropy, and the route to webhook receivers |
-//! | `upgrade.rs` | nodes of an earlier version |
+//! | `machine.rs`, `upgrade.rs` | start, stop and restart of nodes; nodes of an earlier version |
+//! | `deployment.rs`, `placement.rs` | which machines are in use, and their configuration, zones and roles |
+//! | `cold.rs`, `store_access.rs`, `webhooks.rs` | the object store, credentials for it, and webhook receivers |
+//! | `inject.rs`, `aim.rs` | fault injection; where and when races are likely |
+//! | `damage.rs`, `chunks.rs`, `truncation.rs` | damaged disks, corrupt records, and journals that lost their end |
+//! | `observation.rs`, `replicas.rs` | members, leaders, replicas and counters |
 //! | `levels.rs`, `spans.rs`, `health.rs`, `downtime.rs` | progress, incarnations, leaderships, node states and downtimes |
-//! | `aim.rs`, `work.rs` | where and when races are likely; messages, syncs and bytes so far |
-//! | `watch.rs`, `durability.rs`, `leases.rs` | invariants and convergence; what is on the disks; what voters have promised |
-//! | `rare.rs`, `exemptions.rs` | counters of rare events, and of skipped checks |
-//! | `operator.rs`, `members.rs` | changes of the cluster's members, and checks of them |
-//! | `damage.rs`, `truncation.rs`, `restore.rs` | damaged disks; journals that lost their end; restore from backup |
-//! | `backup_history.rs` | restores to earlier times; backups on request and before a stop |
+//! | `rare.rs`, `work.rs`, `exemptions.rs` | counters of rare events, of messages and syncs, and of skipped checks |
 
 pub mod access;
 mod aim;
-#[path = "../checks/leaks.rs"]
-mod at_rest;
-#[path = "../checks/backup_history.rs"]
-mod backup_history;
-mod chunks;
+pub(crate) mod chunks;
 mod cold;
-#[path = "../checks/compaction.rs"]
-mod compaction;
 mod damage;
-mod deployment;
+pub(crate) mod deployment;
 mod downtime;
-#[path = "../checks/durability.rs"]
-mod durability;
-#[path = "../checks/duties.rs"]
-mod duties;
-#[path = "../operator/erasure.rs"]
-mod erasure;
 mod exemptions;
 pub mod fault;
-mod forks;
-#[path = "../load/greedy.rs"]
-mod greedy;
-mod health;
+pub(crate) mod health;
 mod inject;
-#[path = "../checks/leases.rs"]
-mod leases;
 mod levels;
-#[path = "../operator/procedures/mod.rs"]
-mod lifecycle;
 pub mod links;
-mod machine;
-#[path = "../checks/members.rs"]
-mod members;
-#[path = "../operator/operations.rs"]
-mod operator;
-#[path = "../load/overload.rs"]
-mod overload;
+pub(crate) mod machine;
+pub(crate) mod observation;
 mod placement;
 mod rare;
-mod replicas;
-#[path = "../operator/restore.rs"]
-mod restore;
+pub(crate) mod replicas;
 mod spans;
-mod store_access;
-mod subscriptions;
+pub(crate) mod store_access;
 mod truncation;
-mod upgrade;
-#[path = "../checks/watch.rs"]
-mod watch;
+pub(crate) mod upgrade;
 mod webhooks;
 mod work;
 
@@ -84,25 +49,27 @@ use net::rng::{RngSource, RngStream};
 use node::Node;
 use node::config::{ColdBackend, Config, GROUPS_DEFAULT};
 
-use crate::cluster::fault::Fault;
-use crate::cluster::links::Links;
+use crate::checks;
 use crate::cold::SimulatedColdStore;
 use crate::disk::SimulatedDisk;
 use crate::engine::{Control, HostId};
 use crate::environment::EngineHandle;
 use crate::events::EventSink;
-use crate::invariant::{AtMostOneCluster, Invariants, LeaseSafety, ObjectGracePeriod, OneLogPerReplicaId, Violation};
+use crate::invariant::{AtMostOneCluster, Violation};
+use crate::load::Load;
 use crate::net::{Net, NetOptions};
+use crate::operator::{self, Operator};
 use crate::thread_bound::ThreadBound;
-pub use at_rest::Transfers;
 pub use cold::ColdLevel;
 use deployment::Deployment;
 pub use downtime::{Downtime, Exit};
 pub use exemptions::Exemption;
+use fault::Fault;
 pub use health::{Condition, Health, NodeState, Term};
 pub use levels::Level;
-pub use lifecycle::Rollback;
+use links::Links;
 use machine::Machine;
+pub use observation::{Rollback, Transfers};
 pub use placement::Placement;
 pub use rare::Rare;
 use spans::Spans;
@@ -232,8 +199,6 @@ struct Inner {
     /// A machine outside of the cluster, for nodes that are started by mistake.
     outsider: Machine,
     deployment: ThreadBound<Deployment>,
-    /// Held during a procedure. It is granted in the order of requests.
-    procedure_turn: tokio::sync::Mutex<()>,
     /// The cold store of all nodes, used if they are configured so.
     cold: SimulatedColdStore,
     #[cfg(feature = "sdk")]
@@ -242,85 +207,90 @@ struct Inner {
     /// For fault targets and restores.
     rng: ThreadBound<RngStream>,
     state: ThreadBound<State>,
+    /// The states of the actors, which faults and nodes start. Only their own modules can read them.
+    operator: Arc<operator::State>,
+    checks: ThreadBound<checks::State>,
+    load: Load,
 }
 
+/// What faults and procedures have done to the cluster, and what was observed of it.
 #[derive(Default)]
-struct State {
-    invariants: Invariants,
-    grace_period: ObjectGracePeriod,
-    stalls: crate::invariant::stall_reporting::StallReporting<duties::Work>,
-    reported_stalls: u64,
-    names: cold::Names,
-    backups: backup_history::BackupHistory,
+pub(crate) struct State {
     /// The first violated invariant, and when, in simulated nanoseconds.
-    violation: Option<(u64, Violation)>,
+    pub(crate) violation: Option<(u64, Violation)>,
     /// Faults as injected, with the time in simulated nanoseconds.
-    injected_faults: Vec<(u64, Fault)>,
+    pub(crate) injected_faults: Vec<(u64, Fault)>,
     /// Faults that the engine doesn't support: why, and how many were skipped.
     skipped_faults: BTreeMap<&'static str, u64>,
     /// The last known leader of each group.
-    last_leaders: Vec<Option<u32>>,
-    /// How many committed entries were found durable on a majority.
-    confirmed_on_disks: u64,
+    pub(crate) last_leaders: Vec<Option<u32>>,
     /// Whether all nodes were lost and the cluster is being restored: what it knows to be committed then comes from the
     /// backup, and not from a majority.
-    restoring: bool,
+    pub(crate) restoring: bool,
     /// Snapshots that each replica has installed, by node, incarnation and group.
-    snapshots: BTreeMap<(u32, u64, u32), u64>,
+    pub(crate) snapshots: BTreeMap<(u32, u64, u32), u64>,
     /// The leader of each group and its term, and how often another one followed.
-    leader_terms: BTreeMap<u32, (u64, u32)>,
-    leader_changes: u64,
-    spans: Spans,
-    health: Health,
-    levels: levels::Levels,
-    seen: rare::Seen,
+    pub(crate) leader_terms: BTreeMap<u32, (u64, u32)>,
+    pub(crate) leader_changes: u64,
+    pub(crate) spans: Spans,
+    pub(crate) health: Health,
+    pub(crate) levels: levels::Levels,
+    pub(crate) seen: rare::Seen,
     /// Nodes with damaged copies of acknowledged data.
-    damaged: BTreeSet<u32>,
+    pub(crate) damaged: BTreeSet<u32>,
     /// Nodes that come back with an empty disk, and are to become members again.
-    rejoining: BTreeSet<u32>,
+    pub(crate) rejoining: BTreeSet<u32>,
     /// Those of them that are only drained, and keep serving.
-    draining: BTreeSet<u32>,
+    pub(crate) draining: BTreeSet<u32>,
     /// Nodes that lost their disks, and were not replaced.
-    lost_disks: BTreeSet<u32>,
+    pub(crate) lost_disks: BTreeSet<u32>,
     /// How many nodes were upgraded without a migration of their index.
     upgraded_in_place: u64,
-    /// How many operators restart the nodes, or are about to.
-    restarts: u32,
     /// Nodes with a damaged journal that are to be rebuilt from their peers.
-    rebuilding: BTreeSet<u32>,
+    pub(crate) rebuilding: BTreeSet<u32>,
     /// Nodes whose present journal was cut short.
     truncated: BTreeSet<u32>,
     /// Machines with a new, empty disk, and what was applied of each group when they got it.
-    replaced_disks: BTreeMap<u32, BTreeMap<u32, u64>>,
+    pub(crate) replaced_disks: BTreeMap<u32, BTreeMap<u32, u64>>,
     /// The first node that exited although its disk had not failed.
     unexpected_exit: Option<u32>,
     /// How often each exemption has applied.
     exemptions: BTreeMap<Exemption, u64>,
-    /// The tasks that overload nodes.
-    overloads: Vec<net::rt::JoinHandle<()>>,
-    directories: OneLogPerReplicaId,
-    leases: LeaseSafety,
     /// Whether any number of nodes may be damaged.
     may_damage_all: bool,
     /// Whether a node came back with an older copy of its disk: committed entries may be forgotten, and histories
     /// diverge.
-    has_forgotten: bool,
-    clusters: AtMostOneCluster,
+    pub(crate) has_forgotten: bool,
+    pub(crate) clusters: AtMostOneCluster,
     /// The highest entry of each group that was seen applied, since the last restore or forced recovery.
-    applied_marks: BTreeMap<u32, u64>,
+    pub(crate) applied_marks: BTreeMap<u32, u64>,
     /// The voters of each group, as of that entry.
-    voters: BTreeMap<u32, Vec<u64>>,
-    /// By group and member: the last entry that a leader had applied while that was no member.
-    absences: BTreeMap<(u32, u64), u64>,
-    /// Whether this cluster has succeeded another, by a restore or a forced recovery.
-    is_successor: bool,
+    pub(crate) voters: BTreeMap<u32, Vec<u64>>,
     /// The term of each entry that was seen as the last applied one, by group and index.
-    applied_terms: BTreeMap<(u32, u64), u64>,
+    pub(crate) applied_terms: BTreeMap<(u32, u64), u64>,
     /// Whether an erasure was requested, or erasures are periodic.
-    has_erasures: bool,
-    corruption: chunks::Corruption,
-    lifecycle: lifecycle::Lifecycle,
-    aim: Option<aim::Listener>,
+    pub(crate) has_erasures: bool,
+    pub(crate) corruption: chunks::Corruption,
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) aim: Option<aim::Listener>,
+}
+
+/// What procedures have declared, so that faults and checks allow for it.
+#[derive(Default)]
+pub(crate) struct Lifecycle {
+    /// Whether any procedure was queued. From then on the voters may differ from those of the bootstrap.
+    pub(crate) has_begun: bool,
+    /// Whether a procedure has the cluster to itself, so that no other operator takes a disk away.
+    pub(crate) is_running: bool,
+    /// The nodes that it gives a reason to exit.
+    pub(crate) may_exit: BTreeSet<u32>,
+    /// While a check needs to know every fault, others are skipped, and their repairs wait here.
+    pub(crate) deferred_repairs: Option<Vec<Fault>>,
+    /// Whether the survivor of a forced recovery has yet to serve.
+    pub(crate) is_recovering: bool,
+    pub(crate) rollbacks: Vec<Rollback>,
+    /// The objects that the procedure has deleted, and no node.
+    pub(crate) vanished: BTreeSet<String>,
 }
 
 impl Cluster {
@@ -400,11 +370,37 @@ impl Cluster {
         self.0.machines.iter().flat_map(Machine::exit_reasons).collect()
     }
 
-    fn state(&self) -> RefMut<'_, State> {
+    /// Its operator.
+    #[must_use]
+    pub fn operator(&self) -> Operator {
+        Operator::new(self.clone(), self.0.operator.clone())
+    }
+
+    pub(crate) fn checks(&self) -> RefMut<'_, checks::State> {
+        self.0.checks.borrow_mut()
+    }
+
+    pub(crate) fn load(&self) -> &Load {
+        &self.0.load
+    }
+
+    pub(crate) fn machines(&self) -> &[Machine] {
+        &self.0.machines
+    }
+
+    pub(crate) fn outsider(&self) -> &Machine {
+        &self.0.outsider
+    }
+
+    pub(crate) fn cold(&self) -> &SimulatedColdStore {
+        &self.0.cold
+    }
+
+    pub(crate) fn state(&self) -> RefMut<'_, State> {
         self.0.state.borrow_mut()
     }
 
-    fn rng(&self) -> RefMut<'_, RngStream> {
+    pub(crate) fn rng(&self) -> RefMut<'_, RngStream> {
         self.0.rng.borrow_mut()
     }
 }
@@ -435,7 +431,9 @@ impl Inner {
         Self {
             outsider: Machine::new(&control, &rng, shape.nodes + 1),
             deployment: ThreadBound::new(Deployment::of(&shape)),
-            procedure_turn: tokio::sync::Mutex::default(),
+            operator: Arc::default(),
+            checks: ThreadBound::default(),
+            load: Load::default(),
             cold,
             #[cfg(feature = "sdk")]
             s3: None,

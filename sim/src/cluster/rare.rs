@@ -17,7 +17,7 @@ pub struct Rare {
 
 /// The last observation.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(crate) struct Seen {
     pub(super) rare: Rare,
     /// The end of each log, by node, life of its process and group.
     ends: BTreeMap<(u32, u64, u32), EntryId>,
@@ -27,7 +27,7 @@ pub(super) struct Seen {
 
 impl Seen {
     /// Observes the end of a log; `at` returns the entry at an index.
-    pub(super) fn log(&mut self, replica: (u32, u64, u32), end: EntryId, at: impl FnOnce(u64) -> Option<EntryId>) {
+    pub(crate) fn log(&mut self, replica: (u32, u64, u32), end: EntryId, at: impl FnOnce(u64) -> Option<EntryId>) {
         let Some(before) = self.ends.insert(replica, end).filter(|before| *before != end) else {
             return;
         };
@@ -38,7 +38,7 @@ impl Seen {
     }
 
     /// Observes the first segment of a node's journal.
-    pub(super) fn journal(&mut self, node: (u32, u64), first: u64) {
+    pub(crate) fn journal(&mut self, node: (u32, u64), first: u64) {
         let before = self.first.insert(node, first);
         self.rare.freed += before.map_or(0, |before| first.saturating_sub(before));
     }

@@ -31,8 +31,8 @@ pub struct Span {
 
 /// All spans so far.
 #[derive(Debug, Default)]
-pub(super) struct Spans {
-    pub(super) all: Vec<Span>,
+pub(crate) struct Spans {
+    pub(crate) all: Vec<Span>,
     /// The last span of each, by its index.
     last: BTreeMap<(u32, SpanKind), usize>,
     last_ns: u64,
@@ -40,7 +40,7 @@ pub(super) struct Spans {
 
 impl Spans {
     /// It is so at this observation.
-    pub(super) fn observe(&mut self, node: u32, what: SpanKind, at_ns: u64) {
+    pub(crate) fn observe(&mut self, node: u32, what: SpanKind, at_ns: u64) {
         let last = self.last.get(&(node, what)).map(|place| &mut self.all[*place]);
         match last {
             Some(span) if span.to_ns == self.last_ns => span.to_ns = at_ns,
@@ -58,7 +58,7 @@ impl Spans {
     }
 
     /// The observation is complete.
-    pub(super) fn end_observation(&mut self, at_ns: u64) {
+    pub(crate) fn end_observation(&mut self, at_ns: u64) {
         self.last_ns = at_ns;
     }
 }

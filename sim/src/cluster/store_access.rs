@@ -6,11 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use node::objects::named;
-use storage::{
-    cold::{ColdStore, ObjectInfo},
-    disk::Fut,
-    error::ColdError,
-};
+use storage::cold::{ColdStore, ObjectInfo};
+use storage::disk::Fut;
+use storage::error::ColdError;
 
 use crate::thread_bound::ThreadBound;
 
@@ -26,13 +24,13 @@ pub(crate) struct Denied {
 
 /// What the store has done for a machine.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Requests {
+pub(crate) struct Requests {
     /// Uploads and deletions of backup files that have succeeded.
-    pub(super) backup_changes: u64,
+    pub(crate) backup_changes: u64,
     /// The same of objects with stream data.
-    pub(super) object_changes: u64,
+    pub(crate) object_changes: u64,
     /// The objects that it was not allowed to delete, since it was last allowed to delete any.
-    pub(super) denied_deletions: BTreeSet<String>,
+    pub(crate) denied_deletions: BTreeSet<String>,
 }
 
 /// The credentials of a machine. Clones are the same credentials.
@@ -56,11 +54,11 @@ impl StoreAccess {
         *self.denied.borrow_mut() = denied;
     }
 
-    pub(super) fn restore(&self) {
+    pub(crate) fn restore(&self) {
         self.deny(Denied::default());
     }
 
-    pub(super) fn requests(&self) -> Requests {
+    pub(crate) fn requests(&self) -> Requests {
         self.requests.borrow_mut().clone()
     }
 

@@ -16,78 +16,76 @@ use super::chunks::{Contents, segment_path};
 use super::machine::Machine;
 use crate::invariant::Violation;
 
-impl Cluster {
-    /// Cuts the last segment of a stopped node at a chunk, so that it also loses an applied entry or a marked copy: the
-    /// documented condition for its detection. Does nothing if there is no such chunk.
-    pub(crate) fn truncate_journal(&self, machine: &Machine) {
-        let Some(limit) = self.end_of_index(machine).filter(|_| !machine.index.is_corrupt()) else {
-            return;
-        };
-        let chunks = Contents::of(&machine.index.rows()).chunks.into_iter();
-        let positions = chunks.filter_map(|(_, chunk)| chunk.location.in_journal());
-        let candidates = positions.filter(|at| at.segment == limit.segment && *at < limit);
-        // The last chunk is the most likely to be a copy that no applied entry follows.
-        let is_last = self.rng().random_bool(0.5);
-        let chosen = match is_last {
-            true => candidates.max(),
-            false => candidates.choose(&mut *self.rng()),
-        };
-        if let Some(at) = chosen {
-            machine.disk.truncate(&segment_path(at.segment), at.offset);
-            // A rebuild of the index must not hide the loss, whichever row is corrupt.
-            let variant = self.rng().random_range(0..4);
-            if variant > 0 {
-                machine.disk.touch(INDEX_MARKER);
-            }
-            match variant {
-                2 => machine.index.corrupt_row(),
-                3 => machine.index.corrupt_key(Key::Applied { group: GroupId(0) }.encode()),
-                _ => {}
-            }
-            let mut state = self.state();
-            state.truncated.insert(machine.id);
-            state.seen.rare.truncated += 1;
+/// Cuts the last segment of a stopped node at a chunk, so that it also loses an applied entry or a marked copy: the
+/// documented condition for its detection. Does nothing if there is no such chunk.
+pub(super) fn truncate_journal(cluster: &Cluster, machine: &Machine) {
+    let Some(limit) = end_of_index(cluster, machine).filter(|_| !machine.index.is_corrupt()) else {
+        return;
+    };
+    let chunks = Contents::of(&machine.index.rows()).chunks.into_iter();
+    let positions = chunks.filter_map(|(_, chunk)| chunk.location.in_journal());
+    let candidates = positions.filter(|at| at.segment == limit.segment && *at < limit);
+    // The last chunk is the most likely to be a copy that no applied entry follows.
+    let is_last = cluster.rng().random_bool(0.5);
+    let chosen = match is_last {
+        true => candidates.max(),
+        false => candidates.choose(&mut *cluster.rng()),
+    };
+    if let Some(at) = chosen {
+        machine.disk.truncate(&segment_path(at.segment), at.offset);
+        // A rebuild of the index must not hide the loss, whichever row is corrupt.
+        let variant = cluster.rng().random_range(0..4);
+        if variant > 0 {
+            machine.disk.touch(INDEX_MARKER);
         }
-    }
-
-    /// How far the journal must reach for the applied positions and the marks of copies, if that is in the last segment.
-    fn end_of_index(&self, machine: &Machine) -> Option<Position> {
-        let (options, rows) = (self.journal_options(machine)?, machine.index.rows());
-        let applied = |group| {
-            let row = rows.get(&Key::Applied { group }.encode())?;
-            let is_released = rows.contains_key(&Key::Released { group }.encode());
-            applied_index(row).ok().filter(|_| !is_released)
-        };
-        let (mut reached, mut last_segment) = (BTreeMap::new(), 0);
-        let mut visit = |record: RecoveredRecord| {
-            let Position { segment, offset } = record.location.position;
-            last_segment = segment;
-            if matches!(record.kind, RecordKind::Entry | RecordKind::Purge)
-                && applied(GroupId(record.group)).is_some_and(|index| record.index >= index)
-            {
-                let offset = offset + u64::from(record.location.payload_len);
-                reached.entry(record.group).or_insert(Position { segment, offset });
-            }
-        };
-        let disk = machine.disk.durable_snapshot(&self.0.control.rng()).mount();
-        let replayed = Journal::replay(&disk, "journal", &options, &mut visit).now_or_never();
-        // A journal that is corrupt already is left as it is.
-        replayed.expect("the snapshot of a disk has no latency").ok()?;
-        let marks = rows
-            .iter()
-            .filter(|(key, _)| matches!(Key::decode(key), Ok(Key::Copied { .. })));
-        let ends = reached
-            .into_values()
-            .chain(marks.filter_map(|(_, row)| copied_end(row).ok()));
-        ends.max().filter(|end| end.segment == last_segment)
-    }
-
-    /// Checks that a node which has started is not one whose journal was cut short.
-    pub(super) fn check_not_truncated(&self, id: u32) {
-        let is_truncated = self.state().truncated.contains(&id);
-        if is_truncated {
-            let because = format!("n{id} has started, although its journal lacks records that its index refers to");
-            self.record_violation(Violation::new("truncation-detection", because));
+        match variant {
+            2 => machine.index.corrupt_row(),
+            3 => machine.index.corrupt_key(Key::Applied { group: GroupId(0) }.encode()),
+            _ => {}
         }
+        let mut state = cluster.state();
+        state.truncated.insert(machine.id);
+        state.seen.rare.truncated += 1;
+    }
+}
+
+/// How far the journal must reach for the applied positions and the marks of copies, if that is in the last segment.
+fn end_of_index(cluster: &Cluster, machine: &Machine) -> Option<Position> {
+    let (options, rows) = (cluster.journal_options(machine)?, machine.index.rows());
+    let applied = |group| {
+        let row = rows.get(&Key::Applied { group }.encode())?;
+        let is_released = rows.contains_key(&Key::Released { group }.encode());
+        applied_index(row).ok().filter(|_| !is_released)
+    };
+    let (mut reached, mut last_segment) = (BTreeMap::new(), 0);
+    let mut visit = |record: RecoveredRecord| {
+        let Position { segment, offset } = record.location.position;
+        last_segment = segment;
+        if matches!(record.kind, RecordKind::Entry | RecordKind::Purge)
+            && applied(GroupId(record.group)).is_some_and(|index| record.index >= index)
+        {
+            let offset = offset + u64::from(record.location.payload_len);
+            reached.entry(record.group).or_insert(Position { segment, offset });
+        }
+    };
+    let disk = machine.disk.durable_snapshot(&cluster.engine().rng()).mount();
+    let replayed = Journal::replay(&disk, "journal", &options, &mut visit).now_or_never();
+    // A journal that is corrupt already is left as it is.
+    replayed.expect("the snapshot of a disk has no latency").ok()?;
+    let marks = rows
+        .iter()
+        .filter(|(key, _)| matches!(Key::decode(key), Ok(Key::Copied { .. })));
+    let ends = reached
+        .into_values()
+        .chain(marks.filter_map(|(_, row)| copied_end(row).ok()));
+    ends.max().filter(|end| end.segment == last_segment)
+}
+
+/// Checks that a node which has started is not one whose journal was cut short.
+pub(super) fn check_not_truncated(cluster: &Cluster, id: u32) {
+    let is_truncated = cluster.state().truncated.contains(&id);
+    if is_truncated {
+        let because = format!("n{id} has started, although its journal lacks records that its index refers to");
+        cluster.record_violation(Violation::new("truncation-detection", because));
     }
 }

@@ -42,44 +42,43 @@ impl Cluster {
     pub fn upgraded_in_place(&self) -> u64 {
         self.state().upgraded_in_place
     }
+}
 
-    /// Takes a node down; it comes back as the present version. If it ran the first version, its index gets the oldest supported
-    /// layout, unless it has cold data, which that layout can't represent.
-    pub(crate) fn downgrade_index(&self, id: u32) {
-        self.kill(id, Down::Crash);
-        let was_old = std::mem::take(&mut self.machine(id).state().runs_old_version);
-        // The operator has upgraded it before a procedure, and its index may have rows of the present layout.
-        if self.0.shape.begins_old && !was_old {
-            return;
+/// Takes a node down; it comes back as the present version. If it ran the first version, its index gets the oldest supported
+/// layout, unless it has cold data, which that layout can't represent.
+pub(crate) fn downgrade_index(cluster: &Cluster, id: u32) {
+    cluster.kill(id, Down::Crash);
+    let was_old = std::mem::take(&mut cluster.machine(id).state().runs_old_version);
+    // The operator has upgraded it before a procedure, and its index may have rows of the present layout.
+    if cluster.shape().begins_old && !was_old {
+        return;
+    }
+    if cluster.shape().earlier_log_format() > FIRST_LOG_FORMAT {
+        cluster.state().upgraded_in_place += 1;
+        return;
+    }
+    let index = &cluster.machine(id).index;
+    let is_cold = |value: &[u8]| Chunk::decode(value).is_ok_and(|chunk| matches!(chunk.location, Location::Cold(_)));
+    let rows = index.rows();
+    if rows
+        .iter()
+        .any(|(key, value)| matches!(Key::decode(key), Ok(Key::Chunk { .. })) && is_cold(value))
+    {
+        let words = format_args!("the index of n{id} is not downgraded: layout 1 cannot reference objects");
+        return cluster.engine().tell(HostId::WORLD, 0x01d, words);
+    }
+    let mut batch = Batch::default();
+    for (key, _) in rows {
+        // Layout 1 has no such rows.
+        if matches!(Key::decode(&key), Ok(Key::Hot { .. } | Key::Object { .. })) {
+            batch.delete(key);
         }
-        if self.0.shape.earlier_log_format() > FIRST_LOG_FORMAT {
-            self.state().upgraded_in_place += 1;
-            return;
-        }
-        let index = &self.machine(id).index;
-        let is_cold =
-            |value: &[u8]| Chunk::decode(value).is_ok_and(|chunk| matches!(chunk.location, Location::Cold(_)));
-        let rows = index.rows();
-        if rows
-            .iter()
-            .any(|(key, value)| matches!(Key::decode(key), Ok(Key::Chunk { .. })) && is_cold(value))
-        {
-            let words = format_args!("the index of n{id} is not downgraded: layout 1 cannot reference objects");
-            return self.0.control.tell(HostId::WORLD, 0x01d, words);
-        }
-        let mut batch = Batch::default();
-        for (key, _) in rows {
-            // Layout 1 has no such rows.
-            if matches!(Key::decode(&key), Ok(Key::Hot { .. } | Key::Object { .. })) {
-                batch.delete(key);
-            }
-        }
-        batch.put(Key::Version.encode(), vec![LAYOUT_VERSION_MIN]);
-        let mounted = index.mount();
-        if let Err(error) = mounted.write(batch).and_then(|()| mounted.flush()) {
-            // Its disk is full or fails: the batch is written as a whole, or not at all.
-            let words = format_args!("the index of n{id} may not be downgraded: {error}");
-            self.0.control.tell(HostId::WORLD, 0x01e, words);
-        }
+    }
+    batch.put(Key::Version.encode(), vec![LAYOUT_VERSION_MIN]);
+    let mounted = index.mount();
+    if let Err(error) = mounted.write(batch).and_then(|()| mounted.flush()) {
+        // Its disk is full or fails: the batch is written as a whole, or not at all.
+        let words = format_args!("the index of n{id} may not be downgraded: {error}");
+        cluster.engine().tell(HostId::WORLD, 0x01e, words);
     }
 }

@@ -5,15 +5,19 @@ use std::future::pending;
 use std::io;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use async_trait::async_trait;
+use futures_util::future::{FutureExt, join_all, try_join};
 use net::rng::RngStream;
 use net::rt::{self, TcpStream};
+use node::config::Config;
 use rand::RngExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::Cluster;
-use super::access::{GREEDY, MODEST};
-use super::machine::Machine;
+use super::is_narrow;
+use crate::actor::{Actor, Violation};
+use crate::cluster::Cluster;
+use crate::cluster::access::{GREEDY, MODEST};
+use crate::cluster::machine::Machine;
 use crate::invariant::fair_share;
 
 const EVENTS: &str = "GET /v1/stream/tenants/quiet?offset=now&live=sse";
@@ -31,25 +35,36 @@ const CONNECTIONS_MAX: u64 = 200;
 /// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(150);
 
-struct Tenant {
-    node: String,
+struct Tenant<'a> {
+    node: &'a str,
     token: &'static str,
 }
 
-impl Cluster {
-    /// Runs both tenants until [`Cluster::end_overload`].
-    pub(crate) fn start_greedy_tenant(&self, machine: &Machine) {
-        // Its bytes would still arrive, and take capacity, long after the fault has ended.
-        if self.links().link(self.clients()[0], machine.host).bandwidth.is_some() {
-            return;
-        }
-        let mut rng = self.random_stream(&format!("greedy tenant at {}", self.engine().now_ns()));
-        let [greedy, modest] = [GREEDY, MODEST].map(|token| Tenant {
-            node: machine.authority(),
-            token,
-        });
-        let (cluster, config) = (self.clone(), &self.shape().config);
-        let http = config.http.clone();
+/// Both tenants, at one node.
+struct Tenants {
+    config: Config,
+    node: String,
+    rng: RngStream,
+}
+
+/// Runs both tenants until the network is healed.
+pub(crate) fn start_greedy_tenant(cluster: &Cluster, machine: &Machine) {
+    // Its bytes would still arrive, and take capacity, long after the fault has ended.
+    if is_narrow(cluster, machine.host) {
+        return;
+    }
+    let rng = cluster.random_stream(&format!("greedy tenant at {}", cluster.engine().now_ns()));
+    let (config, node) = (cluster.config(machine.id), machine.authority());
+    cluster
+        .load()
+        .start(cluster, "greedy tenant", Tenants { config, node, rng });
+}
+
+#[async_trait(?Send)]
+impl Actor for Tenants {
+    async fn run(&mut self) -> Result<(), Violation> {
+        let Self { config, node, rng } = self;
+        let ([greedy, modest], http) = ([GREEDY, MODEST].map(|token| Tenant { node, token }), &config.http);
         let plans = [
             (APPEND, http.max_body, http.max_inflight / http.max_body),
             (READ, 0, http.max_read_memory / (2 * config.cache.read_piece)),
@@ -58,18 +73,16 @@ impl Cluster {
             (HEAD, 0, http.max_connections),
         ];
         let (line, bytes, count) = plans[rng.random_range(0..plans.len())];
-        let task = self.engine().spawn_on(self.clients()[0], "greedy tenant", async move {
-            while greedy.create_streams(http.max_body).await.is_err() {
-                rt::sleep(PAUSE).await;
-            }
-            let holds = (0..count.min(CONNECTIONS_MAX) + 2).map(|_| greedy.hold(line, bytes));
-            join(join_all(holds), modest.check(&cluster, rng)).await;
-        });
-        self.state().overloads.push(task);
+        while greedy.create_streams(http.max_body).await.is_err() {
+            rt::sleep(PAUSE).await;
+        }
+        let holds = (0..count.min(CONNECTIONS_MAX) + 2).map(|_| greedy.hold(line, bytes));
+        try_join(join_all(holds).map(Ok), modest.check(config, rng)).await?;
+        Ok(())
     }
 }
 
-impl Tenant {
+impl Tenant<'_> {
     /// Sends a request on a new connection, with `sent` bytes of its body.
     async fn send(&self, line: &str, bytes: u64, sent: u64) -> io::Result<TcpStream> {
         let Self { node, token } = self;
@@ -121,17 +134,16 @@ impl Tenant {
     }
 
     /// Sends one small request at a time.
-    async fn check(&self, cluster: &Cluster, mut rng: RngStream) {
+    async fn check(&self, config: &Config, rng: &mut RngStream) -> Result<(), Violation> {
         // Only their tokens distinguish the tenants.
-        while cluster.shape().config.access.rules.is_some() {
+        while config.access.rules.is_some() {
             rt::sleep(PAUSE).await;
             let (line, bytes) = [(APPEND, 1024), (READ, 0), (EVENTS, 0), (FOLLOW, 0)][rng.random_range(0..4)];
-            if let Ok(response) = self.call(line, bytes).await
-                && let Err(violation) = fair_share(&self.node, line, &response)
-            {
-                cluster.record_violation(violation);
+            if let Ok(response) = self.call(line, bytes).await {
+                fair_share(self.node, line, &response)?;
             }
         }
+        Ok(())
     }
 }
 

@@ -4,15 +4,17 @@ use std::future::pending;
 use std::io;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use futures_util::future::{join_all, join3};
 use net::rt::{self, TcpStream};
-use node::config::Config;
 use rand::RngExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::Cluster;
-use super::access::USER;
-use super::machine::Machine;
+use super::is_narrow;
+use crate::actor::{Actor, Violation};
+use crate::cluster::Cluster;
+use crate::cluster::access::USER;
+use crate::cluster::machine::Machine;
 
 /// In a bucket that no other client uses.
 const STREAM: &str = "/v1/stream/overload/news";
@@ -33,48 +35,54 @@ const SLOW_PAUSE: Duration = Duration::from_millis(400);
 /// The longest delay of the readers and the bodies. Idle connections leave no capacity for them, so mostly come later.
 const DELAY_MAX: Duration = Duration::from_millis(300);
 
-impl Cluster {
-    /// Clients that are in no history take all that a node offers, until [`Cluster::end_overload`].
-    pub(crate) fn overload(&self, machine: &Machine) {
-        let (cluster, from, to) = (self.clone(), self.clients()[0], machine.host);
-        let is_narrow = move || cluster.links().link(from, to).bandwidth.is_some();
-        let mut rng = self.random_stream(&format!("overload at {}", self.engine().now_ns()));
-        let delays = [1, 1, 2].map(|factor| rng.random_range(Duration::ZERO..DELAY_MAX * factor));
-        let load = load(machine.authority(), self.shape().config.clone(), delays, is_narrow);
-        let task = self.engine().spawn_on(from, "overload", load);
-        self.state().overloads.push(task);
-    }
-
-    /// Their connections are closed.
-    pub(crate) fn end_overload(&self) {
-        let tasks = std::mem::take(&mut self.state().overloads);
-        tasks.iter().for_each(rt::JoinHandle::abort);
-    }
+/// Clients that take all that a node offers.
+struct Overload {
+    cluster: Cluster,
+    id: u32,
+    authority: String,
+    delays: [Duration; 3],
 }
 
-async fn load(to: String, config: Config, delays: [Duration; 3], is_narrow: impl Fn() -> bool) {
-    let (http, to) = (&config.http, &to);
-    if let Ok(mut created) = send(to, "PUT", "", 0).await {
-        // If it fails, readers and bodies are refused for another reason.
-        let _answered = created.read(&mut [0; 512]).await;
-    }
-    let count = |limit: u64| 0..limit.min(CONNECTIONS_MAX) + EXCESS;
-    let readers = count(http.max_waiters).map(|_| hold(send(to, "GET", "?offset=now&live=sse", 0)));
-    let bodies = count(http.max_inflight.min(BODY_BYTES_MAX) / http.max_body);
-    let bodies = bodies.map(|_| upload(to, http.max_body, &is_narrow));
-    let idle = async {
-        let left = http.max_connections.saturating_sub(http.max_waiters);
-        // Only a connection that has sent a request counts against the limit.
-        let admitted = join_all(count(left).map(|_| hold(send(to, "HEAD", "", 0))));
-        let silent = join_all(count(left).map(|_| hold(TcpStream::connect(to))));
-        futures_util::future::join(admitted, silent).await
+/// Overloads a node until the network is healed.
+pub(crate) fn overload(cluster: &Cluster, machine: &Machine) {
+    let mut rng = cluster.random_stream(&format!("overload at {}", cluster.engine().now_ns()));
+    let clients = Overload {
+        cluster: cluster.clone(),
+        id: machine.id,
+        authority: machine.authority(),
+        delays: [1, 1, 2].map(|factor| rng.random_range(Duration::ZERO..DELAY_MAX * factor)),
     };
-    join3(
-        after(delays[0], join_all(readers)),
-        after(delays[1], join_all(bodies)),
-        after(delays[2], idle),
-    )
-    .await;
+    cluster.load().start(cluster, "overload", clients);
+}
+
+#[async_trait(?Send)]
+impl Actor for Overload {
+    async fn run(&mut self) -> Result<(), Violation> {
+        let (http, to, delays) = (self.cluster.config(self.id).http, &self.authority, self.delays);
+        let is_narrow = || is_narrow(&self.cluster, self.cluster.machine(self.id).host);
+        if let Ok(mut created) = send(to, "PUT", "", 0).await {
+            // If it fails, readers and bodies are refused for another reason.
+            let _answered = created.read(&mut [0; 512]).await;
+        }
+        let count = |limit: u64| 0..limit.min(CONNECTIONS_MAX) + EXCESS;
+        let readers = count(http.max_waiters).map(|_| hold(send(to, "GET", "?offset=now&live=sse", 0)));
+        let bodies = count(http.max_inflight.min(BODY_BYTES_MAX) / http.max_body);
+        let bodies = bodies.map(|_| upload(to, http.max_body, &is_narrow));
+        let idle = async {
+            let left = http.max_connections.saturating_sub(http.max_waiters);
+            // Only a connection that has sent a request counts against the limit.
+            let admitted = join_all(count(left).map(|_| hold(send(to, "HEAD", "", 0))));
+            let silent = join_all(count(left).map(|_| hold(TcpStream::connect(to))));
+            futures_util::future::join(admitted, silent).await
+        };
+        join3(
+            after(delays[0], join_all(readers)),
+            after(delays[1], join_all(bodies)),
+            after(delays[2], idle),
+        )
+        .await;
+        Ok(())
+    }
 }
 
 async fn after(delay: Duration, load: impl Future) {

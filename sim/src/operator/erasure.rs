@@ -9,99 +9,91 @@ use node::objects::frame;
 use rand::seq::IndexedRandom;
 use storage::cold::ColdStore;
 
-use super::Cluster;
-use super::machine::Machine;
+use super::admin_http::admin;
+use crate::cluster::Cluster;
+use crate::cluster::machine::Machine;
 use crate::cold::SimulatedColdStore;
 use crate::engine::HostId;
 
 const POLL: Duration = Duration::from_millis(300);
 
 /// Names and contents.
-type Files = Vec<(String, Vec<u8>)>;
+pub type Files = Vec<(String, Vec<u8>)>;
 
-impl Cluster {
-    /// From now on, indexes keep deleted and replaced rows until they are compacted, as RocksDB does.
-    pub fn keep_deleted_rows(&self) {
-        self.0
-            .machines
-            .iter()
-            .for_each(|machine| machine.index.keep_deleted_rows());
-    }
+/// Requests an erasure through random nodes, and waits until it is complete.
+pub async fn erase(cluster: &Cluster) -> Erasure {
+    cluster.state().has_erasures = true;
+    let erasure = erasure(cluster, "POST erasure").await;
+    await_erasure(cluster, erasure.requested, erasure).await
+}
 
-    /// Requests an erasure through random nodes, and waits until it is complete.
-    pub async fn erase(&self) -> Erasure {
-        self.state().has_erasures = true;
-        let erasure = self.erasure("POST erasure").await;
-        self.await_erasure(erasure.requested, erasure).await
-    }
+/// Waits until an erasure has begun without a request, and is complete.
+pub async fn await_periodic_erasure(cluster: &Cluster) -> Erasure {
+    let erasure = erasure_status(cluster).await;
+    await_erasure(cluster, erasure.number + 1, erasure).await
+}
 
-    /// Waits until an erasure has begun without a request, and is complete.
-    pub async fn await_periodic_erasure(&self) -> Erasure {
-        let erasure = self.erasure_status().await;
-        self.await_erasure(erasure.number + 1, erasure).await
-    }
+/// The latest erasure.
+pub async fn erasure_status(cluster: &Cluster) -> Erasure {
+    erasure(cluster, "GET erasure").await
+}
 
-    /// The latest erasure.
-    pub async fn erasure_status(&self) -> Erasure {
-        self.erasure("GET erasure").await
-    }
-
-    async fn await_erasure(&self, number: u64, mut erasure: Erasure) -> Erasure {
-        while !erasure.completes(number) {
-            self.sleep(POLL).await;
-            let previous = std::mem::replace(&mut erasure, self.erasure_status().await);
-            if previous != erasure {
-                self.engine().tell(HostId::WORLD, 0xe7a5, format_args!("{erasure:?}"));
-            }
-        }
-        erasure
-    }
-
-    async fn erasure(&self, request: &str) -> Erasure {
-        loop {
-            let id = self.deployed().choose(&mut *self.rng()).copied().unwrap_or(1);
-            if let Some((200 | 202, body)) = self.admin(id, request, "").await {
-                return serde_json::from_str(&body).expect("the state of an erasure");
-            }
-            self.sleep(POLL).await;
+async fn await_erasure(cluster: &Cluster, number: u64, mut erasure: Erasure) -> Erasure {
+    while !erasure.completes(number) {
+        cluster.sleep(POLL).await;
+        let previous = std::mem::replace(&mut erasure, erasure_status(cluster).await);
+        if previous != erasure {
+            cluster
+                .engine()
+                .tell(HostId::WORLD, 0xe7a5, format_args!("{erasure:?}"));
         }
     }
+    erasure
+}
 
-    /// The names and contents of all files, indexes and objects, including what a power loss would bring back.
-    /// Compressed frames are expanded.
-    pub async fn stored_files(&self) -> Files {
-        let (covered, others) = self.files_after(&Erasure::default()).await;
-        [covered, others].concat()
+async fn erasure(cluster: &Cluster, request: &str) -> Erasure {
+    loop {
+        let id = cluster.deployed().choose(&mut *cluster.rng()).copied().unwrap_or(1);
+        if let Some((200 | 202, body)) = admin(cluster, id, request, "").await {
+            return serde_json::from_str(&body).expect("the state of an erasure");
+        }
+        cluster.sleep(POLL).await;
     }
+}
 
-    /// The same in two parts: those that this erasure covers, and those in which deleted data may remain.
-    pub async fn files_after(&self, erasure: &Erasure) -> (Files, Files) {
-        let (backend, remains) = (self.deployment().backend, &erasure.remains);
-        let (mut covered, mut others) = (Files::new(), Files::new());
-        let mut add =
-            |is_covered: bool, files: Files| if is_covered { &mut covered } else { &mut others }.extend(files);
-        let has_old_backup = remains.backup_until_ms.is_some() || remains.disabled_backup;
+/// The names and contents of all files, indexes and objects, including what a power loss would bring back.
+/// Compressed frames are expanded.
+pub async fn stored_files(cluster: &Cluster) -> Files {
+    let (covered, others) = files_after(cluster, &Erasure::default()).await;
+    [covered, others].concat()
+}
+
+/// The same in two parts: those that this erasure covers, and those in which deleted data may remain.
+pub async fn files_after(cluster: &Cluster, erasure: &Erasure) -> (Files, Files) {
+    let (backend, remains) = (cluster.deployment().backend, &erasure.remains);
+    let (mut covered, mut others) = (Files::new(), Files::new());
+    let mut add = |is_covered: bool, files: Files| if is_covered { &mut covered } else { &mut others }.extend(files);
+    let has_old_backup = remains.backup_until_ms.is_some() || remains.disabled_backup;
+    add(
+        backend == ColdBackend::S3 && !has_old_backup,
+        objects(cluster.cold()).await,
+    );
+    for machine in cluster.machines() {
+        let id = NodeId(machine.id.into());
+        let has_confirmed = erasure.confirmed.contains(&id);
+        let is_reported = |(name, _): &(String, Vec<u8>)| {
+            let mut directories = remains.directories.iter();
+            directories.any(|(node, directory)| *node == id && name.starts_with(directory))
+        };
+        let (reported, used) = files(machine).into_iter().partition(is_reported);
+        add(false, reported);
+        add(has_confirmed, used);
         add(
-            backend == ColdBackend::S3 && !has_old_backup,
-            objects(&self.0.cold).await,
+            has_confirmed && backend == ColdBackend::Local,
+            objects(&machine.local_store()).await,
         );
-        for machine in &self.0.machines {
-            let id = NodeId(machine.id.into());
-            let has_confirmed = erasure.confirmed.contains(&id);
-            let is_reported = |(name, _): &(String, Vec<u8>)| {
-                let mut directories = remains.directories.iter();
-                directories.any(|(node, directory)| *node == id && name.starts_with(directory))
-            };
-            let (reported, used) = files(machine).into_iter().partition(is_reported);
-            add(false, reported);
-            add(has_confirmed, used);
-            add(
-                has_confirmed && backend == ColdBackend::Local,
-                objects(&machine.local_store()).await,
-            );
-        }
-        (covered, others)
     }
+    (covered, others)
 }
 
 fn files(machine: &Machine) -> Files {

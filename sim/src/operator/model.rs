@@ -14,31 +14,31 @@ use serde::Deserialize;
 use placement::Placement;
 
 /// The log format from which a node supports membership changes.
-pub(super) const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
+pub(crate) const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
 
 /// The parts of the stored roster that the rules depend on.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(in crate::cluster) struct Roster {
+pub(crate) struct Roster {
     pub(super) version: u64,
-    pub(in crate::cluster) nodes: BTreeMap<NodeId, RosterNode>,
+    pub(crate) nodes: BTreeMap<NodeId, RosterNode>,
     pub(super) former: BTreeMap<UniqueId, NodeId>,
-    pub(in crate::cluster) operations: OperationList,
-    pub(in crate::cluster) voters: Option<usize>,
+    pub(super) operations: OperationList,
+    pub(crate) voters: Option<usize>,
     pub(super) placement: Option<Placement>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(in crate::cluster) struct RosterNode {
+pub(crate) struct RosterNode {
     pub(super) member: MemberId,
     pub(super) data: UniqueId,
-    pub(in crate::cluster) role: Role,
+    pub(crate) role: Role,
     #[serde(default)]
     pub(super) profile: Profile,
 }
 
 /// What a node knows about its peers and groups.
 #[derive(Clone, Debug)]
-pub(in crate::cluster) struct Connectivity {
+pub(crate) struct Connectivity {
     /// The members that it is connected to, and itself.
     pub(super) reachable: BTreeSet<MemberId>,
     /// The voters of each group; `None` while they change.
@@ -52,14 +52,11 @@ pub(in crate::cluster) struct Connectivity {
 
 /// The state in which a node decides on a request.
 #[derive(Clone, Copy)]
-pub(in crate::cluster) struct Model<'a>(
-    pub(in crate::cluster) &'a Roster,
-    pub(in crate::cluster) &'a Connectivity,
-);
+pub(crate) struct Model<'a>(pub(crate) &'a Roster, pub(crate) &'a Connectivity);
 
 impl Model<'_> {
     /// The reasons for which this request must be rejected, provided that no node waits with an empty directory.
-    pub(in crate::cluster) fn rejections(self, order: &AdminRequest) -> Vec<AdminRequestRefused> {
+    pub(super) fn rejections(self, order: &AdminRequest) -> Vec<AdminRequestRefused> {
         let Self(roster, connectivity) = self;
         let (node, groups) = (order.node().unwrap_or_default(), connectivity.voters.len() as u32);
         let mut invalid = vec![

@@ -15,6 +15,8 @@ use node::peer::PeerState;
 use node::service::{Query, ReadError};
 use node::stream::{ReadPosition, StreamName};
 
+use super::Operator;
+use super::admin_http::pause_if_planned;
 use super::model::{Connectivity, Model, Roster, RosterNode};
 use crate::cluster::fault::Fault;
 use crate::cluster::machine::Machine;
@@ -24,15 +26,12 @@ use crate::engine::HostId;
 use crate::invariant::Violation;
 
 /// The property that a node rejects what the rules forbid.
-pub(in crate::cluster) const ADMIN_GUARDS: &str = "admin-guards";
+pub(super) const ADMIN_GUARDS: &str = "admin-guards";
 
 /// The property that it rejects nothing else.
-pub(in crate::cluster) const NO_NEEDLESS_REJECTION: &str = "no-needless-rejection";
+pub(super) const NO_NEEDLESS_REJECTION: &str = "no-needless-rejection";
 
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long a healed fault may have effects: a dead connection is noticed after four pings, and free space after three seconds.
-const AFTERMATH: Duration = Duration::from_secs(6);
 
 /// What a node knows at one time.
 struct View {
@@ -41,7 +40,7 @@ struct View {
     connectivity: Connectivity,
 }
 
-pub(in crate::cluster) fn connectivity(node: &Node) -> Connectivity {
+pub(super) fn connectivity(node: &Node) -> Connectivity {
     let status = node.status();
     let connected = status.peers.iter().filter(|peer| peer.state == PeerState::Connected);
     let voters = status.groups.iter().map(|group| {
@@ -66,7 +65,7 @@ pub(in crate::cluster) fn connectivity(node: &Node) -> Connectivity {
 }
 
 /// The newest roster, or the newest that the node has applied; `None` if it cannot be read.
-pub(in crate::cluster) async fn read_roster(node: &Node, local: bool) -> Option<Roster> {
+pub(crate) async fn read_roster(node: &Node, local: bool) -> Option<Roster> {
     let status = node.status();
     status.membership.cluster?;
     let deadline = Instant::now() + READ_TIMEOUT;
@@ -111,166 +110,146 @@ pub(in crate::cluster) async fn read_roster(node: &Node, local: bool) -> Option<
     })
 }
 
-impl Cluster {
-    /// Submits an operation to the other nodes, until one accepts it. Returns its number if one did.
-    pub(in crate::cluster) async fn place_order(&self, id: u32, order: &AdminRequest) -> Option<u64> {
-        for other in self.shuffled(self.deployed().into_iter().filter(|other| *other != id)) {
-            if let Some(number) = self.submit(other, order).await {
-                self.pause_if_planned(number);
-                return Some(number);
-            }
-        }
-        None
-    }
-
-    /// Submits an operation to one node, and checks the response. Returns the number of the operation if it is accepted.
-    pub(in crate::cluster) async fn submit(&self, id: u32, order: &AdminRequest) -> Option<u64> {
-        let machine = self.machine(id);
-        let (node, submitted) = (machine.node()?, order.clone());
-        let undisturbed = self.undisturbed_incarnations();
-        let submitting = async move {
-            let before = View {
-                roster: read_roster(&node, true).await,
-                connectivity: connectivity(&node),
-            };
-            let response = node.order(submitted).await;
-            let after = View {
-                connectivity: connectivity(&node),
-                roster: read_roster(&node, true).await,
-            };
-            (response, [before, after])
-        };
-        // An error: the machine went down.
-        let (response, views) = self.engine().spawn_on(machine.host, "order", submitting).await.ok()?;
-        match response {
-            Ok(accepted) => {
-                let number = accepted.operation;
-                let line = format_args!("operation {number} started: {order}");
-                self.engine().tell(HostId::WORLD, 0x0bde, line);
-                if let Some(reason) = overlooked(order, number, &views) {
-                    let because = format!("n{id} accepted `{order}`, although: {reason}");
-                    self.record_violation(Violation::new(ADMIN_GUARDS, because));
-                }
-                Some(number)
-            }
-            Err(reason) => {
-                let line = format_args!("{order} rejected: {reason}");
-                self.engine().tell(HostId::WORLD, 0x0bdf, line);
-                let is_undisturbed = undisturbed.is_some() && undisturbed == self.undisturbed_incarnations();
-                if !self.is_justified(order, &reason, &views, is_undisturbed) {
-                    let because = format!("n{id} rejected `{order}` for a reason that does not apply: {reason}");
-                    self.record_violation(Violation::new(NO_NEEDLESS_REJECTION, because));
-                }
-                None
-            }
+/// Submits an operation to the other nodes, until one accepts it. Returns its number if one did.
+pub(super) async fn place_order(operator: &Operator, id: u32, order: &AdminRequest) -> Option<u64> {
+    for other in operator.shuffled(operator.deployed().into_iter().filter(|other| *other != id)) {
+        if let Some(number) = submit(operator, other, order).await {
+            pause_if_planned(operator, number);
+            return Some(number);
         }
     }
+    None
+}
 
-    /// `is_undisturbed`: no fault, restart or operation has affected the cluster during the request.
-    fn is_justified(
-        &self,
-        order: &AdminRequest,
-        reason: &AdminRequestRefused,
-        [before, after]: &[View; 2],
-        is_undisturbed: bool,
-    ) -> bool {
-        let (Some(old), Some(new)) = (&before.roster, &after.roster) else {
-            return self.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults);
+/// Submits an operation to one node, and checks the response. Returns the number of the operation if it is accepted.
+pub(super) async fn submit(cluster: &Cluster, id: u32, order: &AdminRequest) -> Option<u64> {
+    let machine = cluster.machine(id);
+    let (node, submitted) = (machine.node()?, order.clone());
+    let undisturbed = undisturbed_incarnations(cluster);
+    let submitting = async move {
+        let before = View {
+            roster: read_roster(&node, true).await,
+            connectivity: connectivity(&node),
         };
-        let views = [&before.connectivity, &after.connectivity];
-        let mut models = [old, new]
-            .into_iter()
-            .flat_map(|roster| views.map(|view| Model(roster, view)));
-        match reason {
-            AdminRequestRefused::Unavailable(_) => {
-                let is_connected = models.all(|model| model.0.nodes.keys().all(|node| model.reaches(*node)));
-                let has_leaders = views[0].leaders.iter().all(|(_, leader)| leader.is_some());
-                let is_stable = old.version == new.version && views[0].leaders == views[1].leaders;
-                // A node that a procedure has just lost still looks connected.
-                let deployed = self.deployed();
-                let is_complete = old.nodes.keys().all(|node| deployed.contains(&(node.0 as u32)));
-                let is_healthy = is_undisturbed && is_complete && is_connected && has_leaders && is_stable;
-                self.exempt_if(!is_healthy, Exemption::FailureDuringFaults)
+        let response = node.order(submitted).await;
+        let after = View {
+            connectivity: connectivity(&node),
+            roster: read_roster(&node, true).await,
+        };
+        (response, [before, after])
+    };
+    // An error: the machine went down.
+    let (response, views) = cluster
+        .engine()
+        .spawn_on(machine.host, "order", submitting)
+        .await
+        .ok()?;
+    match response {
+        Ok(accepted) => {
+            let number = accepted.operation;
+            let line = format_args!("operation {number} started: {order}");
+            cluster.engine().tell(HostId::WORLD, 0x0bde, line);
+            if let Some(reason) = overlooked(order, number, &views) {
+                let because = format!("n{id} accepted `{order}`, although: {reason}");
+                cluster.record_violation(Violation::new(ADMIN_GUARDS, because));
             }
-            AdminRequestRefused::Harmful(Infeasible::DiskFull(..) | Infeasible::NoSpace { .. }) => {
-                self.has_filled_disks()
+            Some(number)
+        }
+        Err(reason) => {
+            let line = format_args!("{order} rejected: {reason}");
+            cluster.engine().tell(HostId::WORLD, 0x0bdf, line);
+            let is_undisturbed = undisturbed.is_some() && undisturbed == undisturbed_incarnations(cluster);
+            if !is_justified(cluster, order, &reason, &views, is_undisturbed) {
+                let because = format!("n{id} rejected `{order}` for a reason that does not apply: {reason}");
+                cluster.record_violation(Violation::new(NO_NEEDLESS_REJECTION, because));
             }
-            // With a placement, a node that looks connected counts as unreachable if it does not report its free space in time.
-            AdminRequestRefused::Harmful(
-                Infeasible::Unreachable(_, Duty::Vote)
-                | Infeasible::GroupUnavailable(_)
-                | Infeasible::NoQuorumOfVoters(_)
-                | Infeasible::NoSuccessor(_),
-            ) if new.placement.is_some() || creates_placement(order, new) => {
-                models.any(|model| model.justifies(order, reason))
-                    || self.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults)
-            }
-            // It may have begun and ended during the request.
-            AdminRequestRefused::Invalid(AdminRequestError::Busy { number, .. })
-                if !old.operations.contains_key(number) =>
-            {
-                new.operations.contains_key(number)
-            }
-            AdminRequestRefused::Invalid(AdminRequestError::Busy { .. }) => {
-                models.any(|model| model.justifies(order, reason))
-            }
-            // After several concurrent changes, the node may have decided on a version in between.
-            _ => new.version > old.version + 1 || models.any(|model| model.justifies(order, reason)),
+            None
         }
     }
+}
 
-    /// Whether the free space of any disk was reduced in this run.
-    pub(in crate::cluster) fn has_filled_disks(&self) -> bool {
-        let fills = |(_, fault): &(u64, Fault)| {
-            matches!(fault, Fault::FullDisk(_) | Fault::FillDisk { .. } | Fault::ImpedeJoin)
-        };
-        self.state().injected_faults.iter().any(fills)
-    }
-
-    /// Whether all faults were healed so long ago that they have no effect.
-    #[must_use]
-    pub fn is_healed(&self) -> bool {
-        let mut unhealed: BTreeSet<String> = BTreeSet::new();
-        let mut disturbed_ns = 0;
-        for (at_ns, fault) in self.injected_faults() {
-            let has_effect = match &fault {
-                Fault::Mend => !std::mem::take(&mut unhealed).is_empty(),
-                repair if repair.is_repair() => unhealed.remove(&repair.kind()),
-                fault => {
-                    unhealed.extend(fault.healed_by().iter().map(Fault::kind));
-                    true
-                }
-            };
-            if has_effect {
-                disturbed_ns = at_ns;
-            }
+/// `is_undisturbed`: no fault, restart or operation has affected the cluster during the request.
+fn is_justified(
+    cluster: &Cluster,
+    order: &AdminRequest,
+    reason: &AdminRequestRefused,
+    [before, after]: &[View; 2],
+    is_undisturbed: bool,
+) -> bool {
+    let (Some(old), Some(new)) = (&before.roster, &after.roster) else {
+        return cluster.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults);
+    };
+    let views = [&before.connectivity, &after.connectivity];
+    let mut models = [old, new]
+        .into_iter()
+        .flat_map(|roster| views.map(|view| Model(roster, view)));
+    match reason {
+        AdminRequestRefused::Unavailable(_) => {
+            let is_connected = models.all(|model| model.0.nodes.keys().all(|node| model.reaches(*node)));
+            let has_leaders = views[0].leaders.iter().all(|(_, leader)| leader.is_some());
+            let is_stable = old.version == new.version && views[0].leaders == views[1].leaders;
+            // A node that a procedure has just lost still looks connected.
+            let deployed = cluster.deployed();
+            let is_complete = old.nodes.keys().all(|node| deployed.contains(&(node.0 as u32)));
+            let is_healthy = is_undisturbed && is_complete && is_connected && has_leaders && is_stable;
+            cluster.exempt_if(!is_healthy, Exemption::FailureDuringFaults)
         }
-        unhealed.is_empty() && Duration::from_nanos(self.engine().now_ns() - disturbed_ns) > AFTERMATH
+        AdminRequestRefused::Harmful(Infeasible::DiskFull(..) | Infeasible::NoSpace { .. }) => {
+            has_filled_disks(cluster)
+        }
+        // With a placement, a node that looks connected counts as unreachable if it does not report its free space in time.
+        AdminRequestRefused::Harmful(
+            Infeasible::Unreachable(_, Duty::Vote)
+            | Infeasible::GroupUnavailable(_)
+            | Infeasible::NoQuorumOfVoters(_)
+            | Infeasible::NoSuccessor(_),
+        ) if new.placement.is_some() || creates_placement(order, new) => {
+            models.any(|model| model.justifies(order, reason))
+                || cluster.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults)
+        }
+        // It may have begun and ended during the request.
+        AdminRequestRefused::Invalid(AdminRequestError::Busy { number, .. })
+            if !old.operations.contains_key(number) =>
+        {
+            new.operations.contains_key(number)
+        }
+        AdminRequestRefused::Invalid(AdminRequestError::Busy { .. }) => {
+            models.any(|model| model.justifies(order, reason))
+        }
+        // After several concurrent changes, the node may have decided on a version in between.
+        _ => new.version > old.version + 1 || models.any(|model| model.justifies(order, reason)),
     }
+}
 
-    /// The incarnation of each machine, if all nodes are intact and running members, no operation is open, and all faults were healed
-    /// a while ago.
-    fn undisturbed_incarnations(&self) -> Option<Vec<u64>> {
-        let is_intact = {
-            let state = self.state();
-            state.damaged.is_subset(&state.rejoining) && state.corruption.machines.is_empty() && !state.has_forgotten
-        };
-        let serves = |id| {
-            let node = self.machine(id).node();
-            node.is_some_and(|node| node.status().membership.bootstrapped)
-        };
-        let is_idle = self.deployed().into_iter().all(serves) && self.open_operation().is_none();
-        (self.is_healed() && is_intact && is_idle).then(|| self.0.machines.iter().map(Machine::incarnation).collect())
-    }
+/// Whether the free space of any disk was reduced in this run.
+pub(super) fn has_filled_disks(cluster: &Cluster) -> bool {
+    let fills =
+        |(_, fault): &(u64, Fault)| matches!(fault, Fault::FullDisk(_) | Fault::FillDisk { .. } | Fault::ImpedeJoin);
+    cluster.state().injected_faults.iter().any(fills)
+}
 
-    /// Whether a node runs, and is connected to exactly these nodes, itself among them.
-    pub(in crate::cluster) fn is_connected_to(&self, id: u32, nodes: &[u32]) -> bool {
-        let expected: BTreeSet<NodeId> = nodes.iter().map(|id| NodeId((*id).into())).collect();
-        self.machine(id).node().is_some_and(|node| {
-            let reachable = connectivity(&node).reachable.into_iter();
-            reachable.map(MemberId::node).collect::<BTreeSet<_>>() == expected
-        })
-    }
+/// The incarnation of each machine, if all nodes are intact and running members, no operation is open, and all faults were healed
+/// a while ago.
+fn undisturbed_incarnations(cluster: &Cluster) -> Option<Vec<u64>> {
+    let is_intact = {
+        let state = cluster.state();
+        state.damaged.is_subset(&state.rejoining) && state.corruption.machines.is_empty() && !state.has_forgotten
+    };
+    let serves = |id| {
+        let node = cluster.machine(id).node();
+        node.is_some_and(|node| node.status().membership.bootstrapped)
+    };
+    let is_idle = cluster.deployed().into_iter().all(serves) && cluster.open_operation().is_none();
+    (cluster.is_healed() && is_intact && is_idle).then(|| cluster.machines().iter().map(Machine::incarnation).collect())
+}
+
+/// Whether a node runs, and is connected to exactly these nodes, itself among them.
+pub(super) fn is_connected_to(cluster: &Cluster, id: u32, nodes: &[u32]) -> bool {
+    let expected: BTreeSet<NodeId> = nodes.iter().map(|id| NodeId((*id).into())).collect();
+    cluster.machine(id).node().is_some_and(|node| {
+        let reachable = connectivity(&node).reachable.into_iter();
+        reachable.map(MemberId::node).collect::<BTreeSet<_>>() == expected
+    })
 }
 
 /// Whether an order gives a roster its first placement, and is therefore assessed by the planner.

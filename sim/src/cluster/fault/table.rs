@@ -14,8 +14,16 @@ use super::parameter::Parameter;
 use super::{Property, Target};
 use crate::cluster::Cluster;
 use crate::cluster::store_access::Denied;
+use crate::cluster::{chunks, truncation, upgrade};
 use crate::disk::{FailSync, MisdirectedWrite};
 use crate::engine::Down;
+use crate::load::{greedy, overload};
+use crate::operator::procedures::{
+    admin_drill, availability, configuration, corrupt_index, empty_nodes, impairment, impeded_join, inspection,
+    membership, mistakes, neighbour, older_copy, other_store, outage, quarantine, readiness, recovery, redeployment,
+    second_history, self_repair, slow_network, stalled_duties, strangers, tiering, timeouts, vanished_objects,
+};
+use crate::operator::{admin_http, moves, operations};
 
 const RESTART: &[Fault] = &[Fault::Restart(Target::Everyone)];
 const THAW: &[Fault] = &[Fault::Thaw(Target::Everyone)];
@@ -78,7 +86,7 @@ faults! { |cluster|
 
     /// The node is upgraded: it restarts as the current version, with the index layout of an earlier one.
     OldIndex(target: Target) = "old-index", healed by RESTART
-        => cluster.each(target, |it| cluster.downgrade_index(it.id));
+        => cluster.each(target, |it| upgrade::downgrade_index(cluster, it.id));
 
     // The network.
 
@@ -177,11 +185,11 @@ faults! { |cluster|
     } = "slow-accept", healed by NETWORK => cluster.each(whom, |it| cluster.links().accept_late(it.host, *by));
 
     /// Readers, request bodies and connections exceed the node's limits.
-    Overload(target: Target) = "overload", healed by NETWORK => cluster.each(target, |it| cluster.overload(it));
+    Overload(target: Target) = "overload", healed by NETWORK => cluster.each(target, |it| overload::overload(cluster, it));
 
     /// One tenant exhausts a budget of the node: bodies, read memory, readers or connections.
     GreedyTenant(target: Target) = "greedy-tenant", healed by NETWORK
-        => cluster.each(target, |it| cluster.start_greedy_tenant(it));
+        => cluster.each(target, |it| greedy::start_greedy_tenant(cluster, it));
 
     /// Every open connection is reset.
     ResetConnections(target: Target) = "reset-connections", healed by NOTHING
@@ -277,7 +285,7 @@ faults! { |cluster|
     /// One bit flips permanently in a record that all other members hold intact; on any number of nodes, in different
     /// records.
     CorruptRecord(target: Target) = "corrupt-record", healed by NOTHING
-        => cluster.each(target, |it| cluster.corrupt_record(it));
+        => cluster.each(target, |it| chunks::corrupt_record(cluster, it));
 
     /// A journal write is misdirected to another offset of the file.
     AstrayWrite {
@@ -292,7 +300,7 @@ faults! { |cluster|
 
     /// The machine is replaced by one with an empty disk, without operator action.
     LoseDisk(target: Target) = "lose-disk", healed by DISK, DamagesData => cluster.each(target, |it| {
-        cluster.lose_disk(it);
+        operations::lose_disk(cluster, it);
     });
 
     /// The disk is copied, for a later `older-disk`.
@@ -328,58 +336,58 @@ faults! { |cluster|
 
     /// The disk is lost, and an operator replaces the member.
     ReplaceDisk(target: Target) = "replace-disk", healed by DISK, DamagesData, Operation
-        => cluster.each(target, |it| cluster.replace_disk(it));
+        => cluster.each(target, |it| operations::replace_disk(&cluster.operator(), it));
 
     /// The machine loses power, and a journal bit flips. The node repairs it, or is rebuilt from its peers.
     DamageJournal(target: Target) = "damage-journal", healed by DISK, DamagesData, Operation => cluster.each(target, |it| {
-        cluster.refill_after(it, || drop(it.disk.rot_somewhere(JOURNAL)));
+        operations::refill_after(&cluster.operator(), it, || drop(it.disk.rot_somewhere(JOURNAL)));
     });
 
     /// The machine loses power, and the end of its journal. The node is rebuilt from its peers.
     TruncateJournal(target: Target) = "truncate-journal", healed by DISK, DamagesData, Operation
-        => cluster.each(target, |it| cluster.refill_after(it, || cluster.truncate_journal(it)));
+        => cluster.each(target, |it| operations::refill_after(&cluster.operator(), it, || truncation::truncate_journal(cluster, it)));
 
     /// The machine loses power and its index. The node rebuilds the index, or is rebuilt from its peers.
     LoseIndex(target: Target) = "lose-index", healed by DISK, DamagesData, Operation
-        => cluster.each(target, |it| cluster.refill_after(it, || it.index.lose()));
+        => cluster.each(target, |it| operations::refill_after(&cluster.operator(), it, || it.index.lose()));
 
     /// An operator removes the node, which then rejoins with an empty disk.
     LeaveAndRejoin(target: Target) = "leave-and-rejoin", healed by NOTHING, Operation
-        => cluster.each(target, |it| cluster.leave_and_rejoin(it));
+        => cluster.each(target, |it| operations::leave_and_rejoin(&cluster.operator(), it));
 
     /// An operator drains the node, and activates it again.
     DrainAndActivate(target: Target) = "drain-and-activate", healed by NOTHING, Operation
-        => cluster.each(target, |it| cluster.drain_and_activate(it));
+        => cluster.each(target, |it| operations::drain_and_activate(&cluster.operator(), it));
 
     /// An operator requests a rolling restart.
-    RestartInTurn = "restart-in-turn", healed by NOTHING, Operation => cluster.restart_in_turn();
+    RestartInTurn = "restart-in-turn", healed by NOTHING, Operation => operations::restart_in_turn(&cluster.operator());
 
     /// An operator cancels the operation in progress, if any.
-    CancelOperation = "cancel-operation", healed by NOTHING, Operation => cluster.cancel_operation();
+    CancelOperation = "cancel-operation", healed by NOTHING, Operation => operations::cancel_operation(cluster);
 
     /// An operator pauses the operation in progress, or else the next one, and resumes it later.
-    PauseOperation = "pause-operation", healed by NOTHING => cluster.pause_operation();
+    PauseOperation = "pause-operation", healed by NOTHING => admin_http::pause_operation(&cluster.operator());
 
     /// An operator makes the node the leader of a group.
     TransferLeadership(target: Target) = "transfer-leadership", healed by NOTHING, Operation
-        => cluster.each(target, |it| cluster.transfer_leadership(it));
+        => cluster.each(target, |it| operations::transfer_leadership(&cluster.operator(), it));
 
     /// A spare machine, if there is one, starts as a new node.
-    AddNode = "add-node", healed by NOTHING, Operation => cluster.add_node();
+    AddNode = "add-node", healed by NOTHING, Operation => moves::add_node(&cluster.operator());
 
     /// An operator moves a replica away from the node, or else to it.
     MoveReplica(target: Target) = "move-replica", healed by NOTHING, Operation
-        => cluster.each(target, |it| cluster.move_replica(it));
+        => cluster.each(target, |it| moves::move_replica(&cluster.operator(), it));
 
     /// An operator changes the number of voters of every group.
     SetVoters {
         /// The new number.
         voters: u32 = "to {}",
-    } = "set-voters", healed by NOTHING, Operation => cluster.set_voters(*voters);
+    } = "set-voters", healed by NOTHING, Operation => moves::set_voters(&cluster.operator(), *voters);
 
     /// The node restarts at another address.
     ChangeAddress(target: Target) = "change-address", healed by NOTHING, Operation
-        => cluster.each(target, |it| cluster.change_address(it));
+        => cluster.each(target, |it| operations::change_address(&cluster.operator(), it));
 
     // Procedures and mistakes of an operator, one after the other.
 
@@ -390,7 +398,7 @@ faults! { |cluster|
         /// Whether the single node has no `cluster.routes` at first.
         without_routes: bool = "without-routes",
     } = "grow", healed by NOTHING, Procedure
-        => cluster.queue("grow the cluster", cluster.clone().grow(*nodes, *without_routes));
+        => cluster.operator().queue("grow the cluster", |it| membership::grow(it, *nodes, *without_routes));
 
     /// An operator removes a node, and its machine becomes spare.
     Shrink {
@@ -399,7 +407,7 @@ faults! { |cluster|
         /// Whether its machine is gone before.
         lost: bool = "lost",
     } = "shrink", healed by NOTHING, Procedure
-        => cluster.queue("remove a node", cluster.clone().shrink(whom.clone(), *lost));
+        => cluster.operator().queue("remove a node", |it| membership::shrink(it, whom.clone(), *lost));
 
     /// A node loses its disk, and is replaced.
     ReplaceNode {
@@ -408,161 +416,161 @@ faults! { |cluster|
         /// Whether it is first started as a bootstrap node without `cluster.routes`.
         without_routes: bool = "without-routes",
     } = "replace-node", healed by NOTHING, Procedure
-        => cluster.queue("replace a node", cluster.clone().replace_node(whom.clone(), *without_routes));
+        => cluster.operator().queue("replace a node", |it| membership::replace_node(it, whom.clone(), *without_routes));
 
     /// A node loses its index, or any journal bit flips. It is repaired, or rebuilt from its peers.
     RebuildNode(target: Target) = "rebuild-node", healed by NOTHING, Procedure
-        => cluster.queue("rebuild a node", cluster.clone().rebuild_node(target.clone()));
+        => cluster.operator().queue("rebuild a node", |it| membership::rebuild_node(it, target.clone()));
 
     /// A row in the index of a running node fails its checksum. The node replaces the index.
     CorruptIndex(target: Target) = "corrupt-index", healed by NOTHING, Procedure
-        => cluster.queue("corrupt an index", cluster.clone().corrupt_index(target.clone()));
+        => cluster.operator().queue("corrupt an index", |it| corrupt_index::corrupt_index(it, target.clone()));
 
     /// The same on two nodes at once.
     CorruptTwoIndexes = "corrupt-two-indexes", healed by NOTHING, Procedure
-        => cluster.queue("corrupt two indexes", cluster.clone().corrupt_two_indexes());
+        => cluster.operator().queue("corrupt two indexes", corrupt_index::corrupt_two_indexes);
 
     /// Every read of a row in the index of a running node fails, as on a bad sector. The node replaces the index.
     UnreadableIndex(target: Target) = "unreadable-index", healed by NOTHING, Procedure
-        => cluster.queue("make an index unreadable", cluster.clone().make_index_unreadable(target.clone()));
+        => cluster.operator().queue("make an index unreadable", |it| corrupt_index::make_index_unreadable(it, target.clone()));
 
     /// A machine loses power, and every read of a page of its journal fails. It is repaired, or rebuilt from its peers.
     UnreadableJournal(target: Target) = "unreadable-journal", healed by NOTHING, Procedure
-        => cluster.queue("make a journal unreadable", cluster.clone().make_journal_unreadable(target.clone()));
+        => cluster.operator().queue("make a journal unreadable", |it| membership::make_journal_unreadable(it, target.clone()));
 
     /// All nodes restart with different settings, some at a new address.
     Reconfigure = "reconfigure", healed by NOTHING, Procedure
-        => cluster.queue("change the configuration", cluster.clone().reconfigure());
+        => cluster.operator().queue("change the configuration", configuration::reconfigure);
 
     /// An S3 bucket is added to a cluster that had none.
     AddBucket = "add-bucket", healed by NOTHING, Procedure
-        => cluster.queue("add an S3 bucket", cluster.clone().add_bucket());
+        => cluster.operator().queue("add an S3 bucket", configuration::add_bucket);
 
     /// All nodes are lost, and the cluster is restored from its backup. The latest writes may be lost.
     Restore {
         /// How many nodes there are afterwards.
         nodes: u32 = "to {}",
     } = "restore", healed by NOTHING, Procedure
-        => cluster.queue("restore the cluster", cluster.clone().restore(*nodes));
+        => cluster.operator().queue("restore the cluster", |it| recovery::restore(it, *nodes));
 
     /// All disks are lost, and a supervisor restarts the nodes. They must wait until their backup is restored.
     RestartEmpty = "restart-empty", healed by NOTHING, Procedure
-        => cluster.queue("restart empty nodes", cluster.clone().restart_empty_nodes());
+        => cluster.operator().queue("restart empty nodes", empty_nodes::restart_empty_nodes);
 
     /// A second single node gets the S3 bucket of the cluster. It must start, also if the backup has no name.
     StartNeighbour = "start-neighbour", healed by NOTHING, Procedure
-        => cluster.queue("start a neighbour", cluster.clone().start_neighbour());
+        => cluster.operator().queue("start a neighbour", neighbour::start_neighbour);
 
     /// Backup files, ownership records or cold data vanish from the object store. They must be rewritten or reported.
     LoseObjects = "lose-objects", healed by NOTHING, Procedure
-        => cluster.queue("lose objects", cluster.clone().lose_objects(node::objects::Defect::Missing));
+        => cluster.operator().queue("lose objects", |it| vanished_objects::lose_objects(it, node::objects::Defect::Missing));
 
     /// Backup files or cold data lose their ends. They must be superseded or reported.
     TruncateObjects = "truncate-objects", healed by NOTHING, Procedure
-        => cluster.queue("truncate objects", cluster.clone().lose_objects(node::objects::Defect::Truncated));
+        => cluster.operator().queue("truncate objects", |it| vanished_objects::lose_objects(it, node::objects::Defect::Truncated));
 
     /// A lifecycle rule archives backup files or cold data. They must be superseded or reported.
     ArchiveObjects = "archive-objects", healed by NOTHING, Procedure
-        => cluster.queue("archive objects", cluster.clone().lose_objects(node::objects::Defect::Archived));
+        => cluster.operator().queue("archive objects", |it| vanished_objects::lose_objects(it, node::objects::Defect::Archived));
 
     /// A cluster that was restored from a copy of the S3 bucket gets the routes of the original, which must not exit.
     StartRestoredCopy = "start-restored-copy", healed by NOTHING, Procedure
-        => cluster.queue("start a restored copy", cluster.clone().restore_beside_cluster(true));
+        => cluster.operator().queue("start a restored copy", |it| strangers::restore_beside_cluster(it, true));
 
     /// All other nodes are lost, and the cluster is recovered from this one. The latest writes may be lost.
     ForceRecovery(target: Target) = "force-recovery", healed by NOTHING, Procedure
-        => cluster.queue("force a recovery", cluster.clone().force_recovery(target.clone()));
+        => cluster.operator().queue("force a recovery", |it| recovery::force_recovery(it, target.clone()));
 
     /// A node is started with a wrong configuration; it must exit without changing its files.
     Misconfigure(target: Target) = "misconfigure", healed by NOTHING, Procedure
-        => cluster.queue("start a misconfigured node", cluster.clone().misconfigure(target.clone()));
+        => cluster.operator().queue("start a misconfigured node", |it| mistakes::misconfigure(it, target.clone()));
 
     /// A voter gets longer Raft timeouts, and is cut off as a leader; the others may follow, and go back first. No read
     /// may be stale.
     ChangeTimeouts(target: Target) = "change-timeouts", healed by NOTHING, Procedure
-        => cluster.queue("change the timeouts", cluster.clone().change_timeouts(target.clone()));
+        => cluster.operator().queue("change the timeouts", |it| timeouts::change_timeouts(it, target.clone()));
 
     /// A member restarts with an empty object store, or an earlier copy. It must not change that store, and the status
     /// must name it.
     OtherStore(target: Target) = "other-store", healed by NOTHING, Procedure
-        => cluster.queue("restart with another store", cluster.clone().restart_with_other_store(target.clone()));
+        => cluster.operator().queue("restart with another store", |it| other_store::restart_with_other_store(it, target.clone()));
 
     /// A new node asks to join with another object store, without one, or without backups. It must not be admitted.
     JoinWithOtherStore = "join-with-other-store", healed by NOTHING, Procedure
-        => cluster.queue("join with another store", cluster.clone().join_with_other_store());
+        => cluster.operator().queue("join with another store", other_store::join_with_other_store);
 
     /// A single node with data of its own, or one that has restored a copy of the backup, gets the name and the routes
     /// of the cluster.
     StartStranger = "start-stranger", healed by NOTHING, Procedure
-        => cluster.queue("start a node with another history", cluster.clone().start_stranger());
+        => cluster.operator().queue("start a node with another history", strangers::start_stranger);
 
     /// Two nodes start with empty disks, and routes only to each other. They must not bootstrap a second cluster.
     WipeFirstNodes = "wipe-first-nodes", healed by NOTHING, Procedure
-        => cluster.queue("wipe the first nodes", cluster.clone().wipe_first_nodes());
+        => cluster.operator().queue("wipe the first nodes", second_history::wipe_first_nodes);
 
     /// An empty bootstrap node shares only its headless Service with the members, of which this one may be down. It
     /// must not bootstrap a second cluster.
     StartRenamedNode(target: Target) = "start-renamed-node", healed by NOTHING, Procedure
-        => cluster.queue("start a renamed node", cluster.clone().start_renamed_node(target.clone()));
+        => cluster.operator().queue("start a renamed node", |it| redeployment::start_renamed_node(it, target.clone()));
 
     /// A single node loses its access rules. It must not start while its directory records `access.required`.
     DropAccessRules = "drop-access-rules", healed by NOTHING, Procedure
-        => cluster.queue("drop the access rules", cluster.clone().drop_access_rules());
+        => cluster.operator().queue("drop the access rules", redeployment::drop_access_rules);
 
     /// A recovery is forced on a node that knows the address of no running member. It must be rejected.
     RecoverStaleNode(target: Target) = "recover-stale-node", healed by NOTHING, Procedure
-        => cluster.queue("recover a stale node", cluster.clone().recover_stale_node(target.clone()));
+        => cluster.operator().queue("recover a stale node", |it| second_history::recover_stale_node(it, target.clone()));
 
     /// Spare machines join while all disks are below their reserve, or the first of two fails while it joins. The last
     /// must be added.
     ImpedeJoin = "impede-join", healed by NOTHING, Procedure
-        => cluster.queue("impede a join", cluster.clone().impede_join());
+        => cluster.operator().queue("impede a join", impeded_join::impede_join);
 
     /// A clone of a running node is started, and must exit.
     CloneNode(target: Target) = "clone-node", healed by NOTHING, Procedure
-        => cluster.queue("start a clone", cluster.clone().clone_node(target.clone()));
+        => cluster.operator().queue("start a clone", |it| mistakes::clone_node(it, target.clone()));
 
     /// The data directory of the last removed member is started again, and must exit.
     StartFormerMember = "start-former-member", healed by NOTHING, Procedure
-        => cluster.queue("start a former member", cluster.clone().start_former_member());
+        => cluster.operator().queue("start a former member", mistakes::start_former_member);
 
     /// A copy of a data directory that predates a restart of its node is started, and must exit. The latest directory
     /// must not.
     StartOlderCopy(target: Target) = "start-older-copy", healed by NOTHING, Procedure
-        => cluster.queue("start an older copy", cluster.clone().start_older_copy(target.clone()));
+        => cluster.operator().queue("start an older copy", |it| older_copy::start_older_copy(it, target.clone()));
 
     /// An operator sends valid and invalid admin requests while the node is drained, stopped or made a leader.
     AdminDrill(target: Target) = "admin-drill", healed by NOTHING, Procedure
-        => cluster.queue("exercise the admin API", cluster.clone().admin_drill(target.clone()));
+        => cluster.operator().queue("exercise the admin API", |it| admin_drill::admin_drill(it, target.clone()));
 
     /// A node is killed as soon as the cluster status is healthy. The others must accept writes.
     KillWhenHealthy(target: Target) = "kill-when-healthy", healed by NOTHING, Procedure
-        => cluster.kill_when_healthy(target);
+        => availability::kill_when_healthy(&cluster.operator(), target);
 
     /// A leader reaches only one follower, which belongs to a connected quorum. That quorum must accept writes.
     StrandLeader = "strand-leader", healed by NOTHING, Procedure
-        => cluster.queue("strand a leader", cluster.clone().strand_leader());
+        => cluster.operator().queue("strand a leader", availability::strand_leader);
 
     /// A voter is removed, and a leader fails at the end of the joint configuration. The others must accept writes.
     InterruptRemoval(target: Target) = "interrupt-removal", healed by NOTHING, Procedure
-        => cluster.queue("interrupt a removal", cluster.clone().interrupt_removal(target.clone()));
+        => cluster.operator().queue("interrupt a removal", |it| availability::interrupt_removal(it, target.clone()));
 
     /// A node stays down until its replicas are rebuilt elsewhere. Then another node fails, and every group must accept
     /// writes.
     AwaitRepair(target: Target) = "await-repair", healed by NOTHING, Procedure
-        => cluster.queue("await a self-repair", cluster.clone().await_repair(target.clone()));
+        => cluster.operator().queue("await a self-repair", |it| self_repair::await_repair(it, target.clone()));
 
     /// The disk of a leader stalls. The other nodes must accept writes.
     StallLeader = "stall-leader", healed by NOTHING, Procedure
-        => cluster.queue("stall a leader", cluster.clone().stall_leader());
+        => cluster.operator().queue("stall a leader", availability::stall_leader);
 
     /// All nodes have a slow disk or lose the object store, and then only a leader. Only then must leadership move.
     ImpairLeader = "impair-leader", healed by NOTHING, Procedure
-        => cluster.queue("impair a leader", cluster.clone().impair_leader());
+        => cluster.operator().queue("impair a leader", impairment::impair_leader);
 
     /// The object store denies all uploads or all deletions, for longer than the period of any duty. The status must say so.
     StallDuties = "stall-duties", healed by NOTHING, Procedure
-        => cluster.queue("stall the duties", cluster.clone().stall_duties());
+        => cluster.operator().queue("stall the duties", stalled_duties::stall_duties);
 
     /// A node misses writes to all groups, and must catch up behind a bottleneck.
     SlowCatchUp {
@@ -571,38 +579,38 @@ faults! { |cluster|
         /// Bytes a second of the bottleneck.
         per_second: u64 = "at {}Bps",
     } = "slow-catch-up", healed by NOTHING, Procedure
-        => cluster.queue("catch up over a slow link", cluster.clone().slow_catch_up(whom.clone(), *per_second));
+        => cluster.operator().queue("catch up over a slow link", |it| slow_network::slow_catch_up(it, whom.clone(), *per_second));
 
     /// All nodes restart while name lookups are slow, and must accept writes again.
     RestartWithSlowDns {
         /// The time of each lookup.
         by: Duration = "by {}",
     } = "restart-with-slow-dns", healed by NOTHING, Procedure
-        => cluster.queue("restart with slow name lookups", cluster.clone().restart_with_slow_dns(*by));
+        => cluster.operator().queue("restart with slow name lookups", |it| slow_network::restart_with_slow_dns(it, *by));
 
     /// A majority of the voters is down for a while. The other nodes must reject writes in time.
     StopMajority = "stop-majority", healed by NOTHING, Procedure
-        => cluster.queue("stop a majority", cluster.clone().stop_majority());
+        => cluster.operator().queue("stop a majority", outage::stop_majority);
 
     /// Nodes or links fail behind a load balancer. The nodes that serve most groups must be ready, and no others.
     RouteByReadiness = "route-by-readiness", healed by NOTHING, Procedure
-        => cluster.queue("route by readiness", cluster.clone().route_by_readiness());
+        => cluster.operator().queue("route by readiness", readiness::route_by_readiness);
 
     /// A node is replaced, and others are evicted as soon as all are ready. Every group must accept writes.
     EvictWithinBudget(target: Target) = "evict-within-budget", healed by NOTHING, Procedure
-        => cluster.queue("evict within the budget", cluster.clone().evict_within_budget(target.clone()));
+        => cluster.operator().queue("evict within the budget", |it| readiness::evict_within_budget(it, target.clone()));
 
     /// A node that reaches no peer asks to quarantine its data, and must keep it.
     DenyQuarantine(target: Target) = "deny-quarantine", healed by NOTHING, Procedure
-        => cluster.queue("deny a quarantine", cluster.clone().deny_quarantine(target.clone()));
+        => cluster.operator().queue("deny a quarantine", |it| quarantine::deny_quarantine(it, target.clone()));
 
     /// A node is stopped, and its journal is inspected.
     InspectJournal(target: Target) = "inspect-journal", healed by NOTHING, Procedure
-        => cluster.queue("inspect a journal", cluster.clone().inspect_journal(target.clone()));
+        => cluster.operator().queue("inspect a journal", |it| inspection::inspect_journal(it, target.clone()));
 
     /// An operator writes data that exceeds `cold.hot_age`, `cold.hot_stream` and `cold.hot_group` in turn.
     ExceedTieringLimits = "exceed-tiering-limits", healed by NOTHING, Procedure
-        => cluster.queue("exceed the tiering limits", cluster.clone().exceed_tiering_limits());
+        => cluster.operator().queue("exceed the tiering limits", tiering::exceed_tiering_limits);
 
     // Clocks.
 

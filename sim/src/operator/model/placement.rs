@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use super::{Model, Roster};
 
 #[derive(Clone, Debug, Deserialize)]
-pub(in crate::cluster) struct Placement {
+pub(crate) struct Placement {
     groups: Vec<GroupPlacement>,
 }
 
@@ -32,25 +32,25 @@ impl Roster {
     }
 
     /// The machines that are to have the voting replicas of a group; `None` if every node has every group.
-    pub(in crate::cluster) fn voters_of(&self, group: GroupId) -> Option<BTreeSet<u32>> {
+    pub(crate) fn voters_of(&self, group: GroupId) -> Option<BTreeSet<u32>> {
         Some(self.group(group)?.voters.iter().map(|node| node.0 as u32).collect())
     }
 
-    pub(in crate::cluster) fn is_active(&self, id: u32) -> bool {
+    pub(crate) fn is_active(&self, id: u32) -> bool {
         let node = self.nodes.get(&NodeId(id.into()));
         node.is_some_and(|node| node.role == Role::Active)
     }
 
-    pub(in crate::cluster) fn has_open_operation(&self) -> bool {
+    pub(crate) fn has_open_operation(&self) -> bool {
         self.operations.values().any(|operation| operation.is_open())
     }
 
-    pub(in crate::cluster) fn has_moves(&self) -> bool {
+    pub(crate) fn has_moves(&self) -> bool {
         self.groups().any(|group| group.moving.is_some())
     }
 
     /// Whether the last order that concerns replicas has stopped the balancing: a move, or a cancelled `set`.
-    pub(in crate::cluster) fn ends_with_move(&self) -> bool {
+    pub(crate) fn ends_with_move(&self) -> bool {
         let mut latest = self.operations.values().rev();
         let last = latest.find(|it| it.action != Action::Transfer && it.action != Action::Restart);
         last.is_some_and(|it| {

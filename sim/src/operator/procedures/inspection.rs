@@ -6,9 +6,11 @@ use futures_util::FutureExt;
 use storage::journal::inspect::{Detail, Report, inspect};
 use storage::journal::{Journal, Options, RecordKind, RecoveredRecord};
 
-use super::{Cluster, Exemption, Outcome, POLL, Skipped, Target};
+use crate::cluster::fault::Target;
 use crate::cluster::machine::Machine;
+use crate::cluster::{Cluster, Exemption};
 use crate::disk::SimulatedDisk;
+use crate::operator::{Operator, Outcome, POLL, Skipped};
 
 /// The property that a clean shutdown seals the journal, and that an inspection reports what recovery finds.
 const JOURNAL_INSPECTION: &str = "journal-inspection";
@@ -21,59 +23,51 @@ const CORRUPT_COPIES: u32 = 3;
 /// Per segment and group, the number of records and the bytes of their payloads. Repeated records do not count.
 type Totals = BTreeMap<(u64, u32), (u64, u64)>;
 
-impl Cluster {
-    pub(in crate::cluster) fn journal_options(&self, machine: &Machine) -> Option<Options> {
-        Some(Options {
-            identity: machine.state().identity?,
-            segment_bytes: self.0.shape.config.journal.segment,
-            ..Options::default()
-        })
+/// Inspects the journal after a clean shutdown.
+pub(crate) fn check_seal(cluster: &Cluster, machine: &Machine) {
+    let id = machine.id;
+    let is_corrupt = cluster.is_damaged(id) || cluster.state().corruption.machines.contains(&id);
+    let is_faulty = is_corrupt || machine.state().disk_fault.is_some() || machine.disk.is_filled();
+    let options = cluster.journal_options(machine);
+    let Some(options) = options.filter(|_| !cluster.exempt_if(is_faulty, Exemption::SealAfterDiskFault)) else {
+        return;
+    };
+    let disk = machine
+        .disk
+        .durable_snapshot(&cluster.engine().rng().fork("inspection"));
+    let checked = check(&disk, &options, true).now_or_never();
+    if let Err(because) = checked.expect("a snapshot of a disk has no latency") {
+        cluster.report(JOURNAL_INSPECTION, format!("the journal of n{id}: {because}"));
     }
+}
 
-    /// Inspects the journal after a clean shutdown.
-    pub(in crate::cluster) fn check_seal(&self, machine: &Machine) {
-        let id = machine.id;
-        let is_corrupt = self.is_damaged(id) || self.state().corruption.machines.contains(&id);
-        let is_faulty = is_corrupt || machine.state().disk_fault.is_some() || machine.disk.is_filled();
-        let options = self.journal_options(machine);
-        let Some(options) = options.filter(|_| !self.exempt_if(is_faulty, Exemption::SealAfterDiskFault)) else {
-            return;
-        };
-        let disk = machine.disk.durable_snapshot(&self.engine().rng().fork("inspection"));
-        let checked = check(&disk, &options, true).now_or_never();
+/// A node is stopped cleanly. Copies of its journal that have a flipped bit are inspected.
+pub(crate) async fn inspect_journal(operator: Operator, target: Target) -> Outcome {
+    let id = operator.member_for(&target);
+    operator.quiesce().await;
+    let machine = operator.machine(id);
+    let options = operator
+        .journal_options(machine)
+        .ok_or(Skipped("the node has no journal"))?;
+    operator.stop(id);
+    while machine.node().is_some() {
+        operator.agenda().waiting_for = format!("n{id} has not shut down");
+        operator.sleep(POLL / 4).await;
+    }
+    for copy in 1..=CORRUPT_COPIES {
+        let rng = operator.engine().rng().fork(&format!("inspection {copy}"));
+        let disk = machine.disk.durable_snapshot(&rng);
+        let flipped = disk.rot_somewhere(FOLDER);
+        let checked = check(&disk, &options, false).now_or_never();
         if let Err(because) = checked.expect("a snapshot of a disk has no latency") {
-            self.report(JOURNAL_INSPECTION, format!("the journal of n{id}: {because}"));
+            let flipped = flipped.map_or(String::new(), |(path, at)| {
+                format!(" with a bit flipped at {at} of `{path}`")
+            });
+            operator.report(JOURNAL_INSPECTION, format!("the journal of n{id}{flipped}: {because}"));
         }
     }
-
-    /// A node is stopped cleanly. Copies of its journal that have a flipped bit are inspected.
-    pub(crate) async fn inspect_journal(self, target: Target) -> Outcome {
-        let id = self.member_for(&target);
-        self.quiesce().await;
-        let machine = self.machine(id);
-        let options = self
-            .journal_options(machine)
-            .ok_or(Skipped("the node has no journal"))?;
-        self.stop(id);
-        while machine.node().is_some() {
-            self.state().lifecycle.waiting_for = format!("n{id} has not shut down");
-            self.sleep(POLL / 4).await;
-        }
-        for copy in 1..=CORRUPT_COPIES {
-            let rng = self.engine().rng().fork(&format!("inspection {copy}"));
-            let disk = machine.disk.durable_snapshot(&rng);
-            let flipped = disk.rot_somewhere(FOLDER);
-            let checked = check(&disk, &options, false).now_or_never();
-            if let Err(because) = checked.expect("a snapshot of a disk has no latency") {
-                let flipped = flipped.map_or(String::new(), |(path, at)| {
-                    format!(" with a bit flipped at {at} of `{path}`")
-                });
-                self.report(JOURNAL_INSPECTION, format!("the journal of n{id}{flipped}: {because}"));
-            }
-        }
-        self.release(id);
-        Ok(())
-    }
+    operator.release(id);
+    Ok(())
 }
 
 /// `is_sealed`: the journal is as a clean shutdown has left it.

@@ -1,0 +1,130 @@
+//! Whether the object store is consistent with the references of the nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use node::config::NodeRole;
+use node::ids::GroupId;
+use node::objects::named;
+use node::stream::ObjectId;
+
+use super::leaks::{NO_HOLDER, holders_for};
+use crate::cluster::{Cluster, Exemption};
+use crate::invariant::{
+    OfGroup, Referring, Violation, compression_deferral, incomplete_backup, object_reference_integrity, unowned_object,
+};
+
+/// The names in the cold store at the last check. Most are there at the next one, too, and need not be parsed again.
+#[derive(Debug, Default)]
+pub(super) struct Names(BTreeMap<String, Option<(u128, u32, ObjectId)>>);
+
+impl Names {
+    /// The objects of a cluster among these names.
+    fn read(&mut self, cluster: u128, stored: BTreeSet<String>) -> BTreeSet<OfGroup> {
+        let mut known = std::mem::take(&mut self.0);
+        let read = |name: String| {
+            known.remove_entry(&name).unwrap_or_else(|| {
+                let object = named(&name).map(|(cluster, group, object)| (cluster, group.0, object));
+                (name, object)
+            })
+        };
+        self.0 = stored.into_iter().map(read).collect();
+        let objects = self.0.values().flatten();
+        let ours = objects.filter(|(whose, ..)| *whose == cluster);
+        ours.map(|(_, group, object)| (*group, *object)).collect()
+    }
+}
+
+/// The first inconsistency between the cold store and the running nodes: a dangling reference, an unreferenced object, or a missing
+/// backup. After recovery and the grace period there is none.
+#[must_use]
+pub fn cold_store_problem(cluster: &Cluster) -> Option<String> {
+    cluster.machines().iter().find_map(|machine| {
+        let node = machine
+            .node()
+            .filter(|_| cluster.role_of(machine.id) != NodeRole::Edge)?;
+        let mut stored = cluster.objects_within_reach(machine);
+        let cluster_id = node.status().membership.cluster?.0;
+        let Some(holders) = holders_for(cluster, &node) else {
+            return Some(NO_HOLDER.into());
+        };
+        let groups = node.groups();
+        for group in 0..groups.count() {
+            match groups.view(GroupId(group)).check_tier_accounting() {
+                Ok(None) => {}
+                Ok(Some(wrong)) => return Some(format!("n{}, group {group}: {wrong}", machine.id)),
+                Err(error) => return Some(format!("n{}, group {group} cannot be read: {error}", machine.id)),
+            }
+        }
+        let referred = holders
+            .iter()
+            .map(|(group, holder)| holder.groups().view(*group).objects());
+        let referred: Vec<_> = referred.collect();
+        if cluster.retains_backups() && cluster.exempt_if(!cluster.has_right_clocks(), Exemption::RetainedGarbage) {
+            stored.retain(|key| named(key).is_none_or(|(_, group, id)| referred[group.index()].contains_key(&id)));
+        }
+        let applied = holders
+            .iter()
+            .map(|(group, holder)| holder.groups().applied(*group).map(|id| id.index));
+        let records = cluster.has_backup();
+        let not_backed_up = || incomplete_backup(cluster_id, &applied.collect::<Vec<_>>(), &stored);
+        let wrong = object_reference_integrity(cluster_id, &referred, &stored)
+            .or_else(|| records.then(not_backed_up).flatten())?;
+        Some(format!("n{}: {wrong}", machine.id))
+    })
+}
+
+/// Checks that objects are deleted only when they may be. It is called in this interval.
+pub(super) fn check_cold_store(cluster: &Cluster, every: Duration) -> Result<(), Violation> {
+    if cluster.cold().puts() == 0 {
+        return Ok(());
+    }
+    let mut replicas = Vec::new();
+    let mut running = None;
+    for machine in cluster.machines() {
+        let Some(node) = machine.node() else { continue };
+        let Some(cluster_id) = node.status().membership.cluster else {
+            continue;
+        };
+        running = Some(cluster_id.0);
+        let groups = node.groups();
+        // A node that leads is a member, unlike one that waits to join or was removed.
+        let leads = || groups.ids().any(|group| groups.leading_term(group).is_some());
+        let lacks_compression = cluster.shape().earlier_log_format() < node::stream::LOG_FORMAT_STORAGE.into();
+        let is_old_member = lacks_compression && machine.state().runs_old_version && leads();
+        compression_deferral::check(cluster.cold().compressed_puts(), is_old_member.then_some(machine.id))?;
+        for group in 0..groups.count() {
+            // The applied entry first: references may be newer, never older.
+            let Some(applied) = groups
+                .applied(GroupId(group))
+                .filter(|_| !groups.view(GroupId(group)).is_released())
+            else {
+                continue;
+            };
+            replicas.push(Referring {
+                group,
+                applied: applied.index,
+                objects: groups.view(GroupId(group)).objects().into_keys().collect(),
+            });
+        }
+    }
+    // No node runs that could delete anything, or name the cluster.
+    let Some(cluster_id) = running else { return Ok(()) };
+    let mut stored = cluster.cold().objects().keys();
+    stored.extend(cluster.state().lifecycle.vanished.iter().cloned());
+    if cluster.has_backup()
+        && let Some(key) = unowned_object(&stored)
+    {
+        return Err(Violation::new(
+            "object-store-ownership",
+            format!("{key} exists without an ownership claim"),
+        ));
+    }
+    let ns = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+    let (at_ns, grace) = (cluster.engine().now_ns(), cluster.shape().config.cold.grace);
+    let mut state = cluster.checks();
+    let stored = state.names.read(cluster_id, stored);
+    state
+        .grace_period
+        .observe(at_ns, &replicas, &stored, ns(grace), ns(every))
+}
