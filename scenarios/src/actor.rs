@@ -29,7 +29,7 @@ pub(crate) struct Feature {
     pub(crate) name: &'static str,
     pub(crate) actor: fn(Context) -> Box<dyn sim::actor::Actor>,
     pub(crate) begins: Begins,
-    /// How long it may continue after the stop signal.
+    /// How long it may continue after the stop signal, while progress is due.
     pub(crate) finishes_within: Duration,
     /// The entries that it needs in the access rules, if there are any rules.
     pub(crate) tokens: fn() -> String,

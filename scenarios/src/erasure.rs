@@ -15,7 +15,6 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Request, Response, StatusCode};
 use jepsen::transport::Transport;
-use jepsen::workload::RunState;
 use net::rng::RngStream;
 use net::rt;
 use node::admin_api::{Erasure, Remains};
@@ -29,13 +28,14 @@ use sim::cluster::{Cluster, Exemption};
 use sim::invariant::erasure_completeness::{self, Found, NAME as COMPLETENESS};
 
 use crate::actor::Feature;
-use crate::execution::Context;
+use crate::execution::{Context, DEADLINE};
+use crate::liveness::Needs;
 use crate::transport::SimTransport;
 
 const SAFETY: &str = "erasure-safety";
 
 /// How long the last round may take after the faults have ended.
-const FINISHES_WITHIN: Duration = Duration::from_secs(180);
+const FINISHES_WITHIN: Duration = Duration::from_secs(170);
 
 pub(crate) static FEATURE: Feature = Feature {
     finishes_within: FINISHES_WITHIN,
@@ -44,7 +44,6 @@ pub(crate) static FEATURE: Feature = Feature {
     ..Feature::new("eraser", |context| Box::new(Eraser(context.transport(), context)))
 };
 
-const DEADLINE: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(200);
 const STREAMS_PER_ROUND: usize = 10;
 const FORKS_PER_STREAM: usize = 3;
@@ -120,54 +119,41 @@ struct Eraser(Arc<SimTransport>, Context);
 impl Actor for Eraser {
     /// Runs rounds until the run is stopped, and one is conclusive.
     async fn run(&mut self) -> Result<(), Violation> {
-        let Self(transport, Context { cluster, state, .. }) = self;
-        cluster.keep_deleted_rows();
-        let ended = rt::race(run_rounds(cluster, transport, state), give_up(cluster, state));
-        ended.await.into_inner()
+        let Self(transport, context) = &*self;
+        context.cluster.keep_deleted_rows();
+        let overdue = async || {
+            let status = rt::timeout(DEADLINE, context.cluster.erasure_status()).await.ok();
+            Violation::new("erasure-completion", format!("the eraser still waits, at {status:?}"))
+        };
+        let needs = Needs::EVERY_NODE.with_log_format(LOG_FORMAT_STORAGE);
+        let rounds = run_rounds(context, transport);
+        context.complete(needs, FINISHES_WITHIN, rounds, overdue).await
     }
 }
 
-/// Returns once the run is stopped and no erasure can complete, or the last one is overdue.
-async fn give_up(cluster: &Cluster, state: &RunState) -> Result<(), Violation> {
-    while !state.is_stopped() {
-        cluster.sleep(PAUSE).await;
-    }
-    let has_dead_member = state.present_nodes().len() < cluster.shape().nodes as usize;
-    if cluster.exempt_if(has_dead_member, Exemption::ErasureWithDeadMember)
-        || cluster.exempt_if(cluster.log_format() < LOG_FORMAT_STORAGE, Exemption::ActorDuringUpgrade)
-    {
-        return Ok(());
-    }
-    cluster.sleep(FINISHES_WITHIN.saturating_sub(DEADLINE * 2)).await;
-    let status = rt::timeout(DEADLINE, cluster.erasure_status()).await.ok();
-    Err(Violation::new(
-        "erasure-completion",
-        format!("the eraser still waits, at {status:?}"),
-    ))
-}
-
-async fn run_rounds(cluster: &Cluster, transport: &Arc<SimTransport>, state: &RunState) -> Result<(), Violation> {
+async fn run_rounds(context: &Context, transport: &Arc<SimTransport>) -> Result<(), Violation> {
+    let cluster = &context.cluster;
     let (mut rng, every) = (cluster.random_stream("eraser"), cluster.shape().config.erasure.every);
     let (mut subjects, mut era) = (Vec::<Subject>::new(), 0);
     loop {
-        let (earlier, previous_era) = (subjects.len(), std::mem::replace(&mut era, cluster.rollbacks().len()));
+        let (earlier, previous_era) = (subjects.len(), std::mem::replace(&mut era, context.era()));
         join_all(subjects.iter_mut().map(|subject| subject.age(era != previous_era))).await;
         subjects.extend((earlier..earlier + STREAMS_PER_ROUND).map(|id| Subject::new(cluster, transport, id)));
         join_all(subjects[earlier..].iter_mut().map(Subject::create)).await;
 
         let is_periodic = !every.is_zero() && every <= PERIOD_MAX && rng.random_bool(0.7);
         let is_exact = knows_inherited_ranges(cluster);
-        let Some(report) = erase(cluster, era, is_periodic).await? else {
-            continue;
+        let check = async {
+            let report = erase(cluster, is_periodic).await?;
+            // At once, because other background work may remove what the erasure has missed.
+            let searched = search(cluster, &report, is_exact, &subjects).await;
+            // A result that the loss of nodes has distorted is dropped meanwhile.
+            let verified = join_all(subjects.iter_mut().map(Subject::verify)).await;
+            verified.into_iter().collect::<Result<(), _>>()?;
+            Ok::<_, Violation>(searched?.then_some(report))
         };
-        // At once, because other background work may remove what the erasure has missed.
-        let searched = search(cluster, &report, is_exact, &subjects).await;
-        let verified = join_all(subjects.iter_mut().map(Subject::verify)).await;
-        if is_rolled_back(cluster, era) {
-            continue;
-        }
-        verified.into_iter().collect::<Result<(), _>>()?;
-        if searched? && state.is_stopped() {
+        let report = context.within_era(era, check).await.transpose()?.flatten();
+        if let Some(report) = report.filter(|_| context.state.is_stopped()) {
             return outlast_backups(cluster, report, is_exact, &subjects).await;
         }
     }
@@ -178,43 +164,33 @@ fn knows_inherited_ranges(cluster: &Cluster) -> bool {
     cluster.log_format() >= LOG_FORMAT_ATTEMPTS
 }
 
-/// `era` is an earlier number of rollbacks.
-fn is_rolled_back(cluster: &Cluster, era: usize) -> bool {
-    cluster.exempt_if(cluster.rollbacks().len() != era, Exemption::ErasureAcrossRollback)
-}
-
-/// The report of the next erasure, which all members must confirm. `None` after a rollback, which may lose the request.
-async fn erase(cluster: &Cluster, era: usize, is_periodic: bool) -> Result<Option<Erasure>, Violation> {
+/// The report of the next erasure, which all members must confirm.
+async fn erase(cluster: &Cluster, is_periodic: bool) -> Result<Erasure, Violation> {
     let mut members = cluster.deployed();
     let watch = async {
-        while !is_rolled_back(cluster, era) {
-            // A machine may be deployed while its node is no member.
-            if cluster.unfinished_operation().is_some() {
-                members.clear();
-            }
+        while cluster.unfinished_operation().is_none() {
             cluster.sleep(PAUSE).await;
         }
-        None
+        // A machine may be deployed while its node is no member.
+        members.clear();
+        std::future::pending::<Erasure>().await
     };
     let erasure = async {
-        Some(if is_periodic {
-            cluster.await_periodic_erasure().await
-        } else {
-            cluster.erase().await
-        })
-    };
-    match rt::race(watch, erasure).await.into_inner() {
-        Some(report)
-            if members
-                .iter()
-                .any(|id| !report.confirmed.contains(&NodeId((*id).into()))) =>
-        {
-            Err(Violation::new(
-                COMPLETENESS,
-                format!("not all nodes have confirmed {report:?}"),
-            ))
+        match is_periodic {
+            true => cluster.await_periodic_erasure().await,
+            false => cluster.erase().await,
         }
-        report => Ok(report),
+    };
+    let report: Erasure = rt::race(watch, erasure).await.into_inner();
+    match members
+        .iter()
+        .all(|id| report.confirmed.contains(&NodeId((*id).into())))
+    {
+        true => Ok(report),
+        false => Err(Violation::new(
+            COMPLETENESS,
+            format!("not all nodes have confirmed {report:?}"),
+        )),
     }
 }
 
@@ -226,17 +202,20 @@ async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &
     anywhere.extend(&covered);
     let mut is_conclusive = true;
     for subject in subjects {
-        match subject.check(report, is_exact, &covered, &anywhere) {
-            Ok(()) => {}
-            Err(_) if cluster.exempt_if(subject.is_in_doubt, Exemption::ErasureBeforeLateWrite) => {
-                is_conclusive = false
+        let violation = |because: String| {
+            Violation::new(
+                COMPLETENESS,
+                format!("{} after {:?}: {because}", subject.name, subject.steps),
+            )
+        };
+        // A late write can only add data.
+        let live = [subject.live.clone(), subject.inherited()].concat();
+        erasure_completeness::check(&anywhere, &[], &live).map_err(|found| violation(found.because))?;
+        if let Err(because) = subject.check(report, is_exact, &covered) {
+            if !cluster.exempt_if(subject.is_in_doubt, Exemption::ErasureBeforeLateWrite) {
+                return Err(violation(because));
             }
-            Err(because) => {
-                return Err(Violation::new(
-                    COMPLETENESS,
-                    format!("{} after {:?}: {because}", subject.name, subject.steps),
-                ));
-            }
+            is_conclusive = false;
         }
     }
     Ok(is_conclusive)
@@ -288,12 +267,16 @@ impl Subject {
         }
     }
 
+    /// The markers that its forks retain.
+    fn inherited(&self) -> Vec<String> {
+        let forks = self.forks.iter().filter(|fork| fork.exists);
+        forks.flat_map(|fork| fork.inherited.clone()).collect()
+    }
+
     /// Unless the erasure `is_exact`, a source may not know what its forks inherit, and keep more.
-    fn check(&self, report: &Erasure, is_exact: bool, covered: &Found<'_>, anywhere: &Found<'_>) -> Result<(), String> {
+    fn check(&self, report: &Erasure, is_exact: bool, covered: &Found<'_>) -> Result<(), String> {
         let forks = || self.forks.iter().enumerate().filter(|(_, fork)| fork.exists);
-        let inherited: Vec<String> = forks().flat_map(|(_, fork)| fork.inherited.clone()).collect();
-        let live = [&self.live[..], &inherited].concat();
-        erasure_completeness::check(anywhere, &[], &live).map_err(|found| found.because)?;
+        let inherited = self.inherited();
         let has_forks = forks().next().is_some();
         let may_keep_more = has_forks && !is_exact && (!self.exists || self.trimmed > 0);
         if self.cluster.exempt_if(may_keep_more, Exemption::ActorDuringUpgrade) {

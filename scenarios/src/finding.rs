@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::liveness::Needs;
+
 /// An observation that violates a property unless a fault explains it, which is known only after the run.
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
@@ -13,16 +15,12 @@ pub(crate) struct Finding {
     pub(crate) excuse: Excuse,
 }
 
-/// Which faults explain a [`Finding`].
+/// What explains a [`Finding`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Excuse {
     Never,
-    /// Those that can affect some request to the node with this id.
-    FaultsOfRequestsTo(u32),
-    /// The same, or an election, which may be due to balancing.
-    ElectionsOrFaultsOfRequestsTo(u32),
-    /// Any fault or election.
-    AnyFault,
+    /// Any obstacle to what has these needs.
+    UnlessDue(Needs),
 }
 
 /// A duration in the unit of periods.

@@ -14,7 +14,6 @@ use bytes::Bytes;
 use futures_util::future::{try_join_all, try_join3};
 use http::{Request, Response, StatusCode};
 use jepsen::transport::Transport;
-use jepsen::workload::RunState;
 use node::access::{Digest, NewToken, Right};
 use node::admin_api::TokenRevoked;
 use node::config::Config;
@@ -22,19 +21,18 @@ use node::stream::LOG_FORMAT_STORAGE;
 use rand::RngExt;
 use serde_json::json;
 use sim::actor::{Actor, Violation};
-use sim::cluster::{Cluster, Exemption, access};
+use sim::cluster::{Cluster, access};
 
 use crate::actor::Feature;
-use crate::execution::Context;
+use crate::execution::{Context, DEADLINE};
+use crate::liveness::Needs;
 use crate::transport::SimTransport;
 
 /// How many tokens can be revoked.
 const TOKENS: usize = 24;
 
-const DEADLINE: Duration = Duration::from_secs(4);
-
-/// How often a final check is tried: a connection may have died during the faults, and nodes poll each second.
-const ATTEMPTS: usize = 4;
+/// Nodes poll for revocations each second.
+const POLLED_WITHIN: Duration = Duration::from_millis(1500);
 
 /// How many requests a node gets in quick succession after a revocation, and after its start.
 const BURST: u32 = 6;
@@ -109,7 +107,7 @@ struct Progress {
 struct Revocations {
     cluster: Cluster,
     transport: Arc<SimTransport>,
-    state: RunState,
+    context: Context,
     progress: Mutex<Progress>,
 }
 
@@ -123,24 +121,26 @@ impl Actor for Revocations {
 
     /// Every running node must reject every revoked token.
     async fn finish(&mut self) -> Result<(), Violation> {
-        if self.cluster.exempt_if(
-            self.cluster.log_format() < LOG_FORMAT_STORAGE,
-            Exemption::ActorDuringUpgrade,
-        ) {
-            return Ok(());
-        }
         let running: Vec<usize> = (0..self.nodes())
             .filter(|node| self.incarnation(*node).is_some())
             .collect();
-        for &node in running.iter().cycle().take(ATTEMPTS) {
+        let (mut attempts, needs) = (
+            self.context.attempts(),
+            Needs::SERVICE.with_log_format(LOG_FORMAT_STORAGE),
+        );
+        for &node in running.iter().cycle() {
             if self.progress().acknowledged.is_empty() {
                 self.revoke(node, Some(0), &token(0)).await?;
             }
+            let (is_done, failure) = (
+                !self.progress().acknowledged.is_empty(),
+                "no revocation was acknowledged",
+            );
+            if is_done || !attempts.retry(needs, violation(node, failure)).await? {
+                break;
+            }
         }
         let revoked: Vec<usize> = self.progress().acknowledged.keys().copied().collect();
-        if revoked.is_empty() {
-            return Err(violation(0, "no revocation was acknowledged"));
-        }
         for number in revoked {
             try_join_all(running.iter().map(|node| self.expect_rejection(*node, number))).await?;
         }
@@ -152,8 +152,8 @@ impl Revocations {
     fn new(context: Context) -> Self {
         Self {
             transport: context.plain_transport(std::convert::identity),
-            cluster: context.cluster,
-            state: context.state,
+            cluster: context.cluster.clone(),
+            context,
             progress: Mutex::default(),
         }
     }
@@ -164,7 +164,7 @@ impl Revocations {
         let mut own = Config::default();
         configure(&mut own);
         let has_one_admin = own.access.rules == self.cluster.shape().config.access.rules;
-        while !self.state.is_stopped() {
+        while !self.context.state.is_stopped() {
             let is_admin = rng.random_bool(0.1) && has_one_admin;
             let node = rng.random_range(0..self.nodes());
             let number = rng.random_range(0..TOKENS);
@@ -237,7 +237,7 @@ impl Revocations {
     async fn use_tokens(&self, node: usize) -> Result<(), Violation> {
         let mut rng = self.cluster.random_stream(&format!("revoked tokens at {node}"));
         let (mut seen, mut burst) = ((0, None), 0);
-        while !self.state.is_stopped() {
+        while !self.context.state.is_stopped() {
             self.cluster
                 .sleep(Duration::from_millis(rng.random_range(10..100)))
                 .await;
@@ -284,16 +284,15 @@ impl Revocations {
     }
 
     async fn expect_rejection(&self, node: usize, number: usize) -> Result<(), Violation> {
-        for _ in 0..ATTEMPTS {
-            if self.is_rejected(node, number, true).await == Some(true) {
-                return Ok(());
+        let mut attempts = self.context.attempts();
+        while self.is_rejected(node, number, true).await != Some(true) {
+            let failure = violation(node, &format!("{} is not rejected after the recovery", token(number)));
+            if !attempts.retry(Needs::SERVICE, failure).await? {
+                break;
             }
-            self.cluster.sleep(Duration::from_secs(1)).await;
+            self.cluster.sleep(POLLED_WITHIN).await;
         }
-        Err(violation(
-            node,
-            &format!("{} is not rejected after the recovery", token(number)),
-        ))
+        Ok(())
     }
 
     /// Whether a read with a token gets 401. `None` if it fails.

@@ -24,7 +24,7 @@ use crate::actor::Actor;
 use crate::coverage;
 use crate::engine::{EngineKind, Simulation};
 use crate::execution::{Execution, Record, SharedRecord, lock};
-use crate::liveness::{Liveness, Timing, false_corruption_report};
+use crate::liveness::{Liveness, Timing, false_corruption_report, has_timed_out};
 use crate::parameters::Parameters;
 use crate::rare_events::{self, Evidence};
 use crate::run::{Coverage, Run, deduplicate, describe_nemeses};
@@ -59,6 +59,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     lock(&record).recorders.push(Recorder::new(true));
     let execution = Execution {
         control: control.clone(),
+        timing: timing.clone(),
         cluster: cluster.clone(),
         state,
         workloads: scenario.clients,
@@ -79,7 +80,10 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     let (mut history, after_loss) = histories(&cluster, &record);
     history.blows = has_nemeses.then_some(faults.len() as u64);
     let loss_ns = record.before_loss.as_ref().map(|(at_ns, _)| *at_ns);
-    let liveness = liveness_of(&cluster, timing, loss_ns, control.now_ns());
+    // The guarantees end where observation ends, and before a scenario loses more than a majority can repair.
+    let ends_ns = [cluster.broken_at_ns(), loss_ns].into_iter().flatten();
+    let until_ns = ends_ns.fold(control.now_ns(), u64::min);
+    let liveness = Liveness::of(&cluster, timing, record.transitions.clone(), until_ns);
     let during_faults = record.first_fault_ns.unwrap_or(u64::MAX)..faults_ns.end;
     let guarantees = count_guarantees(&cluster, &history, &liveness, during_faults, record.coverage);
     let spans = cluster.spans();
@@ -182,22 +186,7 @@ fn histories(cluster: &Cluster, record: &Record) -> (History, Option<History>) {
     (history, after_loss)
 }
 
-/// The guarantees of a run. They end where observation ends, and before a scenario loses more than a majority can repair.
-fn liveness_of(cluster: &Cluster, timing: Timing, loss_ns: Option<u64>, ended_ns: u64) -> Liveness {
-    let until_ns = [cluster.broken_at_ns(), loss_ns]
-        .into_iter()
-        .flatten()
-        .fold(ended_ns, u64::min);
-    Liveness::new(
-        cluster.shape(),
-        timing,
-        &cluster.injected_faults(),
-        cluster.health(),
-        until_ns,
-    )
-}
-
-/// Counts the requests that overlap this time, those of them that had to succeed, and why the others did not.
+/// Counts the requests that overlap this time, those of them that had to succeed, and why the others could fail if they did.
 fn count_guarantees(
     cluster: &Cluster,
     history: &History,
@@ -222,12 +211,10 @@ fn count_guarantees(
             Ok(()) => coverage.guaranteed_during_faults += 1,
             Err(exemption) => {
                 coverage.timed_during_faults += u64::from(liveness.must_get_response(event));
-                cluster.exempt(exemption);
-                cluster.exempt_if(has_failed, Exemption::FailureDuringFaults);
-                cluster.exempt_if(
-                    has_failed && liveness.may_wait_for_revocations(event),
-                    Exemption::DeadlineAfterStart,
-                );
+                let has_broken_off = event.seen().is_some_and(|(_, seen)| seen.broke_off.is_some());
+                cluster.exempt_if(has_failed || has_broken_off, exemption);
+                let is_late = has_timed_out(event) && liveness.may_wait_for_revocations(event);
+                cluster.exempt_if(is_late, Exemption::DeadlineAfterStart);
             }
         }
     }
@@ -357,7 +344,7 @@ fn check_causes(cluster: &Cluster, liveness: &Liveness, record: &Record, logged:
 /// The earliest finding that no fault explains.
 fn check_findings(cluster: &Cluster, record: &Record, liveness: &Liveness) -> Option<CheckResult> {
     let findings = record.transports.iter().flat_map(|transport| transport.take_findings());
-    let unexplained = findings.filter(|it| !cluster.exempt_if(liveness.excuses(it), Exemption::FindingDuringFaults));
+    let unexplained = findings.filter(|it| liveness.explain(it).map(|obstacle| cluster.exempt(obstacle)).is_none());
     let first = unexplained.min_by_key(|it| it.period.end)?;
     Some(violated(
         first.property,

@@ -40,7 +40,9 @@ use sim::environment::EngineHandle;
 pub(crate) use self::batches::{Batches, LINGER_MAX};
 use self::format::RESPONSE_FORMAT;
 use self::variants::{Framing, Variant};
-use crate::finding::{Excuse, Finding};
+use crate::execution::DEADLINE;
+use crate::finding::{Excuse, Finding, nanos};
+use crate::liveness::Needs;
 
 /// How many redirects a call follows: leaders may change meanwhile.
 const REDIRECTS_MAX: usize = 5;
@@ -289,7 +291,26 @@ impl SimTransport {
                     body.trim_end()
                 ),
                 period: began_ns..self.now_ns(),
-                excuse: Excuse::FaultsOfRequestsTo(node as u32 + 1),
+                excuse: Excuse::UnlessDue(Needs::node(node as u32 + 1)),
+            });
+        }
+    }
+
+    /// Reports a request that has had no response for longer than `http.request_deadline` permits, if this transport does that.
+    fn check_timeout(&self, node: usize, request: &Request<Bytes>, began_ns: u64) {
+        let (uri, period) = (request.uri(), began_ns..self.now_ns());
+        let has_deadline = !uri.path().starts_with("/cluster") && !uri.query().is_some_and(|it| it.contains("live="));
+        let is_late = period.end - period.start >= nanos(DEADLINE);
+        if self.reports_errors
+            && has_deadline
+            && is_late
+            && self.cluster.shape().config.http.request_deadline < DEADLINE
+        {
+            self.report(Finding {
+                property: availability_during_faults::NAME,
+                because: format!("{} timed out without a fault", describe(request)),
+                period,
+                excuse: Excuse::UnlessDue(Needs::node(node as u32 + 1)),
             });
         }
     }
@@ -346,6 +367,9 @@ impl Transport for SimTransport {
                 } else {
                     self.exchange(request.clone(), pause, left).await
                 };
+                if response.is_err() && pause.is_zero() {
+                    self.check_timeout(node, &request, began_ns);
+                }
                 let response = response.map_err(|error| TransportError {
                     // The node that redirected it may have made the stream's bucket.
                     sent: error.sent || hop > 0,

@@ -10,7 +10,7 @@ use node::ids::GroupId;
 use node::stream::{Offset, StreamName, group_of};
 use sim::cluster::Cluster;
 
-use super::Auditor;
+use super::{Auditor, INTACT};
 use crate::finding::{Excuse, nanos};
 
 /// How many intervals a backup may take: a new leader may have to write the state of its group.
@@ -68,7 +68,7 @@ impl Backlog {
                     property,
                     format!("after {limit:?} without faults, {what}"),
                     limit,
-                    Excuse::AnyFault,
+                    Excuse::UnlessDue(INTACT),
                 );
             }
         };

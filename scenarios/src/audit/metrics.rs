@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use node::Node;
 use node::replication::{EntryId, LocalEpoch};
-use sim::cluster::Exemption;
 
 use super::Auditor;
 use crate::finding::Excuse;
@@ -70,15 +69,18 @@ impl Scrapes {
             .ok()?;
 
         for (series, (epoch, least)) in &before {
-            let Some((_, most)) = after.get(series).filter(|(now, _)| now == epoch) else {
-                cluster.exempt(Exemption::ReplicaRemoteDuringScrape);
-                continue;
-            };
             let value = samples.get(series);
-            if value.is_none_or(|value| !(least..=most).contains(&value)) {
+            let (is_optional, range) = match after.get(series) {
+                Some((now, most)) if now == epoch => (false, *least..=*most),
+                // The replica was released during the scrape.
+                None => (true, *least..=f64::INFINITY),
+                // It was also created again, and has begun anew.
+                Some(_) => (true, 0.0..=f64::INFINITY),
+            };
+            if value.map_or(!is_optional, |value| !range.contains(value)) {
                 report(
                     METRICS_ACCURACY,
-                    format!("{series} is {value:?}, but was between {least} and {most}"),
+                    format!("{series} is {value:?}, but was within {range:?}"),
                 );
             }
         }

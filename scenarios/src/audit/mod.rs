@@ -29,6 +29,7 @@ use self::probes::NOTICES_WITHIN;
 use crate::actor::Feature;
 use crate::execution::Context;
 use crate::finding::{Excuse, Finding, nanos};
+use crate::liveness::Needs;
 use crate::transport::SimTransport;
 
 /// The pause between two requests.
@@ -36,6 +37,9 @@ const PAUSE: Duration = Duration::from_millis(600);
 
 /// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a healthy status and punctual background work need.
+const INTACT: Needs = Needs::UNDISTURBED.without_corruption();
 
 pub(crate) static FEATURE: Feature = Feature::new("auditor", |context| {
     Box::new(Auditor {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use sim::cluster::Exemption;
 
-use super::{Auditor, Reply};
+use super::{Auditor, INTACT, Reply};
 use crate::finding::Excuse;
+use crate::liveness::Needs;
 
 const READINESS_ACCURACY: &str = "readiness-accuracy";
 const HEALTH_STATUS_ACCURACY: &str = "health-status-accuracy";
@@ -26,10 +26,10 @@ impl Auditor {
         let reply = self.get(id, &format!("/readyz/{route}")).await?;
         if !reply.is_ok {
             let because = format!("n{id} fails /readyz/{route} without a fault: {}", reply.text.trim_end());
-            let excuse = match route {
-                "cluster" => Excuse::ElectionsOrFaultsOfRequestsTo(id),
-                _ => Excuse::FaultsOfRequestsTo(id),
-            };
+            let excuse = Excuse::UnlessDue(match route {
+                "cluster" => Needs::node(id).without_elections(),
+                _ => Needs::node(id),
+            });
             self.report(READINESS_ACCURACY, because, lasted(&reply) + NOTICES_WITHIN, excuse);
         }
         Some(())
@@ -52,12 +52,13 @@ impl Auditor {
                 HEALTH_STATUS_ACCURACY,
                 because,
                 lasted(&reply) + NOTICES_WITHIN,
-                Excuse::AnyFault,
+                Excuse::UnlessDue(INTACT),
             );
         }
         if was_changing || cluster.unfinished_operation().is_some() {
             return None;
         }
+        // A node that was started during the request may rightly be reported as healthy.
         let has_stayed_down = |(id, before): &&(u32, u64)| {
             cluster.node(*id as usize - 1).is_none() && cluster.incarnation(*id) == *before
         };
@@ -67,13 +68,11 @@ impl Auditor {
                 HEALTH_STATUS_ACCURACY,
                 because,
                 lasted(&reply) + REPORTS_FOR,
-                Excuse::AnyFault,
+                Excuse::UnlessDue(INTACT.without_operations()),
             );
         } else if let Some((down, _)) = down.iter().find(has_stayed_down) {
             let because = format!("n{id} reports a healthy cluster while n{down} is down");
             self.report(HEALTH_STATUS_ACCURACY, because, lasted(&reply), Excuse::Never);
-        } else {
-            cluster.exempt_if(!down.is_empty(), Exemption::NodeRanDuringStatus);
         }
         Some(())
     }

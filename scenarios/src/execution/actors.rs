@@ -9,7 +9,7 @@ use net::rt::JoinHandle;
 use sim::actor::Violation;
 use sim::cluster::Cluster;
 
-use super::{Execution, lock};
+use super::{DEADLINE, Execution, SETTLES_WITHIN, Task, lock};
 use crate::actor::{self, Actor, Begins, Feature};
 use crate::run::Coverage;
 use crate::transport::SimTransport;
@@ -19,7 +19,7 @@ use crate::transport::SimTransport;
 pub(crate) struct Context {
     pub(crate) cluster: Cluster,
     pub(crate) state: RunState,
-    execution: Execution,
+    pub(super) execution: Execution,
 }
 
 impl Context {
@@ -74,16 +74,14 @@ impl Context {
 
 impl Execution {
     /// Starts the actors that begin at this point, each in a task of its own.
-    pub(super) async fn spawn_actors(
-        &self,
-        begins: Begins,
-    ) -> Result<Vec<(&'static Feature, JoinHandle<()>)>, Violation> {
+    pub(super) async fn spawn_actors(&self, begins: Begins) -> Result<Vec<Task>, Violation> {
         let features = actor::features(&self.actors, &self.cluster.shape().config);
         let mut tasks = Vec::new();
         for feature in features.into_iter().filter(|feature| feature.begins == begins) {
             // Actors are not `Send`, and a simulation has one thread.
             let task = Fragile::new(Box::pin(self.spawn_actor(feature))).await?;
-            tasks.push((feature, task));
+            // It may wait until progress is due, and for a request that describes why it is overdue.
+            tasks.push((task, feature.finishes_within + SETTLES_WITHIN + DEADLINE * 2));
         }
         Ok(tasks)
     }

@@ -8,6 +8,7 @@ use sim::fault::{Fault, Target};
 use sim::invariant::compaction_thresholds;
 
 use super::{Execution, lock};
+use crate::liveness::Needs;
 
 /// How long the cluster may take to converge, at the start and after the fault phase. Seconds are promised; this is enough for two
 /// elections and a snapshot over a slow link.
@@ -16,7 +17,7 @@ pub(super) const CONVERGES_WITHIN: Duration = Duration::from_secs(10);
 /// How long a procedure or an operation on the members may take before that.
 const OPERATIONS_WITHIN: Duration = Duration::from_secs(150);
 
-/// How long the replay of a backup may take before that, for each object in the store.
+/// What a restore adds to the time limit for each object in the store: it takes a request for each backup file.
 const REPLAY_PER_OBJECT: Duration = Duration::from_millis(10);
 
 /// How long it may take until nothing is left of abandoned forks: several rounds of cleaning up, after the deadline of a fork.
@@ -49,31 +50,30 @@ impl Execution {
         let (mut pending, mut marks) = (None, self.cluster.highest_applied());
         let (mut look, mut looks_at_operations) = (0, 0);
         let mut completed = self.cluster.completed_procedures();
-        let mut looks_at_replay = 0;
+        let (mut looks_at_replay, mut idle_looks) = (0, 0);
         while look < looks + looks_at_replay {
             // Under load over slow links, replicas never end at the same entry at the same time. It is enough that each has what the
             // foremost had a second ago.
             pending = self.cluster.pending();
             if pending.is_none()
-                || !self.state.is_stopped() && look >= 10 && self.cluster.pending_up_to(&marks).is_none()
+                || !self.state.is_stopped() && idle_looks >= 10 && self.cluster.pending_up_to(&marks).is_none()
             {
                 self.cluster.exempt_if(pending.is_some(), Exemption::LagUnderLoad);
-                self.cluster
-                    .exempt_if(look >= looks, Exemption::ConvergenceDuringReplay);
                 return true;
             }
             if self.cluster.is_replaying_backup() {
                 let limit = REPLAY_PER_OBJECT * self.cluster.cold_names().len() as u32;
                 looks_at_replay += u128::from(looks_at_replay < limit.as_millis() / LOOK.as_millis());
             }
-            if look % 10 == 0 {
+            if idle_looks % 10 == 0 {
                 marks = self.cluster.highest_applied();
             }
             // A node that was stopped before everything was healed may have ended after it.
-            if look % 20 == 19 {
+            if idle_looks % 20 == 19 {
                 self.cluster.inject(Fault::Restart(Target::Everyone));
             }
             self.cluster.sleep(LOOK).await;
+            idle_looks += u32::from(self.cluster.unfinished_operation().is_none());
             // Each procedure has the time of an operation.
             if completed != self.cluster.completed_procedures() {
                 completed = self.cluster.completed_procedures();
@@ -81,14 +81,14 @@ impl Execution {
                 marks = self.cluster.highest_applied();
             }
             // Operations that were ordered during the faults are carried out one after the other.
-            if self.cluster.unfinished_operation().is_some()
-                && looks_at_operations < OPERATIONS_WITHIN.as_millis() / LOOK.as_millis()
-            {
-                self.cluster
-                    .exempt_if(looks_at_operations == 0, Exemption::SlowOperation);
-                looks_at_operations += 1;
-            } else {
-                look += 1;
+            let now_ns = self.control.now_ns();
+            let due = lock(&self.record).transitions.is_due(Needs::SERVICE, &(now_ns..now_ns));
+            match due {
+                Err(obstacle) if looks_at_operations < OPERATIONS_WITHIN.as_millis() / LOOK.as_millis() => {
+                    self.cluster.exempt_if(looks_at_operations == 0, obstacle);
+                    looks_at_operations += 1;
+                }
+                _ => look += 1,
             }
         }
         self.fail(

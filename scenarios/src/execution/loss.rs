@@ -10,6 +10,7 @@ use sim::fault::{Fault, Target};
 
 use super::convergence::{CONVERGES_WITHIN, LOOK};
 use super::{Execution, lock};
+use crate::liveness::Needs;
 use crate::scenario::Loss;
 
 impl Execution {
@@ -107,6 +108,8 @@ impl Execution {
         if !self.leaves_nothing_behind().await || !self.lose_and_restore(None).await {
             return false;
         }
+        // The replicas may have converged before the new nodes have settled, and no request may fail now.
+        self.await_due(Needs::SERVICE, self.control.now_ns()).await;
         self.final_reads(manager).await;
         self.converges("final-convergence").await && self.leaves_nothing_behind().await
     }

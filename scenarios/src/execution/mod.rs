@@ -17,7 +17,8 @@ use sim::engine::HostId;
 use sim::environment::EngineHandle;
 use sim::fault::{Fault, Target};
 
-use crate::actor::{Actor, Begins, Feature};
+use crate::actor::{Actor, Begins};
+use crate::liveness::{Timing, Transitions};
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
 use crate::run::Coverage;
@@ -29,9 +30,11 @@ mod backup_history;
 mod convergence;
 mod eras;
 mod loss;
+mod progress;
 
 pub(crate) use actors::Context;
 use convergence::LOOK;
+use progress::SETTLES_WITHIN;
 
 /// How long a client waits for an answer: a little more than an election and a retry take.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(4);
@@ -56,6 +59,9 @@ pub(crate) struct Record {
     pub(crate) first_fault_ns: Option<u64>,
     /// By how much procedures have extended the fault phase.
     pub(crate) extension: Duration,
+    /// When the clients were told to stop.
+    stopped_ns: Option<u64>,
+    pub(crate) transitions: Transitions,
     /// The recorder of each era. Each continues the history of the earlier ones.
     pub(crate) recorders: Vec<Recorder>,
     /// The last era whose clients were started.
@@ -94,6 +100,9 @@ impl Record {
     }
 }
 
+/// The task of a client or an actor, and how long it may continue after the stop signal.
+type Task = (JoinHandle<()>, Duration);
+
 pub(crate) type SharedRecord = Arc<Mutex<Record>>;
 
 pub(crate) fn lock(record: &SharedRecord) -> MutexGuard<'_, Record> {
@@ -104,6 +113,7 @@ pub(crate) fn lock(record: &SharedRecord) -> MutexGuard<'_, Record> {
 #[derive(Clone)]
 pub(crate) struct Execution {
     pub(crate) control: EngineHandle,
+    pub(crate) timing: Timing,
     pub(crate) cluster: Cluster,
     pub(crate) state: RunState,
     pub(crate) workloads: Vec<Workload>,
@@ -124,6 +134,7 @@ impl Execution {
         self.cluster.start();
         let watched = self.cluster.clone();
         let watch = rt::spawn("watch", async move { watched.watch().await });
+        let transitions = rt::spawn("transitions", self.clone().observe_transitions());
         if self.has(Actor::Batches) {
             let batches = Batches::new(self.register(self.varied_transport()), DEADLINE);
             lock(&self.record).batches = Some(batches);
@@ -132,7 +143,7 @@ impl Execution {
         if !self.start(&mut manager).await {
             return;
         }
-        let (mut clients, actors) = match self.start_actors().await {
+        let mut tasks = match self.start_actors().await {
             Ok(tasks) => tasks,
             Err(violation) => return lock(&self.record).fail(violation, self.control.now_ns()),
         };
@@ -148,17 +159,11 @@ impl Execution {
             future::select(pin!(self.run_eras(&mut manager, &self.workloads)), pin!(phases)).await,
             Either::Right((true, _))
         );
-        clients.append(&mut lock(&self.record).clients);
-        if !has_recovered || !self.finish(clients, STOPS_WITHIN).await {
-            return;
-        }
-        for (feature, task) in actors {
-            if !self.finish([task], feature.finishes_within).await {
-                return;
-            }
-        }
-        if self.check_the_end(&mut manager).await {
+        let clients = std::mem::take(&mut lock(&self.record).clients);
+        tasks.extend(clients.into_iter().map(|client| (client, STOPS_WITHIN)));
+        if has_recovered && self.finish(tasks).await && self.check_the_end(&mut manager).await {
             watch.abort();
+            transitions.abort();
         }
     }
 
@@ -174,22 +179,19 @@ impl Execution {
         self.begins_restorable_period().await
     }
 
-    /// Starts the actors. Returns the tasks that stop as soon as clients do, and those that take longer.
-    async fn start_actors(&self) -> Result<(Vec<JoinHandle<()>>, Vec<(&'static Feature, JoinHandle<()>)>), Violation> {
-        for (_, task) in self.spawn_actors(Begins::Alone).await? {
+    /// Starts the actors.
+    async fn start_actors(&self) -> Result<Vec<Task>, Violation> {
+        for (task, _) in self.spawn_actors(Begins::Alone).await? {
             task.await.expect("the host of the clients stays up");
         }
         if let Some(cues) = self.cues.clone() {
             self.cluster.aim(move |id| cues.cue(Cue::after_change(id as usize - 1)));
         }
-        let first = self.spawn_actors(Begins::First).await?;
+        let mut tasks = self.spawn_actors(Begins::First).await?;
         lock(&self.record).faults_from_ns = self.control.now_ns();
-        let mut clients = Vec::from_iter(first.into_iter().map(|(_, task)| task));
-        clients.extend(self.spawn_restores());
-        let mut actors = self.spawn_actors(Begins::WithClients).await?;
-        let quick = actors.extract_if(.., |(feature, _)| feature.finishes_within == STOPS_WITHIN);
-        clients.extend(quick.map(|(_, task)| task));
-        Ok((clients, actors))
+        tasks.extend(self.spawn_restores().map(|task| (task, STOPS_WITHIN)));
+        tasks.extend(self.spawn_actors(Begins::WithClients).await?);
+        Ok(tasks)
     }
 
     fn has(&self, actor: Actor) -> bool {
@@ -279,13 +281,14 @@ impl Execution {
         self.thin_out_clients();
         self.cluster.sleep(lasts).await;
         self.state.stop();
+        lock(&self.record).stopped_ns = Some(self.control.now_ns());
         lock(&self.record).states.iter().for_each(RunState::stop);
     }
 
     /// Waits for clients that were stopped; whether each ended in time.
-    async fn finish(&self, clients: impl IntoIterator<Item = JoinHandle<()>>, within: Duration) -> bool {
-        for client in clients {
-            if rt::timeout(within, client).await.is_err() {
+    async fn finish(&self, tasks: Vec<Task>) -> bool {
+        for (task, within) in tasks {
+            if rt::timeout(within, task).await.is_err() {
                 return self.fail("client-termination", "a client did not finish after it was stopped");
             }
         }

@@ -50,7 +50,7 @@ use futures_util::future::{BoxFuture, FutureExt, try_join, try_join_all};
 use jepsen::workload::RunState;
 use node::stream::LOG_FORMAT;
 use sim::actor::{Actor, Violation};
-use sim::cluster::{Cluster, Exemption};
+use sim::cluster::Cluster;
 
 use self::client::{Client, SharedObservations};
 use self::records::{PERMANENT, is_json};
@@ -60,10 +60,8 @@ use self::violation::{
 };
 use crate::actor::Feature;
 use crate::execution::Context;
+use crate::liveness::Needs;
 use crate::transport::SimTransport;
-
-/// How often a check is tried on a cluster without faults: a connection may have died during the faults.
-const ATTEMPTS: usize = 3;
 
 pub(crate) static FEATURE: Feature = Feature {
     waiters: 50,
@@ -96,22 +94,21 @@ enum Role {
     Repeater(Box<Client>),
 }
 
-/// The checks after the run.
-#[derive(Clone, Copy)]
-enum FinalCheck {
-    Times(usize),
-    Pages,
-    Since,
-    Resumption,
-    Follow,
-    Creation,
-    StateOffsets,
-    Endings,
-    Import,
-    Attempts,
-    ForkStart,
-    BatchOrder,
-}
+type Check = fn(&mut Client) -> BoxFuture<'_, CheckResult>;
+
+/// The checks that must be conclusive after the run, with their properties.
+const FINAL_CHECKS: [(&str, Check); 10] = [
+    (SINCE, |client| client.check_new_time().boxed()),
+    (RESUMPTION, |client| client.check_every_protection().boxed()),
+    (FOLLOW, |client| client.follow_conclusively().boxed()),
+    (CREATION, |client| client.race_to_create().boxed()),
+    (STATE_OFFSETS, |client| client.check_state_events().boxed()),
+    (ENDING, |client| client.check_all_end().boxed()),
+    (IMPORT, |client| client.import_conclusively().boxed()),
+    (ONE_ANSWER, |client| client.race_attempts().boxed()),
+    (FORK_START, |client| client.branch_conclusively().boxed()),
+    (BATCH_ORDER, |client| client.check_batch_order(false).boxed()),
+];
 
 /// See the [module](self).
 struct ExtendedReaders {
@@ -151,10 +148,13 @@ impl Actor for ExtendedReaders {
 
     /// Each check must be conclusive.
     async fn finish(&mut self) -> Result<(), Violation> {
-        // Otherwise the cluster has not converged, which is reported.
-        if self.cluster.unfinished_operation().is_none() {
-            self.check_at_end(&self.context.state).await?;
-        }
+        // First, because it creates the streams that the other checks read.
+        self.conclude(PAGES, |client| read_all_pages(client).boxed()).await?;
+        let checks = FINAL_CHECKS.map(|(property, check)| self.conclude(property, check));
+        let nodes = self.context.state.present_nodes().into_iter();
+        let running = nodes.filter(|node| self.cluster.node(*node).is_some());
+        let times = running.map(|node| self.conclude(TIMES, move |client| read_all_times(client, node).boxed()));
+        try_join(try_join_all(checks), try_join_all(times)).await?;
         let observations = self.observations.lock();
         observations.check_times(&clocks::Clocks::of(&self.cluster))?;
         self.context.cover(|coverage| {
@@ -202,95 +202,47 @@ impl ExtendedReaders {
                 Role::Batcher => client.check_batch_order(true).boxed(),
                 Role::Repeater(rival) => client.race_with_repeats(rival).boxed(),
             };
-            match turn.await {
-                Ok(()) => {}
-                Err(CheckError::Violation(failure)) => return Err(failure),
-                Err(_) => self.cluster.exempt(Exemption::ReadCheckInterrupted),
+            // The transport judges whether a request that has interrupted the turn was allowed to fail.
+            if let Err(CheckError::Violation(violation)) = turn.await {
+                return Err(violation);
             }
             client.pause(pause_ms.clone()).await;
         }
         Ok(())
     }
 
-    async fn check_at_end(&self, state: &RunState) -> Result<(), Violation> {
-        let running = state.present_nodes().into_iter();
-        let running = running.filter(|node| self.cluster.node(*node).is_some());
-        // First, because it creates the streams that the other checks read.
-        self.conclude(FinalCheck::Pages).await?;
-        let checks = [
-            FinalCheck::Since,
-            FinalCheck::Resumption,
-            FinalCheck::Follow,
-            FinalCheck::Creation,
-            FinalCheck::StateOffsets,
-            FinalCheck::Endings,
-            FinalCheck::Import,
-            FinalCheck::Attempts,
-            FinalCheck::ForkStart,
-            FinalCheck::BatchOrder,
-        ];
-        let checks = checks.into_iter().chain(running.map(FinalCheck::Times));
-        try_join_all(checks.map(|check| self.conclude(check))).await.map(drop)
-    }
-
-    async fn conclude(&self, check: FinalCheck) -> Result<(), Violation> {
-        let property = match check {
-            FinalCheck::Times(_) => TIMES,
-            FinalCheck::Pages => PAGES,
-            FinalCheck::Since => SINCE,
-            FinalCheck::Resumption => RESUMPTION,
-            FinalCheck::Follow => FOLLOW,
-            FinalCheck::Creation => CREATION,
-            FinalCheck::StateOffsets => STATE_OFFSETS,
-            FinalCheck::Endings => ENDING,
-            FinalCheck::Import => IMPORT,
-            FinalCheck::Attempts => ONE_ANSWER,
-            FinalCheck::ForkStart => FORK_START,
-            FinalCheck::BatchOrder => BATCH_ORDER,
-        };
-        let mut client = self.client(property);
-        let mut attempt = 1;
+    async fn conclude(
+        &self,
+        property: &'static str,
+        check: impl Fn(&mut Client) -> BoxFuture<'_, CheckResult>,
+    ) -> Result<(), Violation> {
+        let (mut client, mut attempts) = (self.client(property), self.context.attempts());
         loop {
-            match final_check(&mut client, check).await {
+            let (reason, needs) = match check(&mut client).await {
                 Ok(()) => return Ok(()),
-                Err(CheckError::Violation(failure)) => return Err(failure),
-                Err(CheckError::UpgradeUnfinished(_)) if self.cluster.log_format() < LOG_FORMAT => {
-                    self.cluster.exempt(Exemption::ReadCheckDuringUpgrade);
-                    return Ok(());
-                }
-                Err(_) if attempt < ATTEMPTS => attempt += 1,
-                Err(CheckError::Interrupted(reason) | CheckError::UpgradeUnfinished(reason)) => {
-                    return Err(Violation::new(property, format!("on a healthy cluster: {reason}")));
-                }
+                Err(CheckError::Violation(violation)) => return Err(violation),
+                Err(CheckError::Interrupted(reason)) => (reason, Needs::SERVICE),
+                Err(CheckError::UpgradeUnfinished(reason)) => (reason, Needs::SERVICE.with_log_format(LOG_FORMAT)),
+            };
+            let failure = Violation::new(property, format!("on a healthy cluster: {reason}"));
+            if !attempts.retry(needs, failure).await? {
+                return Ok(());
             }
         }
     }
 }
 
-async fn final_check(client: &mut Client, check: FinalCheck) -> CheckResult {
-    match check {
-        FinalCheck::Times(node) => {
-            for stream in PERMANENT.into_iter().filter(|stream| is_json(stream)) {
-                client.read_forward(node, stream, 0, None).await?;
-            }
-            Ok(())
-        }
-        FinalCheck::Pages => {
-            for stream in PERMANENT {
-                client.append_conclusively(stream).await?;
-                client.read_pages(stream).await?;
-            }
-            Ok(())
-        }
-        FinalCheck::Since => client.check_new_time().await,
-        FinalCheck::Resumption => client.check_every_protection().await,
-        FinalCheck::Follow => client.follow_conclusively().await,
-        FinalCheck::Creation => client.race_to_create().await,
-        FinalCheck::StateOffsets => client.check_state_events().await,
-        FinalCheck::Endings => client.check_all_end().await,
-        FinalCheck::Import => client.import_conclusively().await,
-        FinalCheck::Attempts => client.race_attempts().await,
-        FinalCheck::ForkStart => client.branch_conclusively().await,
-        FinalCheck::BatchOrder => client.check_batch_order(false).await,
+async fn read_all_times(client: &mut Client, node: usize) -> CheckResult {
+    for stream in PERMANENT.into_iter().filter(|stream| is_json(stream)) {
+        client.read_forward(node, stream, 0, None).await?;
     }
+    Ok(())
+}
+
+async fn read_all_pages(client: &mut Client) -> CheckResult {
+    for stream in PERMANENT {
+        client.append_conclusively(stream).await?;
+        client.read_pages(stream).await?;
+    }
+    Ok(())
 }

@@ -18,14 +18,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use jepsen::transport::Transport;
-use jepsen::workload::RunState;
 use node::stream::{StreamName, group_of};
 use rand::RngExt;
 use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 
 use crate::actor::{Begins, Feature};
-use crate::execution::Context;
+use crate::execution::{Context, DEADLINE};
+use crate::liveness::Needs;
 use crate::transport::SimTransport;
 use model::StreamModel;
 
@@ -44,11 +44,6 @@ const PACE: Duration = Duration::from_millis(200);
 /// How long data stays in the journal, with the settings of `lifecycle`.
 const TIERED_WITHIN: Duration = Duration::from_secs(5);
 
-const DEADLINE: Duration = Duration::from_secs(4);
-
-/// How often a request is sent to a cluster without faults: a connection may have died during the faults.
-const ATTEMPTS: usize = 3;
-
 pub(crate) static FEATURE: Feature = Feature {
     begins: Begins::First,
     ..Feature::new("ledger", |context| Box::new(Ledger::new(context)))
@@ -57,7 +52,7 @@ pub(crate) static FEATURE: Feature = Feature {
 /// See the [module](self).
 struct Ledger {
     cluster: Cluster,
-    state: RunState,
+    context: Context,
     transport: Arc<SimTransport>,
     streams: [StreamModel; RECORD_LENS.len()],
     /// The body of each response, by request target and `ETag`.
@@ -111,7 +106,7 @@ impl Actor for Ledger {
 
     /// Appends and reads until the run is stopped.
     async fn run(&mut self) -> Result<(), Violation> {
-        let (state, mut rng) = (self.state.clone(), self.cluster.random_stream("ledger"));
+        let (state, mut rng) = (self.context.state.clone(), self.cluster.random_stream("ledger"));
         while !state.is_stopped() {
             let stream = rng.random_range(0..RECORD_LENS.len());
             self.append(rng.random_range(0..state.nodes), stream).await;
@@ -126,11 +121,11 @@ impl Actor for Ledger {
 
     /// Every node must serve every stream.
     async fn finish(&mut self) -> Result<(), Violation> {
-        // The cluster has not converged, or may have no quorum, which is reported.
-        if self.cluster.unfinished_operation().is_some() || self.cluster.may_have_diverged() {
+        // No read can be judged, which `read` has counted.
+        if self.cluster.may_have_diverged() {
             return Ok(());
         }
-        for node in self.state.present_nodes() {
+        for node in self.context.state.present_nodes() {
             for stream in 0..RECORD_LENS.len() {
                 self.expect_read(node, stream).await?;
             }
@@ -143,8 +138,8 @@ impl Ledger {
     fn new(context: Context) -> Self {
         Self {
             transport: context.transport(),
-            cluster: context.cluster,
-            state: context.state,
+            cluster: context.cluster.clone(),
+            context,
             streams: Default::default(),
             tagged: BTreeMap::new(),
             rollbacks: 0,
@@ -152,15 +147,14 @@ impl Ledger {
     }
 
     async fn expect_read(&mut self, node: usize, stream: usize) -> Result<(), Violation> {
-        for _ in 0..ATTEMPTS {
-            if self.read(node, stream).await? {
-                return Ok(());
+        let mut attempts = self.context.attempts();
+        while !self.read(node, stream).await? {
+            let failure = Violation::new(INTACT, format!("n{} does not serve {}", node + 1, name(stream)));
+            if !attempts.retry(Needs::SERVICE, failure).await? {
+                break;
             }
         }
-        Err(Violation::new(
-            INTACT,
-            format!("n{} does not serve {}", node + 1, name(stream)),
-        ))
+        Ok(())
     }
 
     async fn append(&mut self, node: usize, stream: usize) {

@@ -1,4 +1,4 @@
-//! Which requests must succeed, and why the others may fail.
+//! What each request of a history needs, and so whether it must succeed.
 
 use std::ops::Range;
 
@@ -13,24 +13,14 @@ use sim::cluster::Exemption;
 
 use super::Liveness;
 use super::impairments::{any_overlaps, overlap};
-use super::outages::Outages;
+use super::rule::{CLEANUP, Groups, Needs, Nodes, unless};
 use super::timing::MS;
 use crate::execution::DEADLINE;
 use crate::fault_scope::Kind;
 use crate::finding::nanos;
 
-/// How long an interrupted fork or deletion of a bucket can block other requests.
-const CLEANUP: u64 = 5000 * MS;
-
-/// The longest pause between two attempts to repair a record.
-const REPAIR_BACKOFF: u64 = 8000 * MS;
-
 /// How long after its start a node may lack the revocations: 2 s, and an exchange with a silent peer before and after them.
 const REVOCATIONS_WAIT: u64 = 6500 * MS;
-
-fn unless(applies: bool, exemption: Exemption) -> Result<(), Exemption> {
-    if applies { Err(exemption) } else { Ok(()) }
-}
 
 fn period_of(event: &Event) -> Range<u64> {
     event.invoked.ns..event.returned.map_or(u64::MAX, |at| at.ns)
@@ -43,30 +33,33 @@ impl Liveness {
     /// Why it may fail.
     pub(crate) fn guarantee(&self, event: &Event) -> Result<(), Exemption> {
         let (node, period) = (self.node_of(event), period_of(event));
+        self.is_due(self.needs_of(event), &period)?;
+        let is_stale = self.may_be_stale_connection(event, node);
+        unless(is_stale, Exemption::RequestOnStaleConnection)
+    }
+
+    fn needs_of(&self, event: &Event) -> Needs {
+        let node = self.node_of(event);
         // A local read from an offset that the replica lacks waits for the leader. In a spread cluster the replica may be on another node.
         let is_local = matches!(&event.op, Op::Read(read) if read.local && read.live.is_none() && read.from == "-1");
-        let is_local = is_local && self.has_all_replicas(&period);
-        self.check_node(node, &period, |kind| {
-            !is_local || !matches!(kind, Kind::Partitioned | Kind::PeerLinks)
-        })?;
-        unless(
-            self.may_be_stale_connection(event, node),
-            Exemption::RequestOnStaleConnection,
-        )?;
-        if !matches!(event.op, Op::Head | Op::Append(_)) {
-            self.check_repairs(&period)?;
-        }
-        let Some(group) = self.only_group(event) else {
-            return self.guarantee_across_groups(event, node, &period);
+        let is_local = is_local && self.has_all_replicas(&period_of(event));
+        let mut needs = Needs {
+            nodes: if is_local { Nodes::Local(node) } else { Nodes::One(node) },
+            repairs: !matches!(event.op, Op::Head | Op::Append(_)),
+            ..Needs::node(node)
         };
-        if self.needs_object_store(event) {
-            self.check_object_store(&period)?;
-            self.check_clocks(&period)?;
+        if let Some(group) = self.only_group(event) {
+            needs.groups = if is_local { Groups::None } else { Groups::One(group) };
+            needs.object_store = self.needs_object_store(event);
+            needs.clocks = needs.object_store;
+        } else {
+            let is_in_bucket = event.stream.contains('/') || matches!(event.op, Op::Bucket(_));
+            let is_shared = is_in_bucket || event.stream.starts_with("tree-");
+            needs.groups = Groups::All(if is_shared { CLEANUP } else { 0 });
+            // The deadlines of forks and uploads, and the grace period of objects, depend on the wall clock.
+            needs.clocks = self.is_tiered() || !matches!(&event.op, Op::Create(_) | Op::Delete | Op::Bucket(_));
         }
-        match is_local {
-            true => Ok(()),
-            false => self.guarantee_in(group, node, &period),
-        }
+        needs
     }
 
     /// Whether a request that may fail must still get a response before its client times out, because its node is bound by
@@ -85,11 +78,7 @@ impl Liveness {
             && !self.may_wait_for_revocations(event)
             && !self.is_redirected()
             && self.request_deadline() + self.timing.slack < nanos(DEADLINE)
-            && self
-                .check_node(node, &period, |kind| {
-                    !matches!(kind, Kind::Partitioned | Kind::PeerLinks)
-                })
-                .is_ok()
+            && self.check_nodes(Nodes::Local(node), &period).is_ok()
             && !self.may_be_stale_connection(event, node)
     }
 
@@ -110,15 +99,14 @@ impl Liveness {
         let restarts = downtimes().filter(|it| it.from_ns < period.start).count();
         // Data that is due during the read may have been on its way before it began.
         let period = period.start.saturating_sub(NEWS_NS)..period.end;
-        let is_local_fault = |kind| !matches!(kind, Kind::Partitioned | Kind::PeerLinks);
         ReadConditions {
             // The read floor keeps a process from going back, whichever replicas it asks.
             process: Some((node, restarts)),
             reaches_replica: self.has_all_replicas(&period)
                 && !self.is_tiered()
-                && self.check_node(node, &period, is_local_fault).is_ok()
-                && self.check_repairs(&period).is_ok(),
-            reaches_leader: self.check_undisturbed(node, &period).is_ok()
+                && self.check_nodes(Nodes::Local(node), &period).is_ok()
+                && self.check_repairs(Nodes::Local(node), &period).is_ok(),
+            reaches_leader: self.is_due(Needs::node(node), &period).is_ok()
                 && !any_overlaps(&self.impairments.slow_indexes, &period)
                 && !self.may_mirror_impaired_replica(&period),
         }
@@ -129,12 +117,12 @@ impl Liveness {
         !self.shape.is_spread() && self.impairments.ordered_from_ns.is_none_or(|at_ns| at_ns > period.end)
     }
 
-    fn request_deadline(&self) -> u64 {
+    pub(super) fn request_deadline(&self) -> u64 {
         nanos(self.shape.config.http.request_deadline)
     }
 
     fn may_stall_body(&self, period: &Range<u64>) -> bool {
-        !self.has_all_replicas(period) || self.is_tiered() || self.check_repairs(period).is_err()
+        !self.has_all_replicas(period) || self.is_tiered() || self.check_repairs(Nodes::Every, period).is_err()
     }
 
     /// Whether a live read may wait for a replica on another node that has neither new data nor closed its connections.
@@ -144,76 +132,16 @@ impl Liveness {
         !self.has_all_replicas(period) && impaired.any(|it| !refuses(it.kind))
     }
 
-    /// Checks that no fault can affect any request to a node.
-    pub(super) fn check_undisturbed(&self, node: u32, period: &Range<u64>) -> Result<(), Exemption> {
-        self.check_node(node, period, |_| true)?;
-        self.check_all_groups(node, period, CLEANUP)?;
-        self.check_repairs(period)?;
-        self.check_object_store(period)?;
-        self.check_clocks(period)
-    }
-
     fn node_of(&self, event: &Event) -> u32 {
         self.health.receiver(event.node as u32 + 1, event.invoked.ns)
     }
 
-    fn is_redirected(&self) -> bool {
+    pub(super) fn is_redirected(&self) -> bool {
         self.shape.config.http.write_routing == WriteRouting::Redirect
     }
 
-    fn check_node(&self, node: u32, period: &Range<u64>, affects: impl Fn(Kind) -> bool) -> Result<(), Exemption> {
-        if let Some((_, exemption)) = self.impairments.cluster.iter().find(|(it, _)| overlap(it, period)) {
-            return Err(*exemption);
-        }
-        let own = || self.impairments.during(period.clone()).filter(|it| it.node == node);
-        unless(own().any(|it| it.kind == Kind::Absent), Exemption::RequestToSpareNode)?;
-        let mut muted = self.impairments.clients.iter();
-        let is_muted = muted.any(|(muted, it)| overlap(it, period) && (*muted == node || self.is_redirected()));
-        unless(
-            is_muted || own().any(|it| affects(it.kind)),
-            Exemption::RequestToImpairedNode,
-        )
-    }
-
-    fn check_repairs(&self, period: &Range<u64>) -> Result<(), Exemption> {
-        let Some(from_ns) = self.impairments.corrupt_from_ns.filter(|at_ns| *at_ns < period.end) else {
-            return Ok(());
-        };
-        let attempts = period.start.saturating_sub(REPAIR_BACKOFF).max(from_ns)..period.end;
-        unless(
-            self.impairments.during(attempts).next().is_some(),
-            Exemption::RequestNeedsRepair,
-        )
-    }
-
-    fn check_object_store(&self, period: &Range<u64>) -> Result<(), Exemption> {
-        unless(
-            any_overlaps(&self.impairments.object_store, period),
-            Exemption::RequestNeedsObjectStore,
-        )
-    }
-
-    fn check_clocks(&self, period: &Range<u64>) -> Result<(), Exemption> {
-        unless(
-            any_overlaps(&self.impairments.clocks, period),
-            Exemption::RequestNeedsClocks,
-        )
-    }
-
-    /// Checks that no group has had an outage during a request, or within `settling` before it.
-    fn check_all_groups(&self, node: u32, period: &Range<u64>, settling: u64) -> Result<(), Exemption> {
-        unless(
-            any_overlaps(&self.impairments.quorum_losses, period),
-            Exemption::RequestWithoutQuorum,
-        )?;
-        let settled = period.start.saturating_sub(settling)..period.end;
-        let mut outages = self.outages.iter().flat_map(Outages::all);
-        let is_affected = outages.any(|outage| overlap(outage, &settled) || self.affects(outage, node, period));
-        unless(is_affected, Exemption::RequestAcrossGroups)
-    }
-
     /// The group of a request that needs no other. Forks, snapshots, and requests in named buckets may need any.
-    fn only_group(&self, event: &Event) -> Option<&Outages> {
+    fn only_group(&self, event: &Event) -> Option<usize> {
         let is_plain = match &event.op {
             Op::Append(_) | Op::Head => true,
             Op::Read(read) => !read.bootstrap,
@@ -223,57 +151,7 @@ impl Liveness {
             return None;
         }
         let name = StreamName::flat(&event.stream).ok()?;
-        self.outages.get(group_of(&name, self.shape.groups).0 as usize)
-    }
-
-    fn guarantee_across_groups(&self, event: &Event, node: u32, period: &Range<u64>) -> Result<(), Exemption> {
-        let is_in_bucket = event.stream.contains('/') || matches!(event.op, Op::Bucket(_));
-        let is_shared = is_in_bucket || event.stream.starts_with("tree-");
-        self.check_all_groups(node, period, if is_shared { CLEANUP } else { 0 })?;
-        self.check_object_store(period)?;
-        // The deadlines of forks and uploads, and the grace period of objects, depend on the wall clock.
-        if self.is_tiered() || !matches!(&event.op, Op::Create(_) | Op::Delete | Op::Bucket(_)) {
-            self.check_clocks(period)?;
-        }
-        Ok(())
-    }
-
-    fn guarantee_in(&self, group: &Outages, node: u32, period: &Range<u64>) -> Result<(), Exemption> {
-        unless(
-            any_overlaps(&self.impairments.quorum_losses, period),
-            Exemption::RequestWithoutQuorum,
-        )?;
-        let has_outage = group.periods.iter().any(|outage| self.affects(outage, node, period));
-        unless(has_outage, Exemption::RequestWithoutLeader)?;
-        let mut from_ns = period.start;
-        for failover in group
-            .failovers
-            .iter()
-            .filter(|it| self.affects(&it.period, node, period))
-        {
-            // Once the followers know that the leader's process has ended, requests wait for the election, unless they are redirected.
-            let waits = matches!(failover.kind, Kind::Stopped | Kind::Crashed)
-                && self.timing.refuses_connections
-                && !self.is_redirected();
-            let is_early = period.start <= failover.period.start + self.timing.slack;
-            unless(!waits || is_early, Exemption::RequestDuringFailover)?;
-            from_ns = from_ns.max(failover.period.end);
-        }
-        // The request may time out during the election.
-        let timeout_ns = period.start + nanos(DEADLINE).min(self.request_deadline());
-        unless(
-            from_ns > period.start && from_ns.saturating_add(self.timing.response()) >= timeout_ns,
-            Exemption::RequestDuringFailover,
-        )
-    }
-
-    /// Whether an outage, which lasts for each node until it has caught up, overlaps a request to this node.
-    fn affects(&self, outage: &Range<u64>, node: u32, period: &Range<u64>) -> bool {
-        outage.start <= period.end
-            && period.start
-                <= self
-                    .impairments
-                    .caught_up_after(&self.health, node, outage.end, &self.timing)
+        Some(group_of(&name, self.shape.groups).index())
     }
 
     /// Whether the cluster has an object store, or may get one.

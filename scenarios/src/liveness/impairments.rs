@@ -50,6 +50,16 @@ pub(super) struct Impairment {
     pub(super) kind: Kind,
     pub(super) period: Range<u64>,
     pub(super) healed_ns: u64,
+    /// Whether it still applied at the last observation.
+    is_ongoing: bool,
+}
+
+impl Impairment {
+    /// Whether the node stays down or out of the cluster, and the others have had time to notice that.
+    pub(super) fn has_departed(&self, at_ns: u64) -> bool {
+        let is_gone = matches!(self.kind, Kind::Stopped | Kind::Crashed | Kind::Absent);
+        is_gone && self.is_ongoing && self.period.start + SETTLING < at_ns
+    }
 }
 
 /// A node that has not caught up in time.
@@ -79,12 +89,18 @@ pub(super) struct Impairments {
     pub(super) stragglers: Vec<Straggler>,
     /// The periods in which anything may delay catch-up or an election, by their beginning. No running node can extend them.
     disturbances: Vec<Range<u64>>,
+    /// The time of the last observation.
+    observed_ns: u64,
 }
 
 impl Impairments {
     /// The faults have resolved targets. Nothing is guaranteed from `until_ns` on.
     pub(super) fn of(faults: &[(u64, Fault)], health: &Health, shape: &Shape, timing: &Timing, until_ns: u64) -> Self {
-        let mut all = Self::default();
+        let last_states = health.nodes.values().filter_map(|states| states.last());
+        let mut all = Self {
+            observed_ns: last_states.map(|(at_ns, _)| *at_ns).max().unwrap_or(0),
+            ..Self::default()
+        };
         let mut faults = [faults, &health.actions].concat();
         faults.sort_by_key(|(at_ns, _)| *at_ns);
         for (number, (at_ns, fault)) in faults.iter().enumerate() {
@@ -118,6 +134,7 @@ impl Impairments {
             kind,
             period: fault.start..fault.end.saturating_add(settling),
             healed_ns: fault.end,
+            is_ongoing: fault.end > self.observed_ns,
         });
     }
 
@@ -224,11 +241,6 @@ impl Impairments {
             }
         }
         from_ns.saturating_add(length)
-    }
-
-    /// Whether no fault can have delayed background work.
-    pub(super) fn is_quiet(&self, period: &Range<u64>) -> bool {
-        !any_overlaps(&self.disturbances, period) && self.during(period.clone()).next().is_none()
     }
 
     fn add_quorum_losses(&mut self, health: &Health) {

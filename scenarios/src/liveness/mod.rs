@@ -1,13 +1,14 @@
-//! Liveness during faults: which requests must succeed, and whether nodes fail over and catch up in time.
+//! Liveness: when progress is due, and whether nodes fail over and catch up in time.
 //!
-//! A request has a guarantee if, while it is in flight, its node is healthy, and each group that it needs has a healthy quorum and a
-//! healthy leader.
+//! For example, a request must succeed if, while it is in flight, its node is healthy, and each group that it needs has
+//! a healthy quorum and a healthy leader.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `impairments` | which nodes are impaired, and for how long |
 //! | `outages` | when a group has no healthy leader |
-//! | `guarantees` | which requests must succeed |
+//! | `rule` | when progress is due |
+//! | `guarantees` | what each request needs |
 //! | `causes` | which repairs and membership changes the faults explain |
 //! | `timing` | the time limits |
 
@@ -15,6 +16,7 @@ mod causes;
 mod guarantees;
 mod impairments;
 mod outages;
+mod rule;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -27,12 +29,13 @@ use jepsen::context::Context;
 use jepsen::history::{Ending, Event, History, node_name};
 use jepsen::verdict::{CheckResult, Verdict};
 use net::serve::CallErrorKind;
-use sim::cluster::{Health, Shape};
+use sim::cluster::{Cluster, Exemption, Health, Shape};
 use sim::fault::Fault;
 
 pub(crate) use self::causes::false_corruption_report;
 use self::impairments::{Impairments, Straggler, overlap};
 use self::outages::Outages;
+pub(crate) use self::rule::{Needs, Transitions};
 use self::timing::MS;
 pub(crate) use self::timing::Timing;
 use crate::finding::{Excuse, Finding};
@@ -46,19 +49,33 @@ const CATCH_UP_LIVENESS: &str = "catch-up-liveness";
 /// The property that a request gets a response within `http.request_deadline`, even without a leader.
 const REQUEST_DEADLINE: &str = "request-deadline";
 
-/// The guarantees of a finished run.
+/// Whether the client of a request has given up waiting.
+pub(crate) fn has_timed_out(event: &Event) -> bool {
+    matches!(&event.ending, Ending::Unknown(why) if why.starts_with(&CallErrorKind::Deadline.to_string()))
+}
+
+/// The guarantees of a run, up to its last observation.
 pub(crate) struct Liveness {
     shape: Shape,
     timing: Timing,
     health: Health,
     impairments: Impairments,
+    transitions: Transitions,
     /// By group.
     outages: Vec<Outages>,
 }
 
 impl Liveness {
     /// Nothing is guaranteed from `until_ns` on.
-    pub(crate) fn new(shape: &Shape, timing: Timing, faults: &[(u64, Fault)], health: Health, until_ns: u64) -> Self {
+    pub(crate) fn of(cluster: &Cluster, timing: Timing, transitions: Transitions, until_ns: u64) -> Self {
+        let faults = cluster.injected_faults();
+        Self {
+            transitions,
+            ..Self::new(cluster.shape(), timing, &faults, cluster.health(), until_ns)
+        }
+    }
+
+    fn new(shape: &Shape, timing: Timing, faults: &[(u64, Fault)], health: Health, until_ns: u64) -> Self {
         let impairments = Impairments::of(faults, &health, shape, &timing, until_ns);
         let outages = (0..shape.groups).map(|group| Outages::of(group, shape, &health, &impairments, &timing));
         Self {
@@ -67,6 +84,7 @@ impl Liveness {
             timing,
             health,
             impairments,
+            transitions: Transitions::default(),
         }
     }
 
@@ -94,21 +112,16 @@ impl Liveness {
         })
     }
 
-    /// Whether a fault explains a finding.
-    pub(crate) fn excuses(&self, Finding { period, excuse, .. }: &Finding) -> bool {
-        let is_disturbed = |id| {
-            self.check_undisturbed(self.health.receiver(id, period.start), period)
-                .is_err()
+    /// The obstacle that explains a finding, if there is one.
+    pub(crate) fn explain(&self, Finding { period, excuse, .. }: &Finding) -> Option<Exemption> {
+        let Excuse::UnlessDue(mut needs) = *excuse else {
+            return None;
         };
-        match *excuse {
-            Excuse::Never => false,
-            Excuse::FaultsOfRequestsTo(id) => is_disturbed(id),
-            Excuse::ElectionsOrFaultsOfRequestsTo(id) => is_disturbed(id) || self.has_election_near(period),
-            Excuse::AnyFault => {
-                let is_corrupt = self.impairments.corrupt_from_ns.is_some_and(|at_ns| at_ns < period.end);
-                is_corrupt || !self.impairments.is_quiet(period) || is_disturbed(1) || self.has_election_near(period)
-            }
+        // A client knows only the machine, whose requests another one may have received.
+        if let rule::Nodes::One(id) = &mut needs.nodes {
+            *id = self.health.receiver(*id, period.start);
         }
+        self.is_due(needs, period).err()
     }
 
     /// How many failovers had a time limit.
@@ -123,11 +136,6 @@ impl Liveness {
         elections.any(|(_, at_ns)| period.contains(&at_ns))
     }
 
-    /// The same, or just after it.
-    fn has_election_near(&self, period: &Range<u64>) -> bool {
-        self.has_election(&(period.start..period.end + self.timing.response()))
-    }
-
     /// Whether no leader was elected during a request or just before it, and no group has had an outage.
     fn has_stable_leader(&self, event: &Event) -> bool {
         let period = event.invoked.ns..event.returned.map_or(u64::MAX, |at| at.ns);
@@ -137,13 +145,11 @@ impl Liveness {
     }
 
     fn check_deadlines(&self, history: &History) -> Verdict {
-        let timeout = CallErrorKind::Deadline.to_string();
-        let has_timed_out = |event: &&Event| matches!(&event.ending, Ending::Unknown(why) if why.starts_with(&timeout));
         let Some(event) = history
             .events
             .iter()
             .chain(&history.forks)
-            .filter(has_timed_out)
+            .filter(|event| has_timed_out(event))
             .find(|event| self.must_get_response(event))
         else {
             return Verdict::Holds;

@@ -1,6 +1,7 @@
 //! Three nodes and one group, in which n1 leads until a fault at 10 s.
 
 use jepsen::history::{Ending, Op, Read, Refusal, Timestamp};
+use node::stream::LOG_FORMAT;
 use sim::cluster::{Downtime, Exit, NodeState, Term};
 
 use super::timing::OBSERVATION;
@@ -69,6 +70,75 @@ fn head(node: usize, at_ms: u64, took_ms: u64) -> Event {
 /// Whether a `HEAD` to the node with this id must succeed.
 fn must_succeed(liveness: &Liveness, node: usize, at_ms: u64) -> bool {
     liveness.guarantee(&head(node, at_ms, 10)).is_ok()
+}
+
+/// The obstacle at this time.
+fn obstacle(run: &Liveness, needs: Needs, at_ms: u64) -> Option<Exemption> {
+    run.is_due(needs, &(at_ms * MS..at_ms * MS)).err()
+}
+
+#[test]
+fn a_dead_member_holds_up_an_upgrade_and_what_needs_it_but_no_other_work() {
+    let mut run = liveness(&[(10_000, "crash n3")], None);
+    run.transitions.observe(0..80_000 * MS, false, 4);
+    let copying = Needs::SERVICE.with_log_format(LOG_FORMAT);
+    assert_eq!(obstacle(&run, copying, 70_000), Some(Exemption::ActorDuringUpgrade));
+    assert_eq!(
+        obstacle(&run, Needs::EVERY_NODE, 70_000),
+        Some(Exemption::RequestToImpairedNode)
+    );
+    assert_eq!(
+        obstacle(&run, Needs::SERVICE, 11_000),
+        Some(Exemption::RequestToImpairedNode)
+    );
+    assert_eq!(obstacle(&run, Needs::SERVICE, 70_000), None);
+}
+
+#[test]
+fn progress_is_due_soon_after_an_upgrade_but_not_at_once() {
+    let mut run = liveness(&[], None);
+    run.transitions.observe(0..20_000 * MS, false, 4);
+    run.transitions.observe(20_000 * MS..80_000 * MS, false, LOG_FORMAT);
+    let needs = Needs::SERVICE.with_log_format(LOG_FORMAT);
+    assert_eq!(obstacle(&run, needs, 21_000), Some(Exemption::ActorDuringUpgrade));
+    assert_eq!(obstacle(&run, needs, 26_000), None);
+}
+
+#[test]
+fn progress_is_due_soon_after_a_restore_but_not_at_once() {
+    let run = with_health(&[], Some(19_900), |health| {
+        health.rollbacks.push(10_000 * MS..20_000 * MS)
+    });
+    assert_eq!(
+        obstacle(&run, Needs::SERVICE, 20_200),
+        Some(Exemption::RequestAfterDataLoss)
+    );
+    assert_eq!(
+        obstacle(&run, Needs::SERVICE, 22_000),
+        Some(Exemption::RequestWithoutLeader)
+    );
+    assert_eq!(obstacle(&run, Needs::SERVICE, 26_000), None);
+}
+
+#[test]
+fn a_drain_postpones_deadlines_but_excuses_no_request() {
+    let mut run = liveness(&[(10_000, "drain-and-activate n1")], None);
+    run.transitions.observe(10_000 * MS..20_000 * MS, true, LOG_FORMAT);
+    for (at_ms, is_postponed) in [(9000, false), (15_000, true), (21_000, true), (26_000, false)] {
+        let expected = is_postponed.then_some(Exemption::SlowOperation);
+        assert_eq!(obstacle(&run, Needs::SERVICE, at_ms), expected, "at {at_ms} ms");
+        assert!(must_succeed(&run, 1, at_ms), "at {at_ms} ms");
+    }
+}
+
+#[test]
+fn an_election_without_a_fault_postpones_no_deadline() {
+    let run = liveness(&[], Some(10_000));
+    assert_eq!(obstacle(&run, Needs::SERVICE, 10_000), None);
+    assert_eq!(
+        obstacle(&run, Needs::UNDISTURBED, 10_000),
+        Some(Exemption::RequestWithoutLeader)
+    );
 }
 
 #[test]

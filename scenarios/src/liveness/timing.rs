@@ -45,6 +45,7 @@ const PROCESSING: Duration = Duration::from_millis(150);
 const RETRIES: Duration = Duration::from_millis(400);
 
 /// The time limits of a run.
+#[derive(Clone)]
 pub(crate) struct Timing {
     raft: Raft,
     nodes: u32,

@@ -26,6 +26,7 @@ use sim::cluster::{Cluster, Exemption};
 use self::signatures::Signatures;
 use crate::actor::{Actor::JobAttempts, Feature};
 use crate::execution::{Context, DEADLINE, STOPS_WITHIN};
+use crate::liveness::Needs;
 use crate::transport::SimTransport;
 
 /// The properties that need a cluster which makes progress.
@@ -104,7 +105,10 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
     let signatures = signatures.since_last_rollback(&cluster);
     results.push(signatures.check(&*transport, &state, deadline).await);
     // A cluster that has not converged cannot deliver its wakes, and that is reported as its cause.
-    results.retain(|result| context.has_converged() || !NEED_PROGRESS.contains(&result.law.as_str()));
+    results.retain(|result| {
+        let lacks_progress = NEED_PROGRESS.contains(&result.law.as_str()) && !result.verdict.passes();
+        !lacks_progress || context.has_converged() && !context.excuses(Needs::SERVICE)
+    });
     context.add_results(results);
     context.cover(|coverage| {
         coverage.completed_wakes = history.completed_wakes() as u64;

@@ -25,23 +25,20 @@ use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{Request, Response, StatusCode};
 use jepsen::transport::{Transport, TransportError};
-use jepsen::workload::RunState;
 use net::rng::RngStream;
 use node::access::Rules;
 use node::stream::{LOG_FORMAT, LOG_FORMAT_POOLS};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use sim::actor::{Actor, Violation};
-use sim::cluster::{Cluster, Exemption, access::USER};
+use sim::cluster::{Cluster, access::USER};
 
 pub(crate) use rules::{are_configured, configure};
 
 use crate::actor::Feature;
-use crate::execution::Context;
+use crate::execution::{Context, DEADLINE};
+use crate::liveness::Needs;
 use crate::transport::SimTransport;
-
-/// The timeout of a request. It is short, so that a fault does not hold up the checks for long.
-const DEADLINE: Duration = Duration::from_secs(2);
 
 pub(crate) static FEATURE: Feature = Feature {
     // The final checks are a few hundred sequential requests, and over slow links most take up to half a second.
@@ -53,12 +50,9 @@ pub(crate) static FEATURE: Feature = Feature {
 /// The shortest pause between two checks.
 const PACE: Duration = Duration::from_millis(100);
 
-/// How often a check is tried on a cluster without faults: a connection may have died during the faults.
-const ATTEMPTS: usize = 3;
-
 /// Why a check did not pass.
 enum CheckError {
-    /// A fault prevented it.
+    /// A fault prevented it. The transport judges whether a request was allowed to fail.
     Inconclusive(String),
     Violation(String),
 }
@@ -101,14 +95,12 @@ impl Check {
 
 /// See the [module](self).
 struct Tenants {
-    state: RunState,
+    context: Context,
     /// Each check, and whether its last attempt has passed.
     checks: [(Check, bool); Check::ALL.len()],
     cluster: Cluster,
     transport: Arc<SimTransport>,
     rng: RngStream,
-    /// The timeout of [`Tenants::call`].
-    deadline: Duration,
     /// How many buckets and tokens were named.
     names: usize,
     /// The node of the current check.
@@ -171,17 +163,15 @@ fn retry_after(response: &Response<Bytes>) -> CheckResult<Duration> {
 impl Actor for Tenants {
     /// Runs the checks in random order on random nodes until the run is stopped.
     async fn run(&mut self) -> Result<(), Violation> {
-        let (state, mut checks) = (self.state.clone(), self.checks);
+        let (state, mut checks) = (self.context.state.clone(), self.checks);
         while !state.is_stopped() {
             checks.shuffle(&mut self.rng);
             for (check, has_passed) in checks.iter_mut().take_while(|_| !state.is_stopped()) {
                 self.choose_next_node();
                 let checked = self.check(*check).await;
                 *has_passed = checked.is_ok();
-                match checked {
-                    Ok(()) => {}
-                    Err(CheckError::Inconclusive(_)) => self.cluster.exempt(Exemption::AccessCheckInterrupted),
-                    Err(CheckError::Violation(reason)) => return Err(self.failure(*check, &reason)),
+                if let Err(CheckError::Violation(reason)) = checked {
+                    return Err(self.failure(*check, &reason));
                 }
                 self.cluster.sleep(self.rng.random_range(PACE..PACE * 8)).await;
             }
@@ -192,8 +182,6 @@ impl Actor for Tenants {
 
     /// Each check whose last attempt was interrupted must be conclusive.
     async fn finish(&mut self) -> Result<(), Violation> {
-        // A timeout now fails the run, and over slow links the creation of a subscription takes about two seconds.
-        self.deadline = DEADLINE * 2;
         for (check, _) in self.checks.into_iter().filter(|(_, has_passed)| !has_passed) {
             self.check_conclusively(check).await?;
         }
@@ -208,36 +196,32 @@ impl Tenants {
             node: rng.random_range(0..context.cluster.shape().nodes as usize),
             // They count their requests and bytes, which the variations would change.
             transport: context.plain_transport(SimTransport::reporting_errors),
-            cluster: context.cluster,
-            state: context.state,
+            cluster: context.cluster.clone(),
+            context,
             checks: Check::ALL.map(|check| (check, false)),
             rng,
-            deadline: DEADLINE,
             names: 0,
             subscriptions: Vec::new(),
         }
     }
 
     async fn check_conclusively(&mut self, check: Check) -> Result<(), Violation> {
-        let mut attempt = 1;
+        let (mut attempts, needs) = (self.context.attempts(), Needs::SERVICE.with_log_format(LOG_FORMAT));
         self.choose_next_node();
         loop {
-            match self.check(check).await {
+            let reason = match self.check(check).await {
                 Ok(()) => return Ok(()),
-                Err(CheckError::Inconclusive(_)) if self.cluster.log_format() < LOG_FORMAT => {
-                    self.cluster.exempt(Exemption::ActorDuringUpgrade);
-                    return Ok(());
-                }
-                Err(CheckError::Inconclusive(_)) if attempt < ATTEMPTS => attempt += 1,
-                Err(CheckError::Inconclusive(reason) | CheckError::Violation(reason)) => {
-                    return Err(self.failure(check, &reason));
-                }
+                Err(CheckError::Violation(reason)) => return Err(self.failure(check, &reason)),
+                Err(CheckError::Inconclusive(reason)) => reason,
+            };
+            if !attempts.retry(needs, self.failure(check, &reason)).await? {
+                return Ok(());
             }
         }
     }
 
     async fn check(&mut self, check: Check) -> CheckResult {
-        let era = self.cluster.rollbacks().len();
+        let era = self.context.era();
         let checked = match check {
             Check::RevokedWorker | Check::SubscriptionQuota if self.cluster.log_format() < LOG_FORMAT_POOLS => {
                 Err(CheckError::Inconclusive("the upgrade is unfinished".to_owned()))
@@ -251,7 +235,7 @@ impl Tenants {
             Check::RevokedWorker => self.check_revoked_worker().await,
             Check::SubscriptionQuota => self.check_subscription_quota().await,
         };
-        match self.cluster.rollbacks().len() == era {
+        match self.context.era() == era {
             true => checked,
             false => Err(CheckError::Inconclusive("the cluster was rolled back".to_owned())),
         }
@@ -324,7 +308,7 @@ impl Tenants {
     /// Sends a request to the current node. A timeout or a 5xx response is inconclusive.
     async fn call(&self, request: Request<Bytes>) -> CheckResult<Response<Bytes>> {
         let line = format!("{} {}", request.method(), request.uri());
-        conclusive(&line, self.transport.call(self.node, request, self.deadline).await)
+        conclusive(&line, self.transport.call(self.node, request, DEADLINE).await)
     }
 
     /// The same without the body of the response.

@@ -9,12 +9,12 @@ use node_transfer::archive::{Archive, ArchiveWriter, MemoryArchive};
 use node_transfer::backup::{Moment, Undo, UndoRequest};
 use node_transfer::{Failure, Remote, Selection, ServerSource, Transfer};
 use sim::actor::Violation;
-use sim::cluster::Exemption;
 use sim::cluster::access::READER;
 
 use super::round::{Kind, Round};
 use super::{COMPLETION, COPIER, INTERRUPTED, client::Connection};
 use crate::finding::{Excuse, Finding};
+use crate::liveness::Needs;
 
 /// Longer than any run.
 pub(super) const UNLIMITED_MS: u64 = 3_600_000;
@@ -50,7 +50,7 @@ impl Round {
         }
         let is_backed_up = cluster.check_backup_on_request().await;
         let Some((config, cold, id)) = cluster.backup_since(since_ms).await.filter(|_| is_backed_up) else {
-            cluster.exempt(Exemption::UndoWithoutBackup);
+            // An operator whose backup does not cover the deletion imports an export instead.
             return Ok(None);
         };
         let request = UndoRequest {
@@ -113,7 +113,7 @@ impl Round {
                     property: COMPLETION,
                     because: format!("{:?} of {}: {:?}", self.kind, self.source, client.notices.borrow()),
                     period: began_ns..client.transport.now_ns(),
-                    excuse: Excuse::AnyFault,
+                    excuse: Excuse::UnlessDue(Needs::UNDISTURBED),
                 });
             }
             None => client.context.count(INTERRUPTED),

@@ -27,7 +27,7 @@ use sim::cluster::{Exemption, access};
 use self::client::Client;
 use self::round::{Kind, Round};
 use crate::actor::Feature;
-use crate::execution::DEADLINE;
+use crate::liveness::Needs;
 
 const FIDELITY: &str = "transfer-fidelity";
 const ISOLATION: &str = "transfer-isolation";
@@ -48,12 +48,17 @@ const RESUMED: &str = "jobs resumed after an undeletion";
 const COPIER: &str = "of the copier";
 
 pub(crate) static FEATURE: Feature = Feature {
-    finishes_within: FINISHES_WITHIN.saturating_add(DEADLINE),
+    finishes_within: FINISHES_WITHIN,
     tokens,
     connections: 25,
     forks: true,
     rare_events: &[INTERRUPTED, COMPARED, UNDONE, RESUMED],
-    ..Feature::new("copier", |context| Box::new(Copier(Rc::new(Client::new(context)))))
+    ..Feature::new("copier", |context| {
+        Box::new(Copier {
+            client: Rc::new(Client::new(context)),
+            subscribed: Vec::new(),
+        })
+    })
 };
 
 /// Only runs with a copier have its token, so that in the others the operator is the last admin, whose revocation must
@@ -69,57 +74,62 @@ fn tokens() -> String {
     token.to_toml()
 }
 
-struct Copier(Rc<Client>);
+struct Copier {
+    client: Rc<Client>,
+    /// The rounds that may have created a subscription.
+    subscribed: Vec<u64>,
+}
 
 #[async_trait(?Send)]
 impl Actor for Copier {
     /// Runs rounds until the run is stopped.
     async fn run(&mut self) -> Result<(), Violation> {
-        let client = &self.0;
-        let give_up = async {
-            while !client.context.state.is_stopped() {
-                client.pause(200..400).await;
-            }
-            client.cluster.sleep(FINISHES_WITHIN).await;
+        let client = &self.client;
+        let needs = Needs::SERVICE.with_log_format(LOG_FORMAT);
+        let overdue = async || {
             let because = format!("the last round does not end: {:?}", client.notices.borrow());
-            Err(Violation::new(COMPLETION, because))
+            Violation::new(COMPLETION, because)
         };
-        rt::race(Box::pin(run_rounds(client)), give_up).await.into_inner()
+        let rounds = run_rounds(client, &mut self.subscribed);
+        client.context.complete(needs, FINISHES_WITHIN, rounds, overdue).await
+    }
+
+    /// Unclaimed wakes would keep the cluster busy. Only now, because a rollback may bring a subscription back.
+    async fn finish(&mut self) -> Result<(), Violation> {
+        for url in self.subscribed.drain(..).map(worker::subscription) {
+            self.client.send(&format!("DELETE {url}"), &[], "").await;
+        }
+        Ok(())
     }
 }
 
-async fn run_rounds(client: &Rc<Client>) -> Result<(), Violation> {
-    let (cluster, first, mut subscribed) = (&client.cluster, client.draw(0..5) as usize, Vec::new());
+async fn run_rounds(client: &Rc<Client>, subscribed: &mut Vec<u64>) -> Result<(), Violation> {
+    let (context, cluster, first) = (&client.context, &client.cluster, client.draw(0..5) as usize);
     for (number, &kind) in (0..).zip(KINDS.iter().cycle().skip(first)) {
         // Long runs have longer pauses, which bounds their cost.
         client.pause(0..100 + 60 * number * number).await;
         if client.context.state.is_stopped() {
             break;
         }
-        let (era, began_ms) = (cluster.rollbacks().len(), client.transport.wall_clock_ms());
-        let is_void = || {
-            let has_jumped = client.transport.wall_clock_ms() > began_ms + JUMP_MAX_MS;
-            cluster.is_restoring() || cluster.rollbacks().len() != era || has_jumped
-        };
+        let began_ms = client.transport.wall_clock_ms();
+        let has_jumped = || client.transport.wall_clock_ms() > began_ms + JUMP_MAX_MS;
         let watch = async {
-            while !is_void() {
+            while !has_jumped() {
                 client.pause(100..200).await;
             }
             Ok(())
         };
         subscribed.extend((kind == Kind::Undelete && cluster.log_format() == LOG_FORMAT).then_some(number));
         let round = Round::new(client.clone(), number, kind);
-        let result = rt::race(watch, round.run(number)).await.into_inner();
-        if !cluster.exempt_if(is_void(), Exemption::TransferAcrossRollback) {
-            result.map_err(|found| Violation {
+        let result = context
+            .within_era(context.era(), rt::race(watch, round.run(number)))
+            .await;
+        if let Some(result) = result.filter(|_| !cluster.exempt_if(has_jumped(), Exemption::RequestNeedsClocks)) {
+            result.into_inner().map_err(|found| Violation {
                 because: format!("{kind:?}: {}; {:?}", found.because, client.notices.borrow()),
                 ..found
             })?;
         }
-    }
-    // Unclaimed wakes would keep the cluster busy. Only now, because a rollback may bring a subscription back.
-    for url in subscribed.into_iter().map(worker::subscription) {
-        client.send(&format!("DELETE {url}"), &[], "").await;
     }
     Ok(())
 }

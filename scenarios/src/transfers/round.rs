@@ -201,18 +201,27 @@ impl Round {
     fn compare(&self, paths: &[&String], source: Option<Value>, copy: Option<Value>) -> Result<(), Violation> {
         let (cluster, mut parts) = (&self.client.cluster, vec!["content"]);
         let is_faithful = self.omitted.borrow().iter().all(|what| what.contains("subscription"));
+        if is_faithful && source.is_some() {
+            self.client.context.count(COMPARED);
+        }
+        let (source, copy) = (source.unwrap_or_default(), copy.unwrap_or_default());
         if is_faithful {
-            if source.is_some() {
-                self.client.context.count(COMPARED);
-            }
             parts.extend(["writers", "boundaries", "public fencing"]);
-            // A destination stores no time that is in its future, and old log formats store none at all.
-            if !cluster.exempt_if(!cluster.has_right_clocks(), Exemption::CopyWithWrongClocks) {
+            // A destination stores its own time instead of one in its future.
+            let times =
+                |stream: &Value| Vec::from_iter(stream["times"].as_array().into_iter().flatten().map(Value::as_u64));
+            let (original, copied) = (times(&source), times(&copy));
+            let is_capped = original != copied
+                && original
+                    .iter()
+                    .zip(&copied)
+                    .all(|(original, copied)| copied <= original);
+            if !cluster.exempt_if(is_capped && !cluster.has_right_clocks(), Exemption::CopyWithWrongClocks) {
                 parts.push("times");
+                // Old log formats store no times.
                 parts.extend(self.is_upgraded.then_some("public read"));
             }
         }
-        let (source, copy) = (source.unwrap_or_default(), copy.unwrap_or_default());
         match parts.into_iter().find(|part| source[part] != copy[part]) {
             Some(part) => self.fail(
                 FIDELITY,
@@ -230,9 +239,11 @@ impl Round {
     async fn expect_unchanged(&self, paths: &[String], before: &[Value], context: &str) -> Result<(), Violation> {
         let mut all = paths.iter().zip(before).zip(self.versions(paths).await);
         match all.find(|((_, before), after)| !before.is_null() && *before != after) {
-            Some(((path, before), after)) => {
-                self.fail(ISOLATION, &[path], format!("{context}: {before} became {after}"))
-            }
+            // A late `PUT` does not change a stream that exists.
+            Some(((path, before), after)) => Err(Violation::new(
+                ISOLATION,
+                format!("{path}: {context}: {before} became {after}"),
+            )),
             None => Ok(()),
         }
     }

@@ -72,8 +72,8 @@ fn a_sweep_counts_exemptions_and_inconclusive_properties() {
     assert_eq!(code, Some(1), "a single node installs no Raft snapshot");
     assert_eq!(totals["inconclusive"]["required-coverage"], 1, "{totals}");
     assert!(
-        totals["exemptions"]["failure-during-faults"].as_u64() > Some(1),
+        totals["exemptions"]["request-to-impaired-node"].as_u64() > Some(1),
         "{totals}"
     );
-    assert_eq!(totals["exemption_seeds"]["failure-during-faults"], 1);
+    assert_eq!(totals["exemption_seeds"]["request-to-impaired-node"], 1);
 }

@@ -46,8 +46,6 @@ exemptions! {
         "After a majority of the disks was corrupted, leases and identities are not checked, and appends may lie behind a lost record.",
     DurabilityDuringRestore "durability-during-restore"
         "During a restore or forced recovery, committed entries are in the backup or on one node, not on a majority.",
-    ConvergenceDuringReplay "convergence-during-replay"
-        "A restore takes a request for each backup file, so a limited time for those does not count towards convergence.",
     ForcedRecovery "forced-recovery"
         "Until a forced recovery is complete, its entries are invisible to clients, and may be written again in a higher term.",
     LeaseDuringMembershipChange "lease-during-membership-change"
@@ -82,10 +80,8 @@ exemptions! {
         "A procedure is not carried out if it does not apply to the cluster, or other faults have used up its redundancy.",
     TieringOfLargeJournal "tiering-of-large-journal"
         "Data may be tiered before it is old if the writes of clients may have taken a journal beyond `cold.hot_group`.",
-    FailureDuringFaults "failure-during-faults"
-        "A request without a guarantee has failed. The exemptions that begin with `request-` count all such requests by their cause.",
     RequestToImpairedNode "request-to-impaired-node"
-        "A fault impairs the node that a request was sent to, or has just ended.",
+        "A fault impairs a node that the request or the work needs, or has just ended.",
     RequestToSpareNode "request-to-spare-node"
         "The node is no full member: it is joining or leaving, or its data is lost.",
     RequestOnStaleConnection "request-on-stale-connection"
@@ -93,35 +89,27 @@ exemptions! {
     RequestWithoutQuorum "request-without-quorum"
         "Faults impair half of the voters of a group.",
     RequestWithoutLeader "request-without-leader"
-        "A fault impairs the leader of the group, or has caused an election.",
+        "A fault impairs the leader of a group that is needed, or there is an election.",
     RequestDuringFailover "request-during-failover"
         "A failed leader is being replaced within the documented time.",
-    RequestAcrossGroups "request-across-groups"
-        "The request may need any group, and one of them has or has just had an outage.",
     RequestNeedsObjectStore "request-needs-object-store"
         "The request may need the object store, which has a fault.",
     RequestNeedsClocks "request-needs-clocks"
-        "The request may depend on the deadline of a fork or an upload, or on the grace period of objects, while a clock is wrong.",
+        "A clock is wrong, and the work depends on a deadline, a TTL or the grace period of objects.",
     RequestNeedsRepair "request-needs-repair"
-        "The request may read a corrupt record while a fault impairs the node that has a copy.",
+        "A record is corrupt, and either a fault impairs the node with the copy, or the work needs intact disks.",
     RequestDuringMisconfiguration "request-during-misconfiguration"
         "A member has other Raft timeouts or another object store than the cluster.",
     RequestAfterDataLoss "request-after-data-loss"
-        "A restore or a forced recovery is in progress, or a disk has dropped synced writes.",
+        "A restore or a forced recovery is in progress or has undone the writes of a check, or a disk has dropped synced writes.",
     DeadlineAfterStart "deadline-after-start"
         "A node that has just started may wait for the revocations before the deadline of a request begins.",
-    FindingDuringFaults "finding-during-faults"
-        "A node is unready, a status unhealthy, background work overdue or an auxiliary request rejected while a fault explains it.",
-    NodeRanDuringStatus "node-ran-during-status"
-        "A node that was down may be reported as healthy if it was started during the request.",
-    ReplicaRemoteDuringScrape "replica-remote-during-scrape"
-        "A node reports the positions of local replicas only. A series may be missing if its group stopped being local during the scrape.",
     MirrorDelay "mirror-delay"
         "A node without a replica waits for each stream separately. During faults, one stream of a group may fall behind the others.",
     LagUnderLoad "lag-under-load"
         "Under load, a cluster has converged when every replica has applied what any had applied a second ago.",
     SlowOperation "convergence-during-operation"
-        "An unfinished admin operation extends the time limit for convergence by up to 150 s.",
+        "The work may wait for an admin operation that is unfinished, or has just ended. Convergence waits at most 150 s.",
     HistoryAfterDivergence "history-after-divergence"
         "After a node has reported diverged histories, acknowledged data may be lost, and only one-history is checked.",
     UnreadAppendsBeforeRollback "unread-appends-before-rollback"
@@ -138,35 +126,34 @@ exemptions! {
         "If a scenario loses a majority, TTL renewals may be lost with it, so expiry is not checked against the clocks of the nodes.",
     UnauthorizedRequestFailed "unauthorized-request-failed"
         "A request without permission may get 400, 405 or 5xx before it is authorized, which reveals nothing.",
-    AccessCheckInterrupted "access-check-interrupted"
-        "A check of access control that a failure interrupts is abandoned. Each must succeed at the end of the run.",
     ActorDuringUpgrade "actor-during-upgrade"
-        "Erasures, revocations and some checks of the tenants and of attempts need a log format that an unfinished upgrade withholds.",
-    ErasureWithDeadMember "erasure-with-dead-member"
-        "An erasure waits for every node, so it does not complete while one that no operator replaces is down.",
-    ErasureAcrossRollback "erasure-across-rollback"
-        "A restore or forced recovery may undo any write of the eraser, which deletes all its streams and erases again.",
+        "The work needs a log format that an upgrade withholds, or has just enabled.",
     ErasureBeforeLateWrite "erasure-before-late-write"
         "A write with an unknown outcome may be stored after an erasure has begun. The next erasure must remove it.",
-    TransferAcrossRollback "transfer-across-rollback"
-        "A restore, a forced recovery or a clock jump of a year may remove the copier's streams, so it begins anew.",
     TransferBeforeLateCreation "transfer-before-late-creation"
         "A PUT with an unknown outcome may create a stream again after it was deleted or has expired.",
     CopyWithWrongClocks "copy-with-wrong-clocks"
-        "A copy gets no commit time that is in the future of its group, so times are compared only with right clocks.",
-    UndoWithoutBackup "undo-without-backup"
-        "If a backup fails, or a deletion may be outside of the restorable period, the copier imports an export.",
-    ReadCheckInterrupted "read-check-interrupted"
-        "A check of the extended readers that a failure interrupts is abandoned. Each must succeed at the end of the run.",
+        "A copy gets no commit time that is in the future of its group, so with wrong clocks its times may be earlier.",
     FollowedReadDelay "followed-read-delay"
         "While a disk or the object store has faults, `/v1/follow` may serve other streams before one whose read is slow.",
-    ReadCheckDuringUpgrade "read-check-during-upgrade"
-        "If an upgrade is unfinished at the end of a run, the checks that need a newer log format are skipped.",
     MemoryWithSuspension "memory-with-suspension"
         "A task that is suspended within a destructor when its node crashes frees only part of its memory.",
     ;
     retired:
+    FailureDuringFaults "failure-during-faults",
     CommitTimeWithWrongClocks "commit-time-with-wrong-clocks",
+    ConvergenceDuringReplay "convergence-during-replay",
+    RequestAcrossGroups "request-across-groups",
+    FindingDuringFaults "finding-during-faults",
+    NodeRanDuringStatus "node-ran-during-status",
+    ReplicaRemoteDuringScrape "replica-remote-during-scrape",
+    AccessCheckInterrupted "access-check-interrupted",
+    ErasureWithDeadMember "erasure-with-dead-member",
+    ErasureAcrossRollback "erasure-across-rollback",
+    TransferAcrossRollback "transfer-across-rollback",
+    UndoWithoutBackup "undo-without-backup",
+    ReadCheckInterrupted "read-check-interrupted",
+    ReadCheckDuringUpgrade "read-check-during-upgrade",
     HistoryAfterRollback "history-after-rollback",
     AnswersAfterRollback "availability-after-rollback",
     VotersAfterProcedure "voters-after-procedure",

@@ -177,7 +177,7 @@ fn is_justified(
     is_undisturbed: bool,
 ) -> bool {
     let (Some(old), Some(new)) = (&before.roster, &after.roster) else {
-        return cluster.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults);
+        return cluster.exempt_if(!is_undisturbed, Exemption::RequestToImpairedNode);
     };
     let views = [&before.connectivity, &after.connectivity];
     let mut models = [old, new]
@@ -192,7 +192,7 @@ fn is_justified(
             let deployed = cluster.deployed();
             let is_complete = old.nodes.keys().all(|node| deployed.contains(&(node.0 as u32)));
             let is_healthy = is_undisturbed && is_complete && is_connected && has_leaders && is_stable;
-            cluster.exempt_if(!is_healthy, Exemption::FailureDuringFaults)
+            cluster.exempt_if(!is_healthy, Exemption::RequestToImpairedNode)
         }
         AdminRequestRefused::Harmful(Infeasible::DiskFull(..) | Infeasible::NoSpace { .. }) => {
             has_filled_disks(cluster)
@@ -205,7 +205,7 @@ fn is_justified(
             | Infeasible::NoSuccessor(_),
         ) if new.placement.is_some() || creates_placement(order, new) => {
             models.any(|model| model.justifies(order, reason))
-                || cluster.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults)
+                || cluster.exempt_if(!is_undisturbed, Exemption::RequestToImpairedNode)
         }
         // It may have begun and ended during the request.
         AdminRequestRefused::Invalid(AdminRequestError::Busy { number, .. })
