@@ -88,9 +88,10 @@ struct Subject {
     rng: RngStream,
     steps: Vec<Step>,
     exists: bool,
+    has_producer: bool,
     /// Whether a write of this round had an unknown outcome, and so may still be in flight.
     is_in_doubt: bool,
-    /// A marker, which is also part of the producer id and of the names of its forks.
+    /// A marker, which is also part of its `Stream-Seq`, of the producer id and of the names of its forks.
     name: String,
     /// The markers that are its data.
     live: Vec<String>,
@@ -256,6 +257,7 @@ impl Subject {
             transport: transport.clone(),
             steps: Vec::new(),
             exists: true,
+            has_producer: rng.random_bool(0.7),
             is_in_doubt: false,
             name: erasure_completeness::marker(rng.random()),
             rng,
@@ -446,7 +448,15 @@ impl Subject {
             ("Producer-Epoch", "0"),
             ("Producer-Seq", &*seq),
         ];
-        self.send("POST", &self.stream(), &producer, markers.concat()).await;
+        // Either makes a retry harmless. `Stream-Seq` is compared as text, and is stored with the stream like the id.
+        let stream_seq = format!("{name}{seq:0>4}");
+        let ordered = [("Stream-Seq", &*stream_seq)];
+        let headers = match (self.has_producer, self.rng.random()) {
+            (true, true) => [&producer[..], &ordered].concat(),
+            (true, false) => producer.to_vec(),
+            (false, _) => ordered.to_vec(),
+        };
+        self.send("POST", &self.stream(), &headers, markers.concat()).await;
         self.live.extend(markers);
     }
 

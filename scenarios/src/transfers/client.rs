@@ -32,11 +32,11 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(context: Context) -> Self {
+    pub(super) fn new(context: Context, name: &str) -> Self {
         Self {
             cluster: context.cluster.clone(),
             transport: context.transport(),
-            rng: RefCell::new(context.cluster.random_stream("copier")),
+            rng: RefCell::new(context.cluster.random_stream(name)),
             appends: Cell::default(),
             in_doubt: RefCell::default(),
             notices: RefCell::default(),

@@ -75,6 +75,8 @@ impl Round {
             transfer.renamed = selection(&self.destination);
         }
         (transfer.dry_run, transfer.verify, transfer.jobs) = (dry_run, client.one_in(4), client.one_of(&[1, 2, 8]));
+        // No round reverses a transfer, and no data is old enough for its retention, so these change nothing.
+        (transfer.allow_reverse, transfer.restarts_retention) = (client.one_in(4), client.one_in(4));
         client.notices.take();
         let limit = Duration::from_millis(limit_ms);
         let result = rt::timeout(limit, Box::pin(self.execute(command, &transfer))).await;

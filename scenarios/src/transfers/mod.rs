@@ -3,12 +3,13 @@
 //! | property | meaning |
 //! |---|---|
 //! | `transfer-fidelity` | after a successful command, a copy equals its source, except for reported omissions |
-//! | `transfer-isolation` | the source, its TTLs, unselected streams and later writes to a copy are unchanged |
+//! | `transfer-isolation` | the source, its TTLs, unselected streams, and what only a copy has are unchanged |
 //! | `transfer-job-continuity` | after an undeletion, no acknowledged job is repeated, and no other is skipped |
 //! | `transfer-completion` | a command fails only during faults; afterwards it succeeds, and the remaining jobs run |
 
 mod client;
 mod commands;
+mod outdated;
 mod round;
 mod streams;
 mod worker;
@@ -17,6 +18,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::{TryFutureExt, future::try_join};
 use jepsen::transport::Transport;
 use net::rt;
 use node::access::{NewToken, Right};
@@ -42,6 +44,7 @@ const KINDS: [Kind; 5] = [Kind::Undelete, Kind::Copy, Kind::Mirror, Kind::Undele
 const INTERRUPTED: &str = "copy interrupted";
 const COMPARED: &str = "faithful copy compared";
 const UNDONE: &str = "deletion undone from the backup";
+const KEPT_UNIQUE_DATA: &str = "outdated copy kept for its data";
 const RESUMED: &str = "jobs resumed after an undeletion";
 
 /// The token of a faithful copy, with every permission.
@@ -50,12 +53,12 @@ const COPIER: &str = "of the copier";
 pub(crate) static FEATURE: Feature = Feature {
     finishes_within: FINISHES_WITHIN,
     tokens,
-    connections: 25,
+    connections: 40,
     forks: true,
-    rare_events: &[INTERRUPTED, COMPARED, UNDONE, RESUMED],
+    rare_events: &[INTERRUPTED, COMPARED, UNDONE, RESUMED, KEPT_UNIQUE_DATA],
     ..Feature::new("copier", |context| {
         Box::new(Copier {
-            client: Rc::new(Client::new(context)),
+            client: Rc::new(Client::new(context, "copier")),
             subscribed: Vec::new(),
         })
     })
@@ -90,7 +93,13 @@ impl Actor for Copier {
             let because = format!("the last round does not end: {:?}", client.notices.borrow());
             Violation::new(COMPLETION, because)
         };
-        let rounds = run_rounds(client, &mut self.subscribed);
+        // These rounds mostly wait for a timeout, so they run beside the others.
+        let (second, mut none) = (
+            Rc::new(Client::new(client.context.clone(), "second copier")),
+            Vec::new(),
+        );
+        let outdating = run_rounds(&second, &[Kind::Outdated], &mut none);
+        let rounds = try_join(run_rounds(client, &KINDS, &mut self.subscribed), outdating).map_ok(drop);
         client.context.complete(needs, FINISHES_WITHIN, rounds, overdue).await
     }
 
@@ -103,9 +112,9 @@ impl Actor for Copier {
     }
 }
 
-async fn run_rounds(client: &Rc<Client>, subscribed: &mut Vec<u64>) -> Result<(), Violation> {
+async fn run_rounds(client: &Rc<Client>, kinds: &[Kind], subscribed: &mut Vec<u64>) -> Result<(), Violation> {
     let (context, cluster, first) = (&client.context, &client.cluster, client.draw(0..5) as usize);
-    for (number, &kind) in (0..).zip(KINDS.iter().cycle().skip(first)) {
+    for (number, &kind) in (0..).zip(kinds.iter().cycle().skip(first)) {
         // Long runs have longer pauses, which bounds their cost.
         client.pause(0..100 + 60 * number * number).await;
         if client.context.state.is_stopped() {

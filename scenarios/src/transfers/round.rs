@@ -20,7 +20,6 @@ const KEPT: [&str; 3] = ["kept/a", "kept/b", "kept/c"];
 /// They change by themselves, so a transfer only has to complete beside them.
 const VOLATILE: [&str; 2] = ["expiring", "retained"];
 const YEAR_S: &str = "31536000";
-const PLAIN: (&str, &str) = ("stream-closed", "false");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -30,6 +29,8 @@ pub(super) enum Kind {
     Archive,
     /// The streams are deleted, and brought back from the backup or an export.
     Undelete,
+    /// See [`super::outdated`].
+    Outdated,
 }
 
 pub(super) struct Round {
@@ -48,6 +49,7 @@ pub(super) struct Round {
 impl Round {
     pub(super) fn new(client: Rc<Client>, number: u64, kind: Kind) -> Self {
         let is_in_place = kind == Kind::Undelete;
+        let number = format!("{}{number}", if kind == Kind::Outdated { "outdated-" } else { "" });
         Self {
             kind,
             source: format!("originals/{number}"),
@@ -60,21 +62,24 @@ impl Round {
     }
 
     pub(super) async fn run(&self, number: u64) -> Result<(), Violation> {
+        if self.kind == Kind::Outdated {
+            return self.outdate().await;
+        }
         let (client, file) = (&*self.client, MemoryArchive::default());
         let [sources, copies] = [&self.source, &self.destination].map(|to| KEPT.map(|name| format!("{to}/{name}")));
         let [expiring, retained] = VOLATILE.map(|name| format!("{}/{name}", self.source));
         // Two names just outside of the selection, and one within it that only a mirror may delete.
         let mut others = vec![format!("{}-base", self.source), format!("{}-near", self.destination)];
         others.extend((self.kind != Kind::Mirror).then(|| format!("{}/own", self.destination)));
-        join_all(others.iter().map(|path| client.create(path, "text/plain", PLAIN))).await;
+        join_all(others.iter().map(|path| client.create(path, "text/plain", &[]))).await;
         let untouched = self.versions(&others).await;
         let ttl = client.draw(1..10).to_string();
-        client.create(&expiring, "text/plain", ("stream-ttl", &ttl)).await;
+        client.create(&expiring, "text/plain", &[("stream-ttl", &ttl)]).await;
         let last_use = async || Some(client.state(&expiring).await?.writer.last_use_at_ms);
         let created = last_use().await;
 
         let mut command = match self.kind {
-            Kind::Copy => Command::Copy,
+            Kind::Copy | Kind::Outdated => Command::Copy,
             Kind::Mirror => Command::Mirror,
             Kind::Archive | Kind::Undelete => Command::Export(&file),
         };
@@ -83,7 +88,7 @@ impl Round {
         let may_remove = self.kind != Kind::Copy;
         if may_remove {
             client
-                .create(&retained, "text/plain", ("stream-retention-bytes", "40"))
+                .create(&retained, "text/plain", &[("stream-retention-bytes", "40")])
                 .await;
         }
         for _ in 0..client.draw(0..3) {
@@ -158,20 +163,40 @@ impl Round {
         Ok(())
     }
 
+    /// Creates a stream or a fork with any options that outlast the round.
+    async fn create(&self, path: &str) {
+        let (client, base) = (&self.client, format!("/v1/stream/{}-base", self.source));
+        let is_fork = client.one_in(5);
+        let lifetimes = [("stream-ttl", YEAR_S), ("stream-expires-at", "2999-01-01T00:00:00Z")];
+        let options = [
+            (is_fork, ("stream-forked-from", &*base)),
+            (client.one_in(2), client.one_of(&lifetimes)),
+            (client.one_in(3), ("stream-idle-timeout", YEAR_S)),
+            (client.one_in(4) && self.is_upgraded, ("stream-retention-age", YEAR_S)),
+            // Three records.
+            (
+                client.one_in(6) && self.is_upgraded && !is_fork,
+                ("stream-start-offset", "39"),
+            ),
+            (client.one_in(12), ("stream-closed", "true")),
+        ];
+        let options = Vec::from_iter(
+            options
+                .into_iter()
+                .filter_map(|(is_sent, header)| is_sent.then_some(header)),
+        );
+        let is_text = is_fork || client.one_in(2);
+        let content_type = if is_text { "text/plain" } else { "application/json" };
+        client.create(path, content_type, &options).await;
+    }
+
     /// Takes some random steps on each stream, and creates it if necessary.
     async fn change(&self, paths: &[String], may_remove: bool) {
-        let (client, base) = (&self.client, format!("/v1/stream/{}-base", self.source));
+        let client = &self.client;
         let change = async |path: &String| {
             for _ in 0..client.draw(2..6) {
                 match client.draw(0..12) {
-                    _ if client.state(path).await.is_none() => {
-                        let option = client.one_of(&[PLAIN, ("stream-ttl", YEAR_S), ("stream-idle-timeout", YEAR_S)]);
-                        match client.draw(0..5) {
-                            0 => client.create(path, "text/plain", ("stream-forked-from", &base)).await,
-                            1 | 2 => client.create(path, "text/plain", option).await,
-                            _ => client.create(path, "application/json", option).await,
-                        }
-                    }
+                    _ if client.state(path).await.is_none() => self.create(path).await,
                     0 | 1 if may_remove => client.trim(path).await,
                     2 | 3 if may_remove && *path != paths[0] => client.delete(path).await,
                     _ => client.append(path, client.one_in(12)).await,
@@ -207,16 +232,16 @@ impl Round {
         let (source, copy) = (source.unwrap_or_default(), copy.unwrap_or_default());
         if is_faithful {
             parts.extend(["writers", "boundaries", "public fencing"]);
-            // A destination stores its own time instead of one in its future.
+            // A destination lowers a time that is in its future, and raises one that decreases, as it may in a fork.
             let times =
                 |stream: &Value| Vec::from_iter(stream["times"].as_array().into_iter().flatten().map(Value::as_u64));
             let (original, copied) = (times(&source), times(&copy));
-            let is_capped = original != copied
-                && original
-                    .iter()
-                    .zip(&copied)
-                    .all(|(original, copied)| copied <= original);
-            if !cluster.exempt_if(is_capped && !cluster.has_right_clocks(), Exemption::CopyWithWrongClocks) {
+            let is_bounded = (0..copied.len()).all(|at| original.iter().take(at + 1).any(|time| copied[at] <= *time));
+            let is_adjusted = original != copied && is_bounded;
+            if !cluster.exempt_if(
+                is_adjusted && !cluster.has_right_clocks(),
+                Exemption::CopyWithWrongClocks,
+            ) {
                 parts.push("times");
                 // Old log formats store no times.
                 parts.extend(self.is_upgraded.then_some("public read"));

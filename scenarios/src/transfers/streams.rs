@@ -20,8 +20,11 @@ impl Client {
     }
 
     /// Creates a stream with one append.
-    pub(super) async fn create(&self, path: &str, content_type: &str, option: (&str, &str)) {
-        let (headers, (_, body)) = ([("content-type", content_type), option], self.records(content_type));
+    pub(super) async fn create(&self, path: &str, content_type: &str, options: &[(&str, &str)]) {
+        let (headers, (_, body)) = (
+            [&[("content-type", content_type)], options].concat(),
+            self.records(content_type),
+        );
         self.send(&format!("PUT /v1/stream/{path}"), &headers, &body).await;
     }
 
@@ -33,25 +36,40 @@ impl Client {
         self.send(&line, &headers, body).await.status().as_u16()
     }
 
-    /// Appends in a new epoch of a producer, which fences the earlier ones.
+    /// Appends with a new `Stream-Seq`, in a new epoch of a producer, or with both. Each makes a retry harmless.
     pub(super) async fn append(&self, path: &str, closes: bool) {
         let Some(state) = self.state(path).await else { return };
         let ((number, body), id) = (self.records(&state.content_type), self.one_of(&["a", "b", "transient"]));
-        let mut headers = vec![("producer-id", id), ("producer-epoch", &number), ("producer-seq", "0")];
-        headers.extend((id == "transient").then_some(("producer-transient", "true")));
-        headers.extend(self.one_in(2).then_some(("stream-seq", &*number)));
+        let (has_producer, mut headers) = (!self.one_in(4), Vec::new());
+        if has_producer {
+            headers.extend([("producer-id", id), ("producer-epoch", &number), ("producer-seq", "0")]);
+            headers.extend((id == "transient").then_some(("producer-transient", "true")));
+        }
+        headers.extend((!has_producer || self.one_in(2)).then_some(("stream-seq", &*number)));
         headers.extend(closes.then_some(("stream-closed", "true")));
-        headers.extend((closes && self.one_in(2)).then_some(("stream-close-reason", "failed")));
+        headers.extend(
+            (closes && self.one_in(2))
+                .then_some(("stream-close-reason", self.one_of(&["complete", "failed", "cancelled"]))),
+        );
         let line = format!("POST /v1/stream/{path}");
         self.write(&state, line, &headers, &body).await;
     }
 
-    /// Publishes a snapshot at the tail, and trims at any record, which may be within an append.
+    /// Publishes a unique snapshot at the tail, unless there is one, which a late request could replace.
+    pub(super) async fn publish(&self, path: &str) -> Option<StreamState> {
+        let state = self.state(path).await?;
+        if state.snapshot.as_ref().is_none_or(|it| it.offset < state.tail_offset) {
+            let line = format!("PUT /v1/snapshot/{path}?offset={}", state.tail_offset);
+            self.write(&state, line, &[], &self.records(&state.content_type).1)
+                .await;
+        }
+        Some(state)
+    }
+
+    /// Publishes a snapshot, and trims at any record, which may be within an append.
     pub(super) async fn trim(&self, path: &str) {
-        let Some(state) = self.state(path).await else { return };
+        let Some(state) = self.publish(path).await else { return };
         let tail = state.tail_offset;
-        let line = format!("PUT /v1/snapshot/{path}?offset={tail}");
-        self.write(&state, line, &[], &format!("[{tail}]")).await;
         let end = self.draw(state.earliest_offset..tail + RECORD_BYTES) / RECORD_BYTES * RECORD_BYTES;
         let line = format!("PUT /v1/retention/{path}?offset={end}");
         self.write(&state, line, &[], "").await;
@@ -73,6 +91,12 @@ impl Client {
 
     pub(super) async fn state(&self, path: &str) -> Option<StreamState> {
         Some(self.page(path, "max_bytes=0").await?.0.stream)
+    }
+
+    /// The state, and the content of the snapshot.
+    pub(super) async fn contents(&self, path: &str) -> Option<(StreamState, String)> {
+        let (page, _, blob) = self.page(path, "snapshot=true").await?;
+        Some((page.stream, blob))
     }
 
     /// A value that changes whenever the stream is written, trimmed or replaced.
@@ -110,7 +134,8 @@ impl Client {
         let writer = state.writer;
         Some(json!({
             "content": [state.content_type, state.earliest_offset, data, state.snapshot, blob, state.ttl_seconds,
-                state.retention_bytes, writer.closed, writer.close_reason],
+                state.expires_at, state.retention_age_seconds, state.retention_bytes,
+                writer.closed, writer.close_reason],
             "writers": [producers, writer.stream_seq, writer.idle_timeout_seconds, writer.closed_by],
             "boundaries": lengths, "times": times, "public read": last, "public fencing": rejection,
         }))

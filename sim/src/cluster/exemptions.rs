@@ -133,7 +133,7 @@ exemptions! {
     TransferBeforeLateCreation "transfer-before-late-creation"
         "A PUT with an unknown outcome may create a stream again after it was deleted or has expired.",
     CopyWithWrongClocks "copy-with-wrong-clocks"
-        "A copy gets no commit time that is in the future of its group, so with wrong clocks its times may be earlier.",
+        "With wrong clocks, a copy lowers a commit time that is in the future of its group, and raises one that decreases.",
     FollowedReadDelay "followed-read-delay"
         "While a disk or the object store has faults, `/v1/follow` may serve other streams before one whose read is slow.",
     MemoryWithSuspension "memory-with-suspension"
