@@ -8,15 +8,10 @@
 //! | [`runner`], `execution` | a run: fault phase, recovery phase, checks |
 //! | [`run`], [`page`] | the result of a run, as text and as a page for a browser |
 //! | [`coverage`], `rare_events` | what a run must have met to prove anything; rare events by name |
-//! | `liveness` | which requests must succeed during faults, and how soon a failed leader is replaced |
+//! | [`actor`] | the list of the actors, each of which is one module |
+//! | `liveness` | when progress is due, and how soon a failed leader is replaced |
 //! | `finding` | observations that are violations unless a fault explains them |
-//! | `audit` | a monitoring system that checks probes, the status, metrics and background work in every run |
-//! | `costs` | budgets of latency, messages, syncs and bytes for each kind of request |
 //! | `one_history` | the property that no two nodes serve different histories |
-//! | `tenants` | a client that checks permissions, token expiry and quotas |
-//! | `extended_reads` | clients that check paging, commit times, resumption and `/v1/follow` |
-//! | `subscribers` | the subscription workload of `jepsen`, with its webhook receiver on the simulated network |
-//! | `transfers` | an operator who copies, exports, imports and undeletes streams |
 //! | [`names`] | current and original names of scenarios and properties |
 //! | [`exemptions`] | why checks are skipped |
 //! | [`engine`] | the engines that run the simulation |
