@@ -17,6 +17,9 @@ pub(super) const TEXT: &str = "text/plain";
 /// Recorded instead of `NO_PENDING_WORK` if the response says that streams are pending, but not ready.
 pub(super) const NO_READY_WORK: &str = "NO_READY_WORK";
 
+/// Recorded for a successful response that lacks a documented field. No request has a reason to get it.
+const MALFORMED: &str = "a malformed response";
+
 const NEXT_OFFSET: &str = "Stream-Next-Offset";
 
 /// The route with which a worker reports on a wake.
@@ -152,13 +155,12 @@ impl Subscribers {
     }
 
     /// Sends a provisional result. By itself it only extends the lease, and so it is recorded without its acks.
-    pub(super) async fn prepare(&self, id: &str, wake: &Wake, acks: &[Ack], if_response: &str) -> Outcome {
+    pub(super) async fn prepare(&self, id: &str, wake: &Wake, acks: &[Ack], fields: Value) -> Outcome {
         let op = Op::Ack {
             generation: wake.generation,
             acks: Vec::new(),
             ends_wake: false,
         };
-        let fields = json!({ "if_response": if_response, "failed": [{ "interrupted": true, "delay_ms": 0 }] });
         let (request, body) = report_request(id, wake, Route::Callback, acks, true, fields);
         self.call(id, op, request, body, accepted).await
     }
@@ -218,7 +220,7 @@ impl Subscribers {
     ) -> Outcome {
         let id = self.invoke(subject, op);
         let outcome = match self.send(request, body).await {
-            Ok(response) => parse(&response).unwrap_or(Outcome::Unknown),
+            Ok(response) => parse(&response).unwrap_or_else(|| Outcome::Rejected(MALFORMED.into())),
             Err(outcome) => outcome,
         };
         self.complete(id, outcome.clone());
@@ -313,8 +315,7 @@ fn report_request(
     body["wake_id"] = wake.wake_id.as_str().into();
     body["generation"] = wake.generation.into();
     if route != Route::Release {
-        let to_json = |ack: &Ack| json!({ "stream": ack.stream, "offset": offset_text(ack.offset) });
-        body["acks"] = acks.iter().map(to_json).collect();
+        body["acks"] = acks_json(acks);
         body["done"] = ends_wake.into();
     }
     let suffix = match route {
@@ -324,6 +325,11 @@ fn report_request(
     };
     let request = to_subscription(Method::POST, id, suffix).header("Authorization", format!("Bearer {}", wake.token));
     (request, body.to_string().into())
+}
+
+pub(super) fn acks_json(acks: &[Ack]) -> Value {
+    let to_json = |ack: &Ack| json!({ "stream": ack.stream, "offset": offset_text(ack.offset) });
+    acks.iter().map(to_json).collect()
 }
 
 pub(super) fn to_stream(method: Method, stream: &str) -> Builder {

@@ -75,6 +75,10 @@ pub(super) enum Op {
         generation: u64,
         acks: Vec<Ack>,
     },
+    /// A response to a delivery whose status is not 2xx.
+    FailedResponse {
+        generation: u64,
+    },
     /// An ack, a callback or a release; or an operator's request to end a wake.
     Ack {
         generation: u64,
@@ -322,7 +326,9 @@ impl Event {
     /// The generation of the wake that it shows or refers to.
     pub(super) fn generation(&self) -> Option<u64> {
         match self.op {
-            Op::Ack { generation, .. } | Op::DoneResponse { generation, .. } => Some(generation),
+            Op::Ack { generation, .. } | Op::DoneResponse { generation, .. } | Op::FailedResponse { generation } => {
+                Some(generation)
+            }
             _ => self.wake().map(|wake| wake.generation),
         }
     }
@@ -349,6 +355,7 @@ impl fmt::Display for Event {
             Op::Claim { .. } => "claim",
             Op::Delivery => "delivery",
             Op::DoneResponse { .. } => "done response",
+            Op::FailedResponse { .. } => "failed response",
             Op::Ack { acks, .. } if acks.is_empty() => "release",
             Op::Ack { .. } => "ack",
             Op::InvalidAck => "invalid request",

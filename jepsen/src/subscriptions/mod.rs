@@ -26,7 +26,7 @@ use std::time::Duration;
 use futures_util::future::{FutureExt, join, join_all, select};
 use rand::{Rng, RngExt};
 
-pub use self::checker::{PROPERTIES, Property, check};
+pub use self::checker::{EarlyEnd, PROPERTIES, Property, check, early_lease_ends};
 pub use self::history::History;
 use self::history::Wake;
 pub use self::jobs::JOB_QUEUE;

@@ -6,7 +6,7 @@ use http::{Response, StatusCode, header::RETRY_AFTER};
 use serde_json::{Value, json};
 
 use super::Subscribers;
-use super::api::{NO_READY_WORK, Page, Route, parse_wake};
+use super::api::{NO_READY_WORK, Page, Route, acks_json, parse_wake};
 use super::history::{Ack, Op, Outcome, RECORD_LEN, Wake};
 use super::managers::{LEASE_MS, wake_stream};
 use super::pools::{is_poison, is_poisoned, is_pool};
@@ -40,6 +40,15 @@ impl Subscribers {
             return self.receive_with_outages(&body).await;
         }
         self.record(id, Op::Delivery, Outcome::Wake(wake.clone()));
+        let generation = wake.generation;
+        let response = self.handle(id, wake, body["provisional_results"] == true).await;
+        if !response.status().is_success() {
+            self.record(id, Op::FailedResponse { generation }, Outcome::Unknown);
+        }
+        response
+    }
+
+    async fn handle(&self, id: &str, wake: Wake, takes_results: bool) -> Response<Bytes> {
         if self.has_pools() && !is_pool(id) && wake.streams.len() > BODY_STREAMS_MAX {
             return response(StatusCode::PAYLOAD_TOO_LARGE, "{}");
         }
@@ -52,8 +61,16 @@ impl Subscribers {
         if self.misbehaves(12) || (is_poisoned && self.one_in(2)) {
             return response(StatusCode::INTERNAL_SERVER_ERROR, r#"{"done":true}"#);
         }
-        if body["provisional_results"] == true && !is_poisoned && self.misbehaves(4) {
+        if takes_results && !is_poisoned && self.misbehaves(3) {
             return self.respond_after_result(id, &wake).await;
+        }
+        // Callbacks extend and end the lease while the request is open.
+        if self.misbehaves(8) {
+            if self.one_in(2) {
+                self.outlast_lease(id, &wake, Route::Callback).await;
+            }
+            self.work(id, &wake, Route::Callback).await;
+            return response(StatusCode::OK, "{}");
         }
         if self.one_in(3) {
             self.shared().callbacks.push_back((id.to_owned(), wake));
@@ -73,22 +90,35 @@ impl Subscribers {
         response(StatusCode::OK, json!({ "done": true, "failed": failed }).to_string())
     }
 
-    /// Processes half of a wake, and says so only in a provisional result. Then it rolls back, or responds with a fixed body.
+    /// Processes half of a wake, or nothing. Either the provisional result says so, or it claims the whole wake and the
+    /// response contradicts it. The receiver may also roll back, and respond with an error.
     async fn respond_after_result(&self, id: &str, wake: &Wake) -> Response<Bytes> {
-        let (if_response, body) = if self.one_in(2) {
-            ("done", r#"{"done":true}"#)
-        } else {
-            ("2xx", "ok")
-        };
-        let Some(acks) = self.process(id, wake, Extent::Half).await else {
+        let Some(mut acks) = self.process(id, wake, Extent::Half).await else {
             return response(StatusCode::SERVICE_UNAVAILABLE, "{}");
         };
-        if self.prepare(id, wake, &acks, if_response).await != Outcome::Accepted || self.one_in(3) {
-            return response(StatusCode::INTERNAL_SERVER_ERROR, body);
+        if self.one_in(3) {
+            acks.clear();
+        }
+        let failed = json!([{ "interrupted": true, "delay_ms": 0 }]);
+        let if_response = if self.one_in(2) { "done" } else { "2xx" };
+        let is_accurate = self.one_in(2);
+        let result = json!({ "if_response": if_response, "failed": is_accurate.then_some(&failed) });
+        let prepared = self
+            .prepare(id, wake, if is_accurate { &acks } else { &[] }, result)
+            .await;
+        let body = if is_accurate && prepared == Outcome::Accepted {
+            json!({ "done": if_response == "done" || self.one_in(2) })
+        } else {
+            // A stream that is neither in `acks` nor in `failed` would be acknowledged in full.
+            let has_failed = acks.len() < wake.pending().count() || self.one_in(2);
+            json!({ "done": true, "acks": acks_json(&acks), "failed": has_failed.then_some(failed) })
+        };
+        if self.one_in(4) {
+            return response(StatusCode::INTERNAL_SERVER_ERROR, body.to_string());
         }
         let generation = wake.generation;
         self.record(id, Op::DoneResponse { generation, acks }, Outcome::Unknown);
-        response(StatusCode::OK, body)
+        response(StatusCode::OK, body.to_string())
     }
 
     /// Works on the wakes that the receiver has accepted. It never returns.
@@ -198,18 +228,22 @@ impl Subscribers {
                 self.report_nonsense(id, wake, route, &acks).await;
                 self.report(id, wake, route, &acks, true).await;
             }
-            // A job that outlasts its lease, and extends it in time.
             6 => {
-                for _ in 0..3 {
-                    self.report(id, wake, route, &[], false).await;
-                    self.pause(LEASE_MS * 2 / 5..LEASE_MS / 2).await;
-                }
+                self.outlast_lease(id, wake, route).await;
                 self.report(id, wake, route, &acks, true).await;
             }
             // Both may be proposed before either is applied.
             _ => {
                 join(self.give_up(id, wake, route), self.report(id, wake, route, &acks, true)).await;
             }
+        }
+    }
+
+    /// Works for longer than a lease, and extends it in time.
+    async fn outlast_lease(&self, id: &str, wake: &Wake, route: Route) {
+        for _ in 0..3 {
+            self.report(id, wake, route, &[], false).await;
+            self.pause(LEASE_MS * 2 / 5..LEASE_MS / 2).await;
         }
     }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future;
-use jepsen::subscriptions::{self, JOB_QUEUE, Options, Subscribers};
+use jepsen::subscriptions::{self, EarlyEnd, JOB_QUEUE, Options, Subscribers};
 use jepsen::transport::Transport;
 use net::rt;
 use node::stream::LOG_FORMAT_STORAGE;
@@ -26,6 +26,7 @@ use sim::cluster::{Cluster, Exemption};
 use self::signatures::Signatures;
 use crate::actor::{Actor::JobAttempts, Feature};
 use crate::execution::{Context, DEADLINE, STOPS_WITHIN};
+use crate::finding::{Excuse, Finding};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
 
@@ -37,6 +38,9 @@ const NEED_PROGRESS: [&str; 5] = [
     "subscriptions-drain",
     "no-wake-is-lost",
 ];
+
+/// Any fault, election or operation may delay a webhook or a notification, or break a connection.
+const ANY_FAULT: Excuse = Excuse::UnlessDue(Needs::UNDISTURBED.without_operations().without_corruption());
 
 /// How often the cluster is polled for a rollback. No restored cluster serves a request so soon.
 const ROLLBACK_POLL: Duration = Duration::from_millis(10);
@@ -100,6 +104,16 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
     let mut history = subscribers.history();
     if cluster.has_right_clocks() {
         history = history.with_right_clocks();
+    }
+    for EarlyEnd { because, period, .. } in subscriptions::early_lease_ends(&history) {
+        if !cluster.exempt_if(!cluster.has_right_clocks(), Exemption::EarlySubscriptionTimer) {
+            transport.report(Finding {
+                property: "subscription-rejections-have-a-reason",
+                because,
+                period,
+                excuse: ANY_FAULT,
+            });
+        }
     }
     let mut results = subscriptions::check(&history);
     let signatures = signatures.since_last_rollback(&cluster);

@@ -136,6 +136,8 @@ exemptions! {
         "With wrong clocks, a copy lowers a commit time that is in the future of its group, and raises one that decreases.",
     FollowedReadDelay "followed-read-delay"
         "While a disk or the object store has faults, `/v1/follow` may serve other streams before one whose read is slow.",
+    EarlySubscriptionTimer "early-subscription-timer"
+        "If a clock was wrong, the lease of a wake or a backoff may end early.",
     MemoryWithSuspension "memory-with-suspension"
         "A task that is suspended within a destructor when its node crashes frees only part of its memory.",
     ;

@@ -13,6 +13,7 @@ pub(super) struct HistoryBuilder {
     pub(super) history: History,
     tail: u64,
     is_pool: bool,
+    now_ns: u64,
 }
 
 pub(super) fn fenced() -> Outcome {
@@ -43,6 +44,12 @@ impl HistoryBuilder {
     /// Adds a request for the subscription that never returns.
     pub(super) fn begin(&mut self, op: Op) -> &mut Self {
         self.history.invoke(self.id(), op, 0);
+        self
+    }
+
+    /// Sets the time of the following events.
+    pub(super) fn at_ms(&mut self, now_ms: u64) -> &mut Self {
+        self.now_ns = now_ms * 1_000_000;
         self
     }
 
@@ -139,7 +146,7 @@ impl HistoryBuilder {
     }
 
     fn add(&mut self, subject: &str, op: Op, outcome: Outcome) -> &mut Self {
-        self.history.record(subject, op, outcome, 0);
+        self.history.record(subject, op, outcome, self.now_ns);
         self
     }
 }

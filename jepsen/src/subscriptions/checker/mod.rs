@@ -19,6 +19,7 @@ mod wake_delivery;
 
 use std::collections::BTreeMap;
 
+pub use self::rejections::{EarlyEnd, early_lease_ends};
 use super::history::{Event, History};
 use crate::verdict::{CheckResult, Verdict};
 

@@ -1,6 +1,7 @@
 //! Every rejection has a reason, and every invalid acknowledgement is rejected.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use super::by_subject;
 use crate::subscriptions::api::{NO_READY_WORK, is_missing};
@@ -12,9 +13,38 @@ use crate::subscriptions::writers::RECREATED;
 /// How much earlier than its duration a lease may end: clocks count whole milliseconds, and may tick in steps.
 const MARGIN_MS: u64 = 50;
 
+/// How long before its arrival the lease of a webhook may have begun, unless a fault has delayed it.
+const DELIVERY_MS: u64 = 500;
+
+/// A request that was fenced although its lease was running, and no consumer or operator had ended its wake.
+///
+/// A wrong clock explains that. For a webhook, so does a fault that has delayed it or broken its connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlyEnd {
+    /// The description of the violation, if nothing explains it.
+    pub because: String,
+    /// The time in which a fault may have caused it, in nanoseconds.
+    pub period: Range<u64>,
+    is_webhook: bool,
+}
+
 pub(super) fn check(history: &History) -> Result<(), String> {
+    let is_unexplained = |end: &EarlyEnd| history.has_right_clocks && !end.is_webhook;
+    let unexplained = judge(history)?.into_iter().find(is_unexplained);
+    unexplained.map_or(Ok(()), |end| Err(end.because))
+}
+
+/// The leases that have ended early. The history does not show faults, so the caller has to judge them.
+#[must_use]
+pub fn early_lease_ends(history: &History) -> Vec<EarlyEnd> {
+    // `check` reports any other violation.
+    judge(history).unwrap_or_default()
+}
+
+fn judge(history: &History) -> Result<Vec<EarlyEnd>, String> {
     // A request that is still in flight when a rollback begins belongs to no era, but may be the reason for a rejection.
     let all = by_subject(&history.events);
+    let mut early_ends = Vec::new();
     for era in history.eras() {
         for &event in &era {
             let subject = event.subject.as_str();
@@ -22,20 +52,23 @@ pub(super) fn check(history: &History) -> Result<(), String> {
                 event,
                 events: &all[subject],
                 era_start: era[0].invoked.order,
-                has_right_clocks: history.has_right_clocks,
             };
-            match &event.outcome {
-                Outcome::Rejected(code) if !context.has_reason(code) => {
+            match (&event.op, &event.outcome) {
+                (_, Outcome::Rejected(code)) if context.has_reason(code) => {}
+                (Op::Ack { generation, .. }, _) if event.is_rejected_with("FENCED") => {
+                    early_ends.extend(context.early_end(*generation));
+                }
+                (_, Outcome::Rejected(code)) => {
                     return Err(format!("{subject}: {event} was rejected with {code} without a reason"));
                 }
-                outcome if outcome.is_done() && event.op == Op::InvalidAck => {
+                (Op::InvalidAck, outcome) if outcome.is_done() => {
                     return Err(format!("{subject}: {event} was accepted"));
                 }
                 _ => {}
             }
         }
     }
-    Ok(())
+    Ok(early_ends)
 }
 
 /// A request, and all requests for its stream or subscription.
@@ -44,7 +77,6 @@ struct Context<'a> {
     events: &'a [&'a Event],
     /// A rollback may have undone the requests before this position.
     era_start: u64,
-    has_right_clocks: bool,
 }
 
 impl Context<'_> {
@@ -86,7 +118,7 @@ impl Context<'_> {
             // `subscriptions-drain` judges this.
             (Op::Claim { .. }, NO_READY_WORK) => true,
             (Op::Claim { .. }, "ALREADY_CLAIMED") => self.may_be_claimed(),
-            (Op::Ack { generation, .. }, "FENCED") => self.may_be_absent() || self.may_have_ended(*generation),
+            (Op::Ack { generation, .. }, "FENCED") => self.may_be_absent() || self.may_be_ended(*generation),
             (Op::Ack { acks, .. }, "INVALID_OFFSET") => {
                 let is_unlinked = self.possible().any(|other| matches!(other.op, Op::Unlink { .. }));
                 is_unlinked || acks.iter().any(|ack| ack.stream.starts_with(RECREATED))
@@ -113,21 +145,36 @@ impl Context<'_> {
         claims.any(|claim| claim.generation().is_none_or(may_be_held))
     }
 
-    /// Whether a request may have ended the wake, or its lease may have expired. A webhook's lease begins at an unknown time.
-    fn may_have_ended(&self, generation: u64) -> bool {
+    /// Whether a request or the response to its webhook may have ended a wake.
+    fn may_be_ended(&self, generation: u64) -> bool {
+        let mut of_wake = self.possible().filter(|other| other.generation() == Some(generation));
+        of_wake.any(|other| {
+            matches!(
+                other.op,
+                Op::Ack { ends_wake: true, .. } | Op::DoneResponse { .. } | Op::FailedResponse { .. }
+            )
+        })
+    }
+
+    /// `None` if the lease of the wake may have expired.
+    fn early_end(&self, generation: u64) -> Option<EarlyEnd> {
         let of_wake = || {
-            self.possible()
+            self.certain()
                 .filter(move |other| other.generation() == Some(generation))
         };
-        let is_ended = of_wake().any(|other| matches!(other.op, Op::Ack { ends_wake: true, .. }));
-        let renewals = self
-            .certain()
-            .filter(|other| other.generation() == Some(generation) && other.op != Op::Delivery);
-        let renewed_ns = renewals.map(|other| other.invoked.ns).max();
-        let is_webhook = of_wake().any(|other| other.op == Op::Delivery);
-        let is_expired =
-            renewed_ns.is_none_or(|at_ns| self.event.returned_ns - at_ns >= (LEASE_MS - MARGIN_MS) * 1_000_000);
-        is_ended || is_webhook || is_expired || !self.has_right_clocks
+        let renewal_ns = |other: &Event| match other.op {
+            // A server that numbers no attempts repeats a webhook within one lease.
+            Op::Delivery if !other.wake()?.has_attempts => None,
+            Op::Delivery => Some(other.invoked.ns.saturating_sub(DELIVERY_MS * 1_000_000)),
+            _ => Some(other.invoked.ns),
+        };
+        let expiry_ns = of_wake().filter_map(renewal_ns).max()? + (LEASE_MS - MARGIN_MS) * 1_000_000;
+        let (first, event) = (of_wake().next()?, self.event);
+        (event.returned_ns < expiry_ns).then(|| EarlyEnd {
+            because: format!("{}: {event} was fenced while its lease was running", event.subject),
+            period: first.invoked.ns.saturating_sub(LEASE_MS * 1_000_000)..event.returned_ns,
+            is_webhook: first.op == Op::Delivery,
+        })
     }
 }
 
@@ -152,6 +199,44 @@ mod tests {
             }
             run.ack(1, 0..16, fenced());
             assert_eq!(check(&run.history).is_ok(), is_valid, "{has_ended} {has_right_clocks}");
+        }
+    }
+
+    #[test]
+    fn the_lease_of_a_webhook_lasts_until_it_expires_or_a_response_ends_it() {
+        for (response, is_renewed, fenced_ms, early_ends) in [
+            (None, false, 900, 1),
+            (None, false, 1000, 0),
+            (None, true, 1400, 1),
+            (None, true, 1500, 0),
+            (Some(Op::FailedResponse { generation: 1 }), false, 900, 0),
+            (Some(Op::FailedResponse { generation: 2 }), false, 900, 1),
+        ] {
+            let heartbeat = Op::Ack {
+                generation: 1,
+                acks: Vec::new(),
+                ends_wake: false,
+            };
+            let mut run = HistoryBuilder::subscribed();
+            run.append(1).at_ms(1000).deliver(1, 0..16);
+            run.call(
+                heartbeat,
+                if is_renewed {
+                    Outcome::Accepted
+                } else {
+                    Outcome::Unknown
+                },
+            );
+            if let Some(response) = response {
+                run.call(response, Outcome::Unknown);
+            }
+            run.at_ms(1000 + fenced_ms).ack(1, 0..16, fenced());
+            assert_eq!(
+                early_lease_ends(&run.history).len(),
+                early_ends,
+                "{is_renewed} {fenced_ms}"
+            );
+            assert_eq!(check(&run.history.with_right_clocks()), Ok(()));
         }
     }
 
