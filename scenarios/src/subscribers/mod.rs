@@ -1,13 +1,16 @@
 //! The subscribers: the [subscription workload](jepsen::subscriptions) of `jepsen`, with its webhook receiver on the simulated network.
 //!
-//! They are told of restores and forced recoveries, so their properties are checked across these. One more property is checked here:
+//! They are told of restores and forced recoveries, so their properties are checked across these. More properties are checked here:
 //!
 //! | property | meaning |
 //! |---|---|
+//! | `subscription-model` | the responses to a single client follow from the API reference |
 //! | `webhook-signature-validity` | every key that signs a webhook is in the JWKS of every node |
 
+mod model;
 mod receiver;
 mod signatures;
+mod single_client;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,8 +25,11 @@ use node::stream::LOG_FORMAT_STORAGE;
 use node::stream::subscription::SubscriptionId;
 use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
+use tokio::sync::mpsc;
 
+use self::receiver::{MODEL_PATH, Receiver};
 use self::signatures::Signatures;
+use self::single_client::SingleClient;
 use crate::actor::{Actor::JobAttempts, Feature};
 use crate::execution::{Context, DEADLINE, STOPS_WITHIN};
 use crate::finding::{Excuse, Finding};
@@ -72,6 +78,16 @@ impl Actor for Workload {
 async fn run(context: &Context, transport: Arc<SimTransport>) {
     let (cluster, state, deadline) = (context.cluster.clone(), context.state.clone(), DEADLINE);
     let endpoint = cluster.webhook_endpoint().expect("a scenario has a client host");
+    let (model_webhooks, webhooks) = mpsc::unbounded_channel();
+    let single_client = SingleClient {
+        cluster: &cluster,
+        transport: &transport,
+        state: &state,
+        deadline,
+        webhook_url: format!("{}{MODEL_PATH}", endpoint.url),
+        webhooks,
+        rng: cluster.random_stream("subscription-model"),
+    };
     let options = Options {
         webhook_url: Some(endpoint.url),
         deadline,
@@ -80,7 +96,12 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
     let rng = Box::new(cluster.random_stream("subscribers"));
     let subscribers = Subscribers::new(transport.clone(), state.clone(), rng, options);
     let signatures = Signatures::default();
-    let receiver = receiver::listen(cluster.clone(), endpoint.addr, subscribers.clone(), signatures.clone());
+    let receiver = Receiver {
+        subscribers: subscribers.clone(),
+        signatures: signatures.clone(),
+        model_webhooks,
+    };
+    let receiver = receiver.listen(cluster.clone(), endpoint.addr);
     drop(rt::spawn("webhook receiver", receiver));
 
     let observers = future::join(
@@ -99,7 +120,7 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
         }
         subscribers.run_attempts().await;
     };
-    future::select(pin!(observers), pin!(workload)).await;
+    future::select(pin!(observers), pin!(future::join(workload, single_client.run()))).await;
 
     let mut history = subscribers.history();
     if cluster.has_right_clocks() {
