@@ -181,6 +181,12 @@ impl Subscribers {
         self.call(id, op, request, body, accepted).await
     }
 
+    /// Sends an ack or a callback that the server must reject.
+    pub(super) async fn report_invalid(&self, id: &str, wake: &Wake, route: Route, acks: &[Ack]) {
+        let (request, body) = report_request(id, wake, route, acks, true, json!({ "failed": null }));
+        self.call(id, Op::InvalidAck, request, body, accepted).await;
+    }
+
     /// GET of a subscription's status.
     pub(super) async fn status(&self, id: &str) -> Outcome {
         let request = to_subscription(Method::GET, id, "/status");

@@ -85,10 +85,17 @@ pub(super) enum Op {
         acks: Vec<Ack>,
         ends_wake: bool,
     },
+    /// An ack with a wrong token, or with an offset beyond the tail or outside its wake; or an invalid request of an operator.
+    InvalidAck,
     /// GET of the subscription's status.
     Status,
     /// An operator changes limits, or retries streams.
     Operate,
+    /// An operator moves a cursor.
+    Seek {
+        stream: String,
+        offset: u64,
+    },
 }
 
 /// An offset that a worker acknowledges, and the records that it has read to get there.
@@ -351,8 +358,10 @@ impl fmt::Display for Event {
             Op::FailedResponse { .. } => "failed response",
             Op::Ack { acks, .. } if acks.is_empty() => "release",
             Op::Ack { .. } => "ack",
+            Op::InvalidAck => "invalid request",
             Op::Status => "status",
             Op::Operate => "change",
+            Op::Seek { .. } => "seek",
         })?;
         write!(f, " #{} at {:.3} s", self.id, self.invoked.ns as f64 / 1e9)?;
         match self.generation() {

@@ -1,5 +1,6 @@
 //! A job queue: a subscription that starts with existing data and is woken by closes. Its workers take turns, fail,
-//! park streams and crash. It has events of its own, because its links do not start at the tail.
+//! park streams and crash, and an operator pauses it. It has events of its own, because its links do not start at the
+//! tail.
 
 use bytes::Bytes;
 use http::Method;
@@ -39,6 +40,8 @@ pub(super) struct JobEvent {
 #[serde(rename_all = "snake_case")]
 pub(super) enum JobOp {
     Subscribe,
+    Pause,
+    Resume,
     Retry,
     /// Another node has become the leader of the subscription's group.
     Failover,
@@ -94,7 +97,7 @@ impl Subscribers {
         self.record_job(previous_seen_ns, true, JobOp::Failover);
     }
 
-    /// Creates the job queue, and then retries streams and closes them until the run is stopped.
+    /// Creates the job queue, and then pauses it, retries streams and closes them until the run is stopped.
     pub(super) async fn manage_jobs(&self) {
         let mut installed_in = None;
         while self.next_turn(300..1500).await {
@@ -105,9 +108,15 @@ impl Subscribers {
                 }
                 continue;
             }
-            match self.one_in(3) {
-                true => self.close(STREAMS[self.random(0..STREAMS.len() as u64) as usize]).await,
-                false => self.retry_jobs().await,
+            match self.random(0..5) {
+                0 => {
+                    self.operate_jobs("/pause", JobOp::Pause).await;
+                    self.pause(200..1000).await;
+                    self.operate_jobs("/resume", JobOp::Resume).await;
+                }
+                1 => self.close(STREAMS[self.random(0..STREAMS.len() as u64) as usize]).await,
+                2 => self.operate_jobs("/resume", JobOp::Resume).await,
+                _ => self.operate_jobs("/retry", JobOp::Retry).await,
             }
         }
     }
@@ -119,7 +128,8 @@ impl Subscribers {
             for stream in STREAMS {
                 self.close(stream).await;
             }
-            self.retry_jobs().await;
+            self.operate_jobs("/resume", JobOp::Resume).await;
+            self.operate_jobs("/retry", JobOp::Retry).await;
             self.pause(1000..2000).await;
         }
     }
@@ -205,8 +215,8 @@ impl Subscribers {
         drop(self.send(request, Bytes::new()).await);
     }
 
-    async fn retry_jobs(&self) {
-        self.track_job(JobOp::Retry, self.call_job_queue(Method::POST, "/retry", &json!({})))
+    async fn operate_jobs(&self, route: &str, op: JobOp) {
+        self.track_job(op, self.call_job_queue(Method::POST, route, &json!({})))
             .await;
     }
 

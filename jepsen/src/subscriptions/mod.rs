@@ -70,6 +70,10 @@ pub struct Subscribers {
     transport: Arc<dyn Transport>,
     state: RunState,
     options: Options,
+    /// The stable stream in which the operator of the pools seeks. The others keep all their properties.
+    sought: String,
+    /// The pool whose concurrency stays above 1, so that it must reject an ack outside a wake.
+    parallel_pool: &'static str,
     shared: Arc<Mutex<Shared>>,
 }
 
@@ -92,7 +96,9 @@ struct Shared {
 impl Subscribers {
     /// Clients that have not sent a request yet.
     #[must_use]
-    pub fn new(transport: Arc<dyn Transport>, state: RunState, rng: Box<dyn Rng + Send>, options: Options) -> Self {
+    pub fn new(transport: Arc<dyn Transport>, state: RunState, mut rng: Box<dyn Rng + Send>, options: Options) -> Self {
+        let sought = writers::stable(rng.random_range(0..writers::STABLE_STREAMS));
+        let parallel_pool = [pools::PULL_POOL, pools::WEBHOOK_POOL][rng.random_range(0..2)];
         let shared = Shared {
             rng,
             history: History::default(),
@@ -107,6 +113,8 @@ impl Subscribers {
             transport,
             state,
             options,
+            sought,
+            parallel_pool,
             shared: Arc::new(Mutex::new(shared)),
         }
     }

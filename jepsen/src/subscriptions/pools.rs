@@ -4,6 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::Subscribers;
+use super::api::offset_text;
 use super::history::{Event, Op, Outcome, Wake};
 use super::managers::LEASE_MS;
 
@@ -13,7 +14,7 @@ pub(super) const WEBHOOK_POOL: &str = "webhook-pool";
 /// The highest concurrency of a pool.
 pub(super) const CONCURRENCY_MAX: u64 = 3;
 
-/// The stream that no consumer of a pool acknowledges.
+/// The stream that no consumer of a pool acknowledges. Only the operator moves its cursor.
 pub(super) const POISON: &str = "feeds/poison/0";
 
 /// A delay that outlasts the run, in milliseconds.
@@ -58,12 +59,14 @@ impl Subscribers {
 
     /// Sends a random request of an operator to a pool.
     pub(super) async fn meddle(&self, id: &str) {
-        let (op, method, route, body) = match self.random(0..6) {
-            0 => (Op::Operate, Method::PATCH, String::new(), self.random_change()),
-            1 if self.one_in(2) => return self.retry(id, json!([self.random_stable()])).await,
+        let stream = if self.one_in(3) { POISON } else { &self.sought };
+        let seek = |offset| json!({ "stream": stream, "offset": offset_text(offset) });
+        let (op, method, route, body) = match self.random(0..8) {
+            0 => (Op::Operate, Method::PATCH, String::new(), self.random_change(id)),
+            1 if self.one_in(2) => return self.retry(id, json!([stream])).await,
             1 => (Op::Operate, Method::POST, "/retry".to_owned(), json!({})),
             2 => {
-                let Some(generation) = self.recent_generation(id) else {
+                let Some(generation) = self.any_recent(id, |event| Some(event.wake()?.generation)) else {
                     return;
                 };
                 let end = Op::Ack {
@@ -73,16 +76,40 @@ impl Subscribers {
                 };
                 (end, Method::DELETE, format!("/wakes/{generation}"), json!({}))
             }
+            3 | 4 => {
+                let appended = |event: &Event| match event.outcome {
+                    Outcome::Appended(end) => Some(end),
+                    _ => None,
+                };
+                let Some(end) = self.any_recent(stream, appended) else {
+                    return;
+                };
+                let (stream, offset) = (stream.to_owned(), if self.one_in(3) { 0 } else { end });
+                (
+                    Op::Seek { stream, offset },
+                    Method::POST,
+                    "/seek".to_owned(),
+                    seek(offset),
+                )
+            }
+            5 if self.one_in(2) => (
+                Op::InvalidAck,
+                Method::PATCH,
+                String::new(),
+                json!({ "concurrency": 0 }),
+            ),
+            5 => (Op::InvalidAck, Method::POST, "/seek".to_owned(), seek(1 << 40)),
             _ => return,
         };
         self.operate(id, op, method, &route, &body).await;
     }
 
     /// The body of a `PATCH`.
-    fn random_change(&self) -> Value {
+    fn random_change(&self, id: &str) -> Value {
+        let lowest = if id == self.parallel_pool { 2 } else { 1 };
         let mut change = json!({ "description": "changed" });
         for (field, range) in [
-            ("concurrency", 1..CONCURRENCY_MAX + 1),
+            ("concurrency", lowest..CONCURRENCY_MAX + 1),
             ("max_streams", 1..4),
             ("max_attempts", 2..6),
             ("lease_ttl_ms", LEASE_MS..LEASE_MS * 2),
@@ -94,12 +121,15 @@ impl Subscribers {
         change
     }
 
-    /// The generation of one of the last few wakes of a subscription.
-    fn recent_generation(&self, id: &str) -> Option<u64> {
+    /// One of the last few values that the events of a stream or a subscription have.
+    fn any_recent(&self, subject: &str, value: fn(&Event) -> Option<u64>) -> Option<u64> {
         let back = self.random(1..4) as usize;
-        let shared = self.shared();
-        let wakes = shared.history.recent(id).filter_map(Event::wake);
-        wakes.take(back).last().map(|wake| wake.generation)
+        self.shared()
+            .history
+            .recent(subject)
+            .filter_map(value)
+            .take(back)
+            .last()
     }
 
     /// Retries the streams that were parked because workers misbehaved.

@@ -10,6 +10,10 @@ use super::api::{NO_READY_WORK, Page, Route, acks_json, parse_wake};
 use super::history::{Ack, Op, Outcome, RECORD_LEN, Wake};
 use super::managers::{LEASE_MS, wake_stream};
 use super::pools::{is_poison, is_poisoned, is_pool};
+use super::writers::RECREATED;
+
+/// An offset beyond the tail of every stream.
+const BEYOND_TAIL: u64 = 1 << 40;
 
 /// The most streams in a webhook that the receiver accepts, except from a pool.
 const BODY_STREAMS_MAX: usize = 2;
@@ -204,7 +208,7 @@ impl Subscribers {
             self.report(id, wake, route, &acks, true).await;
             return;
         }
-        match self.random(0..10) {
+        match self.random(0..11) {
             // A crash.
             0 => {}
             1 => {
@@ -221,6 +225,10 @@ impl Subscribers {
                 self.report(id, wake, route, &acks, false).await;
             }
             5 => {
+                self.report_nonsense(id, wake, route, &acks).await;
+                self.report(id, wake, route, &acks, true).await;
+            }
+            6 => {
                 self.outlast_lease(id, wake, route).await;
                 self.report(id, wake, route, &acks, true).await;
             }
@@ -243,6 +251,32 @@ impl Subscribers {
     async fn give_up(&self, id: &str, wake: &Wake, route: Route) -> Outcome {
         let route = if route == Route::Ack { Route::Release } else { route };
         self.report(id, wake, route, &[], true).await
+    }
+
+    /// Reports with a wrong token, and with an offset beyond the tail or outside the wake.
+    async fn report_nonsense(&self, id: &str, wake: &Wake, route: Route, acks: &[Ack]) {
+        let with_wrong_token = Wake {
+            token: wake.token.chars().rev().collect(),
+            ..wake.clone()
+        };
+        self.report_invalid(id, &with_wrong_token, route, acks).await;
+        if id == self.parallel_pool {
+            let outside = Ack {
+                stream: "feeds/unlisted/0".to_owned(),
+                offset: 0,
+                records: Vec::new(),
+            };
+            self.report_invalid(id, wake, route, &[outside]).await;
+        }
+        // The server ignores an ack for a link that was replaced, or whose cursor a seek has set.
+        let may_be_ignored = |stream: &str| stream.starts_with(RECREATED) || is_pool(id) && stream == self.sought;
+        if let Some(ack) = acks.iter().find(|ack| !may_be_ignored(&ack.stream)) {
+            let beyond_tail = Ack {
+                offset: BEYOND_TAIL,
+                ..ack.clone()
+            };
+            self.report_invalid(id, wake, route, &[beyond_tail]).await;
+        }
     }
 
     /// Reads the pending records of a wake, and returns their acks. `None` if a read failed.

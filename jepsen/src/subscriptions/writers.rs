@@ -4,7 +4,7 @@ use super::Subscribers;
 use super::api::{TEXT, is_missing};
 use super::history::Outcome;
 
-const STABLE_STREAMS: u64 = 3;
+pub(super) const STABLE_STREAMS: u64 = 3;
 const RECREATED_STREAMS: u64 = 2;
 const BURST_STREAMS: u64 = 100;
 

@@ -4,9 +4,13 @@
 
 use super::links::{Cause, links};
 use super::wake_delivery::final_records;
-use crate::subscriptions::history::History;
+use crate::subscriptions::history::{History, Op};
 
 pub(super) fn check(history: &History) -> Result<(), String> {
+    let mut events = history.events.iter();
+    if let Some(event) = events.find(|event| event.op == Op::InvalidAck && event.is_done()) {
+        return Err(format!("{}: {event} was accepted", event.subject));
+    }
     for link in links(history) {
         if let Some(overrun) = link.first_overrun()
             && matches!(overrun.cause, Cause::ExcessiveAck)
@@ -26,7 +30,7 @@ pub(super) fn check(history: &History) -> Result<(), String> {
 mod tests {
     use super::super::history_builder::HistoryBuilder;
     use super::check;
-    use crate::subscriptions::history::Outcome;
+    use crate::subscriptions::history::{Op, Outcome};
 
     #[test]
     fn a_done_response_covers_only_the_snapshot() {
@@ -60,5 +64,11 @@ mod tests {
         run.append(1).claim("a", 1, 0..16).delete_stream().append(2);
         run.ack(1, 0..16, Outcome::Accepted).read_all(&[2]).inspect(16);
         assert!(check(&run.history).is_err());
+    }
+
+    #[test]
+    fn an_accepted_invalid_ack_is_found() {
+        let mut run = HistoryBuilder::subscribed();
+        assert!(check(&run.call(Op::InvalidAck, Outcome::Accepted).history).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! The properties of the job queue: its attempt numbers and its completion.
+//! The properties of the job queue: its attempt numbers, its pauses and parked streams, and its completion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,14 +51,11 @@ fn by_era(history: &History) -> BTreeMap<(usize, u64), Claimed<'_>> {
         .collect()
 }
 
-/// Whether a retry may have taken effect after one event and before another.
-fn may_be_retried(history: &History, after: &JobEvent, before: &JobEvent) -> bool {
+/// Whether such a request may have taken effect after one event and before another.
+fn may_intervene(history: &History, op: &JobOp, after: &JobEvent, before: &JobEvent) -> bool {
     let overlaps =
         |event: &JobEvent| event.returned_ns() >= after.invoked_ns && event.invoked_ns <= before.returned_ns();
-    history
-        .jobs
-        .iter()
-        .any(|event| event.op == JobOp::Retry && overlaps(event))
+    history.jobs.iter().any(|event| event.op == *op && overlaps(event))
 }
 
 /// The attempt number grows with a reported failure, but not with a turn, an interruption, a failover or an outage of
@@ -103,7 +100,8 @@ pub(super) fn check_attempts(history: &History) -> Result<(), String> {
         let unseen = (turn.generation..wake.turn.generation)
             .filter(|generation| !all.contains_key(&(era, *generation)))
             .count();
-        let is_too_low = wake.turn.attempt < *allowed.start() && !may_be_retried(history, claim, wake.claim);
+        let is_too_low =
+            wake.turn.attempt < *allowed.start() && !may_intervene(history, &JobOp::Retry, claim, wake.claim);
         if is_too_low || wake.turn.attempt > allowed.end() + unseen as u64 {
             return Err(format!(
                 "{:?} follows {turn:?}, so its attempt should be in {allowed:?}",
@@ -121,6 +119,31 @@ pub(super) fn check_hangs(history: &History) -> Result<(), String> {
         true => Err("every lease of a stream has expired, but it was not parked".to_owned()),
         false => Ok(()),
     }
+}
+
+/// No wake is claimed while the subscription is paused, or its stream is parked.
+pub(super) fn check_stops(history: &History) -> Result<(), String> {
+    let all = by_era(history);
+    for Claimed { claim, turn, .. } in all.values() {
+        let pauses = history
+            .jobs
+            .iter()
+            .filter(|event| event.op == JobOp::Pause)
+            .map(|event| (event, JobOp::Resume));
+        let ends = all
+            .values()
+            .filter(|other| other.turn.stream == turn.stream)
+            .filter_map(|other| other.end);
+        let parkings = ends
+            .filter(|(_, report)| *report == Report::Parked)
+            .map(|(event, _)| (event, JobOp::Retry));
+        for (stop, undo) in pauses.chain(parkings).filter(|(stop, _)| stop.era == claim.era) {
+            if stop.returned_ns() < claim.invoked_ns && !may_intervene(history, &undo, stop, claim) {
+                return Err(format!("{turn:?} was claimed after {stop:?}"));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Once the subscription is confirmed, workers complete every job from the start of each stream, and its close.
@@ -184,7 +207,7 @@ mod tests {
             (JobOp::Failover, 1, 2),
             (JobOp::End(1, Report::Interrupted), 1, 2),
             (JobOp::End(1, Report::Failed), 2, 1),
-            (JobOp::Subscribe, 2, 3),
+            (JobOp::Resume, 2, 3),
         ] {
             let between = [between];
             assert_eq!(check_attempts(&two_claims(&between, valid)), Ok(()));
@@ -201,6 +224,17 @@ mod tests {
         }
         valid.jobs[0].confirmed_ns = None;
         assert!(check_hangs(&valid).is_err());
+    }
+
+    #[test]
+    fn a_stop_lasts_until_it_is_undone() {
+        for ops in [
+            [JobOp::Pause, JobOp::Resume],
+            [JobOp::End(1, Report::Parked), JobOp::Retry],
+        ] {
+            assert_eq!(check_stops(&two_claims(&ops, 1)), Ok(()));
+            assert!(check_stops(&two_claims(&ops[..1], 1)).is_err());
+        }
     }
 
     #[test]

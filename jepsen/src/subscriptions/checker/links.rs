@@ -111,7 +111,7 @@ impl<'a> Link<'a> {
     }
 }
 
-/// All confirmed links of each era, up to the first attempt to remove them.
+/// All confirmed links of each era, up to the first attempt to remove them or to seek. `seeks` checks the rest.
 pub(super) fn links(history: &History) -> Vec<Link<'_>> {
     let all = by_subject(&history.events);
     let deletions = history.events.iter().filter(|event| event.op == Op::DeleteStream);
@@ -172,10 +172,10 @@ pub(super) fn requests_link(event: &Event, stream: &str) -> bool {
     }
 }
 
-/// Whether the event may remove the link to the stream.
+/// Whether the event may remove the link to the stream, or replace its cursor.
 pub(super) fn removes_link(event: &Event, stream: &str) -> bool {
     match &event.op {
-        Op::Unlink { stream: target } => target == stream,
+        Op::Unlink { stream: target } | Op::Seek { stream: target, .. } => target == stream,
         op => *op == Op::Unsubscribe,
     }
 }
@@ -187,7 +187,7 @@ fn appended(event: &Event) -> Option<(u64, &Event)> {
     }
 }
 
-fn acked_offset(event: &Event, stream: &str) -> Option<u64> {
+pub(super) fn acked_offset(event: &Event, stream: &str) -> Option<u64> {
     let ack = event.acks().iter().find(|ack| ack.stream == stream);
     ack.map(|ack| ack.offset)
 }

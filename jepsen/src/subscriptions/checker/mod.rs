@@ -13,6 +13,7 @@ mod links;
 mod maxima;
 mod order;
 mod rejections;
+mod seeks;
 mod single_delivery;
 mod wake_delivery;
 
@@ -32,7 +33,7 @@ pub struct Property {
 }
 
 /// All properties. Lost work comes last, because it is often a consequence of another violation.
-pub const PROPERTIES: [Property; 14] = [
+pub const PROPERTIES: [Property; 16] = [
     Property {
         name: "generations-grow",
         check: generations::check,
@@ -54,6 +55,10 @@ pub const PROPERTIES: [Property; 14] = [
         check: jobs::check_attempts,
     },
     Property {
+        name: "pausing-and-parking-stop-wakes",
+        check: jobs::check_stops,
+    },
+    Property {
         name: "acks-cover-only-delivered-bytes",
         check: ack_coverage::check,
     },
@@ -68,6 +73,10 @@ pub const PROPERTIES: [Property; 14] = [
     Property {
         name: "subscription-rejections-have-a-reason",
         check: rejections::check,
+    },
+    Property {
+        name: "cursors-follow-seeks",
+        check: seeks::check,
     },
     Property {
         name: "failing-streams-delay-no-other",

@@ -1,4 +1,4 @@
-//! Every rejection has a reason, and no lease ends early.
+//! Every rejection has a reason, and every invalid acknowledgement is rejected.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -61,6 +61,9 @@ fn judge(history: &History) -> Result<Vec<EarlyEnd>, String> {
                 (_, Outcome::Rejected(code)) => {
                     return Err(format!("{subject}: {event} was rejected with {code} without a reason"));
                 }
+                (Op::InvalidAck, outcome) if outcome.is_done() => {
+                    return Err(format!("{subject}: {event} was accepted"));
+                }
                 _ => {}
             }
         }
@@ -105,6 +108,7 @@ impl Context<'_> {
 
     fn has_reason(&self, code: &str) -> bool {
         match (&self.event.op, code) {
+            (Op::InvalidAck, _) => true,
             (Op::Ack { generation, .. }, _) if self.may_be_lost(*generation) => true,
             (Op::Subscribe { .. } | Op::Unsubscribe, _) => false,
             (_, "SUBSCRIPTION_NOT_FOUND") => self.may_be_absent(),
@@ -259,8 +263,13 @@ mod tests {
     }
 
     #[test]
-    fn an_existing_subscription_is_found() {
-        let mut run = HistoryBuilder::subscribed();
-        assert!(check(&run.call(Op::Inspect, rejected("SUBSCRIPTION_NOT_FOUND")).history).is_err());
+    fn an_existing_subscription_is_found_and_rejects_invalid_acks() {
+        for (op, outcome) in [
+            (Op::Inspect, rejected("SUBSCRIPTION_NOT_FOUND")),
+            (Op::InvalidAck, Outcome::Accepted),
+        ] {
+            let mut run = HistoryBuilder::subscribed();
+            assert!(check(&run.call(op, outcome).history).is_err());
+        }
     }
 }
