@@ -1,79 +1,139 @@
-//! Measures which lines of `node` the simulator executes, and finds a test for each error branch that it does not reach.
+//! Measures which functions, error branches and lines of `node` the simulator executes, and keeps the list of the
+//! functions that it does not reach.
 
-mod branches;
+mod list;
 mod profile;
+mod report;
+mod runs;
+mod source;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::budget::{Budget, in_parallel};
-use crate::layers;
+use crate::budget::{Budget, SWARM, in_parallel};
+use crate::layers::LAYERS;
 use crate::scratch::reuse_dependencies;
-use crate::shell::{Shell, root, word};
-use branches::Branch;
-use profile::{Lines, Profile};
+use crate::shell::{Shell, UsageError, root, word};
+use list::{List, SEEDS};
+use profile::{Executed, Llvm};
+use report::{Reach, Report};
+use runs::{Outcome, Runs};
+use source::Source;
 
-/// The list of the branches that the simulator does not reach.
-const LIST: &str = "target/coverage/ERROR-BRANCHES.md";
+/// The file of the [`Report`].
+const REPORT: &str = "target/coverage/REPORT.md";
+
+/// The long help of the command.
+pub const HELP: &str = "\
+Measure which functions, error branches and lines of `node` the seeds of `swarm` execute.
+
+It builds an instrumented simulator, runs each seed in a process of its own, and writes target/coverage/REPORT.md. A
+seed that fails is reported and fails the command, but its coverage counts, unless its process crashed. Runs are
+kept until the simulator changes, so a repeated command resumes. Their results are in target/coverage/results.jsonl,
+one line per run, in the format of `cargo sim sweep --json`.
+
+A function is a `fn` with a body outside of tests and macros; its closures belong to it. An error branch is a line
+that constructs an `Err`; errors that `?` only passes on do not count.
+
+With the default number of seeds, the result is compared with ci/xtask/src/coverage/unreached.toml. The command
+fails if no seed reaches a function that is not listed, or many seeds reach one that is. Every change shifts the
+seeds, so the list also has the functions that only a few seeds reach.
+
+It uses llvm-cov 19 or later from `rustup component add llvm-tools` or from the PATH, and otherwise installs it with
+micromamba.";
 
 /// The command line.
 #[derive(clap::Args)]
 pub struct Arguments {
-    #[command(flatten)]
-    budget: Budget,
+    /// Rewrite the list of unreached functions. New ones are added to its group `not-yet`.
+    #[arg(long, conflicts_with = "swarm_seeds")]
+    update: bool,
+    /// The number of swarm seeds.
+    #[arg(long, default_value_t = SEEDS)]
+    swarm_seeds: u64,
+    /// Also run this many seeds of every other scenario, and report which reach what `swarm` does not.
+    #[arg(long, default_value_t = 0)]
+    scenario_seeds: u64,
+    /// Also run the unit and HTTP tests of `node`, and report which modules reach what `swarm` does not.
+    #[arg(long)]
+    tests: bool,
     /// The number of parallel runs.
     #[arg(long, env = "JOBS", default_value_t = 2)]
     jobs: usize,
 }
 
-/// Prints the line coverage of the simulator, and writes the list of error branches.
+/// The directories of the crates that are measured.
+fn crates() -> impl Iterator<Item = &'static str> {
+    LAYERS.iter().copied().chain(["node/transfer", "node"])
+}
+
+/// The step of the gate.
 ///
 /// # Errors
-/// If a build, a run or a test fails.
+/// As [`run`].
+pub fn check(shell: &Shell) -> Result<()> {
+    let arguments = Arguments {
+        update: false,
+        swarm_seeds: SEEDS,
+        scenario_seeds: 0,
+        tests: false,
+        jobs: 2,
+    };
+    run(shell, &arguments)
+}
+
+/// The entries of the list of unreached functions that are wrong whatever the simulator reaches.
+///
+/// # Errors
+/// If the list or the sources cannot be read.
+pub fn invalid_entries() -> Result<Vec<String>> {
+    let source = Source::of_crates(list::CRATES.into_iter())?;
+    let names = source.functions.iter().map(ToString::to_string).collect();
+    Ok(List::load()?.invalid_entries(&names))
+}
+
+/// Measures the coverage, writes the report, and checks or updates the list.
+///
+/// # Errors
+/// If a build, a seed or a test fails, or the list is out of date.
 pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
+    ensure!(
+        arguments.swarm_seeds > 0,
+        UsageError("--swarm-seeds must be at least 1".into())
+    );
+    // Read first, so that edits during the measurement do not shift the lines.
+    let source = Source::of_crates(crates())?;
     let target = root().join("target/coverage");
+    let llvm = Llvm::find(shell, &target.join("tools"))?;
     reuse_dependencies(shell, &target)?;
     let shell = shell
         .with("CARGO_TARGET_DIR", &target)
         .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/build/coverage/rustc"));
-    let simulated = simulate(&shell, &target, arguments)?;
-    let files = simulated
-        .files()
-        .map(|file| Branch::all_of(file, &fs::read_to_string(root().join(file))?));
-    let mut branches: Vec<Branch> = files.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect();
-    // Tests and the code for other platforms are not in the simulator.
-    branches.retain(|branch| simulated.is_executed(&branch.file, branch.line).is_some());
-    let total = branches.len();
-    branches.retain(|branch| simulated.is_executed(&branch.file, branch.line) == Some(false));
 
-    let mut tests: Vec<Option<String>> = vec![None; branches.len()];
-    let libraries = layers::packages().map(|package| (package.replace('-', "_"), "--lib"));
-    for (name, option) in libraries.chain([("http".into(), "--test=http")]) {
-        let program = executable(&shell, &name, &["test", "--no-run", option])?;
-        for (module, lines) in test_modules(&shell, &target, &program, arguments.jobs)? {
-            for (branch, test) in branches.iter().zip(&mut tests) {
-                if lines.is_executed(&branch.file, branch.line) == Some(true) {
-                    test.get_or_insert_with(|| format!("`{option} {module}`"));
-                }
-            }
-        }
+    let simulator = executable(&shell, "sim", &["build", "--bin=sim"])?;
+    let outcomes = simulate(&shell, &llvm, &simulator, &target, arguments)?;
+    let failures: Vec<&String> = outcomes.iter().filter_map(|outcome| outcome.failure.as_ref()).collect();
+    for failure in &failures {
+        shell.print(failure);
     }
-    let (executed, lines) = simulated.totals();
-    let tested = tests.iter().flatten().count();
-    let summary = format!(
-        "The simulator executes {executed} of {lines} lines of `node` ({:.1} %), and reaches {} of {total} error branches. \
-         Tests of `node` reach {tested} of the other {}.",
-        100.0 * executed as f64 / lines as f64,
-        total - branches.len(),
-        branches.len(),
-    );
-    fs::write(root().join(LIST), list(&summary, &arguments.budget, &branches, &tests)?)?;
-    shell.print(format_args!("{summary}\nSee {LIST}."));
+
+    let mut report = evaluate(&llvm, &source, &simulator, &outcomes)?;
+    if arguments.tests {
+        report.others.extend(test(&shell, &llvm, &source, arguments.jobs)?);
+    }
+    fs::write(root().join(REPORT), report.text()?)?;
+    shell.print(format_args!("{}\nSee {REPORT}.", report.totals()?));
+
+    if arguments.swarm_seeds == SEEDS {
+        list::apply(&shell, &report.seeds_by_name(&list::CRATES), arguments.update)?;
+    } else {
+        shell.print(format_args!("The list is not checked: it describes {SEEDS} seeds."));
+    }
+    ensure!(failures.is_empty(), "{} runs failed; see above", failures.len());
     Ok(())
 }
 
@@ -94,32 +154,93 @@ fn executable(shell: &Shell, name: &str, arguments: &[&str]) -> Result<PathBuf> 
     Ok(path.context("cargo built no executable")?.into())
 }
 
-fn simulate(shell: &Shell, target: &Path, arguments: &Arguments) -> Result<Lines> {
-    let simulator = executable(shell, "sim", &["build", "--bin=sim"])?;
-    let profile = Profile::new(shell, target)?;
-    let runs = arguments.budget.runs(&profile.shell, &simulator)?;
-    // One process per run, because a sweep kills its workers, which then write no profile.
-    in_parallel(runs.len(), arguments.jobs, |number| {
-        let (scenario, seed) = (&runs[number].scenario, runs[number].seed.to_string());
-        profile
-            .shell
-            .read(&[word(&simulator)?, "run", scenario, "--seed", &seed])
-            .map(drop)
-    })?;
-    let lines = profile.lines(&simulator)?;
-    for layer in layers::LAYERS {
-        let is_instrumented = lines.files().any(|file| file.starts_with(layer));
-        ensure!(
-            is_instrumented,
-            "{layer} is not instrumented; see ci/build/coverage/rustc"
-        );
-    }
-    Ok(lines)
+/// Executes the runs, and writes their results.
+fn simulate(
+    shell: &Shell,
+    llvm: &Llvm,
+    simulator: &Path,
+    target: &Path,
+    arguments: &Arguments,
+) -> Result<Vec<Outcome>> {
+    let budget = Budget {
+        swarm_seeds: arguments.swarm_seeds,
+        scenario_seeds: arguments.scenario_seeds,
+    };
+    // Listing the scenarios would leave a profile in the working directory.
+    let planned = budget.runs(&shell.with("LLVM_PROFILE_FILE", "/dev/null"), simulator)?;
+    let runs = Runs::open(shell, llvm, simulator, &target.join("runs"))?;
+    let outcomes = in_parallel(planned.len(), arguments.jobs, |number| runs.outcome(&planned[number]))?;
+    let results: String = outcomes.iter().map(|outcome| outcome.result.as_str()).collect();
+    fs::write(target.join("results.jsonl"), results)?;
+    Ok(outcomes)
 }
 
-/// The lines that each module of a test target executes.
-fn test_modules(shell: &Shell, target: &Path, program: &Path, jobs: usize) -> Result<Vec<(String, Lines)>> {
-    let listed = Profile::new(shell, target)?.shell.read(&[word(program)?, "--list"])?;
+/// Attributes the profiles of the runs to the source.
+fn evaluate<'a>(llvm: &Llvm, source: &'a Source, simulator: &Path, outcomes: &[Outcome]) -> Result<Report<'a>> {
+    let profiles = || {
+        let outcomes = outcomes.iter();
+        outcomes.filter_map(|outcome| Some((outcome.run.scenario.as_str(), outcome.profile.as_ref()?)))
+    };
+    let (swarm, others): (Vec<_>, Vec<_>) = profiles().partition(|(scenario, _)| *scenario == SWARM);
+    ensure!(!swarm.is_empty(), "no run has written a profile");
+    let executed = llvm.executed(simulator, swarm.iter().map(|(_, profile)| profile.path.as_path()))?;
+    for directory in crates() {
+        ensure!(
+            executed.totals(directory).1 > 0,
+            "{directory} is not instrumented; see ci/build/coverage/rustc"
+        );
+    }
+
+    let functions = executed.functions(source);
+    let mut seeds = vec![0; source.functions.len()];
+    for (_, profile) in &swarm {
+        for function in functions.of(&profile.symbols) {
+            seeds[function] += 1;
+        }
+    }
+
+    let mut scenarios: BTreeMap<&str, Reach> = BTreeMap::new();
+    for (scenario, profile) in &others {
+        let reach = scenarios.entry(scenario).or_insert_with(|| Reach::named(scenario));
+        reach.functions.extend(functions.of(&profile.symbols));
+    }
+    let mut reaches: Vec<Reach> = scenarios.into_values().collect();
+    if !others.is_empty() {
+        // Exporting lines takes seconds, so branches are not attributed to single scenarios.
+        let executed = llvm.executed(simulator, others.iter().map(|(_, profile)| profile.path.as_path()))?;
+        let mut reach = Reach::named("another scenario");
+        reach.branches = executed.branches(source);
+        reaches.push(reach);
+    }
+    Ok(Report {
+        source,
+        swarm_seeds: swarm.len(),
+        executed,
+        seeds,
+        others: reaches,
+    })
+}
+
+/// Runs the unit and HTTP tests, and returns what each of their modules reaches.
+fn test(shell: &Shell, llvm: &Llvm, source: &Source, jobs: usize) -> Result<Vec<Reach>> {
+    let mut reaches = Vec::new();
+    let libraries = crates().map(|directory| (directory.replace('/', "_"), "--lib"));
+    for (name, option) in libraries.chain([("http".into(), "--test=http")]) {
+        let program = executable(shell, &name, &["test", "--no-run", option])?;
+        for (module, executed) in test_modules(shell, llvm, &program, jobs)? {
+            let mut reach = Reach::named(&format!("`cargo test {option} {module}`"));
+            reach.functions = executed.functions(source).of(&executed.symbols());
+            reach.branches = executed.branches(source);
+            reaches.push(reach);
+        }
+    }
+    Ok(reaches)
+}
+
+/// What each module of a test target executes.
+fn test_modules(shell: &Shell, llvm: &Llvm, program: &Path, jobs: usize) -> Result<Vec<(String, Executed)>> {
+    let unprofiled = shell.with("LLVM_PROFILE_FILE", "/dev/null");
+    let listed = unprofiled.read(&[word(program)?, "--list"])?;
     let mut modules: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for test in listed.lines().filter_map(|line| line.strip_suffix(": test")) {
         let module = test.rsplit_once("::").map_or(test, |(module, _)| module);
@@ -128,30 +249,10 @@ fn test_modules(shell: &Shell, target: &Path, program: &Path, jobs: usize) -> Re
     let modules: Vec<_> = modules.into_iter().collect();
     in_parallel(modules.len(), jobs, |number| {
         let (module, tests) = &modules[number];
-        let profile = Profile::new(shell, target)?;
-        let command = [&[word(program)?, "--exact"], &tests[..]].concat();
-        profile.shell.within(&root().join("node")).read(&command)?;
-        Ok(((*module).to_owned(), profile.lines(program)?))
+        let directory = tempfile::tempdir()?;
+        let raw = directory.path().join("raw");
+        let shell = shell.with("LLVM_PROFILE_FILE", &raw).within(&root().join("node"));
+        shell.read(&[&[word(program)?, "--exact"], &tests[..]].concat())?;
+        Ok(((*module).to_owned(), llvm.executed(program, [raw.as_path()])?))
     })
-}
-
-/// The text of [`LIST`].
-fn list(summary: &str, budget: &Budget, branches: &[Branch], tests: &[Option<String>]) -> Result<String> {
-    let mut text = format!(
-        "# Error branches that the simulator does not reach\n\n\
-         Generated by `cargo xtask coverage` ([method](../../docs/internals/testing.md#coverage)), \
-         from {} swarm seeds and {} of every other scenario.\n\n{summary}\n\n\
-         | file in `src/` of its crate | function | error | `cargo test` with |\n|---|---|---|---|\n",
-        budget.swarm_seeds, budget.scenario_seeds
-    );
-    let mut listed = BTreeSet::new();
-    for (branch, test) in branches.iter().zip(tests) {
-        let file = branch.file.split_once("/src/").map_or(&*branch.file, |(_, file)| file);
-        let test = test.as_deref().unwrap_or("**none**");
-        let row = format!("| {file} | `{}` | `{}` | {test} |", branch.function, branch.error);
-        if listed.insert(row.clone()) {
-            writeln!(text, "{row}")?;
-        }
-    }
-    Ok(text)
 }

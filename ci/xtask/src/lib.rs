@@ -10,7 +10,7 @@
 //! | [`scratch`], [`switches`] | a copy of the sources that may be changed; all seeded bugs in one build |
 //! | [`planted`], [`bugs`] | the search for seeded bugs; their patches and their table |
 //! | `reverts`, `test_programs` | seeded bugs that revert a fix; the executables with tests |
-//! | [`mutants`], [`coverage`], [`budget`] | the simulator's detection rate for mechanical mutations; its line coverage; the runs of both |
+//! | [`mutants`], [`coverage`], [`budget`] | the simulator's detection rate for mechanical mutations; the code that it reaches; the runs of both |
 //! | [`engines`], [`explore`] | the simulator's other engines; a comparison of its searches |
 //!
 //! The tests of this crate also check the rules of the architecture and the documents.

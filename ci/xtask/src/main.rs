@@ -40,7 +40,8 @@ enum Task {
     Planted(planted::Arguments),
     /// Measure how many mechanical mutations of the product the simulator detects.
     Mutants(mutants::Arguments),
-    /// Measure the simulator's line coverage of `node`, and list the error branches that it does not reach.
+    /// List the functions and error branches of `node` that the simulator does not reach.
+    #[command(long_about = coverage::HELP)]
     Coverage(coverage::Arguments),
     /// Run the scenarios on the engines turmoil and madsim.
     Engines {

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 
 use crate::shell::{Shell, root, word};
 use crate::step::{Skipped, Step};
-use crate::{engines, planted};
+use crate::{coverage, engines, planted};
 pub use builds::{WHOLE, gate_shell};
 use builds::{built, with_rocksdb, with_server};
 
@@ -122,6 +122,8 @@ pub const STEPS: &[Step] = &[
         .only_in_full(ENGINE_FILES),
     Step::new("planted", "the simulator finds two seeded bugs, different for each commit", |shell| planted::few(&shell.nice(19))).after(&["build-engines"])
         .only_in_full(&["ci/xtask/src/planted.rs", "ci/xtask/src/bugs.rs", "ci/xtask/src/scratch.rs"]),
+    Step::new("coverage", "the seeds of `swarm` reach every function that is not listed as unreached", |shell| coverage::check(&shell.nice(19))).after(&["build"])
+        .only_in_full(&["ci/build/coverage/", "ci/xtask/src/coverage"]),
 ];
 
 /// The test with which the step `determinism` precedes all others.

@@ -505,6 +505,14 @@ const IGNORED: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
+fn every_function_that_is_listed_as_unreached_exists() {
+    assert_none(
+        ci::coverage::invalid_entries().expect("readable sources"),
+        "rename or remove the entry in ci/xtask/src/coverage/unreached.toml",
+    );
+}
+
+#[test]
 fn every_ignored_test_is_run_by_something_else() {
     let mut found = Vec::new();
     for package in dependency_rules().into_keys() {
