@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::Request;
 use node::config::Config;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -130,6 +132,16 @@ pub(crate) fn features(actors: &BTreeSet<Actor>, config: &Config) -> Vec<&'stati
 pub(crate) fn all_features() -> impl Iterator<Item = &'static Feature> {
     let listed = Actor::ALL.iter().filter_map(|actor| actor.feature());
     IMPLIED.iter().map(|(feature, _)| *feature).chain(listed)
+}
+
+/// A request of an actor. `line` is the method and the target.
+pub(crate) fn request(line: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Request<Bytes> {
+    let (method, target) = line.split_once(' ').expect("a method and a target");
+    let mut request = Request::builder().method(method).uri(target);
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    request.body(body.into()).expect("a valid request")
 }
 
 /// Writes each actor as `key = true`.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
-use http::{Request, Response, StatusCode};
+use http::{Response, StatusCode};
 use jepsen::transport::Transport;
 use net::rng::RngStream;
 use net::rt;
@@ -27,7 +27,7 @@ use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 use sim::invariant::erasure_completeness::{self, Found, NAME as COMPLETENESS};
 
-use crate::actor::Feature;
+use crate::actor::{Feature, request};
 use crate::execution::{Context, DEADLINE};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
@@ -541,14 +541,11 @@ impl Subject {
 
     /// Repeats an idempotent request at random nodes until it has a definite outcome.
     async fn send(&mut self, method: &str, target: &str, headers: &[(&str, &str)], body: String) -> Response<Bytes> {
+        let headers = [headers, &[("Content-Type", "text/plain")]].concat();
+        let request = request(&format!("{method} /v1/{target}"), &headers, body);
         loop {
-            let mut request = Request::builder().method(method).uri(format!("/v1/{target}"));
-            for (name, value) in headers.iter().chain(&[("Content-Type", "text/plain")]) {
-                request = request.header(*name, *value);
-            }
-            let request = request.body(Bytes::from(body.clone())).expect("a valid request");
             let node = self.rng.random_range(0..self.cluster.shape().nodes) as usize;
-            let may_take_effect = match self.transport.call(node, request, DEADLINE).await {
+            let may_take_effect = match self.transport.call(node, request.clone(), DEADLINE).await {
                 Ok(response) => match response.status().as_u16() {
                     408 | 503 | 507 => false,
                     500.. => true,

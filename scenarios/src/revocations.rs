@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::{try_join_all, try_join3};
-use http::{Request, Response, StatusCode};
+use http::{Response, StatusCode};
 use jepsen::transport::Transport;
 use node::access::{Digest, NewToken, Right};
 use node::admin_api::TokenRevoked;
@@ -23,7 +23,7 @@ use serde_json::json;
 use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, access};
 
-use crate::actor::Feature;
+use crate::actor::{Feature, request};
 use crate::execution::{Context, DEADLINE};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
@@ -187,11 +187,8 @@ impl Revocations {
         self.progress().requested.extend(number);
         let era = self.progress().era;
         let had_operation = self.cluster.unfinished_operation().is_some();
-        let (request, body) = (
-            Request::post("/cluster/revoke-token"),
-            json!({ "name": name }).to_string(),
-        );
-        let Some(response) = self.call(node, access::OPERATOR, request, body).await else {
+        let (line, body) = ("POST /cluster/revoke-token", json!({ "name": name }).to_string());
+        let Some(response) = self.call(node, access::OPERATOR, line, body).await else {
             return Ok(());
         };
         let is_current = self.progress().era == era;
@@ -298,27 +295,15 @@ impl Revocations {
     /// Whether a read with a token gets 401. `None` if it fails.
     async fn is_rejected(&self, node: usize, number: usize, local: bool) -> Option<bool> {
         let query = if local { "?consistency=local" } else { "" };
-        let read = Request::get(format!("/v1/stream/confidential{query}"));
-        let response = self.call(node, &token(number), read, String::new()).await?;
+        let read = format!("GET /v1/stream/confidential{query}");
+        let response = self.call(node, &token(number), &read, String::new()).await?;
         Some(response.status() == StatusCode::UNAUTHORIZED)
     }
 
     /// `None` after a timeout or a 5xx response.
-    async fn call(
-        &self,
-        node: usize,
-        token: &str,
-        request: http::request::Builder,
-        body: String,
-    ) -> Option<Response<Bytes>> {
-        let request = request
-            .header("authorization", format!("Bearer {token}"))
-            .body(body.into());
-        let response = self
-            .transport
-            .call(node, request.expect("a valid request"), DEADLINE)
-            .await
-            .ok()?;
+    async fn call(&self, node: usize, token: &str, line: &str, body: String) -> Option<Response<Bytes>> {
+        let request = request(line, &[("authorization", &format!("Bearer {token}"))], body);
+        let response = self.transport.call(node, request, DEADLINE).await.ok()?;
         let status = response.status();
         (!status.is_server_error() && status != StatusCode::REQUEST_TIMEOUT).then_some(response)
     }

@@ -189,7 +189,7 @@ impl Execution {
     pub(super) async fn completes(
         &self,
         property: &'static str,
-        pending: impl Fn(&Cluster) -> Option<String>,
+        mut pending: impl FnMut(&Cluster) -> Option<String>,
         within: Duration,
         poll: Duration,
     ) -> bool {
@@ -209,21 +209,14 @@ impl Execution {
         let history_reader = lock(&self.record).history_reader.take();
         history_reader.iter().for_each(JoinHandle::abort);
         let mut reserved = self.cluster.reserved();
-        for _ in 0..FREED_WITHIN.as_millis() / LOOK.as_millis() {
-            if reserved.is_empty() {
-                return true;
-            }
-            self.cluster.sleep(LOOK).await;
+        let held = |cluster: &Cluster| {
             // The cluster itself may use some now and then.
-            let still = self.cluster.reserved();
+            let still = cluster.reserved();
             reserved.retain(|kind| still.contains(kind));
-        }
-        let kinds: Vec<String> = reserved.iter().map(|(id, kind)| format!("{kind} on n{id}")).collect();
-        let because = format!(
-            "{FREED_WITHIN:?} after the last request, these resources are still held: {}",
-            kinds.join(", ")
-        );
-        self.fail("no-resource-leaks", because)
+            let kinds = Vec::from_iter(reserved.iter().map(|(id, kind)| format!("{kind} on n{id}")));
+            (!kinds.is_empty()).then(|| format!("these resources are still held: {}", kinds.join(", ")))
+        };
+        self.completes("no-resource-leaks", held, FREED_WITHIN, LOOK).await
     }
 
     /// Nothing may be read or written without the right to it.

@@ -35,7 +35,7 @@ use sim::cluster::{Cluster, access::USER};
 
 pub(crate) use rules::{are_configured, configure};
 
-use crate::actor::Feature;
+use crate::actor::{self, Feature};
 use crate::execution::{Context, DEADLINE};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
@@ -111,16 +111,9 @@ struct Tenants {
 
 /// A request with a token. `line` is the method and the target.
 fn request(token: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Request<Bytes> {
-    let (method, target) = line.split_once(' ').expect("a method and a target");
-    let mut request = Request::builder()
-        .method(method)
-        .uri(target)
-        .header("authorization", format!("Bearer {token}"))
-        .header("content-type", "text/plain");
-    for (name, value) in headers {
-        request = request.header(*name, *value);
-    }
-    request.body(body.to_owned().into()).expect("a valid request")
+    let bearer = format!("Bearer {token}");
+    let common = [("authorization", &*bearer), ("content-type", "text/plain")];
+    actor::request(line, &[&common, headers].concat(), body.to_owned())
 }
 
 /// A body for a request with this method and target.

@@ -14,6 +14,7 @@ use node_transfer::{Console, Failure, Notice};
 use rand::RngExt;
 use sim::cluster::Cluster;
 
+use crate::actor::request;
 use crate::execution::{Context, DEADLINE};
 use crate::transport::SimTransport;
 
@@ -79,12 +80,7 @@ impl Client {
 
     /// Repeats an idempotent request, `METHOD TARGET`, until it has a definite outcome.
     pub(super) async fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Response<Bytes> {
-        let (method, target) = line.split_once(' ').expect("a request line");
-        let mut request = Request::builder().method(method).uri(target);
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        let request = request.body(Bytes::from(body.to_owned())).expect("a valid request");
+        let request = request(line, headers, body.to_owned());
         loop {
             match self.attempt(request.clone()).await {
                 Ok(response) if !matches!(response.status().as_u16(), 408 | 429 | 500..) => return response,
