@@ -27,8 +27,8 @@ use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 use sim::invariant::erasure_completeness::{self, Found, NAME as COMPLETENESS};
 
-use crate::actor::{Feature, request};
-use crate::execution::{Context, DEADLINE};
+use crate::actor::request;
+use crate::execution::{Context, DEADLINE, Feature};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
 

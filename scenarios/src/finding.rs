@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::liveness::Needs;
+use crate::needs::Needs;
 
 /// An observation that violates a property unless a fault explains it, which is known only after the run.
 #[derive(Clone, Debug)]

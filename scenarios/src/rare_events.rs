@@ -103,7 +103,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 }
 
 fn of_actors() -> impl Iterator<Item = &'static str> {
-    crate::actor::all_features().flat_map(|feature| feature.rare_events.iter().copied())
+    crate::features::all().flat_map(|feature| feature.rare_events.iter().copied())
 }
 
 /// How often each of them happened in a run, also those that did not.

@@ -23,8 +23,8 @@ use serde_json::json;
 use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, access};
 
-use crate::actor::{Feature, request};
-use crate::execution::{Context, DEADLINE};
+use crate::actor::request;
+use crate::execution::{Context, DEADLINE, Feature};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
 
@@ -37,10 +37,7 @@ const POLLED_WITHIN: Duration = Duration::from_millis(1500);
 /// How many requests a node gets in quick succession after a revocation, and after its start.
 const BURST: u32 = 6;
 
-pub(crate) static FEATURE: Feature = Feature {
-    tokens,
-    ..Feature::new("revocations", |context| Box::new(Revocations::new(context)))
-};
+pub(crate) static FEATURE: Feature = Feature::new("revocations", |context| Box::new(Revocations::new(context)));
 
 /// The name of a token, and also its text.
 fn token(number: usize) -> String {

@@ -41,7 +41,7 @@ pub fn run(scenario: Scenario, seed: u64, trace: Option<Box<dyn Trace>>) -> Run 
 pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Option<Box<dyn Trace>>) -> Run {
     let mut simulation = Simulation::new(engine, seed, &scenario);
     let (control, freed) = (simulation.handle(), simulation.freed());
-    let timing = Timing::of(&scenario, engine);
+    let timing = Timing::of(&scenario, engine == EngineKind::Default);
     let suspends = scenario.engine.suspend > 0.0;
     control.set_trace(trace);
     let cluster = simulation.cluster(&scenario);
@@ -66,6 +66,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         calls: scenario.calls,
         without: scenario.without.clone(),
         loss: scenario.loss,
+        features: crate::features::of(&scenario.actors, &cluster.shape().config),
         actors: scenario.actors,
         cues,
         record: record.clone(),
@@ -85,7 +86,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     let until_ns = ends_ns.fold(control.now_ns(), u64::min);
     let liveness = Liveness::of(&cluster, timing, record.transitions.clone(), until_ns);
     let during_faults = record.first_fault_ns.unwrap_or(u64::MAX)..faults_ns.end;
-    let guarantees = count_guarantees(&cluster, &history, &liveness, during_faults, record.coverage);
+    let guarantees = count_guarantees(&cluster, &history, &liveness, during_faults);
     let spans = cluster.spans();
     let (rare, object_reads) = cluster.rare();
     let rare_events = rare_events::count(&Evidence {
@@ -187,16 +188,10 @@ fn histories(cluster: &Cluster, record: &Record) -> (History, Option<History>) {
 }
 
 /// Counts the requests that overlap this time, those of them that had to succeed, and why the others could fail if they did.
-fn count_guarantees(
-    cluster: &Cluster,
-    history: &History,
-    liveness: &Liveness,
-    faults_ns: Range<u64>,
-    of_actors: Coverage,
-) -> Coverage {
+fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, faults_ns: Range<u64>) -> Coverage {
     let mut coverage = Coverage {
         timed_failovers: liveness.failovers(),
-        ..of_actors
+        ..Coverage::default()
     };
     let overlaps =
         |event: &&Event| event.invoked.ns < faults_ns.end && event.returned.is_some_and(|at| at.ns >= faults_ns.start);
@@ -273,6 +268,12 @@ fn coverage_of(
         moved,
         taken_over: rare_events[rare_events::INDEX_MIGRATED],
         upgraded_in_place: cluster.upgraded_in_place(),
+        rejected_resumptions: record.coverage.rejected_resumptions,
+        pages: record.coverage.pages,
+        timed_records: record.coverage.timed_records,
+        followed_records: record.coverage.followed_records,
+        completed_wakes: record.coverage.completed_wakes,
+        webhooks: record.coverage.webhooks,
         released: rare_events[rare_events::REPLICA_RELEASED],
         stayed_down: record.stayed_down,
         procedures: cluster.completed_procedures().values().sum(),

@@ -40,9 +40,11 @@ use sim::environment::EngineHandle;
 pub(crate) use self::batches::{Batches, LINGER_MAX};
 use self::format::RESPONSE_FORMAT;
 use self::variants::{Framing, Variant};
-use crate::execution::DEADLINE;
 use crate::finding::{Excuse, Finding, nanos};
-use crate::liveness::Needs;
+use crate::needs::Needs;
+
+/// How long a client waits for an answer: a little more than an election and a retry take.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(4);
 
 /// How many redirects a call follows: leaders may change meanwhile.
 const REDIRECTS_MAX: usize = 5;

@@ -21,8 +21,7 @@ use sim::actor::{Actor, Violation};
 use sim::cluster::Cluster;
 
 use self::budgets::{Cost, KINDS, Kind, PARTS, RECORDS, Route, SMALL, idle_budget};
-use crate::actor::{Begins, Feature};
-use crate::execution::Context;
+use crate::execution::{Begins, Context, Feature};
 
 const REQUEST_COST: &str = "request-cost";
 

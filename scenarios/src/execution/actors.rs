@@ -1,6 +1,7 @@
 //! Runs the actors of a scenario, and gives them what they need.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fragile::Fragile;
 use jepsen::verdict::CheckResult;
@@ -9,10 +10,67 @@ use net::rt::JoinHandle;
 use sim::actor::Violation;
 use sim::cluster::Cluster;
 
-use super::{DEADLINE, Execution, SETTLES_WITHIN, Task, lock};
-use crate::actor::{self, Actor, Begins, Feature};
-use crate::run::Coverage;
+use super::{DEADLINE, Execution, SETTLES_WITHIN, STOPS_WITHIN, Task, lock};
+use crate::actor::Actor;
 use crate::transport::SimTransport;
+
+/// When an actor begins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Begins {
+    /// In the idle cluster. Nothing else runs until it has finished.
+    Alone,
+    /// Before the others, because its preparation takes time.
+    First,
+    WithClients,
+}
+
+/// All that the simulator knows of an actor.
+pub(crate) struct Feature {
+    /// The name of its task.
+    pub(crate) name: &'static str,
+    pub(crate) actor: fn(Context) -> Box<dyn sim::actor::Actor>,
+    pub(crate) begins: Begins,
+    /// How long it may continue after the stop signal, while progress is due.
+    pub(crate) finishes_within: Duration,
+    /// The entries that it needs in the access rules, if there are any rules.
+    pub(crate) tokens: fn() -> String,
+    /// How many waiters it uses on one node.
+    pub(crate) waiters: u64,
+    /// How many connections it uses on one node.
+    pub(crate) connections: u64,
+    /// Whether it creates forks.
+    pub(crate) forks: bool,
+    /// The [rare events](crate::rare_events) that it counts.
+    pub(crate) rare_events: &'static [&'static str],
+}
+
+impl Feature {
+    /// An actor that needs nothing special.
+    pub(crate) const fn new(name: &'static str, actor: fn(Context) -> Box<dyn sim::actor::Actor>) -> Self {
+        Self {
+            name,
+            actor,
+            begins: Begins::WithClients,
+            finishes_within: STOPS_WITHIN,
+            tokens: String::new,
+            waiters: 0,
+            connections: 0,
+            forks: false,
+            rare_events: &[],
+        }
+    }
+}
+
+/// The counts of actors that are part of the coverage of a run.
+#[derive(Default)]
+pub(crate) struct Checked {
+    pub(crate) rejected_resumptions: u64,
+    pub(crate) pages: u64,
+    pub(crate) timed_records: u64,
+    pub(crate) followed_records: u64,
+    pub(crate) completed_wakes: u64,
+    pub(crate) webhooks: u64,
+}
 
 /// What an actor knows of its run.
 #[derive(Clone)]
@@ -62,7 +120,7 @@ impl Context {
     }
 
     /// Adds to the coverage of the run.
-    pub(crate) fn cover(&self, add: impl FnOnce(&mut Coverage)) {
+    pub(crate) fn cover(&self, add: impl FnOnce(&mut Checked)) {
         add(&mut lock(&self.execution.record).coverage);
     }
 
@@ -75,9 +133,8 @@ impl Context {
 impl Execution {
     /// Starts the actors that begin at this point, each in a task of its own.
     pub(super) async fn spawn_actors(&self, begins: Begins) -> Result<Vec<Task>, Violation> {
-        let features = actor::features(&self.actors, &self.cluster.shape().config);
         let mut tasks = Vec::new();
-        for feature in features.into_iter().filter(|feature| feature.begins == begins) {
+        for feature in self.features.iter().copied().filter(|feature| feature.begins == begins) {
             // Actors are not `Send`, and a simulation has one thread.
             let task = Fragile::new(Box::pin(self.spawn_actor(feature))).await?;
             // It may wait until progress is due, and for a request that describes why it is overdue.

@@ -17,11 +17,10 @@ use sim::engine::HostId;
 use sim::environment::EngineHandle;
 use sim::fault::{Fault, Target};
 
-use crate::actor::{Actor, Begins};
+use crate::actor::Actor;
 use crate::liveness::{Timing, Transitions};
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
-use crate::run::Coverage;
 use crate::scenario::Loss;
 use crate::transport::{Batches, SimTransport};
 
@@ -32,12 +31,10 @@ mod eras;
 mod loss;
 mod progress;
 
-pub(crate) use actors::Context;
+pub(crate) use crate::transport::DEADLINE;
+pub(crate) use actors::{Begins, Context, Feature};
 use convergence::LOOK;
 use progress::SETTLES_WITHIN;
-
-/// How long a client waits for an answer: a little more than an election and a retry take.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(4);
 
 /// After the stop signal a client makes at most one more call; a read may take several requests.
 pub(crate) const STOPS_WITHIN: Duration = DEADLINE.saturating_mul(8);
@@ -78,7 +75,7 @@ pub(crate) struct Record {
     /// The transfers of snapshots up to then.
     transfers: Transfers,
     /// How much the actors have checked.
-    pub(crate) coverage: Coverage,
+    pub(crate) coverage: actors::Checked,
     pub(crate) rare_events: BTreeMap<&'static str, u64>,
     /// What the checkers of the actors' own histories have found.
     pub(crate) results: Vec<CheckResult>,
@@ -123,6 +120,7 @@ pub(crate) struct Execution {
     pub(crate) without: Vec<String>,
     pub(crate) loss: Option<Loss>,
     pub(crate) actors: BTreeSet<Actor>,
+    pub(crate) features: Vec<&'static Feature>,
     /// `None`: clients do not aim at races.
     pub(crate) cues: Option<Cues>,
     pub(crate) record: SharedRecord,

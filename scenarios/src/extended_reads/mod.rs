@@ -58,8 +58,7 @@ use self::violation::{
     BATCH_ORDER, CREATION, CheckError, CheckResult, ENDING, FOLLOW, FORK_START, IMPORT, ONE_ANSWER, PAGES, RESUMPTION,
     SINCE, STATE_OFFSETS, TIMES,
 };
-use crate::actor::Feature;
-use crate::execution::Context;
+use crate::execution::{Context, Feature};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
 

@@ -23,8 +23,7 @@ use rand::RngExt;
 use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 
-use crate::actor::{Begins, Feature};
-use crate::execution::{Context, DEADLINE};
+use crate::execution::{Begins, Context, DEADLINE, Feature};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
 use model::StreamModel;

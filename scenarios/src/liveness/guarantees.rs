@@ -13,11 +13,12 @@ use sim::cluster::Exemption;
 
 use super::Liveness;
 use super::impairments::{any_overlaps, overlap};
-use super::rule::{CLEANUP, Groups, Needs, Nodes, unless};
+use super::rule::unless;
 use super::timing::MS;
-use crate::execution::DEADLINE;
 use crate::fault_scope::Kind;
 use crate::finding::nanos;
+use crate::needs::{CLEANUP, Groups, Needs, Nodes};
+use crate::transport::DEADLINE;
 
 /// How long after its start a node may lack the revocations: 2 s, and an exchange with a silent peer before and after them.
 const REVOCATIONS_WAIT: u64 = 6500 * MS;

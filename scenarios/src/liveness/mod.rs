@@ -35,10 +35,11 @@ use sim::fault::Fault;
 pub(crate) use self::causes::false_corruption_report;
 use self::impairments::{Impairments, Straggler, overlap};
 use self::outages::Outages;
-pub(crate) use self::rule::{Needs, Transitions};
+pub(crate) use self::rule::Transitions;
 use self::timing::MS;
 pub(crate) use self::timing::Timing;
 use crate::finding::{Excuse, Finding};
+pub(crate) use crate::needs::Needs;
 
 /// The property that a failed leader is replaced within the documented time.
 const FAILOVER_TIME: &str = "failover-time";
@@ -118,7 +119,7 @@ impl Liveness {
             return None;
         };
         // A client knows only the machine, whose requests another one may have received.
-        if let rule::Nodes::One(id) = &mut needs.nodes {
+        if let crate::needs::Nodes::One(id) = &mut needs.nodes {
             *id = self.health.receiver(*id, period.start);
         }
         self.is_due(needs, period).err()

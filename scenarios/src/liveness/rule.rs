@@ -11,109 +11,13 @@ use super::Liveness;
 use super::impairments::{Impairment, any_overlaps, overlap};
 use super::outages::Outages;
 use super::timing::MS;
-use crate::execution::DEADLINE;
 use crate::fault_scope::Kind;
 use crate::finding::nanos;
-
-/// How long an interrupted fork, deletion of a bucket or operation can hold up other work.
-pub(super) const CLEANUP: u64 = 5000 * MS;
+use crate::needs::{CLEANUP, Groups, Needs, Nodes};
+use crate::transport::DEADLINE;
 
 /// The longest pause between two attempts to repair a record.
 const REPAIR_BACKOFF: u64 = 8000 * MS;
-
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Nodes {
-    /// The node with this id, but not its links to other nodes.
-    Local(u32),
-    One(u32),
-    /// All but those that stay down.
-    Running,
-    Every,
-}
-
-/// The groups that must have a quorum and a leader.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Groups {
-    None,
-    One(usize),
-    /// Also for so many nanoseconds before.
-    All(u64),
-}
-
-/// What some work depends on.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Needs {
-    pub(super) nodes: Nodes,
-    pub(super) groups: Groups,
-    /// Whether it may read a corrupt record, and then needs a node with a copy.
-    pub(super) repairs: bool,
-    pub(super) object_store: bool,
-    pub(super) clocks: bool,
-    /// The lowest log format that supports it.
-    pub(super) log_format: u8,
-    /// Whether it may wait for an admin operation or a procedure.
-    pub(super) no_operation: bool,
-    /// Whether an election may interrupt it, even one that is due to balancing.
-    pub(super) no_election: bool,
-    /// Whether a corrupt record may prevent it.
-    pub(super) no_corruption: bool,
-}
-
-impl Needs {
-    /// Any sequence of requests to the running nodes.
-    pub(crate) const SERVICE: Self = Self {
-        nodes: Nodes::Running,
-        no_operation: true,
-        ..Self::node(0)
-    };
-
-    /// Work that all members take part in.
-    pub(crate) const EVERY_NODE: Self = Self {
-        nodes: Nodes::Every,
-        ..Self::SERVICE
-    };
-
-    /// Work that any fault or election may interrupt.
-    pub(crate) const UNDISTURBED: Self = Self {
-        nodes: Nodes::Every,
-        ..Self::node(0).without_elections()
-    };
-
-    /// Any single request to the node with this id.
-    pub(crate) const fn node(id: u32) -> Self {
-        Self {
-            nodes: Nodes::One(id),
-            groups: Groups::All(CLEANUP),
-            repairs: true,
-            object_store: true,
-            clocks: true,
-            log_format: 0,
-            no_operation: false,
-            no_election: false,
-            no_corruption: false,
-        }
-    }
-
-    pub(crate) const fn with_log_format(mut self, log_format: u8) -> Self {
-        self.log_format = log_format;
-        self
-    }
-
-    pub(crate) const fn without_elections(mut self) -> Self {
-        self.no_election = true;
-        self
-    }
-
-    pub(crate) const fn without_operations(mut self) -> Self {
-        self.no_operation = true;
-        self
-    }
-
-    pub(crate) const fn without_corruption(mut self) -> Self {
-        self.no_corruption = true;
-        self
-    }
-}
 
 /// The obstacles that are no faults.
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,6 @@ use sim::cluster::{Downtime, Exit, NodeState, Term};
 
 use super::timing::OBSERVATION;
 use super::*;
-use crate::engine::EngineKind;
 use crate::scenario::Scenario;
 
 /// The faults at their times, and when n2 becomes the leader; in milliseconds.
@@ -48,7 +47,7 @@ fn with_health(faults: &[(u64, &str)], replaced_ms: Option<u64>, change: impl Fn
         }));
     }
     change(&mut health);
-    let timing = Timing::of(&scenario, EngineKind::Default);
+    let timing = Timing::of(&scenario, true);
     Liveness::new(&scenario.shape, timing, &faults, health, 80_000 * MS)
 }
 

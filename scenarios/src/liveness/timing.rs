@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use node::config::Raft;
 
-use crate::engine::EngineKind;
 use crate::fault_scope::Kind;
 use crate::finding::nanos;
 use crate::scenario::Scenario;
@@ -58,7 +57,8 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
-    pub(crate) fn of(scenario: &Scenario, engine: EngineKind) -> Self {
+    /// `is_default`: whether the default engine runs it.
+    pub(crate) fn of(scenario: &Scenario, is_default: bool) -> Self {
         let (link, options) = (scenario.net.link, &scenario.engine);
         let mut message = link.latency + link.jitter + options.tick + options.defer_max / 4;
         // A message may wait for the window, and may fill it itself.
@@ -66,7 +66,6 @@ impl Timing {
         if options.suspend > 0.0 {
             message += options.defer_max + options.stall_max;
         }
-        let is_default = engine == EngineKind::Default;
         if !is_default {
             // Their timers have a resolution of 1 ms, and their links a latency of their own.
             message += Duration::from_millis(10);

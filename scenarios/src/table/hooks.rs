@@ -11,7 +11,7 @@ use rand::RngExt;
 use serde::Deserialize;
 use sim::cluster::access;
 
-use crate::actor::{self, Actor};
+use crate::actor::Actor;
 use crate::nemesis::{
     DeadlineJumps, MeetingFaults, Nemesis, Procedures, RollingRestart, SnapshotInterruptions, millis,
 };
@@ -118,7 +118,7 @@ pub(super) fn reconcile(scenario: &mut Scenario) {
     for group in clients.iter_mut().filter(|group| group.kind == WorkloadKind::Retention) {
         group.long_one_in = 0;
     }
-    let features = actor::features(actors, &shape.config);
+    let features = crate::features::of(actors, &shape.config);
     if let Some(rules) = &mut shape.config.access.rules {
         for tokens in features.iter().map(|feature| (feature.tokens)()) {
             if !rules.contains(&tokens) {

@@ -35,8 +35,8 @@ use sim::cluster::{Cluster, access::USER};
 
 pub(crate) use rules::{are_configured, configure};
 
-use crate::actor::{self, Feature};
-use crate::execution::{Context, DEADLINE};
+use crate::actor;
+use crate::execution::{Context, DEADLINE, Feature};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
 

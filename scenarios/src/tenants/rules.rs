@@ -4,8 +4,6 @@ use node::access::{Right, Secret, SigningKey};
 use node::config::Config;
 use sim::cluster::access;
 
-use crate::actor;
-
 /// `{"sub":"ann","exp":4102444800}`, signed with [`access::JWT_SECRET`].
 pub(super) const ANN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4iLCJleHAiOjQxMDI0NDQ4MDB9.\
     Sf4bNIp9UHyqGE43fOQ312FlruIxSuVU-_s_Uckh5Vk";
@@ -49,10 +47,15 @@ stored = "100B"
 
 /// The rules of the other clients of a cluster, followed by `more`.
 pub(super) fn with_clients(config: &Config, more: &str) -> String {
-    let present = config.access.rules.as_deref().unwrap_or_default();
-    let tokens = actor::all_features().map(|feature| (feature.tokens)());
-    let tokens: String = tokens.filter(|tokens| present.contains(tokens)).collect();
-    access::rules() + &tokens + more
+    let (usual, present) = (access::rules(), config.access.rules.as_deref().unwrap_or_default());
+    let mut others: toml::Table = present.parse().expect("the rules are TOML");
+    // Other actors add only tokens.
+    others.retain(|key, _| key == "token");
+    if let Some(toml::Value::Array(tokens)) = others.get_mut("token") {
+        tokens.retain(|token| !usual.contains(&format!("name = {}", token["name"])));
+    }
+    others.retain(|_, tokens| tokens.as_array().is_some_and(|tokens| !tokens.is_empty()));
+    format!("{usual}{others}{more}")
 }
 
 /// The table that gives these permissions to all requests.

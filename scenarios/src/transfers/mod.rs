@@ -28,7 +28,7 @@ use sim::cluster::{Exemption, access};
 
 use self::client::Client;
 use self::round::{Kind, Round};
-use crate::actor::Feature;
+use crate::execution::Feature;
 use crate::liveness::Needs;
 
 const FIDELITY: &str = "transfer-fidelity";
