@@ -1,7 +1,8 @@
 //! The corpus of failures, one small TOML file each.
 //!
 //! A seed reproduces a failure only together with the code it was found with. An entry therefore also records the faults. Later
-//! changes shift their timing, so a replay may no longer reach the bug; only a directed test guards a fix reliably.
+//! changes shift their timing, so a replay may no longer reach the bug. `cargo xtask planted --reverts` detects that; only a
+//! directed test guards a fix reliably.
 #![expect(
     clippy::disallowed_methods,
     reason = "the corpus is files in the repository, outside of any simulation"
@@ -110,7 +111,11 @@ impl Failure {
             true => Vec::new(),
             false => vec![Box::new(Schedule::new(faults))],
         };
-        Some(Scenario { nemeses, ..scenario })
+        Some(Scenario {
+            nemeses,
+            is_recorded: self.parameters.is_some(),
+            ..scenario
+        })
     }
 
     /// The seed of the simulation in which the recorded faults are injected.

@@ -61,6 +61,8 @@ pub struct Run {
     pub coverage: Coverage,
     /// How often rare events happened.
     pub rare_events: BTreeMap<String, u64>,
+    /// The names of the procedures that the operator completed.
+    pub procedures: Vec<&'static str>,
     /// How often checks or faults were skipped, by the name of the [exemption](crate::exemptions).
     pub exemptions: BTreeMap<&'static str, u64>,
     /// Named events in the nodes' logs.

@@ -115,10 +115,8 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         replay: None,
         results: check(
             &cluster,
-            scenario.name,
             scenario.properties,
             (&history, &context, &liveness),
-            coverage,
             &record,
             ended,
         ),
@@ -135,6 +133,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         converged_after: record.converged_after,
         coverage,
         rare_events,
+        procedures: cluster.completed_procedures().into_keys().collect(),
         exemptions: cluster
             .exemptions()
             .into_iter()
@@ -151,6 +150,9 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         run.results.extend(check_after_loss(&cluster, loss, &history, &context));
         run.history.events = history.events;
         run.history.forks = history.forks;
+    }
+    if !scenario.is_recorded {
+        run.results.extend(coverage::check(&run));
     }
     let of_checkers = context.exemptions().into_iter();
     run.exemptions
@@ -285,15 +287,12 @@ fn coverage_of(
 /// early comes first of all, unless an invariant was violated before; the clients' history is checked all the same.
 fn check(
     cluster: &Cluster,
-    name: &str,
     mut properties: Vec<Property>,
     (history, context, liveness): (&History, &Context, &Liveness),
-    coverage: Coverage,
     record: &Record,
     ended: Result<(), Halt>,
 ) -> Vec<CheckResult> {
     let mut results = vec![check_invariants(cluster)];
-    results.extend(coverage::check(name, coverage));
     // Clients see what a majority has lost. Once a node has reported that, no more can be expected; what is served afterwards has a
     // property of its own.
     if cluster.exempt_if(cluster.has_reported_divergence(), Exemption::HistoryAfterDivergence) {

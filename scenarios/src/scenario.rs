@@ -22,6 +22,8 @@ pub struct Scenario {
     pub name: &'static str,
     /// The rows of the [table](crate::table) that it was made from, for its report.
     pub rows: Vec<&'static str>,
+    /// Whether recorded parameters have replaced its own, so that the [coverage](crate::coverage) of its name is not required.
+    pub is_recorded: bool,
     /// Nodes, groups and their configuration.
     pub shape: Shape,
     /// How many streams the clients share.
@@ -99,6 +101,7 @@ impl Scenario {
         Self {
             name,
             rows: Vec::new(),
+            is_recorded: false,
             shape: Shape::of(3, 2),
             streams: 2,
             clients: Vec::new(),

@@ -1,9 +1,9 @@
 //! One seed of every scenario, in which every property holds. The feature `slow-tests` also checks that the scenario
-//! reached what it tests, and that every rare event happens, with a second seed where the first does not suffice.
+//! reached what it tests, and that every rare event happens, with further seeds where the first does not suffice.
 //! `--ignored` runs every second seed, and checks that another process gives the same run.
 //! Each scenario is a test of its name, so that a filter selects it. `cargo sim sweep` runs more seeds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, ExitCode};
 use std::sync::{Arc, Mutex};
 
@@ -19,6 +19,9 @@ const SLOW_TESTS: bool = cfg!(feature = "slow-tests");
 
 const FIRST_SEED: u64 = 100;
 const SECOND_SEED: u64 = 101;
+
+/// Seeds to try until a scenario has met its required coverage. Most need one.
+const COVERAGE_SEEDS: u64 = 12;
 
 /// Seeds to try for a rare event, beginning with one that once showed it: the order of events changes with the code.
 const SEEDS_AFTER: u64 = 40;
@@ -62,17 +65,17 @@ fn violation(name: &str, seed: u64, run: &Run) -> Option<String> {
 
 /// What fails in a scenario. Counts rare events.
 fn failures_of(name: &str, rare: &mut BTreeMap<String, u64>) -> Vec<String> {
-    let (mut failures, mut met) = (Vec::new(), Vec::new());
-    for seed in [FIRST_SEED, SECOND_SEED] {
+    let (mut failures, mut met) = (Vec::new(), BTreeSet::new());
+    for seed in FIRST_SEED..FIRST_SEED + COVERAGE_SEEDS {
         let run = run_seed(name, seed);
         add(rare, &run.rare_events);
-        met.push(run.coverage);
+        met.extend(coverage::observations(&run));
         failures.extend(violation(name, seed, &run));
         if !SLOW_TESTS || coverage::missing(name, &met).is_empty() {
             return failures;
         }
     }
-    failures.push(format!("{name}: in neither seed: {:?}", coverage::missing(name, &met)));
+    failures.push(format!("{name}: in no seed: {:?}", coverage::missing(name, &met)));
     failures
 }
 
