@@ -23,6 +23,8 @@ pub struct Bug {
     pub properties: Vec<String>,
     /// The regression test that must fail (`# test:`), if it reverts a fix. It then has no scenario or properties.
     pub test: String,
+    /// The entries of the corpus that must fail (`# corpus:`, once for each), if it reverts a fix.
+    pub entries: Vec<String>,
     /// The files that it changes.
     pub files: Vec<String>,
 }
@@ -44,7 +46,7 @@ impl Bug {
         Self::in_directory(&root().join(DIRECTORY).join("missed"))
     }
 
-    /// The bugs that revert a fix, and that a regression test must find.
+    /// The bugs that revert a fix, and that a regression test or an entry of the corpus must find.
     ///
     /// # Errors
     /// As [`Bug::all`].
@@ -72,9 +74,10 @@ impl Bug {
                 .map(str::trim)
         };
         let [scenario, test] = ["# scenario:", "# test:"].map(|key| values(key).next().unwrap_or_default());
+        let entries: Vec<String> = values("# corpus:").map(String::from).collect();
         ensure!(
-            scenario.is_empty() != test.is_empty(),
-            "it must name either a scenario or a test"
+            scenario.is_empty() != (test.is_empty() && entries.is_empty()),
+            "it must name either a scenario, or a test or corpus entry"
         );
         let lists = values("# property:").chain(values("# law:"));
         let properties = lists
@@ -88,6 +91,7 @@ impl Bug {
             scenario: scenario.to_owned(),
             properties,
             test: test.to_owned(),
+            entries,
             files: values("+++ b/").map(String::from).collect(),
         })
     }
@@ -116,6 +120,10 @@ mod tests {
         assert!(bug("b", "# scenario: swarm\n# property:").is_err());
         assert!(bug("b", "# property: one").is_err());
         assert_eq!(bug("b", "# test: it_works").unwrap().test, "it_works");
+        assert_eq!(
+            bug("b", "# corpus: a-1\n# corpus: a-2").unwrap().entries,
+            ["a-1", "a-2"]
+        );
         assert!(bug("b", "# scenario: swarm\n# property: one\n# test: it_works").is_err());
     }
 }

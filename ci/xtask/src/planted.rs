@@ -49,7 +49,7 @@ struct Which {
     /// All bugs, most of them in one build.
     #[arg(long)]
     all: bool,
-    /// The bugs that revert a fix, each of which must fail its regression test. Part of --all.
+    /// The bugs that revert a fix, each of which must fail its regression test and its corpus entries. Part of --all.
     #[arg(long)]
     reverts: bool,
     /// Two bugs, different ones for each commit.
@@ -110,12 +110,12 @@ pub fn check(shell: &Shell) -> Result<()> {
     Ok(())
 }
 
-/// `--few`.
+/// Runs the command with one option, such as `--few`.
 ///
 /// # Errors
 /// If a bug is not found.
-pub fn few(shell: &Shell) -> Result<()> {
-    run(shell, &clap::Parser::try_parse_from(["planted", "--few"])?)
+pub fn run_with(shell: &Shell, option: &str) -> Result<()> {
+    run(shell, &clap::Parser::try_parse_from(["planted", option])?)
 }
 
 fn selected(shell: &Shell, which: &Which, all: &[Bug]) -> Result<Vec<Bug>> {
@@ -146,7 +146,7 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
         return check(shell);
     }
     let bugs = selected(shell, &arguments.which, &Bug::all()?)?;
-    let (bugs, reverts): (Vec<Bug>, Vec<Bug>) = bugs.into_iter().partition(|bug| bug.test.is_empty());
+    let (bugs, reverts): (Vec<Bug>, Vec<Bug>) = bugs.into_iter().partition(|bug| !bug.scenario.is_empty());
     let scratch = Scratch::open(shell)?;
     let switched = match bugs.len() > SEPARATE_BUILDS_MAX && arguments.engine == ["default"] {
         true => Some(scratch.build_with_switches(&bugs)?),

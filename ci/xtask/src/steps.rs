@@ -33,7 +33,7 @@ pub const STEPS: &[Step] = &[
     Step::new("tidy", "dependency rules, documents, licences and features", tidy),
     Step::new("advisories", "known vulnerabilities of dependencies", advisories),
     Step::new("workflows", "actionlint accepts the GitHub Actions workflows", workflows),
-    Step::new("patches", "every seeded bug still applies", planted::check),
+    Step::new("patches", "every seeded bug still applies, and every new corpus entry has a revert", planted::check),
     Step::new("tools", "RocksDB and the downloads of the selected steps", tools).in_background(),
     Step::new("build", "the README's test command compiles without warnings or lints", builds::tests),
     Step::new("unit", "unit tests, unoptimised", |shell| quick_test(shell, &["--lib", "--bins"])).only_by_name(),
@@ -120,10 +120,12 @@ pub const STEPS: &[Step] = &[
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/build/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
         .only_in_full(ENGINE_FILES),
-    Step::new("planted", "the simulator finds two seeded bugs, different for each commit", |shell| planted::few(&shell.nice(19))).after(&["build-engines"])
+    Step::new("planted", "the simulator finds two seeded bugs, different for each commit", |shell| planted::run_with(&shell.nice(19), "--few")).after(&["build-engines"])
         .only_in_full(&["ci/xtask/src/planted.rs", "ci/xtask/src/bugs.rs", "ci/xtask/src/scratch.rs"]),
     Step::new("coverage", "the seeds of `swarm` reach every function that is not listed as unreached", |shell| coverage::check(&shell.nice(19))).after(&["build"])
         .only_in_full(&["ci/build/coverage/", "ci/xtask/src/coverage"]),
+    Step::new("reverts", "regression tests and corpus entries fail without their fixes", |shell| planted::run_with(&shell.nice(19), "--reverts")).after(&["planted"])
+        .only_in_full(&["ci/xtask/src/reverts.rs", "scenarios/corpus/", "scenarios/planted/reverts/"]),
 ];
 
 /// The test with which the step `determinism` precedes all others.
