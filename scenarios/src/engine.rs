@@ -16,7 +16,6 @@ pub enum EngineKind {
     #[default]
     Default,
     /// [`sim::turmoil`]: tokio's order, time in milliseconds.
-    #[cfg(feature = "turmoil")]
     Turmoil,
     /// [`sim::madsim`]: random order of its own, and simulated system calls.
     #[cfg(madsim)]
@@ -28,7 +27,6 @@ impl EngineKind {
     #[must_use]
     pub fn others() -> &'static [Self] {
         &[
-            #[cfg(feature = "turmoil")]
             Self::Turmoil,
             #[cfg(madsim)]
             Self::Madsim,
@@ -40,7 +38,6 @@ impl EngineKind {
     pub fn name(self) -> &'static str {
         match self {
             Self::Default => "default",
-            #[cfg(feature = "turmoil")]
             Self::Turmoil => "turmoil",
             #[cfg(madsim)]
             Self::Madsim => "madsim",
@@ -52,7 +49,6 @@ impl EngineKind {
     pub fn command(self, scenario: &str) -> &'static str {
         match self {
             Self::Default => exploratory::command(scenario),
-            #[cfg(feature = "turmoil")]
             Self::Turmoil => "cargo sim-turmoil",
             #[cfg(madsim)]
             Self::Madsim => "cargo sim-madsim",
@@ -74,8 +70,8 @@ pub const ONLY_AS_A_TEST: &str =
 /// A name that selects no engine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseEngineError {
-    /// The engine exists, but needs another build.
-    #[error("this binary was built without {0}; use `cargo sim-{0}`")]
+    /// The engine exists, but needs a compiler flag.
+    #[error("this binary was built without {0}; unset RUSTC_WRAPPER, or add `--cfg {0}` to RUSTFLAGS")]
     NotBuilt(String),
     /// No engine has this name.
     #[error("expected default, turmoil or madsim")]
@@ -88,11 +84,11 @@ impl FromStr for EngineKind {
     fn from_str(name: &str) -> Result<Self, ParseEngineError> {
         match name {
             "default" => Ok(Self::Default),
-            #[cfg(feature = "turmoil")]
             "turmoil" => Ok(Self::Turmoil),
             #[cfg(madsim)]
             "madsim" => Ok(Self::Madsim),
-            _ if ["turmoil", "madsim"].contains(&name) => Err(ParseEngineError::NotBuilt(name.into())),
+            #[cfg(not(madsim))]
+            "madsim" => Err(ParseEngineError::NotBuilt(name.into())),
             _ => Err(ParseEngineError::Unknown),
         }
     }
@@ -101,7 +97,6 @@ impl FromStr for EngineKind {
 /// An engine with a simulation in it.
 pub(crate) enum Simulation {
     Default(Engine),
-    #[cfg(feature = "turmoil")]
     Turmoil(Box<sim::turmoil::Engine>),
     #[cfg(madsim)]
     Madsim(Box<sim::madsim::Engine>),
@@ -112,7 +107,6 @@ impl Simulation {
     pub(crate) fn new(kind: EngineKind, seed: u64, scenario: &Scenario) -> Self {
         match kind {
             EngineKind::Default => Self::Default(Engine::new(seed, scenario.engine.clone())),
-            #[cfg(feature = "turmoil")]
             EngineKind::Turmoil => Self::Turmoil(Box::new(sim::turmoil::Engine::new(seed, scenario.net.link))),
             #[cfg(madsim)]
             EngineKind::Madsim => Self::Madsim(Box::new(sim::madsim::Engine::new(seed, scenario.net.link))),
@@ -122,7 +116,6 @@ impl Simulation {
     pub(crate) fn handle(&self) -> EngineHandle {
         match self {
             Self::Default(engine) => (&engine.control()).into(),
-            #[cfg(feature = "turmoil")]
             Self::Turmoil(engine) => engine.handle(),
             #[cfg(madsim)]
             Self::Madsim(engine) => engine.handle(),
@@ -133,7 +126,6 @@ impl Simulation {
     pub(crate) fn freed(&self) -> Box<dyn Fn() -> bool> {
         match self {
             Self::Default(engine) => Box::new(engine.freed()),
-            #[cfg(any(feature = "turmoil", madsim))]
             _ => Box::new(|| true),
         }
     }
@@ -142,7 +134,6 @@ impl Simulation {
     pub(crate) fn hold_coverage(&self) -> HoldCoverage {
         match self {
             Self::Default(engine) => engine.hold_coverage(),
-            #[cfg(any(feature = "turmoil", madsim))]
             _ => HoldCoverage::default(),
         }
     }
@@ -151,7 +142,6 @@ impl Simulation {
     pub(crate) fn notes(&self) -> Vec<(&'static str, u64)> {
         match self {
             Self::Default(engine) => engine.control().notes(),
-            #[cfg(any(feature = "turmoil", madsim))]
             _ => Vec::new(),
         }
     }
@@ -161,7 +151,6 @@ impl Simulation {
         let shape = scenario.shape.clone();
         match self {
             Self::Default(engine) => Cluster::new(&engine.control(), shape, scenario.net.clone()),
-            #[cfg(feature = "turmoil")]
             Self::Turmoil(engine) => Cluster::within(engine.handle(), engine.links(), shape),
             #[cfg(madsim)]
             Self::Madsim(engine) => Cluster::within(engine.handle(), engine.links(), shape),
@@ -172,7 +161,6 @@ impl Simulation {
     pub(crate) fn run_until(&mut self, future: impl Future<Output = ()> + Send + 'static) -> Result<(), Halt> {
         match self {
             Self::Default(engine) => engine.run_until(future),
-            #[cfg(feature = "turmoil")]
             Self::Turmoil(engine) => engine.run_until(future),
             #[cfg(madsim)]
             Self::Madsim(engine) => engine.run_until(future),

@@ -100,7 +100,6 @@ renamed_methods! {
     crate::events::EventSink { line = record(word: u64, line: std::fmt::Arguments<'_>) }
     crate::cluster::fault::Fault { mends = is_repair() -> bool, may_end_a_node = may_stop_node() -> bool }
     crate::index::SimulatedIndex { mend = repair() }
-    #[cfg(feature = "turmoil")]
     crate::turmoil::Engine { hand = handle() -> EngineHandle, wires = links() -> std::sync::Arc<dyn crate::cluster::links::Links> }
     #[cfg(madsim)]
     crate::madsim::Engine { hand = handle() -> EngineHandle, wires = links() -> std::sync::Arc<dyn crate::cluster::links::Links> }

@@ -89,7 +89,6 @@
 //! | [`events`], [`trace`], [`log_capture`] | what happened in a run |
 
 pub mod actor;
-#[cfg(any(feature = "turmoil", madsim))]
 mod adapter;
 pub mod checks;
 pub mod clock;
@@ -112,7 +111,6 @@ pub mod operator;
 pub mod s3;
 mod thread_bound;
 pub mod trace;
-#[cfg(feature = "turmoil")]
 pub mod turmoil;
 #[doc(hidden)]
 pub use cluster::fault;

@@ -1,5 +1,6 @@
-//! Adapter to [madsim](https://docs.rs/madsim), another engine for the same cluster. It needs everything compiled with
-//! `--cfg madsim`, as `cargo sim-madsim` does: madsim then replaces the system's time and random numbers, too.
+//! Adapter to [madsim](https://docs.rs/madsim), another engine for the same cluster. It needs `--cfg madsim`, which
+//! `ci/build/rustc` sets. madsim then defines `clock_gettime`, `getrandom` and other functions of libc in every binary
+//! that links this crate. Each calls the original unless its thread is running a madsim simulation.
 //!
 //! What madsim lacks, besides what [`adapter`](crate::adapter) lists:
 //!

@@ -1,6 +1,5 @@
 //! What it takes to find a race: five seeded ones, with each way in which the engine can vary the order of tasks. The
-//! table is printed by `cargo test --features sim --test races -- --nocapture`, with other engines by `cargo xtask
-//! engines --test races -- --nocapture`.
+//! table is printed by `cargo test --features sim --test races -- --nocapture`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -21,7 +20,6 @@ const SEEDS: u64 = 1000;
 #[derive(Clone)]
 enum Scheduler {
     Ours(Options),
-    #[cfg(feature = "turmoil")]
     Turmoil,
     #[cfg(madsim)]
     Madsim,
@@ -31,7 +29,6 @@ impl Scheduler {
     fn run<T: Send + 'static>(self, seed: u64, future: impl Future<Output = T> + Send + 'static) -> T {
         let ended = match self {
             Self::Ours(options) => Engine::new(seed, options).run_until(future),
-            #[cfg(feature = "turmoil")]
             Self::Turmoil => sim::turmoil::Engine::new(seed, sim::net::Link::default()).run_until(future),
             #[cfg(madsim)]
             Self::Madsim => sim::madsim::Engine::new(seed, sim::net::Link::default()).run_until(future),
@@ -185,7 +182,6 @@ fn every_seeded_race_is_found_with_default_options() {
         ("put off 1 in 5", Scheduler::Ours(often), Timing::none()),
         ("disks take time", Scheduler::Ours(in_order), Timing::default()),
         ("by whole milliseconds", Scheduler::Ours(ticking), Timing::default()),
-        #[cfg(feature = "turmoil")]
         ("turmoil", Scheduler::Turmoil, Timing::default()),
         #[cfg(madsim)]
         ("madsim", Scheduler::Madsim, Timing::default()),

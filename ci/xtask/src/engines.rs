@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::scratch::Scratch;
 use crate::shell::{Shell, word};
 
-/// Runs `cargo test` with these arguments, by default for the test target `engines`. Without any, also sweeps fresh seeds.
+/// Runs `cargo test` with these arguments, by default for the tests in `engines.rs`. Without any, also sweeps fresh seeds.
 ///
 /// # Errors
 /// If a test or a seed fails.
@@ -14,7 +14,11 @@ pub fn run(shell: &Shell, arguments: &[String]) -> Result<()> {
     scratch.reset()?;
     let mut words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     if !words.contains(&"--test") {
-        words.splice(..0, ["--test", "engines"]);
+        words.splice(..0, ["--test", "integration"]);
+        if !words.contains(&"--") {
+            words.push("--");
+        }
+        words.extend(["--include-ignored", "engines::"]);
     }
     scratch.cargo("test", &words)?;
     if !arguments.is_empty() {

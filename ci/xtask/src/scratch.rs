@@ -1,7 +1,4 @@
 //! A scratch copy of the sources, which can be changed and compiled without touching the working copy.
-//!
-//! It is compiled for all engines of the simulator: turmoil by its feature, madsim by `--cfg madsim`. Only the simulator and madsim get
-//! that flag (see `ci/build/madsim/`), so that the dependencies are reused from the test build.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
@@ -112,7 +109,7 @@ impl Scratch {
         Ok(())
     }
 
-    /// Runs a subcommand of cargo on the simulator with all engines.
+    /// Runs a subcommand of cargo on the simulator.
     ///
     /// # Errors
     /// If it fails.
@@ -121,15 +118,14 @@ impl Scratch {
         let units = packages.map(|package| format!("--config=profile.dev.package.{package}.codegen-units=256"));
         let units: Vec<String> = units.collect();
         let mut words = vec!["cargo", subcommand, "--package=sim", "--package=scenarios"];
-        words.extend(["--package=features", "--features=scenarios/turmoil"]);
+        words.extend(["--package=features", "--features=scenarios/sim"]);
         // Other builds omit openraft's validation of its own state, which is slow.
         words.push("--config=profile.dev.package.validit.debug-assertions=true");
         words.extend(units.iter().map(String::as_str));
         words.extend(arguments);
         self.shell
             .with("CARGO_INCREMENTAL", "1")
-            .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/build/madsim/workspace"))
-            .with("RUSTC_WRAPPER", root().join("ci/build/madsim/enable"))
+            .without("RUSTC_WORKSPACE_WRAPPER")
             .run(&words)
     }
 
@@ -147,7 +143,7 @@ impl Scratch {
     pub fn build_with_switches(&self, bugs: &[Bug]) -> Result<(PathBuf, BTreeSet<String>)> {
         self.reset()?;
         let switched = switches::install(&self.original, &self.tree, bugs)?;
-        let shell = self.shell.without("RUSTC_WRAPPER").without("RUSTC_WORKSPACE_WRAPPER");
+        let shell = self.shell.without("RUSTC_WORKSPACE_WRAPPER");
         let build = ["cargo", "build", "--quiet", "--profile=sim", "--package=scenarios"];
         shell.run(&[&build[..], &["--features=sim,quiet", "--bin=sim"]].concat())?;
         Ok((self.simulator("sim"), switched))

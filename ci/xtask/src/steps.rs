@@ -18,10 +18,9 @@ pub const QUICK: [&str; 6] = ["format", "tidy", "patches", "unit", "http", "dire
 const SERVER: &[&str] = &["build-server"];
 const BOTH_BUILDS: &[&str] = &["build", "build-server"];
 const ENGINE_FILES: &[&str] = &[
-    "ci/build/madsim/",
     "ci/xtask/src/engines.rs",
     "sim/src/adapter/",
-    "scenarios/tests/engines.rs",
+    "scenarios/tests/integration/engines.rs",
 ];
 /// Browsers and containers would take the time that these give their servers.
 const PROTOCOL_CHECKS: &[&str] = &["tools", "conformance", "openapi", "proxies", "differential"];
@@ -43,14 +42,12 @@ pub const STEPS: &[Step] = &[
     Step::new("build-server", "the server and its tests compile without lints", builds::server).in_background()
         .installs(&["ci/build/prepare clang", "OPT=0 ci/rocksdb"]),
     Step::new("test", "the README's test command, with the slow tests", readme_tests).needs(&["build"]).after(SERVER).in_background(),
-    Step::new("engines-smoke", "a few simulations on turmoil and madsim", builds::engines_smoke).needs(&["build"]).after(SERVER).in_background()
-        .only_in_full(ENGINE_FILES),
     Step::new("second-seeds", "a second seed of every scenario, which gives the same run in two processes", second_seeds).needs(&["build"]).after(&["test"]).in_background()
         .only_in_full(&["sim/src/", "scenarios/src/", "scenarios/tests/smoke.rs"]),
     Step::new("fresh-seeds", "one seed per scenario, different for each commit", fresh_seeds).needs(&["build"]).after(&["test"]).in_background()
         .only_in_full(&[]),
     Step::new("linearizability", "an independent checker agrees on linearizability", linearizability).needs(&["build"]),
-    Step::new("build-engines", "the simulator compiles for turmoil and madsim", build_engines).after(&["engines-smoke"]).in_background()
+    Step::new("build-engines", "the simulator compiles with openraft's validation", build_engines).after(&["build-server", "test"]).in_background()
         .only_in_full(&[]),
     Step::new("processes", "the CLI, RocksDB and S3 contracts, and real servers that are killed", processes).needs(SERVER).after(&["tools"])
         .installs(&["ci/harness/s3/moto install"]),
@@ -118,7 +115,7 @@ pub const STEPS: &[Step] = &[
     // It fills disks as fast as it can, so only simulations run beside it.
     Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "chat-recovery", "typescript", "ecosystem", "next", "python", "python-faults", "compatibility"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/build/prepare cluster"]),
-    Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
+    Step::new("engines", "all scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
         .only_in_full(ENGINE_FILES),
     Step::new("planted", "the simulator finds two seeded bugs, different for each commit", |shell| planted::run_with(&shell.nice(19), "--few")).after(&["build-engines"])
         .only_in_full(&["ci/xtask/src/planted.rs", "ci/xtask/src/bugs.rs", "ci/xtask/src/scratch.rs"]),

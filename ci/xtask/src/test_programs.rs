@@ -50,10 +50,7 @@ impl TestProgram {
         words.extend(packages.iter().map(String::as_str));
         words.extend(arguments);
         let shell = scratch.shell.with("CARGO_PROFILE_DEV_DEBUG", "false");
-        let output = shell
-            .without("RUSTC_WRAPPER")
-            .without("RUSTC_WORKSPACE_WRAPPER")
-            .read(&words)?;
+        let output = shell.without("RUSTC_WORKSPACE_WRAPPER").read(&words)?;
         let artifacts = output
             .lines()
             .filter_map(|line| serde_json::from_str::<Artifact>(line).ok());

@@ -10,6 +10,7 @@ mod deadlines;
 mod determinism;
 mod directed;
 mod elections;
+mod engines;
 mod eras;
 mod follow_races;
 mod holds;

@@ -5,6 +5,7 @@ mod cluster;
 mod compat;
 mod disk_model;
 mod engine;
+mod engines;
 mod holds;
 mod journal_on_simulated_disk;
 mod network;

@@ -1,5 +1,4 @@
 //! Has no code. Its manifest enables the dependency features that otherwise only some builds enable.
 //!
-//! Cargo compiles a crate again if a feature of any dependency differs. With equal features, the builds of the server, of the other
-//! engines and of one layer reuse the libraries of the test build. `ci/xtask/tests/integration/features.rs` names what
-//! is missing here.
+//! Cargo compiles a crate again if a feature of any dependency differs. With equal features, the builds of the server and of
+//! one layer reuse the libraries of the test build. `ci/xtask/tests/integration/features.rs` names what is missing here.

@@ -117,10 +117,7 @@ fn instrument(scratch: &Scratch, sample: &[&Mutant]) -> Result<()> {
 }
 
 fn shell_of(scratch: &Scratch) -> Shell {
-    scratch
-        .shell
-        .without("RUSTC_WRAPPER")
-        .without("RUSTC_WORKSPACE_WRAPPER")
+    scratch.shell.without("RUSTC_WORKSPACE_WRAPPER")
 }
 
 impl Cargo<'_> {

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::scratch::reuse_dependencies;
-use crate::shell::{Shell, root, target};
+use crate::shell::{Shell, target};
 
 /// The features of the README's test command, and the one that adds the slow tests.
 pub(super) const TESTED: &str = "--features=sim,slow-tests";
@@ -45,7 +45,8 @@ pub fn gate_shell() -> Shell {
         .with("CARGO_INCREMENTAL", "0")
         .with("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1")
         .with("CARGO_PROFILE_DEV_DEBUG", "0")
-        .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/build/clippy"))
+        // It checks lints while it compiles, which saves a second pass with `cargo clippy`.
+        .with("RUSTC_WORKSPACE_WRAPPER", "clippy-driver")
         .with("XTASK", target().join("xtask/xtask"))
         .with("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__")
 }
@@ -101,20 +102,6 @@ fn compile(shell: &Shell, arguments: &[&str]) -> Result<Vec<Value>> {
 
 pub(super) fn tests(shell: &Shell) -> Result<()> {
     compile(shell, &[TESTED]).map(drop)
-}
-
-/// Runs a few simulations on turmoil and madsim. The simulator is compiled without optimisation.
-pub(super) fn engines_smoke(shell: &Shell) -> Result<()> {
-    let directory = target().join("engines");
-    reuse_dependencies(shell, &directory)?;
-    let shell = shell.nice(19).with("CARGO_TARGET_DIR", directory);
-    let unoptimised = ["sim", "scenarios"].map(|name| format!("--config=profile.test.package.{name}.opt-level=0"));
-    let mut words = vec!["cargo", "test", TESTED, "--features=turmoil", "--test=engines"];
-    words.extend(unoptimised.iter().map(String::as_str));
-    words.extend(["--", "--skip=half", "--skip=minimised"]);
-    shell
-        .with("RUSTC_WRAPPER", root().join("ci/build/madsim/enable"))
-        .run(&words)
 }
 
 pub(super) fn server(shell: &Shell) -> Result<()> {

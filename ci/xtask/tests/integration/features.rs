@@ -22,11 +22,7 @@ const TEST_ONLY: [(&str, &str); 5] = [
 
 /// The crates of a build, by name and version, with their features.
 fn crates(arguments: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
-    crates_with(&mut Command::new(env!("CARGO")), arguments)
-}
-
-fn crates_with(cargo: &mut Command, arguments: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
-    let output = cargo
+    let output = Command::new(env!("CARGO"))
         .args(["tree", "--locked", "--prefix", "none", "--format", "{p}|{f}"])
         .args(arguments)
         .current_dir(ci::shell::root())
@@ -79,17 +75,8 @@ fn other_builds_can_reuse_the_libraries_of_the_test_build() {
     let edges = "--edges=normal,dev,no-proc-macro";
     let tested = crates(&["--features=sim,slow-tests", edges]);
     assert!(tested.keys().any(|name| name.starts_with("openraft v")));
-    let mut with_madsim = Command::new(env!("CARGO"));
-    with_madsim.env("RUSTC_WRAPPER", ci::shell::root().join("ci/build/madsim/enable"));
-    let engines = crates_with(&mut with_madsim, &["--features=sim,slow-tests,turmoil", edges]);
-    assert!(engines.keys().any(|name| name.starts_with("madsim v")));
-    let mut builds = vec![
-        (
-            "the server".to_owned(),
-            crates(&[&ci::steps::WHOLE[..], &[edges]].concat()),
-        ),
-        ("the engines".to_owned(), engines),
-    ];
+    let server = crates(&[&ci::steps::WHOLE[..], &[edges]].concat());
+    let mut builds = vec![("the server".to_owned(), server)];
     // The lowest layer has none below it to reuse.
     for layer in &ci::layers::LAYERS[1..] {
         let package = layer.replace('/', "-");
@@ -98,8 +85,11 @@ fn other_builds_can_reuse_the_libraries_of_the_test_build() {
     let mut missing = Vec::new();
     for (build, crates) in builds {
         for (name, features) in crates {
-            // The simulator's own features differ on purpose.
-            let is_simulator = name.starts_with("sim v") || name.starts_with("scenarios v");
+            // The simulator's own features differ on purpose. Only madsim brings tracing-subscriber into the test build, which
+            // would take longer with the features of the server.
+            let is_simulator = ["sim v", "scenarios v", "tracing-subscriber v"]
+                .iter()
+                .any(|it| name.starts_with(it));
             if let Some(tested) = tested.get(&name).filter(|_| !is_simulator) {
                 let differing = features.symmetric_difference(tested);
                 missing.extend(differing.map(|feature| format!("{name}: {feature}, for {build}")));

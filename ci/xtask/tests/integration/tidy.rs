@@ -502,6 +502,31 @@ const IGNORED: &[(&str, &str, &str)] = &[
         "placed_directories_of_this_version_are_kept",
         "by hand, before a format on disk changes",
     ),
+    (
+        "scenarios/tests/integration/engines.rs",
+        "a_failure_is_minimised_under_its_engine",
+        "cargo xtask engines",
+    ),
+    (
+        "scenarios/tests/integration/engines.rs",
+        "a_seed_gives_one_trace_in_two_processes",
+        "cargo xtask engines",
+    ),
+    (
+        "scenarios/tests/integration/engines.rs",
+        "every_property_holds_in_one_half_of_the_scenarios",
+        "cargo xtask engines",
+    ),
+    (
+        "scenarios/tests/integration/engines.rs",
+        "every_property_holds_in_the_other_half",
+        "cargo xtask engines",
+    ),
+    (
+        "scenarios/tests/integration/engines.rs",
+        "every_property_holds_without_faults_and_in_the_swarm",
+        "cargo xtask engines",
+    ),
 ];
 
 #[test]

@@ -42,7 +42,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
     arg_required_else_help = true
 )]
 struct Arguments {
-    /// Simulation engine: `default`, or `turmoil` or `madsim` if the binary was built with it
+    /// Simulation engine: `default`, `turmoil` or `madsim`
     #[arg(long, global = true, value_name = "ENGINE", default_value = "default")]
     engine: EngineKind,
     #[command(subcommand)]

@@ -1,5 +1,5 @@
 //! The adapter for other engines: hosts that go down, freeze and restart, and what their peers notice. Each test runs
-//! with every engine of this build: turmoil by its feature, madsim by `--cfg madsim`.
+//! with turmoil and with madsim.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -58,7 +58,6 @@ macro_rules! over {
 
 macro_rules! contract {
     ($($test:ident)*) => {
-        #[cfg(feature = "turmoil")]
         over!(turmoil, sends_again: false, $($test)*);
         #[cfg(madsim)]
         over!(madsim, sends_again: true, $($test)*);

@@ -1,45 +1,70 @@
-//! The scenarios under the other engines that this was built with: the same properties, and one trace for a seed.
+//! The scenarios on turmoil and madsim: the same properties, and one trace for a seed. `cargo xtask engines` also runs the
+//! ignored tests.
 
-use std::ops::Range;
 use std::process::Command;
 
 use jepsen::history::Ending;
 use scenarios::corpus::{Failure, TimedFault};
+use scenarios::coverage::observations;
 use scenarios::engine::EngineKind;
 use scenarios::exploratory::{ALL, LONG, by_name};
+use scenarios::names::PROPERTY_NAMES;
 use scenarios::page;
 use scenarios::parameters::Parameters;
+use scenarios::run::Run;
 use scenarios::runner::run_under;
 use scenarios::shrink::{Limits, shrink};
 
-/// Every property holds in these seeds of a scenario; the number of calls and of faults.
-fn holds(engine: EngineKind, name: &str, seeds: Range<u64>) -> (usize, usize) {
-    let (mut calls, mut faults) = (0, 0);
-    for seed in seeds {
-        let scenario = by_name(name, seed).expect("it is in the list");
-        let run = run_under(engine, scenario, seed, None);
-        let report = page::report(&run);
-        assert!(run.passes(), "{} {name} {seed}:\n{report}", engine.name());
-        calls += run.history.events.len();
-        faults += run.faults.len();
-    }
-    (calls, faults)
+/// Runs a seed in which every property must hold.
+fn holds(engine: EngineKind, name: &str, seed: u64) -> Run {
+    let scenario = by_name(name, seed).expect("it is in the list");
+    let run = run_under(engine, scenario, seed, None);
+    assert!(run.passes(), "{} {name} {seed}:\n{}", engine.name(), page::report(&run));
+    run
 }
 
-#[test]
-fn every_property_holds_without_faults() {
-    for engine in EngineKind::others() {
-        let (calls, faults) = holds(*engine, "no-faults", 0..1);
-        assert!(calls > 200 && faults == 0, "{calls} calls, {faults} faults");
-    }
+/// Every property holds in each seed of a scenario, up to the first that puts `property` to the test by `observation`.
+fn check(engine: &str, name: &str, property: &str, observation: &str) {
+    // By its name, so that a build without the engine fails here.
+    let engine: EngineKind = engine.parse().unwrap_or_else(|error| panic!("{error}"));
+    let mut runs = (0..5).map(|seed| holds(engine, name, seed));
+    let run = runs.find(|run| observations(run).contains(observation));
+    let run = run.unwrap_or_else(|| panic!("no seed of {name} has {observation}"));
+    let mut results = run.results.iter();
+    assert!(results.any(|result| PROPERTY_NAMES.same(&result.law, property)));
 }
 
+/// The same tests for each engine. `smoke.rs` runs these scenarios, and all others, on the default engine.
+macro_rules! on_engines {
+    ($($engine:ident)*) => {$(
+        mod $engine {
+            #[test]
+            fn appends_are_linearizable_while_leaders_change() {
+                super::check(stringify!($engine), "leader-churn", "linearizability", "count:leader_changes");
+            }
+
+            #[test]
+            fn retried_appends_are_deduplicated() {
+                super::check(stringify!($engine), "power-loss-one", "append-durability", "rare:duplicate append of a producer");
+            }
+
+            #[test]
+            fn acknowledged_appends_survive_a_crash_of_all_nodes() {
+                super::check(stringify!($engine), "power-loss-all", "append-durability", "fault:power-loss");
+            }
+        }
+    )*};
+}
+
+on_engines!(turmoil madsim);
+
 #[test]
-fn every_property_holds_under_faults() {
+#[ignore = "slow"]
+fn every_property_holds_without_faults_and_in_the_swarm() {
     for engine in EngineKind::others() {
-        for name in ["leader-churn", "power-loss-all", "swarm"] {
-            let (calls, faults) = holds(*engine, name, 0..2);
-            assert!(calls > 200 && faults > 0, "{name}: {calls} calls, {faults} faults");
+        assert_eq!(holds(*engine, "no-faults", 0).faults, []);
+        for seed in 0..2 {
+            assert_ne!(holds(*engine, "swarm", seed).faults, []);
         }
     }
 }
@@ -52,17 +77,19 @@ fn half(which: usize) {
         let names = ALL.iter().map(|entry| entry.name);
         let half = names.skip(2 * at + which).step_by(2 * engines.len());
         for name in half.filter(|name| *name != LONG && engine.refuses(name).is_none()) {
-            holds(*engine, name, 3..4);
+            holds(*engine, name, 3);
         }
     }
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_property_holds_in_one_half_of_the_scenarios() {
     half(0);
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_property_holds_in_the_other_half() {
     half(1);
 }
@@ -72,6 +99,7 @@ fn every_property_holds_in_the_other_half() {
     reason = "only separate processes show that the seed alone decides"
 )]
 #[test]
+#[ignore = "slow"]
 fn a_seed_gives_one_trace_in_two_processes() {
     for engine in EngineKind::others() {
         for name in ["leader-churn", "power-loss-all"] {
@@ -88,6 +116,7 @@ fn a_seed_gives_one_trace_in_two_processes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failure_is_minimised_under_its_engine() {
     let parameters = Parameters {
         nodes: 1,
