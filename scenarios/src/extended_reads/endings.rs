@@ -208,11 +208,19 @@ impl Client {
     /// Reads the tail of a stream in any way. Returns whether it is closed, and then drops its model.
     async fn read_ending(&mut self, number: usize) -> CheckResult<bool> {
         let (stream, query) = (self.model(number).stream, "offset=now&consistency=linearizable");
-        let (reply, reason) = match self.rng.random_range(0..4) {
+        let (reply, reason) = match self.rng.random_range(0..5) {
             0 => self.first_event(format!("/v1/follow?stream={stream}&{query}")).await?,
             1 => {
                 self.first_event(format!("/v1/stream/{stream}?live=sse&{query}"))
                     .await?
+            }
+            2 => {
+                let target = format!("/answers/streams?prefix={number}&limit=1&consistency=linearizable");
+                let reply = self.call_any(Call::new(ENDING, "GET", target)).await?;
+                let page: Value = serde_json::from_str(&reply.body).unwrap_or_default();
+                let entry = &page["streams"][0];
+                let reason = entry["close_reason"].as_str().unwrap_or("complete");
+                (reply, (entry["status"] != "open").then(|| reason.to_owned()))
             }
             _ => {
                 let call = Call::to(ENDING, self.one_of(&["GET", "HEAD"]), &format!("{stream}?{query}"));

@@ -80,7 +80,7 @@ impl Batches {
     async fn send(self, node: usize) {
         let linger = self.transport.rng().random_range(Duration::ZERO..LINGER_MAX);
         self.transport.sleep(linger).await;
-        let (items, senders): (Vec<_>, Vec<_>) = self.queues().remove(&node).into_iter().flatten().unzip();
+        let (mut items, senders): (Vec<_>, Vec<_>) = self.queues().remove(&node).into_iter().flatten().unzip();
         let target = match self.transport.rng().random() {
             // A shorter wait would fail writes that are entitled to succeed.
             true => format!(
@@ -89,10 +89,12 @@ impl Batches {
             ),
             false => "/v1/append".to_owned(),
         };
+        let body = match self.transport.rng().random() {
+            true => json!({ "headers": take_defaults(&mut items), "items": items }),
+            false => json!({ "items": items }),
+        };
         let request = Request::post(target).header("content-type", "application/json");
-        let request = request
-            .body(json!({ "items": items }).to_string().into())
-            .expect("a valid request");
+        let request = request.body(body.to_string().into()).expect("a valid request");
         let mut waiting = senders.into_iter().enumerate().collect();
         let outcome = self.exchange(node, &request, &mut waiting).await;
         for sender in waiting.into_values() {
@@ -136,6 +138,20 @@ impl Batches {
     fn queues(&self) -> MutexGuard<'_, Queues> {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Turns some headers of the first item into defaults, which each item inherits, overrides, or removes with `null`.
+fn take_defaults(items: &mut [Value]) -> Value {
+    let mut defaults = items[0]["headers"].as_object().cloned().unwrap_or_default();
+    defaults.retain(|name, _| ["content-type", "if-match", "stream-closed", "stream-seq"].contains(&name.as_str()));
+    for headers in items.iter_mut().filter_map(|item| item["headers"].as_object_mut()) {
+        for (name, default) in &defaults {
+            if headers.entry(name).or_insert(Value::Null) == default {
+                headers.remove(name);
+            }
+        }
+    }
+    defaults.into()
 }
 
 fn unknown(why: &str) -> TransportError {
