@@ -514,10 +514,6 @@ impl Stream {
         }
         match producer {
             Some(_) if new.source.is_some() && self.fails_if_match(exchange) => precondition_failed(self),
-            Some(producer) if new.source.is_some() => Expected {
-                producer: self.last_accepted(Some(producer)),
-                ..Expected::at(200, self)
-            },
             Some(producer) => self.duplicate(200, producer),
             None if self.forbids(exchange) => precondition_failed(self),
             None => Expected::at(200, self),

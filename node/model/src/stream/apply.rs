@@ -420,10 +420,7 @@ impl<'a> Evaluation<'a> {
     /// The outcome of a producer's append to a stream at this position, if it is stored already.
     fn duplicate(self, position: StreamPosition, tuple: &ProducerTuple) -> Option<Outcome> {
         let producer = find_duplicate(self.state.producer_state, tuple)?;
-        let position = match self.state.producer_state?.tail_after(tuple.seq) {
-            Some(tail) if tail < position.tail => position.rewound_to(tail),
-            _ => position,
-        };
+        let position = self.state.producer_state?.position_of_duplicate(tuple.seq, position);
         Some(Outcome::Duplicate { position, producer })
     }
 

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 
 use super::limits::PRODUCERS_MAX;
 use super::offset::Offset;
+use super::position::StreamPosition;
 use super::row::{Cohorts, OFFSETS, ProducerState, StreamRow, TransientState};
 
 /// Added to `Producer-Retry-Age`, for the time between the client and the log, and for clock skew between leaders.
@@ -75,8 +76,18 @@ impl ProducerState {
         }
     }
 
+    /// The position that a duplicate of the append `seq` reports: that of the original response if it is known, and
+    /// otherwise the `current` one.
+    #[must_use]
+    pub fn position_of_duplicate(&self, seq: u64, current: StreamPosition) -> StreamPosition {
+        match self.tail_after(seq) {
+            Some(tail) if tail < current.tail => current.rewound_to(tail),
+            _ => current,
+        }
+    }
+
     /// The stream's tail after the append `seq` of this epoch, if the producer is transient and that is recent.
-    pub(super) fn tail_after(&self, seq: u64) -> Option<Offset> {
+    fn tail_after(&self, seq: u64) -> Option<Offset> {
         let age = usize::try_from(self.seq.checked_sub(seq)?).ok()?;
         std::iter::once(self.next).chain(self.transient?.earlier).nth(age)
     }

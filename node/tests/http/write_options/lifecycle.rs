@@ -177,6 +177,22 @@ fn a_transient_producer_learns_its_offset_after_the_stream_is_closed() {
 }
 
 #[test]
+fn a_transient_producer_learns_its_offset_when_it_repeats_a_fork() {
+    with_server(async |server| {
+        server.create("log").await;
+        let fork = [&TRANSIENT[..], &[("stream-forked-from", "/v1/stream/log")]].concat();
+        let first = server.call("PUT", "fork", &fork, b"a").await;
+        server.call("POST", "fork", &[TEXT[0]], b"b").await;
+        let again = server.call("PUT", "fork", &fork, b"a").await;
+        assert_eq!([summary(&first), summary(&again)], ["201", "200"]);
+        assert_eq!(
+            first.headers()["stream-next-offset"],
+            again.headers()["stream-next-offset"]
+        );
+    });
+}
+
+#[test]
 fn an_invalid_header_is_named() {
     with_server(async |server| {
         server.create("log").await;

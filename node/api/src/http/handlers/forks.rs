@@ -71,7 +71,13 @@ pub(super) async fn fork(
                         position,
                         content_type: row.content_type.clone(),
                     }),
-                    (Ok(_), Some(producer)) => Outcome::Duplicate { position, producer },
+                    (Ok(_), Some(producer)) => {
+                        let known = producer_state.as_ref().zip(tuple);
+                        let position = known.map_or(position, |(state, tuple)| {
+                            state.position_of_duplicate(tuple.seq, position)
+                        });
+                        Outcome::Duplicate { position, producer }
+                    }
                     (outcome, _) => outcome.unwrap_or_else(Outcome::Refused),
                 };
                 outcome.set_token(position.token);
