@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 use node_dataplane::service::WriteError;
 use node_model::ids::GroupId;
 use node_model::stream::{
@@ -28,7 +28,7 @@ const PASS_PAUSE: Duration = Duration::from_millis(50);
 const PAGE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A subscription with more explicit links than this is assumed to have watches in every group.
-const LINKS_EXAMINED_MAX: u32 = 256;
+const LINKS_EXAMINED_MAX: Quantum = Quantum::new(1..=256);
 
 /// The position after a page of an outbox; `None` if it is the last one.
 fn next_page(page: &[Notification]) -> Option<(SubscriptionRef, StreamName)> {
@@ -149,7 +149,8 @@ impl Subscriptions {
         row: &Subscription,
         deadline: Instant,
     ) -> Result<BTreeSet<GroupId>, SubscriptionError> {
-        if row.config.pattern.is_some() || row.explicit_links + row.unsettled > LINKS_EXAMINED_MAX {
+        if row.config.pattern.is_some() || u64::from(row.explicit_links + row.unsettled) > LINKS_EXAMINED_MAX.get_u64()
+        {
             return Ok(self.router.groups().collect());
         }
         let home = self.router.home_of(&row.id);

@@ -8,7 +8,7 @@ use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use lru::LruCache;
-use net::rt::{self, Instant, Mutex, MutexGuard};
+use net::rt::{self, Instant, Mutex, MutexGuard, Quantum};
 use node_model::ids::GroupId;
 use node_model::stream::{
     BucketOp, BucketOutcome, BucketRefusal, BucketRow, Command, Op, Outcome, REGISTRY_GROUP, Refusal, Retention,
@@ -47,7 +47,7 @@ const ORPHANED: Duration = Duration::from_millis(2500);
 
 /// How often the leader of group 0 looks for such deletions, and at how many.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
-const DELETIONS_MAX: usize = 64;
+const DELETIONS_MAX: Quantum = Quantum::new(1..=64);
 
 /// Buckets that a node without the registry remembers.
 const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(4096).expect("not zero");
@@ -386,7 +386,7 @@ pub(crate) async fn finish_deletions(buckets: Arc<Buckets>) {
             continue;
         }
         let registry = buckets.views.of(REGISTRY_GROUP);
-        let under_way = match registry.locally(|replica| replica.bucket_deletions(DELETIONS_MAX)) {
+        let under_way = match registry.locally(|replica| replica.bucket_deletions(DELETIONS_MAX.get())) {
             Some(Ok(under_way)) => under_way,
             None => continue,
             Some(Err(error)) => {

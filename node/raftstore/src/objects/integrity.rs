@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use net::rt;
+use net::rt::{self, Quantum};
 use node_model::ids::GroupId;
 use node_model::stream::{FrameLen, ObjectId};
 use storage::cold::ObjectInfo;
@@ -23,7 +23,7 @@ use super::store::Store;
 use crate::keys::ObjectRow;
 
 /// Requests in flight.
-const AT_ONCE: usize = 8;
+const AT_ONCE: Quantum = Quantum::new(2..=8);
 
 /// How long one audit reads directories. Tiering waits meanwhile, and later audits read the rest.
 const DIRECTORIES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ impl Store {
         debug_assert!(objects.is_sorted(), "a listing only moves forward");
         let parts = objects.chunks(PAGE.get());
         let listings: Vec<_> = parts.map(|part| self.list_in_order(cluster, group, part)).collect();
-        stream::iter(listings).buffered(AT_ONCE).try_concat().await
+        stream::iter(listings).buffered(AT_ONCE.get()).try_concat().await
     }
 
     async fn list_in_order(
@@ -111,7 +111,7 @@ impl Store {
             };
             is_truncated.then_some((object, Defect::Truncated))
         };
-        let mut checks = stream::iter(unknown).map(check).buffered(AT_ONCE).boxed();
+        let mut checks = stream::iter(unknown).map(check).buffered(AT_ONCE.get()).boxed();
         let deadline = rt::Instant::now() + DIRECTORIES_TIMEOUT;
         while let Ok(Some(defect)) = rt::timeout_at(deadline, checks.next()).await {
             defects.extend(defect);

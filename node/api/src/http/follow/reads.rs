@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 use node_dataplane::service::{
     ReadError,
     follow::{Background, Follower, Key, PlannedRead, retry_pause},
@@ -17,7 +17,7 @@ use node_policy::config::Config;
 use super::item::{Data, Encoding};
 
 /// The size of a read that starts in the background. It is small, because every stream may have one.
-const BACKGROUND_BYTES: usize = 16 * 1024;
+const BACKGROUND_BYTES: Quantum = Quantum::new(64..=16 * 1024);
 
 /// The approximate memory of a read as a multiple of its size: the fetched bytes, and their encoding.
 const MEMORY_FACTOR: usize = 3;
@@ -131,7 +131,7 @@ impl Reads {
                 let now = Instant::now();
                 let (until, buffer_bytes) = match delayed.failures == 0 && now < deadline {
                     true => (deadline, self.piece_bytes),
-                    false => (now, self.piece_bytes.min(BACKGROUND_BYTES)),
+                    false => (now, self.piece_bytes.min(BACKGROUND_BYTES.get())),
                 };
                 let mut read = Box::pin(
                     self.encoding

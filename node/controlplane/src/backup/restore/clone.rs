@@ -26,7 +26,7 @@ use super::{
 };
 
 /// Files that are copied concurrently. Each is in memory meanwhile.
-const CONCURRENCY: usize = 4;
+const CONCURRENCY: Quantum = Quantum::new(1..=4);
 
 /// Passes over a changing source. Each copies only what is new.
 const ATTEMPTS: u32 = 5;
@@ -144,7 +144,7 @@ async fn copy_backup(
     }
     let (mut outcome, mut done, count) = (Ok(()), 0, pending.len() as u64);
     let copies = stream::iter(pending).map(|(from, to)| copy_file(&backup.store, from.into(), destination, to));
-    let mut copies = copies.buffered(CONCURRENCY).boxed();
+    let mut copies = copies.buffered(CONCURRENCY.get()).boxed();
     while let Some(result) = copies.next().await {
         match result {
             Err(error @ RestoreError::Read(ColdReadError::Missing { .. })) => outcome = Err(error),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use net::rt::Mutex;
+use net::rt::{Mutex, Quantum};
 use node_membership::identity::BackupPosition;
 use node_model::ids::GroupId;
 use node_raftstore::objects::{BadObject, ColdReadError, Store, StoreError};
@@ -23,7 +23,7 @@ use crate::{
 const AHEAD: usize = 4;
 
 /// A batch has one section, or up to so many from small files. The log of a quiet group is thousands of those.
-const BATCH_PIECES: usize = 16;
+const BATCH_PIECES: Quantum = Quantum::new(4..=16);
 const SMALL_FILE_BYTES: u64 = 64 << 10;
 
 /// A file up to this length is fetched whole, in one request for all its groups. So many of them are cached.
@@ -193,7 +193,7 @@ impl BackupReader {
         let is_small = |piece: &Piece| piece.file_len.is_some_and(|len| len <= SMALL_FILE_BYTES);
         let runs = pieces.chunk_by(|a, b| is_small(a) && is_small(b));
         let batches: Vec<Vec<Piece>> = runs
-            .flat_map(|run| run.chunks(BATCH_PIECES))
+            .flat_map(|run| run.chunks(BATCH_PIECES.get()))
             .map(<[Piece]>::to_vec)
             .collect();
         stream::iter(batches).map(fetch).buffered(AHEAD).flatten().boxed()

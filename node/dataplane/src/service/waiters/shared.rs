@@ -22,7 +22,7 @@ const EVENTS_MAX: Quantum = Quantum::new(1..=16);
 const STREAM_BYTES_MAX: Quantum = Quantum::new(256..=256 * 1024);
 
 /// Bytes of all streams.
-const NODE_BYTES_MAX: usize = 64 * 1024 * 1024;
+const NODE_BYTES_MAX: Quantum = Quantum::new(512..=64 * 1024 * 1024);
 
 /// Where an event begins, and how it is encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Shared {
         {
             self.drop_oldest();
         }
-        if self.node_bytes.fetch_add(len, Ordering::Relaxed) + len > NODE_BYTES_MAX {
+        if self.node_bytes.fetch_add(len, Ordering::Relaxed) + len > NODE_BYTES_MAX.get() {
             self.node_bytes.fetch_sub(len, Ordering::Relaxed);
             return;
         }
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn all_streams_together_are_bounded() {
-        let node_bytes = Arc::new(AtomicUsize::new(NODE_BYTES_MAX - 5));
+        let node_bytes = Arc::new(AtomicUsize::new(NODE_BYTES_MAX.get() - 5));
         let mut shared = Shared::new(node_bytes.clone());
         shared.keep(at(0), event(6));
         assert!(shared.find(at(0)).is_none());

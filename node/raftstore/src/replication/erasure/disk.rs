@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use net::rt;
+use net::rt::{self, Quantum};
 use node_membership::cluster::quarantine;
 use node_policy::config::ColdBackend;
 use storage::index::Index;
@@ -19,7 +19,7 @@ use crate::replication::recall::{LOCAL_COLD, retired_directories};
 use crate::replication::{groups::Groups, maintenance::compaction::Compactor};
 
 /// The most live bytes that are copied before their segments are freed, unless a single segment has more.
-const PASS_BYTES_MAX: u64 = 1 << 30;
+const PASS_BYTES_MAX: Quantum = Quantum::new(16 << 10..=1 << 30);
 
 impl Groups {
     /// Seals the active segment, and removes all segments with deleted data after copying their live chunks.
@@ -78,7 +78,7 @@ impl Groups {
         let (mut pass, mut bytes) = (BTreeSet::new(), 0);
         for segment in segments {
             let total = bytes + live_bytes(self, *segment);
-            if total <= spare && (bytes == 0 || total <= PASS_BYTES_MAX.min(spare / 2)) {
+            if total <= spare && (bytes == 0 || total <= PASS_BYTES_MAX.get_u64().min(spare / 2)) {
                 pass.insert(*segment);
                 bytes = total;
             }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use net::rt;
+use net::rt::{self, Quantum};
 use node_model::ids::GroupId;
 use node_model::stream::{Command, Op, StreamName};
 use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord};
@@ -16,7 +16,7 @@ use super::wait::{ErasureWait, ErasureWaiter, paced};
 use crate::replication::{adapter::types::Payload, groups::Groups, log::codec::decode_entry};
 
 /// Stream names in all cached summaries. Further segments are read again by each erasure.
-const CACHED_NAMES_MAX: usize = 100_000;
+const CACHED_NAMES_MAX: Quantum = Quantum::new(2..=100_000);
 
 /// What a sealed segment contains.
 #[derive(Default)]
@@ -121,7 +121,7 @@ impl SegmentSummaries {
             });
             match paced(checking).await.map_err(io::Error::other)?? {
                 None => affected.push(segment),
-                Some(summary) if names + summary.streams.len() <= CACHED_NAMES_MAX => {
+                Some(summary) if names + summary.streams.len() <= CACHED_NAMES_MAX.get() => {
                     names += summary.streams.len();
                     self.0.insert(segment, summary);
                 }

@@ -52,8 +52,9 @@ use stalled::StalledFollowers;
 use timing::{LatestInstant, Timeouts};
 use waiting_reads::ReadIndexBatcher;
 
-/// Proposals of one group that may be under way.
-pub(crate) const PROPOSALS: usize = 4096;
+/// Proposals of one group that may be in flight. Further ones are rejected, so the minimum exceeds the load of healthy
+/// simulated clusters.
+pub(crate) const PROPOSALS: Quantum = Quantum::new(64..=4096);
 
 /// Bytes of entries on their way to one follower beyond which the next ones wait.
 const WINDOW_BYTES: Quantum = Quantum::new(16 << 10..=4 << 20);
@@ -203,7 +204,7 @@ impl Group {
             locality: Locality::new(!machine.is_released()),
             machine,
             fatal,
-            proposals: Arc::new(Semaphore::new(PROPOSALS)),
+            proposals: Arc::new(Semaphore::new(PROPOSALS.get())),
             body_bytes,
             stamped_ms: AtomicU64::new(0),
             read_index: Mutex::default(),

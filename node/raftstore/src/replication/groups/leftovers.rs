@@ -174,7 +174,7 @@ impl Groups {
         [
             (
                 "proposals",
-                sum(|group| PROPOSALS - group.proposals.available_permits()),
+                sum(|group| PROPOSALS.get() - group.proposals.available_permits()),
             ),
             ("pinned journal segments", pins),
             ("deleted streams that are being read", retained),

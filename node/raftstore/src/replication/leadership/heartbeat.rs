@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::election::ElectionTimer;
@@ -20,7 +20,7 @@ use crate::replication::group::{Group, Leader};
 use crate::ticks::Ticks;
 
 /// Heartbeats sent before other tasks may run: tokio limits what a task does in one go, and then every channel seems full.
-const AT_ONCE: usize = 64;
+const AT_ONCE: Quantum = Quantum::new(1..=64);
 
 /// For so many times `raft.election_max`, a leader without a quorum sends heartbeats, and then pauses them, in turns. Followers wait up to
 /// twice `raft.election_max`, and TCP may need as long again to deliver what a partition has delayed.
@@ -55,7 +55,7 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, interval: Duration, ticks: Tick
             next_heartbeat = ticks.next(interval);
         }
         for (number, (group, timer)) in groups.iter().zip(&mut timers).enumerate() {
-            if is_heartbeat && number % AT_ONCE == AT_ONCE - 1 {
+            if is_heartbeat && number % AT_ONCE.get() == AT_ONCE.get() - 1 {
                 rt::yield_now().await;
             }
             let leads = group.leader() == Leader::ThisNode;

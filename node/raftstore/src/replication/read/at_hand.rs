@@ -15,12 +15,12 @@ use crate::replication::state_machine::StateMachine;
 
 /// The most system calls, and the most chunks, of one read. Other requests wait meanwhile.
 const READS_MAX: Quantum = Quantum::new(1..=16);
-const CHUNKS_MAX: usize = 256;
+const CHUNKS_MAX: Quantum = Quantum::new(2..=256);
 
 impl StateMachine {
     /// As [`StateMachine::read_chunks`], if that needs no waiting.
     pub(super) fn read_at_hand(&self, chunks: &[ChunkRef]) -> Option<Vec<Bytes>> {
-        if chunks.len() > CHUNKS_MAX {
+        if chunks.len() > CHUNKS_MAX.get() {
             return None;
         }
         let reads = neighbours(chunks);

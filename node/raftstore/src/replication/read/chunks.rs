@@ -37,7 +37,7 @@ const GAP_BYTES: u64 = 4 << 10;
 const TOGETHER_BYTES: Quantum = Quantum::new(512..=256 << 10);
 
 /// The chunks of the first step of [`StateMachine::read_prefix`], and the time after which no further step begins.
-const FIRST_STEP_CHUNKS: usize = 256;
+const FIRST_STEP_CHUNKS: Quantum = Quantum::new(2..=256);
 const STEPS_WITHIN: Duration = Duration::from_millis(500);
 
 /// What a read does about corrupt bytes in the journal.
@@ -138,7 +138,7 @@ impl StateMachine {
         on_corruption: OnCorruption,
         mut chunks: &[ChunkRef],
     ) -> Result<Vec<Bytes>, ReadError> {
-        let (began, mut count, mut pieces) = (Instant::now(), FIRST_STEP_CHUNKS, Vec::new());
+        let (began, mut count, mut pieces) = (Instant::now(), FIRST_STEP_CHUNKS.get(), Vec::new());
         loop {
             let (step, rest) = chunks.split_at(count.min(chunks.len()));
             let read = self.read_chunks_or(on_corruption, Division::Joined, step).await?;

@@ -2,12 +2,17 @@
 
 use std::{io, sync::Arc};
 
+use net::rt::Quantum;
 use node_model::stream::copy::{AppendInfo, PAGE_APPENDS_MAX, PAGE_PRODUCERS_MAX, ProducerInfo, ProducerPage};
 use node_model::stream::{Offset, ProducerState, StreamName, StreamRow};
 
 use super::{error::ReadError, lookup::READ_BYTES, view::GroupView};
 use crate::keys::{Key, KeyRange};
 use crate::objects::StoredRun;
+
+/// The most appends and producers of a page.
+const APPENDS: Quantum = Quantum::new(4..=PAGE_APPENDS_MAX);
+const PRODUCERS: Quantum = Quantum::new(1..=PAGE_PRODUCERS_MAX);
 
 impl GroupView {
     /// As [`GroupView::appends_before`], for about a MiB.
@@ -41,7 +46,7 @@ impl GroupView {
         // The time that `since` and retention assume for an append without one, so they treat the copy alike.
         let history = self.history();
         let untimed_ms = history.map_or(written_ms, |history| history.times_since_ms.min(written_ms));
-        let wants_more = |at: Offset, count: usize| at < enough.min(to) && count < PAGE_APPENDS_MAX;
+        let wants_more = |at: Offset, count: usize| at < enough.min(to) && count < APPENDS.get();
         let (mut appends, mut runs) = (Vec::new(), Vec::new());
         let (mut at, mut known) = (from, from);
         while wants_more(at, appends.len()) {
@@ -82,7 +87,7 @@ impl GroupView {
         let rows = self.machine.rows(&state);
         let from = rows.producer_key(row.incarnation, &first);
         let to = KeyRange::producers(rows.group, rows.generation, row.incarnation).to;
-        let found = rows.index.scan(&from, &to, PAGE_PRODUCERS_MAX + 1)?;
+        let found = rows.index.scan(&from, &to, PRODUCERS.get() + 1)?;
         drop(state);
 
         let mut page = ProducerPage::default();
@@ -90,7 +95,7 @@ impl GroupView {
             let Key::Producer { id, .. } = Key::decode(key)? else {
                 return Err(io::Error::other("unexpected key in the producer range of the index"));
             };
-            if page.producers.len() < PAGE_PRODUCERS_MAX {
+            if page.producers.len() < PRODUCERS.get() {
                 page.producers
                     .push(ProducerInfo::of(id, &ProducerState::decode(value)?));
             } else {

@@ -33,7 +33,7 @@ pub(super) const REQUEST_ITEMS: Quantum = Quantum::new(1..=4096);
 pub(super) const REQUEST_BYTES: u64 = 4 << 20;
 
 /// The items of the first request to a peer, which may need a disk read for each.
-const FIRST_ITEMS: usize = 16;
+const FIRST_ITEMS: Quantum = Quantum::new(1..=16);
 
 /// What corrupt bytes are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,7 +114,7 @@ impl Repairer {
         let mut copies = vec![None; wanted.len()];
         let mut calls = FuturesUnordered::new();
         for peer in self.transport.peers() {
-            let (next, window) = (0, FIRST_ITEMS);
+            let (next, window) = (0, FIRST_ITEMS.get());
             calls.extend(ask(Cursor { peer, next, window }, &copies));
         }
         let (mut has_response, mut may_respond, mut is_complete) = (false, false, true);

@@ -33,7 +33,7 @@ const RUNS_MAX: Quantum = Quantum::new(8..=16 << 10);
 
 /// Runs in one offer, and their bytes: the receiver reads all that it has, and its disk may have to seek for each.
 const OFFER_RUNS: Quantum = Quantum::new(8..=2048);
-const OFFER_BYTES: usize = 16 << 20;
+const OFFER_BYTES: Quantum = Quantum::new(16 << 10..=16 << 20);
 
 /// Bytes that describe a run in the cold store, and the end and commit time of each append in it. There may be thousands of these.
 const COLD_RUN_BYTES: usize = 64;
@@ -81,7 +81,7 @@ impl Offers {
     /// If the index fails.
     pub(crate) async fn next(&mut self) -> io::Result<Option<(usize, Vec<Run>)>> {
         let size = |located: &LocatedChunk| Some(located.chunk.len as usize);
-        let chunks = self.hot.take_bytes(OFFER_RUNS.get(), OFFER_BYTES, size).await?;
+        let chunks = self.hot.take_bytes(OFFER_RUNS.get(), OFFER_BYTES.get(), size).await?;
         let first = self.next_run;
         self.next_run += chunks.len();
         Ok((!chunks.is_empty()).then(|| (first, chunks.iter().map(Run::of).collect())))

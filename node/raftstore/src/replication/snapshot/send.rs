@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::FutureExt;
 use futures_util::stream::{FuturesOrdered, StreamExt};
-use net::rt::{self, Either};
+use net::rt::{self, Either, Quantum};
 use node_membership::peer::Message;
 use openraft::RPCTypes;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -26,7 +26,7 @@ use crate::replication::{
 };
 
 /// Pieces, and offers, that are sent before the first of them is answered.
-const UNDER_WAY: usize = 4;
+const UNDER_WAY: Quantum = Quantum::new(2..=4);
 
 /// How long the receiver may take to install a snapshot, which includes a flush of its index, or to read the runs of an offer.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -112,7 +112,7 @@ impl PeerClient {
             // pace. They arrive in order on the one connection. The answer to the first may be that the snapshot is not needed.
             loop {
                 let must_wait =
-                    number == 0 || under_way.len() >= UNDER_WAY || self.is_backlogged(Message::SnapshotPiece);
+                    number == 0 || under_way.len() >= UNDER_WAY.get() || self.is_backlogged(Message::SnapshotPiece);
                 let answer = poll_fn(|cx| match under_way.poll_next_unpin(cx) {
                     Poll::Pending if !must_wait => Poll::Ready(None),
                     answer => answer,
@@ -208,7 +208,7 @@ impl PeerClient {
                 OfferReply::Nothing if at_once == 1 => return Ok(()),
                 OfferReply::Nothing => {}
             }
-            at_once = UNDER_WAY;
+            at_once = UNDER_WAY.get();
         }
         if bytes > 0 {
             let (group, target) = (self.network.group, self.target);

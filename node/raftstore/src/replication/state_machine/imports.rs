@@ -13,7 +13,7 @@ pub(super) fn chunks(mut at: Position, mut body: &[u8], appends: &[AppendInfo]) 
     let (mut chunks, mut run, mut run_bytes) = (Vec::new(), Vec::new(), 0);
     for append in appends {
         let is_short = append.len <= PART_BYTES_MAX.into();
-        if !is_short || run.len() >= RUN_PARTS.get() || run_bytes + append.len > RUN_BYTES {
+        if !is_short || run.len() >= RUN_PARTS.get() || run_bytes + append.len > RUN_BYTES.get_u64() {
             chunks.extend(Chunk::join(&std::mem::take(&mut run)));
             run_bytes = 0;
         }

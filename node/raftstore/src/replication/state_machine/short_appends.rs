@@ -11,10 +11,10 @@ pub(crate) const PART_BYTES_MAX: u32 = 1000;
 
 /// A joined chunk ends at so many parts, or bytes. A read of any part decodes the whole row.
 pub(crate) const RUN_PARTS: Quantum = Quantum::new(4..=1024);
-pub(crate) const RUN_BYTES: u64 = 64 << 10;
+pub(crate) const RUN_BYTES: Quantum = Quantum::new(2048..=64 << 10);
 
 /// The most streams of a group that are tracked at once. Others are found by the scan after the next start.
-pub(crate) const STREAMS_MAX: usize = 1 << 17;
+pub(crate) const STREAMS_MAX: Quantum = Quantum::new(2..=1 << 17);
 
 /// The short appends to a stream since it was last idle.
 #[derive(Debug, Clone, Copy)]
@@ -51,7 +51,7 @@ impl ShortAppends {
         if let Some(burst) = self.0.get_mut(&body.incarnation) {
             burst.to = to;
             burst.appends += 1;
-        } else if self.0.len() < STREAMS_MAX {
+        } else if self.0.len() < STREAMS_MAX.get() {
             self.0.insert(body.incarnation, Burst { from, to, appends: 1 });
         }
     }

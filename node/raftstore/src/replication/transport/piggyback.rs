@@ -21,7 +21,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::stream::{Stream, StreamExt};
-use net::rt::{self, Instant, Sleep};
+use net::rt::{self, Instant, Quantum, Sleep};
 
 use super::wire::AppendRequest;
 use crate::replication::{
@@ -37,7 +37,7 @@ const COMMIT_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// The limits of a follower's batch. The bytes are those of bodies, which should still be in the CPU's caches when they are applied.
 const BATCH_TIME: Duration = Duration::from_millis(25);
-const BATCH_BYTES: u64 = 256 << 10;
+const BATCH_BYTES: Quantum = Quantum::new(256..=256 << 10);
 
 /// The requests for one follower, without the unnecessary ones.
 pub(crate) struct Piggybacked<S> {
@@ -92,7 +92,7 @@ impl<S> Piggybacked<S> {
                 .iter()
                 .map(|entry| u64::from(body_len(entry)))
                 .sum::<u64>();
-            if due == News::Entries && now < self.batch_ends && self.batch_bytes < BATCH_BYTES {
+            if due == News::Entries && now < self.batch_ends && self.batch_bytes < BATCH_BYTES.get_u64() {
                 if request.leader_commit > self.committed {
                     self.withheld = Some(AppendRequest {
                         vote: request.vote,
@@ -217,7 +217,7 @@ mod tests {
     fn a_batch_ends_at_either_limit() {
         net_testkit::run(async {
             let mut follower = Follower::in_batch();
-            assert_eq!(follower.append(3, BATCH_BYTES - 1), Some((2, 1, 1)));
+            assert_eq!(follower.append(3, BATCH_BYTES.get_u64() - 1), Some((2, 1, 1)));
             assert_eq!(follower.append(4, 1), Some((3, 1, 3)));
             follower.requests.news.announce_commits();
             assert_eq!(follower.next(), None, "nothing is withheld");

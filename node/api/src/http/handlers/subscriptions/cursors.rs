@@ -1,6 +1,7 @@
 //! The offsets that workers acknowledge and operators set. They are spelled as in a read.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use net::rt::Quantum;
 use node_model::stream::{Offset, ReadPosition, subscription::Ack};
 use node_subscriptions::{Found, lease::Bearer};
 
@@ -11,7 +12,7 @@ use crate::http::{
 };
 
 /// Offsets whose boundaries are checked at once. Each may need a read from the object store.
-pub(super) const CHECKS_AT_ONCE: usize = 16;
+pub(super) const CHECKS_AT_ONCE: Quantum = Quantum::new(1..=16);
 
 impl Cursor {
     /// Its offset in the present incarnation of its stream.
@@ -50,7 +51,10 @@ pub(super) async fn acks(
         .zip(found)
         .map(|(cursor, found)| ack(cx, worker, cursor, found))
         .collect();
-    let acks: Vec<Option<Ack>> = stream::iter(checks).buffered(CHECKS_AT_ONCE).try_collect().await?;
+    let acks: Vec<Option<Ack>> = stream::iter(checks)
+        .buffered(CHECKS_AT_ONCE.get())
+        .try_collect()
+        .await?;
     Ok(acks.into_iter().flatten().collect())
 }
 

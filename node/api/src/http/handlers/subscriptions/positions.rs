@@ -49,7 +49,10 @@ pub(super) async fn post(
     for (position, found) in body.streams.into_iter().zip(found) {
         checks.push(step(cx, position, found));
     }
-    let steps: Vec<(StreamName, LinkStep)> = stream::iter(checks).buffered(CHECKS_AT_ONCE).try_collect().await?;
+    let steps: Vec<(StreamName, LinkStep)> = stream::iter(checks)
+        .buffered(CHECKS_AT_ONCE.get())
+        .try_collect()
+        .await?;
     let round = body.round.unwrap_or(row.transfers().round);
     let ends_round = steps.iter().any(|(_, step)| *step != LinkStep::Suspend);
     let response = json!({ "round": round.saturating_add(ends_round.into()) });

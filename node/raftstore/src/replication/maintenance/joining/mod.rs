@@ -161,7 +161,7 @@ impl GroupJoiner {
         };
         self.pending.extend(self.postponed.drain(..));
         self.unreadable = None;
-        if self.generation.replace(generation) != Some(generation) || self.pending.len() > STREAMS_MAX {
+        if self.generation.replace(generation) != Some(generation) || self.pending.len() > STREAMS_MAX.get() {
             let all = KeyRange::all_chunks(self.machine.group, generation);
             self.pending = has_chunks.then_some(all).into_iter().collect();
         }

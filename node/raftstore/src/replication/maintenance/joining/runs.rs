@@ -52,7 +52,7 @@ impl Collector {
         (next.incarnation, next.end.0) == (self.incarnation, self.offsets.end + u64::from(next.chunk.len))
             && self.open.last().is_some_and(follows)
             && self.open.len() < RUN_PARTS.get().max(self.parts_min)
-            && next.end.0 - self.offsets.start <= RUN_BYTES
+            && next.end.0 - self.offsets.start <= RUN_BYTES.get_u64()
     }
 
     fn push(&mut self, next: LocatedChunk) {

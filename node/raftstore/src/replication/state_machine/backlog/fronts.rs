@@ -15,7 +15,7 @@ use crate::keys::KeyRange;
 const ROWS_MAX: Quantum = Quantum::new(2..=64);
 
 /// The most queues that are cached in one group.
-const QUEUES_MAX: usize = 64;
+const QUEUES_MAX: Quantum = Quantum::new(1..=64);
 
 /// The cached fronts, by the end of their queue's key range. Those ranges are disjoint.
 #[derive(Default)]
@@ -81,7 +81,7 @@ impl Fronts {
                 range,
                 rows: page.into_iter().collect(),
             };
-            if fronts.insert(queue, front).is_none() && fronts.len() > QUEUES_MAX {
+            if fronts.insert(queue, front).is_none() && fronts.len() > QUEUES_MAX.get() {
                 fronts.clear();
             }
         }
