@@ -81,20 +81,16 @@ pub async fn wait_for_restorable_period(cluster: &Cluster) {
 /// Asks a node for a backup, and returns whether it succeeded. It must then have all that was applied before.
 pub async fn check_backup_on_request(cluster: &Cluster) -> bool {
     let id = cluster.rng().random_range(1..=cluster.shape().nodes);
-    let Some(node) = cluster.machine(id).node().filter(|_| !cluster.is_restoring()) else {
+    if cluster.is_restoring() {
         return false;
-    };
-    let applied = cluster.highest_applied();
-    let request = async move { back_up_now(node.service()).await };
-    if let Ok(Ok(())) = cluster
-        .engine()
-        .spawn_on(cluster.machine(id).host, "backup now", request)
-        .await
-    {
-        expect_backed_up(cluster, &applied, "a requested backup");
-        return true;
     }
-    false
+    let applied = cluster.highest_applied();
+    let request = |node: Node| async move { back_up_now(node.service()).await };
+    let has_succeeded = matches!(cluster.on_node(id, "backup now", request).await, Some(Ok(())));
+    if has_succeeded {
+        expect_backed_up(cluster, &applied, "a requested backup");
+    }
+    has_succeeded
 }
 
 /// Stops all nodes of a healthy cluster, which must complete its backup.
@@ -214,7 +210,7 @@ pub async fn check_random_restore(cluster: &Cluster) {
     if has_intact_store(cluster)
         && let Err(error) = restore_copy(cluster).await
     {
-        cluster.record_violation(Violation::new(NAME, error.to_string()));
+        cluster.report(NAME, error.to_string());
     }
 }
 
@@ -232,7 +228,7 @@ pub fn check_restored_to(cluster: &Cluster, at_ms: u64, lost_ms: u64) {
         );
         if !(expected..=Some(at_ms)).contains(&restored) {
             let because = format!("restored to {at_ms}, group {group} is as of {restored:?} instead of {expected:?}");
-            cluster.record_violation(Violation::new(NAME, because));
+            cluster.report(NAME, because);
         }
     }
 }
@@ -389,7 +385,7 @@ fn check_restarted_ttls(cluster: &Cluster, node: &Node, group: GroupId) {
     let _scanned = view.each_stream(|name, row| {
         if row.lifetime.ttl_ms().is_some() && !row.is_expired(now_ms) && row.last_used_ms < lost_ms {
             let because = format!("the TTL of {name} counts from {}, before the restore", row.last_used_ms);
-            cluster.record_violation(Violation::new("ttl-restart", because));
+            cluster.report("ttl-restart", because);
         }
         Ok(())
     });

@@ -49,7 +49,7 @@ impl Cluster {
         state.disk_fault.is_some_and(|fault| match fault {
             DiskFault::Active => true,
             DiskFault::Repaired { at_ns, incarnation } => {
-                incarnation == state.incarnation && Duration::from_nanos(self.engine().now_ns() - at_ns) <= EXITS_WITHIN
+                incarnation == state.incarnation && self.since(at_ns) <= EXITS_WITHIN
             }
         })
     }

@@ -289,6 +289,11 @@ impl Cluster {
         self.engine().rng().stream(name)
     }
 
+    /// The simulated time since this one.
+    pub(crate) fn since(&self, began_ns: u64) -> Duration {
+        Duration::from_nanos(self.engine().now_ns() - began_ns)
+    }
+
     /// Lets simulated time pass.
     pub async fn sleep(&self, time: Duration) {
         self.engine().sleep(time).await;

@@ -320,6 +320,23 @@ impl Cluster {
         }
     }
 
+    /// Runs a task with a node, on its machine. `None`: the node does not run, or went down meanwhile.
+    pub(crate) async fn on_node<F>(
+        &self,
+        id: u32,
+        name: &'static str,
+        task: impl FnOnce(Node) -> F,
+    ) -> Option<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        let machine = self.machine(id);
+        self.engine()
+            .spawn_on(machine.host, name, task(machine.node()?))
+            .await
+            .ok()
+    }
+
     /// Takes a node down at once; it stays down until [`Cluster::boot`].
     pub(crate) fn kill(&self, id: u32, how: Down) {
         self.kill_machine(self.machine(id), how);

@@ -317,7 +317,7 @@ impl Cluster {
                 disturbed_ns = at_ns;
             }
         }
-        unhealed.is_empty() && Duration::from_nanos(self.engine().now_ns() - disturbed_ns) > AFTERMATH
+        unhealed.is_empty() && self.since(disturbed_ns) > AFTERMATH
     }
 }
 

@@ -14,7 +14,6 @@ use storage::journal::{Journal, Position, RecordKind, RecoveredRecord};
 use super::Cluster;
 use super::chunks::{Contents, segment_path};
 use super::machine::Machine;
-use crate::invariant::Violation;
 
 /// Cuts the last segment of a stopped node at a chunk, so that it also loses an applied entry or a marked copy: the
 /// documented condition for its detection. Does nothing if there is no such chunk.
@@ -86,6 +85,6 @@ pub(super) fn check_not_truncated(cluster: &Cluster, id: u32) {
     let is_truncated = cluster.state().truncated.contains(&id);
     if is_truncated {
         let because = format!("n{id} has started, although its journal lacks records that its index refers to");
-        cluster.record_violation(Violation::new("truncation-detection", because));
+        cluster.report("truncation-detection", because);
     }
 }

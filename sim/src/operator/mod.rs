@@ -463,10 +463,9 @@ impl Operator {
             if leader == Some(id) {
                 return true;
             }
-            let from = leader.and_then(|leader| Some((self.machine(leader).host, self.machine(leader).node()?)));
-            if let Some(((host, node), to)) = from.zip(self.machine(id).node()) {
-                let transfer = async move { node.groups().transfer_leader(GroupId(group), to.member_id()).await };
-                let _asked = self.engine().spawn_on(host, "transfer", transfer).await;
+            if let Some((leader, to)) = leader.zip(self.machine(id).node().map(|node| node.member_id())) {
+                let transfer = |node: Node| async move { node.groups().transfer_leader(GroupId(group), to).await };
+                self.on_node(leader, "transfer", transfer).await;
             }
             self.sleep(POLL).await;
         }

@@ -20,7 +20,6 @@ use crate::cluster::Cluster;
 use crate::cluster::machine::Machine;
 use crate::cluster::replicas::{known_voters, machine_of};
 use crate::engine::{Down, HostId};
-use crate::invariant::Violation;
 
 /// How long it may take until a cancelled operation is taken back.
 const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(2);
@@ -246,7 +245,7 @@ async fn check_restart(cluster: &Cluster, number: u64, named: &[NodeId], incarna
         let is_due = (named.is_empty() || named.contains(&NodeId(id.into()))) && !cluster.is_rejoining(id);
         if is_done && is_due && cluster.incarnation(id) == incarnation {
             let because = format!("the rolling restart {number} is done, but n{id} has not restarted");
-            cluster.record_violation(Violation::new(OPERATION_CONTROL, because));
+            cluster.report(OPERATION_CONTROL, because);
         }
     }
 }
@@ -375,13 +374,8 @@ fn votes(cluster: &Cluster, id: u32) -> bool {
 
 /// Whether a majority confirms that this node is a member for good. Nodes that have just started know of no operation that is open.
 async fn is_settled(cluster: &Cluster, id: u32) -> bool {
-    let machine = cluster.machine(id);
-    let Some(node) = machine.node() else { return false };
-    let asking = async move { node.is_settled(node.member_id()).await };
-    matches!(
-        cluster.engine().spawn_on(machine.host, "settled", asking).await,
-        Ok(Ok(true))
-    )
+    let asking = |node: Node| async move { node.is_settled(node.member_id()).await };
+    matches!(cluster.on_node(id, "settled", asking).await, Some(Ok(true)))
 }
 
 /// Whether a majority confirms that no operation is open. After a loss of power, nodes know of none until they have a leader.

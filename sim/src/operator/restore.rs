@@ -16,7 +16,6 @@ use crate::cluster::{Cluster, Rollback};
 use crate::disk::SimulatedDisk;
 use crate::engine::{Down, HostId};
 use crate::events::EventSink;
-use crate::invariant::Violation;
 
 /// How often the first node is prepared.
 const TRIES: u32 = 20;
@@ -73,8 +72,7 @@ async fn check_failed_restore(cluster: &Cluster) -> Option<()> {
     let request = restore_request(cluster, target, cluster.true_time_ms());
     let prepared = restore::prepare(&config, cluster.scratch().disk, store.mount(), request, &mut ()).await;
     let because = format!("the cluster was fenced, although {key} is corrupt");
-    (prepared.is_ok() || objects.keys() != before)
-        .then(|| cluster.record_violation(Violation::new("verification-before-fencing", because)))
+    (prepared.is_ok() || objects.keys() != before).then(|| cluster.report("verification-before-fencing", because))
 }
 
 /// The cluster has ended. The members of the one that succeeds it may have the same ids.

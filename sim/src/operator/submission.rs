@@ -23,7 +23,6 @@ use crate::cluster::machine::Machine;
 use crate::cluster::replicas::{known_leader, known_voters};
 use crate::cluster::{Cluster, Exemption};
 use crate::engine::HostId;
-use crate::invariant::Violation;
 
 /// The property that a node rejects what the rules forbid.
 pub(super) const ADMIN_GUARDS: &str = "admin-guards";
@@ -123,10 +122,9 @@ pub(super) async fn place_order(operator: &Operator, id: u32, order: &AdminReque
 
 /// Submits an operation to one node, and checks the response. Returns the number of the operation if it is accepted.
 pub(super) async fn submit(cluster: &Cluster, id: u32, order: &AdminRequest) -> Option<u64> {
-    let machine = cluster.machine(id);
-    let (node, submitted) = (machine.node()?, order.clone());
+    let submitted = order.clone();
     let undisturbed = undisturbed_incarnations(cluster);
-    let submitting = async move {
+    let submitting = |node: Node| async move {
         let before = View {
             roster: read_roster(&node, true).await,
             connectivity: connectivity(&node),
@@ -138,12 +136,7 @@ pub(super) async fn submit(cluster: &Cluster, id: u32, order: &AdminRequest) -> 
         };
         (response, [before, after])
     };
-    // An error: the machine went down.
-    let (response, views) = cluster
-        .engine()
-        .spawn_on(machine.host, "order", submitting)
-        .await
-        .ok()?;
+    let (response, views) = cluster.on_node(id, "order", submitting).await?;
     match response {
         Ok(accepted) => {
             let number = accepted.operation;
@@ -151,7 +144,7 @@ pub(super) async fn submit(cluster: &Cluster, id: u32, order: &AdminRequest) -> 
             cluster.engine().tell(HostId::WORLD, 0x0bde, line);
             if let Some(reason) = overlooked(order, number, &views) {
                 let because = format!("n{id} accepted `{order}`, although: {reason}");
-                cluster.record_violation(Violation::new(ADMIN_GUARDS, because));
+                cluster.report(ADMIN_GUARDS, because);
             }
             Some(number)
         }
@@ -161,7 +154,7 @@ pub(super) async fn submit(cluster: &Cluster, id: u32, order: &AdminRequest) -> 
             let is_undisturbed = undisturbed.is_some() && undisturbed == undisturbed_incarnations(cluster);
             if !is_justified(cluster, order, &reason, &views, is_undisturbed) {
                 let because = format!("n{id} rejected `{order}` for a reason that does not apply: {reason}");
-                cluster.record_violation(Violation::new(NO_NEEDLESS_REJECTION, because));
+                cluster.report(NO_NEEDLESS_REJECTION, because);
             }
             None
         }

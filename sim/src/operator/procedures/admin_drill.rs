@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use node::Node;
 use node::admin_api::{Accepted, AdminRequest, ClusterScrub, Operation, OperationState, Role, ScrubState};
 use node::ids::{GroupId, MemberId, NodeId};
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -179,12 +180,9 @@ async fn check_scrub(operator: &Operator, id: u32) -> Checked {
 
 /// What a node decides on: the newest roster, and its connectivity.
 async fn state_on(cluster: &Cluster, id: u32) -> Checked<(Roster, Connectivity)> {
-    let machine = cluster.machine(id);
-    let failed = || Violation::new(NO_NEEDLESS_REJECTION, format!("n{id} cannot read the roster"));
-    let node = machine.node().ok_or_else(failed)?;
-    let read = async move { Some((read_roster(&node, false).await?, connectivity(&node))) };
-    let state = cluster.engine().spawn_on(machine.host, "roster", read).await;
-    state.ok().flatten().ok_or_else(failed)
+    let read = |node: Node| async move { Some((read_roster(&node, false).await?, connectivity(&node))) };
+    let state = cluster.on_node(id, "roster", read).await.flatten();
+    state.ok_or_else(|| Violation::new(NO_NEEDLESS_REJECTION, format!("n{id} cannot read the roster")))
 }
 
 /// Every kind of operation on every node, and on one that does not exist.

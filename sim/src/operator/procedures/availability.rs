@@ -238,18 +238,13 @@ pub(super) fn after_redirect(cluster: &Cluster, id: u32, group: u32) -> u32 {
 async fn accepts_write(operator: &Operator, group: u32, nodes: &[u32], within: Duration) -> bool {
     let began_ns = operator.engine().now_ns();
     for id in operator.shuffled(nodes.to_vec()).iter().cycle() {
-        if Duration::from_nanos(operator.engine().now_ns() - began_ns) > within {
+        if operator.since(began_ns) > within {
             break;
         }
-        let machine = operator.machine(after_redirect(operator, *id, group));
-        if let Some(node) = machine.node() {
-            let write = Probe::new("probe", group, operator.shape().groups).write(node, 1, WRITE_TIMEOUT);
-            if matches!(
-                operator.engine().spawn_on(machine.host, "probe", write).await,
-                Ok(Ok(_))
-            ) {
-                return true;
-            }
+        let write = |node| Probe::new("probe", group, operator.shape().groups).write(node, 1, WRITE_TIMEOUT);
+        let receiver = after_redirect(operator, *id, group);
+        if matches!(operator.on_node(receiver, "probe", write).await, Some(Ok(_))) {
+            return true;
         }
         operator.sleep(POLL).await;
     }

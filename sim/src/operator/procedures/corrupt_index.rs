@@ -1,5 +1,6 @@
 //! A row of the index becomes unreadable while its node runs.
 
+use node::Node;
 use rand::RngExt;
 use storage::error::media_error;
 
@@ -103,9 +104,7 @@ async fn await_index_repair(operator: &Operator, id: u32, first_incarnation: Opt
 
 /// `None`: the node does not run, or has stopped meanwhile.
 async fn scrub_and_ask_status(cluster: &Cluster, id: u32) -> Option<Observation> {
-    let machine = cluster.machine(id);
-    let node = machine.node()?;
-    let observing = async move {
+    let observing = |node: Node| async move {
         let is_scrub_clean = !node.groups().scrub().await.ok()?.index_corrupt;
         let is_healthy = node.cluster_health().await.is_healthy;
         Some(Observation {
@@ -114,5 +113,5 @@ async fn scrub_and_ask_status(cluster: &Cluster, id: u32) -> Option<Observation>
             starts: 0,
         })
     };
-    cluster.engine().spawn_on(machine.host, "scrub", observing).await.ok()?
+    cluster.on_node(id, "scrub", observing).await?
 }

@@ -72,15 +72,11 @@ pub(crate) async fn misconfigure(operator: Operator, target: Target) -> Outcome 
     let machine = operator.machine(id);
     let before = machine.disk.copy();
     if run_unobserved(&operator, machine, config, EXITS_WITHIN).await.is_none() {
-        operator.report(
-            "misconfiguration-rejected",
-            format!("n{id} started with a configuration that contradicts its data directory"),
-        );
+        let because = format!("n{id} started with a configuration that contradicts its data directory");
+        operator.report("misconfiguration-rejected", because);
     } else if let Some(path) = machine.disk.first_change_since(&before) {
-        operator.report(
-            "startup-atomicity",
-            format!("n{id} failed to start, but modified `{path}`"),
-        );
+        let because = format!("n{id} failed to start, but modified `{path}`");
+        operator.report("startup-atomicity", because);
     }
     operator.release(id);
     Ok(())
@@ -182,4 +178,14 @@ pub(super) async fn run_unobserved(
     let ending = ending.ok()?.ok()?;
     operator.note(format_args!("sees the node exit: {ending}"));
     Some(ending)
+}
+
+/// Empties the machine outside of the cluster, and returns the configuration of a new node on it.
+pub(super) fn renew_outsider(operator: &Operator) -> (&Machine, Config) {
+    let (machine, mut config) = (operator.outsider(), operator.config(operator.any_storage_node()));
+    machine.replace();
+    config.server.node_id = NodeId(machine.id.into());
+    config.server.listen = machine.authority();
+    config.server.advertise = Some(machine.authority());
+    (machine, config)
 }

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use node::config::ExistingBackup;
-use node::ids::NodeId;
 use node::objects::MARK_PREFIX;
 use storage::cold::ColdStore;
 
-use super::mistakes::run_unobserved;
+use super::mistakes::{renew_outsider, run_unobserved};
 use super::recovery::wait_for_backup;
 use super::second_history::gets_a_cluster;
 use crate::cluster::Cluster;
@@ -24,11 +23,7 @@ pub(crate) async fn start_neighbour(operator: Operator) -> Outcome {
     require(operator.has_backup(), "the cluster has no backup")?;
     operator.quiesce().await;
     wait_for_backup(&operator).await;
-    let (machine, mut config) = (operator.outsider(), operator.config(operator.any_storage_node()));
-    machine.replace();
-    config.server.node_id = NodeId(machine.id.into());
-    config.server.listen = machine.authority();
-    config.server.advertise = Some(machine.authority());
+    let (machine, mut config) = renew_outsider(&operator);
     config.cluster = None;
     config.cold.existing_backup = ExistingBackup::Wait;
     // The invariants would take its backup for the cluster's.

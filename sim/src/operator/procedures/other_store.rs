@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use node::Node;
 use node::config::ColdBackend;
-use node::ids::NodeId;
 use node::objects::MARK_PREFIX;
 use node::operations::ClusterHealth;
 use rand::RngExt;
 
-use super::mistakes::run_unobserved;
+use super::mistakes::{renew_outsider, run_unobserved};
 use super::probe::{Probe, WRITE_TIMEOUT};
 use super::recovery::wait_for_backup;
 use crate::cluster::fault::Target;
@@ -61,13 +61,7 @@ pub(crate) async fn restart_with_other_store(operator: Operator, target: Target)
 /// A new node asks to join with another store, without one, or without backups.
 pub(crate) async fn join_with_other_store(operator: Operator) -> Outcome {
     prepare_other_store(&operator).await?;
-    let machine = operator.outsider();
-    machine.replace();
-    let member = operator.any_storage_node();
-    let mut config = operator.config(member);
-    config.server.node_id = NodeId(machine.id.into());
-    config.server.listen = machine.authority();
-    config.server.advertise = Some(machine.authority());
+    let (machine, mut config) = renew_outsider(&operator);
     let mistake = operator.rng().random_range(0..4);
     match mistake {
         0 => config.cold.backend = ColdBackend::None,
@@ -110,14 +104,10 @@ async fn other_store(operator: &Operator) -> SimulatedColdStore {
 
 /// The status on a member whose store is the right one.
 pub(super) async fn status(operator: &Operator) -> Option<ClusterHealth> {
-    let mut right = operator
-        .shuffled(operator.storage_nodes())
-        .into_iter()
-        .map(|id| operator.machine(id));
-    let machine = right.find(|machine| machine.state().other_store.is_none())?;
-    let node = machine.node()?;
-    let health = async move { node.cluster_health().await };
-    operator.engine().spawn_on(machine.host, "status", health).await.ok()
+    let mut ids = operator.shuffled(operator.storage_nodes()).into_iter();
+    let id = ids.find(|id| operator.machine(*id).state().other_store.is_none())?;
+    let health = |node: Node| async move { node.cluster_health().await };
+    operator.on_node(id, "status", health).await
 }
 
 /// Checks that a restore would have all writes that are older than a backup may be, if the status is healthy.
@@ -136,10 +126,8 @@ async fn check_backup_completeness(operator: &Operator) {
         .await;
     let is_healthy = status(operator).await.is_some_and(|status| status.is_healthy);
     if is_healthy && let Some(incomplete) = operator.backup_gap(&marks) {
-        operator.report(
-            "backup-completeness",
-            format!("the status is healthy, but {incomplete}"),
-        );
+        let because = format!("the status is healthy, but {incomplete}");
+        operator.report("backup-completeness", because);
     }
 }
 
@@ -151,11 +139,9 @@ async fn expect_named(operator: &Operator, id: u32) {
         .await
         .is_some_and(|it| it.problems.iter().any(is_named))
     {
-        if Duration::from_nanos(operator.engine().now_ns() - began_ns) > NAMED_WITHIN {
-            return operator.report(
-                REJECTED,
-                format!("the status does not name the misconfigured node {id}"),
-            );
+        if operator.since(began_ns) > NAMED_WITHIN {
+            let because = format!("the status does not name the misconfigured node {id}");
+            return operator.report(REJECTED, because);
         }
         operator.sleep(POLL * 2).await;
     }

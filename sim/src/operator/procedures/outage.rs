@@ -37,10 +37,8 @@ pub(crate) async fn stop_majority(operator: Operator) -> Outcome {
             .iter()
             .map(|id| check_rejection(&operator, *id, group, limit, is_known));
         if let Some(failure) = join_all(checks).await.into_iter().flatten().next() {
-            operator.report(
-                OUTAGE_REJECTION,
-                format!("while the voters {stopped:?} were down, {failure}"),
-            );
+            let because = format!("while the voters {stopped:?} were down, {failure}");
+            operator.report(OUTAGE_REJECTION, because);
         }
     }
     stopped.iter().for_each(|id| operator.release(*id));
@@ -49,19 +47,18 @@ pub(crate) async fn stop_majority(operator: Operator) -> Outcome {
 
 /// Describes what is wrong with the response of a node to a write. `is_known`: an earlier write has met the outage.
 async fn check_rejection(cluster: &Cluster, id: u32, group: u32, limit: Duration, is_known: bool) -> Option<String> {
-    let machine = cluster.machine(id);
-    let Some(node) = machine.node() else {
-        return Some(format!("n{id} exited"));
-    };
     let began_ns = cluster.engine().now_ns();
-    let write = Probe::new("probe", group, cluster.shape().groups).write(node, 1, limit * 2);
-    let written = cluster.engine().spawn_on(machine.host, "probe", write).await;
-    let took = Duration::from_nanos(cluster.engine().now_ns() - began_ns);
+    let write = |node| Probe::new("probe", group, cluster.shape().groups).write(node, 1, limit * 2);
+    let written = cluster.on_node(id, "probe", write).await;
+    let took = cluster.since(began_ns);
     match written {
-        Ok(Err(ProbeError::Failed(WriteError::Unknown { because }))) if is_known => Some(format!(
+        Some(Err(ProbeError::Failed(WriteError::Unknown { because }))) if is_known => Some(format!(
             "n{id} proposed a write although it knew of the outage: {because}"
         )),
-        Ok(Err(ProbeError::Failed(_))) => (took > limit).then(|| format!("n{id} rejected a write only after {took:?}")),
-        other => Some(format!("a write to n{id} ended with {other:?}")),
+        Some(Err(ProbeError::Failed(_))) => {
+            (took > limit).then(|| format!("n{id} rejected a write only after {took:?}"))
+        }
+        None => Some(format!("n{id} exited")),
+        Some(other) => Some(format!("a write to n{id} ended with {other:?}")),
     }
 }

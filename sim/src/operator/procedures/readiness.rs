@@ -54,7 +54,7 @@ pub(crate) async fn route_by_readiness(operator: Operator) -> Outcome {
     // Readiness follows a change of leaders with a delay, so only a lasting error counts.
     let began_ns = operator.engine().now_ns();
     while let Some(because) = readiness_accuracy(&backends(&operator, &cuts).await) {
-        if Duration::from_nanos(operator.engine().now_ns() - began_ns) > election * OUTAGE_ELECTIONS {
+        if operator.since(began_ns) > election * OUTAGE_ELECTIONS {
             operator.report(READINESS_ACCURACY, because);
             break;
         }
@@ -118,10 +118,8 @@ async fn backends(cluster: &Cluster, cuts: &[(u32, u32)]) -> Vec<Backend> {
 }
 
 async fn serves(cluster: &Cluster, id: u32, group: u32) -> bool {
-    let machine = cluster.machine(id);
-    let Some(node) = machine.node() else { return false };
-    let read = Probe::new("probe", group, cluster.shape().groups).can_read(node);
-    matches!(cluster.engine().spawn_on(machine.host, "probe", read).await, Ok(true))
+    let read = |node| Probe::new("probe", group, cluster.shape().groups).can_read(node);
+    cluster.on_node(id, "probe", read).await == Some(true)
 }
 
 /// A node loses its disk, and is replaced by one with a slow disk. An evictor stops two nodes in turn, each as soon as all are ready.
@@ -140,7 +138,7 @@ pub(crate) async fn evict_within_budget(operator: Operator, target: Target) -> O
         victims.shuffle(&mut *operator.rng());
         for victim in victims.into_iter().take(2) {
             while let Some(reason) = forbids_eviction(&operator) {
-                if Duration::from_nanos(operator.engine().now_ns() - began_ns) > SLOW_DISK_MAX {
+                if operator.since(began_ns) > SLOW_DISK_MAX {
                     slow_down(Duration::ZERO);
                 }
                 operator.agenda().waiting_for = reason;

@@ -101,10 +101,8 @@ async fn recover_superseded_member(operator: &Operator) {
         .await
         .is_ok()
     {
-        operator.report(
-            "single-active-cluster",
-            "a directory from before the restore was recovered".into(),
-        );
+        let because = "a directory from before the restore was recovered".into();
+        operator.report("single-active-cluster", because);
     }
     operator.agenda().former_member = Some(former);
 }
@@ -213,10 +211,8 @@ fn other_survivors(operator: &Operator, survivor: u32) -> BTreeSet<u32> {
 /// The operator has not accepted the loss of a group of which no copy is left.
 async fn recover_without_a_copy(cluster: &Cluster, id: u32, config: &Config, arguments: &Arguments) {
     if prepare_recovery(cluster, id, config, arguments).await.is_ok() {
-        cluster.report(
-            "restore-completion",
-            format!("n{id} was recovered without a copy of every group"),
-        );
+        let because = format!("n{id} was recovered without a copy of every group");
+        cluster.report("restore-completion", because);
     }
 }
 
@@ -225,10 +221,8 @@ async fn recover_as_edge(cluster: &Cluster, id: u32, config: &Config, arguments:
     let mut config = config.clone();
     config.server.role = NodeRole::Edge;
     if prepare_recovery(cluster, id, &config, arguments).await.is_ok() {
-        cluster.report(
-            "misconfiguration-rejected",
-            format!("the edge node n{id} was recovered"),
-        );
+        let because = format!("the edge node n{id} was recovered");
+        cluster.report("misconfiguration-rejected", because);
     }
 }
 
@@ -242,10 +236,8 @@ async fn start_during_import(operator: &Operator, id: u32, config: &Config) {
             .await
             .is_none()
     {
-        operator.report(
-            "restore-completion",
-            format!("n{id} runs although its recovery is unfinished"),
-        );
+        let because = format!("n{id} runs although its recovery is unfinished");
+        operator.report("restore-completion", because);
     }
 }
 
@@ -270,15 +262,11 @@ pub(super) async fn expect_rejected_recovery(operator: &Operator, id: u32, confi
     let _report = prepare_recovery(operator, id, config, &arguments).await;
     arguments.dry_run = false;
     if prepare_recovery(operator, id, config, &arguments).await.is_ok() {
-        operator.report(
-            "single-active-cluster",
-            format!("n{id} was recovered while other members were running"),
-        );
+        let because = format!("n{id} was recovered while other members were running");
+        operator.report("single-active-cluster", because);
     } else if let Some(path) = disk.first_change_since(&before) {
-        operator.report(
-            "startup-atomicity",
-            format!("a rejected recovery modified `{path}` on n{id}"),
-        );
+        let because = format!("a rejected recovery modified `{path}` on n{id}");
+        operator.report("startup-atomicity", because);
     }
     operator.release(id);
     operator.settle().await;

@@ -49,7 +49,7 @@ async fn watch_repair(operator: &Operator, id: u32, repair_after: Duration) -> R
     let groups = || (0..operator.shape().groups).filter(|group| operator.voters_of(*group).contains(&id));
     let (before, began_ns) = (groups().count(), operator.engine().now_ns());
     loop {
-        let elapsed = Duration::from_nanos(operator.engine().now_ns() - began_ns);
+        let elapsed = operator.since(began_ns);
         // The last response of the node is up to a second older than its failure.
         if elapsed + Duration::from_secs(1) < repair_after && groups().count() < before {
             return Err(format!("a replica of n{id} was replaced after only {elapsed:?}"));

@@ -68,11 +68,10 @@ pub(crate) async fn slow_catch_up(operator: Operator, target: Target, per_second
 /// A write that fails only shortens the backlog.
 async fn write_backlog(cluster: &Cluster, through: u32, group: u32, appends: u64) {
     for _ in 0..appends {
-        let machine = cluster.machine(after_redirect(cluster, through, group));
-        let Some(node) = machine.node() else { return };
         let probe = Probe::new("backlog", group, cluster.shape().groups);
-        let write = probe.write(node, APPEND_BYTES as usize, WRITE_TIMEOUT);
-        drop(cluster.engine().spawn_on(machine.host, "backlog", write).await);
+        let write = |node| probe.write(node, APPEND_BYTES as usize, WRITE_TIMEOUT);
+        let receiver = after_redirect(cluster, through, group);
+        cluster.on_node(receiver, "backlog", write).await;
     }
 }
 

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use node::backup::restore;
 use node::config::{ColdBackend, Config};
-use node::ids::NodeId;
 
-use super::mistakes::{EXITS_WITHIN, run_unobserved};
+use super::mistakes::{EXITS_WITHIN, renew_outsider, run_unobserved};
 use super::recovery::wait_for_backup;
 use crate::engine::Down;
 use crate::operator::restore::restore_request;
@@ -73,11 +72,7 @@ pub(crate) async fn restore_beside_cluster(operator: Operator, begins_alone: boo
 pub(super) async fn config_of_stranger(operator: &Operator) -> Result<Config, Skipped> {
     require(operator.voters().len() > 1, "there is only one voter")?;
     operator.quiesce().await;
-    let (machine, mut config) = (operator.outsider(), operator.config(operator.any_storage_node()));
-    machine.replace();
-    config.server.node_id = NodeId(machine.id.into());
-    config.server.listen = machine.authority();
-    config.server.advertise = Some(machine.authority());
+    let (_, mut config) = renew_outsider(operator);
     let section = config.cluster.as_mut().ok_or(Skipped("there is no cluster"))?;
     section.bootstrap_node_id = config.server.node_id;
     section.routes = operator

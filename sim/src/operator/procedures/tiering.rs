@@ -47,10 +47,8 @@ pub(crate) async fn exceed_tiering_limits(operator: Operator) -> Outcome {
     if is_tiered(&operator, small)
         && !operator.exempt_if(has_reached(&operator, &limits), Exemption::TieringOfLargeJournal)
     {
-        operator.report(
-            TIERING_THRESHOLDS,
-            format!("a byte was tiered within {moves_within:?}, below every limit"),
-        );
+        let because = format!("a byte was tiered within {moves_within:?}, below every limit");
+        operator.report(TIERING_THRESHOLDS, because);
     }
     expect_tiered(&operator, small, aged - moves_within, "cold.hot_age").await;
 
@@ -70,12 +68,10 @@ async fn fill(cluster: &Cluster, group: u32, prefix: &str, len: u64) -> Result<B
     let probe = Probe::new(prefix, group, cluster.shape().groups);
     let mut first = None;
     for written in (0..len).step_by(APPEND as usize) {
-        let leader = cluster.leaders()[group as usize].map(|id| cluster.machine(id));
-        let leader = leader.and_then(|machine| Some((machine.host, machine.node()?)));
-        let (host, node) = leader.ok_or(Skipped("the group has no leader"))?;
+        let leader = cluster.leaders()[group as usize].ok_or(Skipped("the group has no leader"))?;
         let part = APPEND.min(len - written);
-        let write = probe.clone().write(node, part as usize, WRITE_TIMEOUT);
-        let Ok(Ok(position)) = cluster.engine().spawn_on(host, "probe", write).await else {
+        let write = |node| probe.clone().write(node, part as usize, WRITE_TIMEOUT);
+        let Some(Ok(position)) = cluster.on_node(leader, "probe", write).await else {
             return Err(Skipped("the leader of the group has changed"));
         };
         first.get_or_insert((GroupId(group), position.incarnation, Offset(position.tail.0 - part)));
@@ -120,8 +116,6 @@ async fn expect_tiered(operator: &Operator, byte: Byte, within: Duration, limit:
             return;
         }
     }
-    operator.report(
-        TIERING_THRESHOLDS,
-        format!("data beyond `{limit}` was not tiered within {within:?}"),
-    );
+    let because = format!("data beyond `{limit}` was not tiered within {within:?}");
+    operator.report(TIERING_THRESHOLDS, because);
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use node::Node;
 use node::backup::{BackupFiles, back_up_now};
 use node::ids::GroupId;
 use node::objects::{Defect, named};
@@ -60,10 +61,8 @@ pub(crate) async fn lose_objects(operator: Operator, defect: Defect) -> Outcome 
         && is_backed_up_on_request(&operator).await
         && let Some(defect) = restore_defect(&operator, owner.as_deref(), &marks, &unreadable)
     {
-        operator.report(
-            "backup-restorability",
-            format!("a requested backup has succeeded, but {defect}"),
-        );
+        let because = format!("a requested backup has succeeded, but {defect}");
+        operator.report("backup-restorability", because);
     }
     operator.sleep(cold.sweep_every + cold.every + AUDIT_TAKES).await;
     // The status warns of a leader that is too new to have audited its group.
@@ -118,13 +117,9 @@ async fn repair(cluster: &Cluster, key: &str, bytes: Bytes, defect: Defect) {
 }
 
 async fn is_backed_up_on_request(operator: &Operator) -> bool {
-    let machine = operator.machine(operator.shuffled(operator.storage_nodes())[0]);
-    let Some(node) = machine.node() else { return false };
-    let request = async move { back_up_now(node.service()).await };
-    matches!(
-        operator.engine().spawn_on(machine.host, "backup now", request).await,
-        Ok(Ok(()))
-    )
+    let id = operator.shuffled(operator.storage_nodes())[0];
+    let request = |node: Node| async move { back_up_now(node.service()).await };
+    matches!(operator.on_node(id, "backup now", request).await, Some(Ok(())))
 }
 
 fn last_owner(cluster: &Cluster) -> Option<String> {
