@@ -324,11 +324,24 @@ impl SimulatedDisk {
         };
         file.cached.flip(offset, bit);
         file.durable.flip(offset, bit);
+        file.flips.push((offset, bit, file.cached.read(offset..offset + 1)[0]));
         events.record(
             offset << 3 | u64::from(bit),
             format_args!("disk corrupts bit {bit} at {offset} of {path}"),
         );
         true
+    }
+
+    /// Undoes each [corruption](Self::rot) whose byte was not written again.
+    pub(crate) fn undo_rot(&self) {
+        for file in self.shared.lock().store.inodes.values_mut() {
+            for (offset, bit, corrupt) in file.flips.drain(..).rev() {
+                if file.cached.read(offset..offset + 1) == [corrupt] {
+                    file.cached.flip(offset, bit);
+                    file.durable.flip(offset, bit);
+                }
+            }
+        }
     }
 
     /// Cuts a file short, as an incomplete copy does.

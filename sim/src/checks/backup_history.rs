@@ -1,6 +1,6 @@
 //! With `cold.backup_retention`: records the states of the groups, and compares restores to earlier times with them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -41,8 +41,8 @@ pub(super) struct BackupHistory {
     states: BTreeMap<(usize, GroupId), Vec<GroupState>>,
     /// When each era was known to be in the restorable period.
     began_ms: BTreeMap<usize, u64>,
-    /// Whether any log has been purged.
-    has_purged: bool,
+    /// The groups of which any replica has purged its log.
+    purged: BTreeSet<GroupId>,
     /// The last entry of each group in the last restore to a time.
     pub(super) rewound_to: BTreeMap<u32, u64>,
     /// The revocations that are known to be backed up.
@@ -56,7 +56,7 @@ pub(super) fn record_group_state(cluster: &Cluster, node: &Node, group: GroupId)
         return;
     }
     let has_purged = !node.groups().log_contains(group, 0);
-    cluster.checks().backups.has_purged |= has_purged;
+    cluster.checks().backups.purged.extend(has_purged.then_some(group));
     let (view, key) = (node.groups().view(group), (cluster.rollbacks().len(), group));
     let last = || Some(cluster.checks().backups.states.get(&key)?.last()?.index);
     if let Some(index) = view.applied_next().checked_sub(1).filter(|index| Some(*index) > last())
@@ -260,10 +260,14 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
     }
     // A random time would rarely fall into a short gap.
     let gaps = deletions_in(cluster, &store).await?.gaps;
-    let has_purged = cluster.checks().backups.has_purged;
+    let has_purged = gaps
+        .iter()
+        .all(|(group, _)| cluster.checks().backups.purged.contains(group));
     let may_have_gaps = has_purged && has_had_failures(cluster) || has_lost_objects(cluster);
     if !gaps.is_empty() && !cluster.exempt_if(may_have_gaps, Exemption::ShortenedPeriod) {
-        return Err(format!("the period has gaps, although no log was purged during failures: {gaps:?}").into());
+        return Err(
+            format!("the period has gaps, although their logs were not purged during failures: {gaps:?}").into(),
+        );
     }
     let at_ms = match draw(cluster, 0, 5) {
         0 => None,
@@ -289,8 +293,12 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
         .await?;
         target = Target::default();
     }
+    let is_in_gap = |group| {
+        let mut own = gaps.iter().filter(|(of, _)| *of == group);
+        own.any(|(_, (from_ms, to_ms))| at_ms.is_some_and(|at_ms| (*from_ms..*to_ms).contains(&at_ms)))
+    };
     let restored = match replay(cluster, &source, target).await {
-        Err(RestoreError::Gap { .. }) if !gaps.is_empty() => return Ok(()),
+        Err(RestoreError::Gap { group, .. }) if is_in_gap(group) => return Ok(()),
         Err(RestoreError::DuringRestore { .. }) if first_era < era => return Ok(()),
         restored => restored.map_err(|error| format!("restore to {at_ms:?}: {error}"))?,
     };
@@ -299,8 +307,13 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
         cluster.checks().backups.began_ms.entry(era).or_insert(now_ms);
     }
     // The chain is that of the last era. A gap may begin with entries that have the time of their predecessor.
-    let files = Some(&files).filter(|_| first_era == era && gaps.is_empty());
-    let compared = compare(cluster, &restored, files, first_era..=era).await;
+    let backed_up = |group| {
+        files
+            .chain(group)
+            .end()
+            .filter(|_| first_era == era && !is_in_gap(group))
+    };
+    let compared = compare(cluster, &restored, backed_up, first_era..=era).await;
     restored.groups.shutdown().await;
     compared.map_err(|error| format!("restore to {at_ms:?}: {error}").into())
 }
@@ -327,26 +340,21 @@ async fn period_in(cluster: &Cluster, store: &SimulatedColdStore) -> Checked<(u6
     }
 }
 
-/// Each group must equal the model of one of these eras, and lack no earlier entry of these files.
+/// Each group must equal the model of one of these eras, and lack no earlier entry that is `backed_up`.
 async fn compare(
     cluster: &Cluster,
     restored: &Extraction,
-    files: Option<&BackupFiles>,
+    backed_up: impl Fn(GroupId) -> Option<u64>,
     eras: RangeInclusive<usize>,
 ) -> Checked {
     let at_ms = restored.found.at_ms.unwrap_or(u64::MAX);
     for end in &restored.found.groups {
         let (group, view) = (end.group, restored.groups.view(end.group));
         let state = state_of(&view, end.index)?;
-        let backed_up = files.and_then(|files| files.chain(group).end());
+        let backed_up = backed_up(group).unwrap_or(0);
         let check_in = |era| {
             let models = &mut cluster.checks().backups.states;
-            check(
-                models.entry((era, group)).or_default(),
-                at_ms,
-                backed_up.unwrap_or(0),
-                &state,
-            )
+            check(models.entry((era, group)).or_default(), at_ms, backed_up, &state)
         };
         if let Some(Err(difference)) = eras.clone().map(check_in).reduce(Result::or) {
             return Err(format!("group {group}: {difference}").into());

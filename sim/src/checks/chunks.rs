@@ -8,7 +8,7 @@ use node::objects::key_of;
 use node::stream::{StreamName, group_of};
 
 use crate::cluster::Cluster;
-use crate::cluster::chunks::{Contents, chunks_in, is_intact};
+use crate::cluster::chunks::{ChunkId, Contents, chunks_in, is_intact};
 use crate::cluster::machine::Machine;
 use crate::invariant::chunk_consistency::{chunks_agree, chunks_are_counted_once};
 use crate::invariant::{Violation, chunk_readability};
@@ -36,23 +36,29 @@ pub fn unrepaired_chunk(cluster: &Cluster) -> Option<String> {
     running.find_map(|machine| unrepaired_on(cluster, machine))
 }
 
-/// Stream data in the journal of any running node. Registers, such as the roster, are never tiered.
+/// Stream data in the journal of any running node.
 #[must_use]
 pub fn untiered_chunk(cluster: &Cluster) -> Option<String> {
     cluster.members().find_map(|machine| {
-        let node = machine.node()?;
-        let registers = StreamName::registers().map(|name| {
-            let group = group_of(&name, cluster.shape().groups);
-            Some((group.0, node.groups().view(group).row(&name).ok()??.incarnation))
-        });
-        let mut chunks = Contents::of(&machine.index.rows()).chunks.into_iter();
-        let (id, _) = chunks.find(|((group, incarnation, _), chunk)| {
-            chunk.location.in_journal().is_some()
-                && !registers.contains(&Some((*group, *incarnation)))
-                && node.groups().is_local(GroupId(*group))
-        })?;
+        let id = hot_chunks(machine).into_iter().next()?;
         Some(format!("chunk {id:?} is still in the journal of n{}", machine.id))
     })
+}
+
+/// The chunks that a running node has yet to tier. Registers, such as the roster, are never tiered.
+pub(super) fn hot_chunks(machine: &Machine) -> Vec<ChunkId> {
+    let Some(node) = machine.node() else { return Vec::new() };
+    let registers = StreamName::registers().map(|name| {
+        let group = group_of(&name, node.groups().count());
+        Some((group.0, node.groups().view(group).row(&name).ok()??.incarnation))
+    });
+    let chunks = Contents::of(&machine.index.rows()).chunks.into_iter();
+    let hot = chunks.filter(|((group, incarnation, _), chunk)| {
+        chunk.location.in_journal().is_some()
+            && !registers.contains(&Some((*group, *incarnation)))
+            && node.groups().is_local(GroupId(*group))
+    });
+    hot.map(|(id, _)| id).collect()
 }
 
 /// Checks the chunk rows of each node by themselves, which holds at any time.

@@ -8,9 +8,9 @@ use node::ids::GroupId;
 use storage::journal::inspect::{Detail, Ends, Segment, inspect};
 use storage::journal::{Journal, RecordKind, Scanned};
 
+use crate::cluster::Cluster;
 use crate::cluster::chunks::{ChunkId, Contents};
 use crate::cluster::machine::Machine;
-use crate::cluster::{Cluster, Exemption};
 use crate::invariant::Violation;
 use crate::invariant::compaction_thresholds::{check_copied, is_sparse};
 
@@ -49,7 +49,7 @@ pub(super) fn check_relocations(cluster: &Cluster, machine: &Machine, node: &Nod
 pub fn uncompacted_segment(cluster: &Cluster) -> Option<String> {
     cluster.members().find_map(|machine| {
         let node = machine.node()?;
-        let disk = machine.disk.durable_snapshot(&cluster.engine().rng()).mount();
+        let disk = machine.written_disk().mount();
         let report = inspect(disk, "journal", Detail::Segments).now_or_never();
         let report = report.expect("a snapshot of a disk has no latency");
         let segments = report.expect("a snapshot of a disk has no faults").segments;
@@ -85,11 +85,10 @@ fn may_resume_from(cluster: &Cluster, machine: &Machine, segment: u64) -> bool {
             in_segment.extend((record.location.position.segment == segment).then_some(record.group));
         }
     };
-    let disk = machine.disk.durable_snapshot(&cluster.engine().rng()).mount();
+    let disk = machine.written_disk().mount();
     let options = cluster.journal_options(machine).expect("a running node has a journal");
     let replayed = Journal::replay_for_repair(&disk, "journal", &options, &mut visit).now_or_never();
-    let is_corrupt = replayed.expect("a snapshot of a disk has no latency").is_err();
-    cluster.exempt_if(is_corrupt, Exemption::CorruptJournal) || !in_segment.is_disjoint(&unfinished)
+    replayed.expect("a snapshot of a disk has no latency").is_ok() && !in_segment.is_disjoint(&unfinished)
 }
 
 /// Whether a segment has entries that are not purged.

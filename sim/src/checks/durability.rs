@@ -9,9 +9,9 @@ use node::replication::{GroupStatus, applied_index};
 use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord};
 
 use super::chunks::check_chunk_rows;
+use crate::cluster::Cluster;
 use crate::cluster::machine::Machine;
-use crate::cluster::observation::place;
-use crate::cluster::{Cluster, Exemption};
+use crate::cluster::observation::{leads, place};
 use crate::invariant::{Durable, Violation, commit_durability, flush_durability};
 
 /// What is committed in a group.
@@ -23,7 +23,7 @@ struct Committed {
 }
 
 /// Whether no change of members is in progress, by the sets of voters that are applied.
-pub(super) fn is_settled(applied: &[BTreeSet<MemberId>], status: &GroupStatus) -> bool {
+fn is_settled(applied: &[BTreeSet<MemberId>], status: &GroupStatus) -> bool {
     matches!(applied, [only] if only.iter().eq(&status.voters))
 }
 
@@ -64,9 +64,6 @@ impl Committed {
 
 /// Reads the disks now. Right before a power loss, data that was only written would be missed.
 pub async fn check_durability(cluster: &Cluster) {
-    if cluster.state().restoring {
-        return cluster.exempt(Exemption::DurabilityDuringRestore);
-    }
     if let Err(broken) = check_disks(cluster).await {
         cluster.record_violation(broken);
     }
@@ -88,7 +85,12 @@ pub(super) async fn check_disks(cluster: &Cluster) -> Result<(), Violation> {
     let machines = cluster.machines();
     for node in machines.iter().filter_map(Machine::node) {
         for status in node.groups().status() {
-            let Some(found) = Committed::of(&node, &status) else {
+            // A restore or a forced recovery begins with entries from the backup or from one node.
+            let is_own = |found: &Committed| {
+                let has_quorum = leads(&status) && node.status().membership.bootstrapped;
+                !cluster.is_restoring() || has_quorum && found.entry.1 == status.term
+            };
+            let Some(found) = Committed::of(&node, &status).filter(is_own) else {
                 continue;
             };
             if committed
@@ -134,16 +136,12 @@ pub(crate) async fn durable_on(cluster: &Cluster, machine: &Machine) -> Option<B
     let Some(options) = cluster.journal_options(machine) else {
         return Some(found);
     };
-    let disk = machine.disk.durable_snapshot(&cluster.engine().rng()).mount();
+    let disk = machine.written_disk().mount();
     let mut visit = |record: RecoveredRecord| collect(&mut found, &record);
     let replayed = Journal::replay(&disk, "journal", &options, &mut visit).await;
     match replayed {
         Ok(()) => Some(found),
         Err(JournalError::Damaged { .. }) if cluster.exempts_majority_corruption() => None,
-        Err(_) if cluster.state().corruption.machines.contains(&machine.id) => {
-            cluster.exempt(Exemption::CorruptJournal);
-            None
-        }
         // An unreadable journal holds nothing for certain; a majority must still have everything.
         Err(_) => Some(BTreeMap::new()),
     }

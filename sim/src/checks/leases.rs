@@ -6,10 +6,9 @@ use net::rt::Instant;
 use node::Node;
 use node::ids::GroupId;
 
-use super::durability::is_settled;
+use crate::cluster::Cluster;
 use crate::cluster::machine::Machine;
 use crate::cluster::observation::leads;
-use crate::cluster::{Cluster, Exemption};
 use crate::invariant::{Confirmed, Violation};
 
 /// By how many of a hundred the clocks of two machines may differ in speed, and a little more.
@@ -32,24 +31,21 @@ pub(super) fn check_leases(cluster: &Cluster, machine: &Machine, node: &Node) ->
         let ago = elapsed_on(cluster, machine, asked) * (100 + DRIFT_PERCENT) / 100;
         let ago_ns = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
         let mut unbound = unbound_for(cluster, status.group.0, ago);
-        // While the voters change, half of them may be a majority of both sets.
-        let is_settled = is_settled(&groups.applied_members(status.group).0, status);
         unbound.retain(|member| *member != node.member_id().0);
-        let voters: Vec<u64> = status.voters.iter().map(|voter| voter.0).collect();
-        if cluster.exempt_if(
-            !is_settled && !unbound.is_empty(),
-            Exemption::LeaseDuringMembershipChange,
-        ) {
-            unbound.clear();
-        }
-        cluster.checks().leases.confirmed(&Confirmed {
-            group: status.group.0,
-            leader: node.member_id().0,
-            term,
-            asked_ns: cluster.engine().now_ns().saturating_sub(ago_ns),
-            voters: &voters,
-            unbound: &unbound,
-        })?;
+        let check = |voters: Vec<u64>| {
+            cluster.checks().leases.confirmed(&Confirmed {
+                group: status.group.0,
+                leader: node.member_id().0,
+                term,
+                asked_ns: cluster.engine().now_ns().saturating_sub(ago_ns),
+                voters: &voters,
+                unbound: &unbound,
+            })
+        };
+        // While the voters change, the read may have been confirmed before or after the joint configuration.
+        let applied = groups.applied_members(status.group).0.into_iter();
+        let applied = applied.map(|set| check(set.iter().map(|voter| voter.0).collect()));
+        applied.fold(check(status.voters.iter().map(|voter| voter.0).collect()), Result::or)?;
     }
     Ok(())
 }

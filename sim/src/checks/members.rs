@@ -1,8 +1,10 @@
 //! Checks of the members of groups, while machines get new disks and their nodes new ids.
 
+use std::collections::BTreeSet;
+
 use node::Node;
 use node::ids::MemberId;
-use node::replication::GroupStatus;
+use node::replication::{EntryId, GroupStatus};
 
 use crate::cluster::machine::Machine;
 use crate::cluster::observation::place;
@@ -30,14 +32,17 @@ pub(super) fn check_directory(
     })
 }
 
-/// Checks that the other nodes can do without one that quarantines its directory.
-pub(crate) fn check_quarantine(cluster: &Cluster, id: u32) {
-    if !cluster.state().lifecycle.is_running {
-        return cluster.exempt(Exemption::QuarantineOutsideProcedure);
-    }
+/// The other members whose directories can be started.
+pub(crate) fn holders_beside(cluster: &Cluster, id: u32) -> BTreeSet<u64> {
     let has_data = |machine: &&Machine| machine.id != id && !cluster.state().rebuilding.contains(&machine.id);
     let others = cluster.machines().iter().filter(has_data);
-    let holders = others.filter_map(|machine| cluster.member_on(machine)).collect();
+    others.filter_map(|machine| cluster.member_on(machine)).collect()
+}
+
+/// Checks that the other nodes can do without one whose quarantine they have confirmed. `holders` had their data when
+/// it asked: a disk may be lost just after its node has responded.
+pub(crate) fn check_quarantine(cluster: &Cluster, id: u32, mut holders: BTreeSet<u64>) {
+    holders.extend(holders_beside(cluster, id));
     let voters = cluster.state().voters.clone();
     let mut groups = voters.iter();
     if let Err(violation) = groups.try_for_each(|(group, voters)| quarantine_safety(id, *group, voters, &holders)) {
@@ -90,7 +95,9 @@ fn check_member_of(
     let log = other.groups().status_of(group);
     // A replica saves a new term before it changes its log, but may report it only afterwards.
     let terms_differ = log.term != seen.term || log.saved_vote.is_some_and(|vote| vote.term > seen.term);
-    if cluster.exempt_if(terms_differ, Exemption::ReplicaInAnotherTerm) {
+    // A later leader may have removed the member, which has then released its log.
+    let is_voter = |voters: &Vec<u64>| voters.contains(&member.0);
+    if terms_differ && !cluster.state().voters.get(&group.0).is_some_and(is_voter) {
         return Ok(());
     }
     if seen.voters.contains(&member) {
@@ -102,8 +109,14 @@ fn check_member_of(
         let log_end = log.last_log.map_or(0, |last| last.index);
         catch_up_before_promotion(group.0, member.0, log_end, renewed_at.max(absent_at).unwrap_or(0))?;
     }
-    let acknowledged = leader.groups().acknowledged(group, member).map(place);
-    match acknowledged {
+    // It may also have replaced entries, but no committed ones.
+    let is_committed =
+        |entry: &EntryId| entry.term == seen.term && Some(entry.index) <= seen.committed.map(|it| it.index);
+    let acknowledged = leader.groups().acknowledged(group, member);
+    match acknowledged
+        .filter(|entry| !terms_differ || is_committed(entry))
+        .map(place)
+    {
         Some((index, term)) if log.purged.is_none_or(|purged| purged.index < index) => {
             let found = other.groups().log_entry(group, index).map(|found| found.term);
             match_index_accuracy(group.0, member.0, (index, term), found)

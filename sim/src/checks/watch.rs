@@ -58,7 +58,7 @@ async fn check_periodically(cluster: &Cluster, check: u64) -> Result<(), Violati
     if check.is_multiple_of(DUTY_CHECK_EVERY) {
         check_duties(cluster)?;
     }
-    if is_disk_check(check) && !cluster.exempt_if(cluster.is_restoring(), Exemption::DurabilityDuringRestore) {
+    if is_disk_check(check) {
         check_disks(cluster).await?;
     }
     Ok(())

@@ -9,6 +9,7 @@ use std::io;
 use std::time::Duration;
 
 use node::cluster::IDENTITY;
+use node::{Ending, FatalError, StartError, replication};
 
 use super::Cluster;
 use super::exemptions::Exemption;
@@ -101,7 +102,8 @@ impl Cluster {
     pub(crate) fn is_damaged(&self, id: u32) -> bool {
         let is_new = self.is_new_member(self.machine(id));
         let state = self.state();
-        let has_lost_data = state.damaged.contains(&id) || state.replaced_disks.contains_key(&id);
+        let is_corrupt = state.damaged.contains(&id) && !state.leaving.contains(&id);
+        let has_lost_data = is_corrupt || state.replaced_disks.contains_key(&id);
         state.has_forgotten || has_lost_data && !is_new
     }
 
@@ -120,29 +122,29 @@ impl Cluster {
         self.exempt_if(applies, Exemption::MajorityCorruption)
     }
 
-    /// Whether a node has a reason to exit: its own disk has failed, or one may have forgotten what it acknowledged.
-    pub(super) fn may_end(&self, id: u32) -> bool {
+    /// Whether a node must exit with this error: an operator has removed it, or it lacks the space to recall its objects.
+    fn must_end(&self, id: u32, ending: &Ending) -> bool {
+        if let Ending::Failed(FatalError::Start(error)) = ending {
+            let is_recall = matches!(**error, StartError::Data(replication::StartError::Recall(_)));
+            return is_recall && self.cannot_recall(self.machine(id));
+        }
+        let state = self.state();
+        let is_replaced = state.rejoining.contains(&id) && !state.draining.contains(&id);
+        ending.has_left_cluster() && (is_replaced || state.lifecycle.may_exit.contains(&id))
+    }
+
+    /// Whether it must, or its own disk has failed, or a node may have forgotten what it acknowledged.
+    pub(super) fn may_end(&self, id: u32, ending: &Ending) -> bool {
         let is_undetected = |(_, fault): &(u64, Fault)| matches!(fault, Fault::OlderDisk(_) | Fault::LyingSync(_));
         let has_lost_data = {
             let state = self.state();
-            let is_corrupt = state.damaged.contains(&id) && !state.draining.contains(&id);
+            let is_corrupt =
+                state.damaged.contains(&id) && !state.leaving.contains(&id) || state.rebuilding.contains(&id);
             is_corrupt || state.may_damage_all || state.injected_faults.iter().any(is_undetected)
         };
-        let exemption = if self.is_rejoining(id) && !self.state().draining.contains(&id) {
-            Exemption::ExitWhileRejoining
-        } else if self.has_met_disk_fault(self.machine(id)) {
-            Exemption::ExitAfterDiskFault
-        } else if has_lost_data {
-            Exemption::ExitAfterDataLoss
-        } else if self.state().lifecycle.may_exit.contains(&id) {
-            Exemption::ExitDuringProcedure
-        } else if self.cannot_recall(self.machine(id)) {
-            Exemption::ExitWithoutSpaceToRecall
-        } else {
-            return false;
-        };
-        self.exempt(exemption);
-        true
+        self.must_end(id, ending)
+            || self.exempt_if(self.has_met_disk_fault(self.machine(id)), Exemption::ExitAfterDiskFault)
+            || self.exempt_if(has_lost_data, Exemption::ExitAfterDataLoss)
     }
 
     /// The first node that ended by itself, or refused to start, without such a reason.

@@ -34,8 +34,6 @@ macro_rules! exemptions {
 }
 
 exemptions! {
-    CorruptJournal "corrupt-journal"
-        "A check cannot replay a journal with an unrepaired record, and assumes that it has its entries.",
     CorruptReplica "corrupt-replica"
         "A replica whose disk was corrupted or lost is not checked until it has been replaced.",
     CorruptNodeRemoved "corrupt-node-removed"
@@ -44,14 +42,8 @@ exemptions! {
         "After a disk was rolled back, Raft guarantees nothing, and no replica is checked.",
     MajorityCorruption "majority-corruption"
         "After a majority of the disks was corrupted, leases and identities are not checked, and appends may lie behind a lost record.",
-    DurabilityDuringRestore "durability-during-restore"
-        "During a restore or forced recovery, committed entries are in the backup or on one node, not on a majority.",
     ForcedRecovery "forced-recovery"
         "Until a forced recovery is complete, its entries are invisible to clients, and may be written again in a higher term.",
-    LeaseDuringMembershipChange "lease-during-membership-change"
-        "While the voters change, an expired promise does not show that the leader lacks a quorum.",
-    ReplicaInAnotherTerm "replica-in-another-term"
-        "A leader's view of a replica is not compared with its log while their terms differ: another leader may have replaced entries.",
     MembersOfBackup "members-of-a-restored-backup"
         "Until a leader of a restored cluster has applied an entry of its own term, its members may be those of the backup.",
     PlacementWithDeadMember "placement-with-dead-member"
@@ -64,14 +56,6 @@ exemptions! {
         "A node may exit while its disk is corrupt or lost, or after any disk has lost acknowledged data undetected.",
     SealAfterDiskFault "seal-after-disk-fault"
         "A journal is not inspected after a shutdown if its disk is full, has failed, or was corrupted.",
-    ExitWhileRejoining "exit-while-rejoining"
-        "A node may exit while an operator removes, replaces or rebuilds it.",
-    ExitDuringProcedure "exit-during-procedure"
-        "A node may exit if a procedure has removed it, or has given it corrupt data or a wrong configuration.",
-    ExitWithoutSpaceToRecall "exit-without-space-to-recall"
-        "A node does not start while its disk has no space to recall its node-local object store.",
-    QuarantineOutsideProcedure "quarantine-outside-procedure"
-        "Outside of procedures, a disk may be lost just after its node has confirmed the quarantine of another.",
     DamageWithoutRedundancy "corruption-without-redundancy"
         "Corruption or disk loss is not injected if the other replicas could not repair it.",
     FaultDuringCheck "fault-during-check"
@@ -156,6 +140,14 @@ exemptions! {
     UndoWithoutBackup "undo-without-backup",
     ReadCheckInterrupted "read-check-interrupted",
     ReadCheckDuringUpgrade "read-check-during-upgrade",
+    QuarantineOutsideProcedure "quarantine-outside-procedure",
+    ExitWithoutSpaceToRecall "exit-without-space-to-recall",
+    ExitDuringProcedure "exit-during-procedure",
+    ExitWhileRejoining "exit-while-rejoining",
+    ReplicaInAnotherTerm "replica-in-another-term",
+    LeaseDuringMembershipChange "lease-during-membership-change",
+    DurabilityDuringRestore "durability-during-restore",
+    CorruptJournal "corrupt-journal",
     HistoryAfterRollback "history-after-rollback",
     AnswersAfterRollback "availability-after-rollback",
     VotersAfterProcedure "voters-after-procedure",

@@ -76,7 +76,7 @@ impl Cluster {
         fault
     }
 
-    /// The operator causes a network fault, whose targets are ids.
+    /// The operator causes a fault, whose targets are ids.
     pub(crate) fn perform(&self, fault: Fault) {
         self.record_action(fault.clone());
         fault.inject(self);

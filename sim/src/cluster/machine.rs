@@ -163,6 +163,13 @@ impl Machine {
         self.state().local_store.get_or_insert_with(new).clone()
     }
 
+    /// What a power loss would certainly leave on its disk, without the corruption that faults have added.
+    pub(crate) fn written_disk(&self) -> SimulatedDisk {
+        let disk = self.disk.durable_snapshot(&self.rng);
+        disk.undo_rot();
+        disk
+    }
+
     /// Copies the present content of the disk.
     pub(crate) fn copy_disk(&self) {
         self.state().copy = Some((self.disk.copy(), self.index.copy()));
@@ -297,7 +304,7 @@ impl Cluster {
             control.tell(machine.host, 0xe17, format_args!("exits: {ending}"));
             // A node that was removed ends.
             let is_rejoining = self.is_rejoining(id);
-            if matches!(ending, Ending::Failed(_)) && !self.may_end(id) {
+            if matches!(ending, Ending::Failed(_)) && !self.may_end(id, &ending) {
                 self.state().unexpected_exit.get_or_insert(id);
             }
             {

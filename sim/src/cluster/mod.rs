@@ -240,6 +240,8 @@ pub(crate) struct State {
     pub(crate) damaged: BTreeSet<u32>,
     /// Nodes that come back with an empty disk, and are to become members again.
     pub(crate) rejoining: BTreeSet<u32>,
+    /// Those of them whose data is intact. They count as damaged only so that no other node is damaged meanwhile.
+    pub(crate) leaving: BTreeSet<u32>,
     /// Those of them that are only drained, and keep serving.
     pub(crate) draining: BTreeSet<u32>,
     /// Nodes that lost their disks, and were not replaced.

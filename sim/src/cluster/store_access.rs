@@ -29,6 +29,10 @@ pub(crate) struct Requests {
     pub(crate) backup_changes: u64,
     /// The same of objects with stream data.
     pub(crate) object_changes: u64,
+    /// The uploads among these.
+    pub(crate) object_uploads: u64,
+    /// Listings that have succeeded.
+    pub(crate) listings: u64,
     /// The objects that it was not allowed to delete, since it was last allowed to delete any.
     pub(crate) denied_deletions: BTreeSet<String>,
 }
@@ -68,25 +72,45 @@ impl StoreAccess {
     }
 
     fn call<'a, T: Send + 'a>(&self, is_denied: fn(Denied) -> bool, call: impl FnOnce() -> Call<'a, T>) -> Call<'a, T> {
-        let denied = *self.denied.borrow_mut();
-        if !is_denied(denied) {
+        if !is_denied(self.denied()) {
             return call();
         }
         Box::pin(async { Err(ColdError::Io(std::io::ErrorKind::PermissionDenied.into())) })
     }
 
-    /// Counts an upload or a deletion that succeeds. A retry that finds its own upload has succeeded too.
-    fn counted<'a>(&'a self, key: &str, call: Call<'a, ()>) -> Call<'a, ()> {
-        let (is_object, is_backup) = (named(key).is_some(), key.contains("/record/"));
+    /// Counts a request that succeeds. A retry that finds its own upload has succeeded too.
+    fn counted<'a, T: Send + 'a>(
+        &'a self,
+        call: Call<'a, T>,
+        count: impl FnOnce(&mut Requests) + Send + 'a,
+    ) -> Call<'a, T> {
         Box::pin(async move {
             let result = call.await;
-            if matches!(result, Ok(()) | Err(ColdError::Exists)) {
-                let mut requests = self.requests.borrow_mut();
-                requests.object_changes += u64::from(is_object);
-                requests.backup_changes += u64::from(is_backup);
+            if matches!(result, Ok(_) | Err(ColdError::Exists)) {
+                count(&mut self.requests.borrow_mut());
             }
             result
         })
+    }
+
+    fn changed<'a>(&'a self, key: &str, is_upload: bool, call: Call<'a, ()>) -> Call<'a, ()> {
+        let (is_object, is_backup) = (named(key).is_some(), key.contains("/record/"));
+        self.counted(call, move |requests| {
+            requests.object_changes += u64::from(is_object);
+            requests.object_uploads += u64::from(is_object && is_upload);
+            requests.backup_changes += u64::from(is_backup);
+        })
+    }
+
+    fn listed<'a, T: Send + 'a>(&'a self, call: impl FnOnce() -> Call<'a, T>) -> Call<'a, T> {
+        self.call(
+            |it| it.lists,
+            || self.counted(call(), |requests| requests.listings += 1),
+        )
+    }
+
+    pub(crate) fn denied(&self) -> Denied {
+        *self.denied.borrow_mut()
     }
 }
 
@@ -96,8 +120,10 @@ struct Guarded(StoreAccess, Arc<dyn ColdStore>);
 
 impl ColdStore for Guarded {
     fn put_if_absent(&self, key: &str, pieces: Vec<Bytes>) -> Call<'_, ()> {
-        self.0
-            .call(|it| it.puts, || self.0.counted(key, self.1.put_if_absent(key, pieces)))
+        self.0.call(
+            |it| it.puts,
+            || self.0.changed(key, true, self.1.put_if_absent(key, pieces)),
+        )
     }
 
     fn get_range(&self, key: &str, range: Range<u64>) -> Call<'_, Bytes> {
@@ -105,11 +131,11 @@ impl ColdStore for Guarded {
     }
 
     fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Call<'_, Vec<String>> {
-        self.0.call(|it| it.lists, || self.1.list(prefix, after, limit))
+        self.0.listed(|| self.1.list(prefix, after, limit))
     }
 
     fn list_objects(&self, prefix: &str, after: Option<&str>, limit: usize) -> Call<'_, Vec<ObjectInfo>> {
-        self.0.call(|it| it.lists, || self.1.list_objects(prefix, after, limit))
+        self.0.listed(|| self.1.list_objects(prefix, after, limit))
     }
 
     fn delete(&self, key: &str) -> Call<'_, ()> {
@@ -121,6 +147,7 @@ impl ColdStore for Guarded {
                 false => keys.clear(),
             }
         }
-        self.0.call(|it| it.deletes, || self.0.counted(key, self.1.delete(key)))
+        self.0
+            .call(|it| it.deletes, || self.0.changed(key, false, self.1.delete(key)))
     }
 }

@@ -23,6 +23,8 @@ pub(super) struct Inode {
     pub(super) pending: Vec<Pending<Change>>,
     /// Open handles of the running incarnation.
     pub(super) open: u32,
+    /// The bits that were corrupted: the offset, the bit, and the byte afterwards.
+    pub(super) flips: Vec<(u64, u8, u8)>,
 }
 
 /// A change that is not durable yet, with its sequence number among all changes of the disk.
@@ -96,13 +98,14 @@ impl Store {
     /// What is certain to survive a power loss. Preallocated files end before their zeros.
     pub(super) fn durable_snapshot(&self) -> Store {
         let left = |inode: &u64| {
-            let mut image = self.inodes.get(inode)?.durable.clone();
+            let file = self.inodes.get(inode)?;
+            let mut image = file.durable.clone();
             image.set_len(image.end().min(image.len()));
             let left = Inode {
                 cached: image.clone(),
                 durable: image,
-                pending: Vec::new(),
-                open: 0,
+                flips: file.flips.clone(),
+                ..Inode::default()
             };
             Some((*inode, left))
         };

@@ -1,9 +1,10 @@
 //! A duty that makes no progress is reported within its period.
 //!
-//! Neither progress nor work that is due is taken from the node's record. Progress is a request that the object store has accepted from
-//! the machine, and work is due if the store lacks an applied entry, or still has an object that the machine was not allowed to delete.
+//! Neither progress nor work that is due is taken from the node's record. Progress is a request that the object store
+//! has accepted from the machine. A duty that a node does not list can never be overdue, so that is a stall too.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::time::Duration;
 
 use node::replication::Duty;
@@ -13,12 +14,12 @@ use super::Violation;
 /// How long a node may take to notice that it leads, and to record what a request has returned.
 const SLACK: Duration = Duration::from_secs(4);
 
-/// A duty of a leader, as the simulator finds it.
+/// A duty of a node, as the simulator finds it.
 #[derive(Debug, Clone, Copy)]
 pub struct Sample {
     /// The node.
     pub node: u32,
-    /// The group that it leads.
+    /// The group that it leads; 0 for a duty of the whole node.
     pub group: u32,
     /// The duty.
     pub duty: Duty,
@@ -45,7 +46,7 @@ impl<Work> Default for StallReporting<Work> {
     }
 }
 
-impl<Work: PartialEq> StallReporting<Work> {
+impl<Work: PartialEq + Debug> StallReporting<Work> {
     /// Takes all duties that can be judged now, each with its present work. Returns how many stalls are rightly reported.
     ///
     /// # Errors
@@ -60,14 +61,16 @@ impl<Work: PartialEq> StallReporting<Work> {
             let Sample { node, group, duty, .. } = seen;
             let earlier = before.remove(&(node, group, duty));
             let is_over = |first: &Sample| seen.now > first.now + seen.period + SLACK;
-            let stall = match earlier.filter(|(first, _)| first.progress == seen.progress) {
+            let stall = match earlier
+                .filter(|(first, _)| (first.progress, first.period) == (seen.progress, seen.period))
+            {
                 // Spares the look at the store while nothing changes.
                 Some((first, due)) if due == work && !is_over(&first) => (first, due),
                 Some((first, due)) if is_undone(&seen, &due) => {
                     if is_over(&first) && !seen.is_reported {
                         let stalled = seen.now.saturating_sub(first.now);
                         let because = format!(
-                            "the {duty} of group {group} on n{node} has stalled for {stalled:?}, but is not overdue"
+                            "the {duty} of group {group} on n{node} has stalled at {due:?} for {stalled:?}, but is not overdue"
                         );
                         return Violation::of("stall-reporting", because);
                     }

@@ -15,7 +15,7 @@ use rand::RngExt;
 use super::Operator;
 use super::moves::{is_active_in_roster, is_inactive_in_roster};
 use super::submission::place_order;
-use crate::checks::members::check_quarantine;
+use crate::checks::members::{check_quarantine, holders_beside};
 use crate::cluster::Cluster;
 use crate::cluster::machine::Machine;
 use crate::cluster::replicas::{known_voters, machine_of};
@@ -104,7 +104,6 @@ pub(crate) async fn set_damage_aside(cluster: &Cluster, id: u32) -> io::Result<(
     let machine = cluster.machine(id);
     let disk = machine.disk.mount();
     if quarantine::is_ordered(&*disk).await? {
-        check_quarantine(cluster, id);
         machine.index.wipe();
         quarantine::set_aside(disk).await?;
         cluster.note_renewed(id);
@@ -134,8 +133,12 @@ pub(crate) async fn refused(cluster: &Cluster, id: u32, error: StartError) -> En
         return failed;
     }
     let (config, disk) = (cluster.config(id), cluster.machine(id).disk.mount());
+    let holders = holders_beside(cluster, id);
     match request_quarantine(&config, disk, None, &cluster.engine().rng().fork("quarantine")).await {
-        Ok(()) => Ending::StartAgain(RestartReason::Quarantine),
+        Ok(()) => {
+            check_quarantine(cluster, id, holders);
+            Ending::StartAgain(RestartReason::Quarantine)
+        }
         // It is repeated.
         Err(QuarantineError::Identity(_) | QuarantineError::Denied(Denied::Unconfirmed(_))) => failed,
         Err(QuarantineError::Denied(Denied::NoPeers | Denied::Occupied)) => {
@@ -169,7 +172,9 @@ pub(crate) fn leave_and_rejoin(operator: &Operator, machine: &Machine) {
 /// Whether this node may stop voting for a while. It must be intact, and a majority of the others. If so, it counts as rejoining.
 fn may_leave(cluster: &Cluster, id: u32) -> bool {
     let is_damaged = cluster.state().damaged.contains(&id);
-    !is_damaged && cluster.may_damage(id) && cluster.state().rejoining.insert(id)
+    let may = !is_damaged && cluster.may_damage(id) && cluster.state().rejoining.insert(id);
+    cluster.state().leaving.extend(may.then_some(id));
+    may
 }
 
 /// A node is drained, and activated again.
@@ -391,6 +396,7 @@ pub(super) async fn has_no_operation(cluster: &Cluster) -> bool {
 fn note_rejoined(cluster: &Cluster, id: u32) {
     let mut state = cluster.state();
     state.rejoining.remove(&id);
+    state.leaving.remove(&id);
     state.draining.remove(&id);
     state.damaged.remove(&id);
     state.replaced_disks.remove(&id);

@@ -50,17 +50,10 @@ pub(crate) async fn impair_leader(operator: Operator) -> Outcome {
         "a slow disk"
     };
     let whom = Target::Nodes(nodes.clone());
-    operator.record_action(match lacks_store {
+    operator.perform(match lacks_store {
         true => Fault::RevokeStore { whom, only_writes },
         false => Fault::SlowDisk { whom, by: delay },
     });
-    for machine in nodes.iter().map(|id| operator.machine(*id)) {
-        if lacks_store {
-            machine.store_access.revoke(only_writes);
-        } else {
-            machine.disk.change(|faults| faults.slow.by = delay);
-        }
-    }
     let unready = || {
         let is_unready = |id: &u32| operator.unready_reasons(*id) != Some(Vec::new());
         nodes.iter().copied().filter(is_unready).collect::<Vec<_>>()

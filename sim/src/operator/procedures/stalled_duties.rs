@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use node::replication::Duty;
+use rand::RngExt;
 
 use super::other_store::status;
 use crate::checks::duties::reported_stalls;
 use crate::cluster::fault::{Fault, Target};
-use crate::cluster::store_access::Denied;
+
 use crate::operator::{Operator, Outcome, require};
 
 /// The longest period that the operator waits for.
@@ -19,35 +20,24 @@ const MARGIN: Duration = Duration::from_secs(12);
 /// Afterwards every duty must recover.
 pub(crate) async fn stall_duties(operator: Operator) -> Outcome {
     require(operator.has_backup(), "the cluster has no backup")?;
-    let denies_puts = operator.chance(0.5);
-    let duty = if denies_puts { Duty::Backup } else { Duty::Collection };
+    let duties = [Duty::Backup, Duty::Collection, Duty::Audit];
+    let duty = duties[operator.rng().random_range(0..duties.len())];
     let period = duty.period(&operator.shape().config);
     require(period <= PERIOD_MAX, "the period of the duty is too long")?;
     operator.quiesce().await;
-    let (nodes, puts, deletes) = (operator.deployed(), denies_puts, !denies_puts);
-    let (gets, lists) = (false, false);
-    for id in &nodes {
-        operator.machine(*id).store_access.deny(Denied {
-            puts,
-            gets,
-            lists,
-            deletes,
-        });
-    }
-    let whom = Target::Nodes(nodes);
-    operator.record_action(Fault::DenyStore {
-        whom,
-        puts,
-        gets,
-        lists,
-        deletes,
+    operator.perform(Fault::DenyStore {
+        whom: Target::Nodes(operator.deployed()),
+        // That stalls tiering too.
+        puts: duty == Duty::Backup,
+        gets: false,
+        lists: duty == Duty::Audit,
+        deletes: duty == Duty::Collection,
     });
     let before = reported_stalls(&operator);
     operator.sleep(period + MARGIN).await;
     let stalls = reported_stalls(&operator) - before;
     operator.note(format_args!("the {duty} was found stalled and reported {stalls} times"));
-    operator.repair_cold();
-    operator.record_action(Fault::MendCold);
+    operator.perform(Fault::MendCold);
     while let Some(problem) = overdue_duty(&operator).await {
         operator.wait_for(problem).await;
     }
