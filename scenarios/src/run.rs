@@ -218,6 +218,9 @@ pub struct Coverage {
     /// Procedures that the operator completed.
     #[serde(default)]
     pub procedures: u64,
+    /// Faults that were injected or skipped.
+    #[serde(default)]
+    pub planned_faults: u64,
     /// Requests between the first fault and the end of the fault phase.
     #[serde(default)]
     pub requests_during_faults: u64,

@@ -278,6 +278,7 @@ fn coverage_of(
         webhooks: record.coverage.webhooks,
         released: rare_events[rare_events::REPLICA_RELEASED],
         stayed_down: record.stayed_down,
+        planned_faults: cluster.planned_faults(),
         procedures: cluster.completed_procedures().values().sum(),
         ..guarantees
     }

@@ -336,6 +336,9 @@ impl Execution {
                 if without.contains(&injection.fault.kind()) {
                     continue;
                 }
+                if nemesis.may_defer() {
+                    cluster.defer(&injection.fault).await;
+                }
                 injection.fault = nemesis.aim(injection.fault, &cluster, &state).await;
                 // What was written and not synced shows now; afterwards no node may know what is committed. A crash alone loses nothing
                 // on a disk.

@@ -52,6 +52,11 @@ pub trait Nemesis: Send + Sync {
         Box::pin(async { fault })
     }
 
+    /// Whether a fault [waits](Cluster::defer) while a procedure is in its way, instead of being skipped.
+    fn may_defer(&self) -> bool {
+        true
+    }
+
     /// Whether the fault phase lasts until it has ended, and its procedures are complete.
     fn is_finite(&self) -> bool {
         false

@@ -43,6 +43,11 @@ impl Nemesis for Schedule {
         Some(Injection { after, fault })
     }
 
+    /// That would move all later faults, and a replay must keep their times.
+    fn may_defer(&self) -> bool {
+        false
+    }
+
     fn is_finite(&self) -> bool {
         self.is_awaited
     }

@@ -21,10 +21,48 @@ use crate::engine::{Down, HostId};
 use crate::environment::EngineHandle;
 use crate::net::Link;
 
+/// How often a deferred fault is tried again.
+const DEFERRAL_POLL: Duration = Duration::from_millis(50);
+
 impl Cluster {
+    /// Why a procedure would have this fault skipped now.
+    fn obstacle(&self, fault: &Fault) -> Option<Exemption> {
+        let is_busy = self.operator().unfinished_procedure().is_some();
+        let state = self.state();
+        let needs_copies = fault.damages() || matches!(fault, Fault::CorruptRecord(_)) && state.corruption.is_suspended;
+        if fault.is_repair() || fault.is_procedure() {
+            None
+        } else if state.lifecycle.deferred_repairs.is_some() {
+            Some(Exemption::FaultDuringCheck)
+        } else if is_busy && fault.is_operation() {
+            Some(Exemption::ProcedureSkipped)
+        } else {
+            (is_busy && needs_copies && !state.may_damage_all).then_some(Exemption::DamageWithoutRedundancy)
+        }
+    }
+
+    /// Waits until no procedure is in the way of a fault. If the wait is abandoned, the fault counts as skipped.
+    pub async fn defer(&self, fault: &Fault) {
+        let Some(exemption) = self.obstacle(fault) else { return };
+        self.state().planned_faults += 1;
+        self.exempt(exemption);
+        while self.obstacle(fault).is_some() {
+            self.sleep(DEFERRAL_POLL).await;
+        }
+        let mut state = self.state();
+        state.planned_faults -= 1;
+        state.exemptions.entry(exemption).and_modify(|times| *times -= 1);
+        state.exemptions.retain(|_, times| *times > 0);
+    }
+
+    /// How many faults were injected or skipped, without repairs.
+    #[must_use]
+    pub fn planned_faults(&self) -> u64 {
+        self.state().planned_faults
+    }
+
     /// Injects a fault, and returns it with its targets resolved. One that this engine doesn't support is skipped, see
-    /// [`Cluster::left_out`]. So is one that comes while a procedure checks the effect of a single failure, and an operation
-    /// during any procedure.
+    /// [`Cluster::left_out`]. So is one that a procedure is in the way of, see [`Cluster::defer`].
     pub fn inject(&self, mut fault: Fault) -> Fault {
         let engine = self.engine();
         if let Some(why) = self.links().lacks(&fault) {
@@ -32,20 +70,23 @@ impl Cluster {
             engine.tell(HostId::WORLD, 0x1ef7, format_args!("skips unsupported fault: {fault}"));
             return fault;
         }
-        if !fault.is_procedure() && self.state().lifecycle.deferred_repairs.is_some() {
-            match fault.is_repair() {
-                true => self
-                    .state()
-                    .lifecycle
-                    .deferred_repairs
-                    .get_or_insert_default()
-                    .push(fault.clone()),
-                false => self.exempt(Exemption::FaultDuringCheck),
-            }
+        if let Some(repairs) = self
+            .state()
+            .lifecycle
+            .deferred_repairs
+            .as_mut()
+            .filter(|_| fault.is_repair())
+        {
+            repairs.push(fault.clone());
             return fault;
         }
-        if fault.is_operation() && (self.operator().unfinished_procedure().is_some() || !self.is_operable()) {
-            self.exempt(Exemption::ProcedureSkipped);
+        self.state().planned_faults += u64::from(!fault.is_repair());
+        let is_impossible = fault.is_operation() && !self.is_operable();
+        if let Some(exemption) = self
+            .obstacle(&fault)
+            .or(is_impossible.then_some(Exemption::ProcedureSkipped))
+        {
+            self.exempt(exemption);
             return fault;
         }
         let damages = fault.damages();

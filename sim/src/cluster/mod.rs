@@ -220,6 +220,7 @@ pub(crate) struct State {
     pub(crate) violation: Option<(u64, Violation)>,
     /// Faults as injected, with the time in simulated nanoseconds.
     pub(crate) injected_faults: Vec<(u64, Fault)>,
+    planned_faults: u64,
     /// Faults that the engine doesn't support: why, and how many were skipped.
     skipped_faults: BTreeMap<&'static str, u64>,
     /// The last known leader of each group.
@@ -286,7 +287,7 @@ pub(crate) struct Lifecycle {
     pub(crate) is_running: bool,
     /// The nodes that it gives a reason to exit.
     pub(crate) may_exit: BTreeSet<u32>,
-    /// While a check needs to know every fault, others are skipped, and their repairs wait here.
+    /// While a check needs to know every fault, others are deferred, and their repairs wait here.
     pub(crate) deferred_repairs: Option<Vec<Fault>>,
     /// Whether the survivor of a forced recovery has yet to serve.
     pub(crate) is_recovering: bool,

@@ -2,7 +2,7 @@
 //! while faults go on.
 //!
 //! A procedure begins and ends with a settled cluster: the operator first finishes an upgrade and all operations, and replaces damaged
-//! disks. One that does not apply to the cluster as it is then is skipped. So are operations and damage while a procedure is pending.
+//! disks. One that does not apply to the cluster as it is then is skipped. Operations and damage wait while a procedure is pending.
 
 pub(crate) mod admin_http;
 pub mod erasure;
@@ -491,7 +491,7 @@ impl Operator {
         });
     }
 
-    /// Skips the faults of nemeses until the procedure ends.
+    /// Defers the faults of nemeses until the procedure ends.
     fn pause_faults(&self) {
         self.state().lifecycle.deferred_repairs.get_or_insert_default();
     }

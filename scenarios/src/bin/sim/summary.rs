@@ -9,9 +9,17 @@ use node::decision_row::DecisionRow;
 use scenarios::names::DESCRIPTIONS;
 use scenarios::{count_of, exemptions};
 use serde::{Deserialize, Serialize};
+use sim::cluster::Exemption;
 use sim::fault::KINDS;
 
 use super::worker::SeedResult;
+
+/// The exemptions that skip a fault, and not a check.
+const SKIPPED_FAULTS: [Exemption; 3] = [
+    Exemption::FaultDuringCheck,
+    Exemption::ProcedureSkipped,
+    Exemption::DamageWithoutRedundancy,
+];
 
 /// Calls by outcome.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -81,6 +89,8 @@ pub(crate) struct Summary {
     requests_during_faults: u64,
     guaranteed_during_faults: u64,
     timed_during_faults: u64,
+    /// The faults that were injected or skipped.
+    planned_faults: u64,
     /// Holds at lock sites.
     holds: sim::engine::HoldCoverage,
     /// How often each exemption applied.
@@ -130,6 +140,7 @@ impl Summary {
         self.requests_during_faults += result.coverage.requests_during_faults;
         self.guaranteed_during_faults += result.coverage.guaranteed_during_faults;
         self.timed_during_faults += result.coverage.timed_during_faults;
+        self.planned_faults += result.coverage.planned_faults;
         self.holds.add(&result.holds);
         for name in result.exemptions.keys() {
             *self.exemption_seeds.entry(name.clone()).or_default() += 1;
@@ -248,6 +259,14 @@ impl Summary {
                 [self.guaranteed_during_faults, self.timed_during_faults].map(|count| 100 * count / requests);
             println!(
                 "  judged   of {requests} requests during faults, {succeed} % had to succeed, and another {respond} % to get a response in time"
+            );
+        }
+        if let planned @ 1.. = self.planned_faults {
+            let skips = SKIPPED_FAULTS.iter().filter_map(|it| self.exemptions.get(it.name()));
+            let skipped: u64 = skips.sum();
+            println!(
+                "  planned  {planned} faults, of which {} % were skipped",
+                100 * skipped / planned
             );
         }
         if !self.holds.is_empty() {
