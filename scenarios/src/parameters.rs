@@ -37,6 +37,9 @@ pub struct Parameters {
     /// Whether the cluster begins as a single node, see [`Shape::begins_alone`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub begins_alone: bool,
+    /// Whether settings differ between nodes, see [`Shape::mixes_settings`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mixes_settings: bool,
     /// How long faults are injected, in milliseconds.
     #[serde(alias = "storm_ms")]
     pub fault_phase_ms: u64,
@@ -161,6 +164,7 @@ impl Parameters {
             tiering,
             earlier_version: shape.begins_old,
             begins_alone: shape.begins_alone,
+            mixes_settings: shape.mixes_settings,
             placement: shape.placement,
             fault_phase_ms: us(scenario.fault_phase) / 1000,
             recovery_phase_ms: us(scenario.recovery_phase) / 1000,
@@ -203,6 +207,7 @@ impl Parameters {
                 index: scenario.shape.index,
                 begins_old: self.earlier_version,
                 begins_alone: self.begins_alone,
+                mixes_settings: self.mixes_settings,
                 placement: self.placement,
                 ..self.default_shape()
             },
@@ -304,6 +309,9 @@ impl fmt::Display for Parameters {
         }
         if self.begins_alone {
             f.write_str(", starts as a single node")?;
+        }
+        if self.mixes_settings {
+            f.write_str(", settings differ between nodes")?;
         }
         let placement = Some(self.placement).filter(|placement| !is_default(placement));
         f.write_str(&titled("placement", placement.iter().map(ToString::to_string)))?;

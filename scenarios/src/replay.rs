@@ -55,6 +55,7 @@ impl Replay {
             streams,
             tiering: false,
             earlier_version: false,
+            mixes_settings: false,
             placement: Placement::default(),
             fault_phase_ms: 0,
             calls: 0,
@@ -205,6 +206,13 @@ impl Replay {
         self
     }
 
+    /// Settings differ between nodes.
+    #[must_use]
+    pub fn mixing_settings(mut self) -> Self {
+        self.parameters.mixes_settings = true;
+        self
+    }
+
     /// More is lost than a majority can repair.
     #[must_use]
     pub fn losing(mut self, loss: Loss) -> Self {
@@ -297,6 +305,9 @@ pub fn source(failure: &Failure) -> Option<String> {
     }
     if parameters.begins_alone {
         call(format_args!("beginning_alone()"));
+    }
+    if parameters.mixes_settings {
+        call(format_args!("mixing_settings()"));
     }
     if let Some(loss) = parameters.loss {
         call(format_args!("losing(scenarios::scenario::Loss::{loss:?})"));

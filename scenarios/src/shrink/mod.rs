@@ -293,6 +293,7 @@ impl Search<'_> {
             fewer.map(with).collect()
         });
         any |= self.try_change("the earlier version", |parameters| parameters.earlier_version = false);
+        any |= self.try_change("the mixed settings", |parameters| parameters.mixes_settings = false);
         any |= self.try_change("the start as one node", |parameters| parameters.begins_alone = false);
         any |= self.try_change("the loss", |parameters| parameters.loss = None);
         for actor in Actor::ALL {

@@ -142,6 +142,9 @@ impl Cluster {
         self.0.shape.place(id, &mut config);
         // The restorable period must not depend on which node leads.
         config.cold.backup_retention.take_if(|_| id.is_multiple_of(2));
+        if self.0.shape.mixes_settings {
+            super::mixed_settings::mix(&mut config, &mut machine.rng.stream("settings"));
+        }
         if deployment.is_retuned {
             config.journal.segment *= 2;
             config.index.flush_interval = Duration::from_millis(300);

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `mod.rs` | size, settings and state of a cluster |
 //! | `machine.rs`, `upgrade.rs` | start, stop and restart of nodes; nodes of an earlier version |
-//! | `deployment.rs`, `placement.rs` | which machines are in use, and their configuration, zones and roles |
+//! | `deployment.rs`, `placement.rs`, `mixed_settings.rs` | which machines are in use, and their configuration, zones and roles |
 //! | `cold.rs`, `store_access.rs`, `webhooks.rs` | the object store, credentials for it, and webhook receivers |
 //! | `inject.rs`, `aim.rs` | fault injection; where and when races are likely |
 //! | `damage.rs`, `chunks.rs`, `truncation.rs` | damaged disks, corrupt records, and journals that lost their end |
@@ -29,6 +29,7 @@ mod inject;
 mod levels;
 pub mod links;
 pub(crate) mod machine;
+mod mixed_settings;
 pub(crate) mod observation;
 mod placement;
 mod rare;
@@ -98,6 +99,8 @@ pub struct Shape {
     /// Whether only the first node starts, without a `[cluster]` section, and so with the default number of groups. The
     /// other machines are spare until [`Fault::Grow`].
     pub begins_alone: bool,
+    /// Whether each node draws its own values of the settings in which nodes may differ.
+    pub mixes_settings: bool,
     /// Where the replicas of the groups are.
     pub placement: Placement,
 }
@@ -182,6 +185,7 @@ impl Shape {
             index: IndexLevel::default(),
             begins_old: false,
             begins_alone: false,
+            mixes_settings: false,
             placement: Placement::default(),
         }
     }

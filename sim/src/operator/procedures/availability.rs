@@ -229,7 +229,7 @@ pub(super) async fn expect_writes(operator: &Operator, invariant: &'static str, 
 pub(super) fn after_redirect(cluster: &Cluster, id: u32, group: u32) -> u32 {
     let node = cluster.machine(id).node();
     let leader = node.and_then(|node| cluster.leader_known_on(id, &node, GroupId(group)));
-    match (cluster.shape().config.http.write_routing, leader) {
+    match (cluster.config(id).http.write_routing, leader) {
         (WriteRouting::Redirect, Some(leader)) => leader.node().0 as u32,
         _ => id,
     }

@@ -58,7 +58,7 @@ async fn deliver_late_heartbeat(cluster: &Cluster, id: u128) {
         return;
     };
     let heartbeat = store.get_range(&last, 0..u64::MAX).await.expect("it was listed");
-    let every = heartbeat_every(cluster.shape().config.cold.record_every);
+    let every = heartbeat_every(cluster.config(1).cold.record_every);
     cluster.sleep(every).await;
     let late = format!("{last}0");
     store
