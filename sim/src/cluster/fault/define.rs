@@ -20,6 +20,13 @@ macro_rules! faults {
         /// The word and the description of every fault and repair.
         pub const DESCRIPTIONS: &[(&str, &str)] = &[$(($word, concat!($($doc),+).trim_ascii())),*];
 
+        /// A textual form of every fault, with all its parameters.
+        #[cfg(test)]
+        pub(super) fn examples() -> Vec<String> {
+            let words = [$(vec![$word.to_owned() $(, <$target>::EXAMPLE.to_owned())? $($(, $form.replace("{}", <$type>::EXAMPLE))+)?]),*];
+            words.map(|words| words.join(" ")).into()
+        }
+
         impl Fault {
             /// The first word of its textual form.
             pub(super) fn word(&self) -> &'static str {

@@ -1,7 +1,5 @@
 //! Every fault: its name, target and parameters with their textual form, what heals it, and how it is injected.
 //!
-//! To add one, add a row here, and its textual form to the test in `fault.rs`.
-//!
 //! In a fault with named fields, the target is the field `whom`: it is public, and a field cannot have an alias.
 
 use std::fmt;
