@@ -97,6 +97,7 @@ scenarios! {
     "stale-leader-upload": "a leader is suspended during an upload until its successor has uploaded the same data";
     "cluster-restore": "all nodes and disks are lost, and the cluster is restored from the object store";
     "backup-retention": "copies of the backup are restored to random times, while leaders change and machines lose power";
+    "backup-gaps": "the log is purged while the object store is unreachable, and the times around the gaps are restored";
     "backup-during-moves": "replicas and leaders move, which must leave no gap in the restorable period";
     "point-in-time-restore": "the cluster is stopped, restored to a wrong time, and restored again";
     "transfers": "streams are copied, mirrored, exported, imported and undeleted beside writers and a worker";
@@ -139,7 +140,7 @@ scenarios! {
     "redeployment": "a renamed bootstrap node starts behind the Service of the cluster, and a node loses its access rules";
     "impeded-joins": "nodes join while all disks are below their reserve, and after another has failed while it joined";
     "impaired-leader": "a leader with a slow disk or without the object store hands over, unless all nodes share the fault";
-    "stalled-duties": "the object store denies uploads or deletions, and the duties that stall are reported within their period";
+    "stalled-duties": "the object store denies uploads, listings or deletions, and the duties that stall are reported within their period";
     "load-balancer": "a load balancer routes by /readyz/serving while nodes and links fail, and an evictor obeys a disruption budget";
     "tiering-thresholds": "data is tiered once it exceeds the limit on its age, its stream or its group, and not before";
 }
