@@ -2,9 +2,11 @@
 //!
 //! [`Context`](crate::context::Context) counts how often each one applied, so that an exemption that hides a bug can be noticed.
 
-/// Defines [`Exemption`] with the name and the reason of each. Retired variants remain for programs that name them.
+/// Defines [`Exemption`] with the name, the maximum rate and the reason of each.
+/// The rate `20% above 5` lets it apply more than five times in a fifth of the runs of `swarm`.
+/// Retired variants remain for programs that name them.
 macro_rules! exemptions {
-    ($($variant:ident $name:literal $reason:literal,)* ; retired: $($old:ident $old_name:literal,)*) => {
+    ($($variant:ident $name:literal $percent:literal % $(above $times:literal)? $reason:literal,)* ; retired: $($old:ident $old_name:literal,)*) => {
         /// See the [module](self).
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[non_exhaustive]
@@ -26,6 +28,15 @@ macro_rules! exemptions {
                 }
             }
 
+            /// In how many runs of a hundred it may apply more often than the second number.
+            #[must_use]
+            pub fn max_rate(self) -> (u32, u64) {
+                match self {
+                    $(Self::$variant => ($percent, 0 $(+ $times)?),)*
+                    $(Self::$old)|* => (0, 0),
+                }
+            }
+
             /// Why it is not a violation.
             #[must_use]
             pub fn reason(self) -> &'static str {
@@ -39,21 +50,21 @@ macro_rules! exemptions {
 }
 
 exemptions! {
-    RecoveryGrace "recovery-grace-period"
+    RecoveryGrace "recovery-grace-period" 15%
         "A request may fail in the first 3 s of the recovery phase, for example on a stale connection.",
-    AbortedRead "aborted-read"
+    AbortedRead "aborted-read" 5%
         "The server aborts a read if the data is deleted while it is being sent.",
-    LongTransfer "long-transfer"
+    LongTransfer "long-transfer" 5%
         "A live read gets a new record only after the earlier ones, which can take long if they have 64 KiB or more.",
-    MissingPredecessor "missing-predecessor"
+    MissingPredecessor "missing-predecessor" 5%
         "An append waits for its predecessor again at each new leader, which can exceed the client's timeout.",
-    UpgradeUnfinished "upgrade-unfinished"
+    UpgradeUnfinished "upgrade-unfinished" 25%
         "A new feature is unavailable while a node runs an older version.",
-    StaleOffset "stale-offset"
+    StaleOffset "stale-offset" 10%
         "An offset from a deleted incarnation of a stream may point into the middle of a record.",
-    RetriedAppend "retried-append"
+    RetriedAppend "retried-append" 5%
         "A server that retries a producer's append after a failover reports its own first attempt as a duplicate.",
-    LateRenewal "late-renewal"
+    LateRenewal "late-renewal" 5%
         "A local read renews the TTL in the background, which is delayed while the group has no leader.",
     ;
     retired:

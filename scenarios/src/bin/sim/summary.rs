@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jepsen::report::Tally;
 use node::decision_row::DecisionRow;
+use scenarios::exemptions::Rate;
 use scenarios::names::DESCRIPTIONS;
 use scenarios::{count_of, exemptions};
 use serde::{Deserialize, Serialize};
@@ -97,6 +98,8 @@ pub(crate) struct Summary {
     exemptions: BTreeMap<String, u64>,
     /// In how many seeds it did.
     exemption_seeds: BTreeMap<String, u64>,
+    /// Their rates in the seeds of `swarm`, unless its faults were changed or selected.
+    exemption_rates: BTreeMap<&'static str, Rate>,
     /// In how many seeds each property was inconclusive.
     inconclusive: BTreeMap<String, u64>,
     /// Faults that the engine doesn't have: why, and how many.
@@ -158,6 +161,17 @@ impl Summary {
                 *all.entry(what.clone()).or_default() += times;
             }
         }
+    }
+
+    /// Counts a seed for the rates of exemptions.
+    pub(crate) fn add_to_rates(&mut self, result: &SeedResult) {
+        Rate::add_run(&mut self.exemption_rates, &result.exemptions);
+    }
+
+    /// The exemptions that apply more often than they may.
+    pub(crate) fn exceeded_rates(&self) -> Vec<&'static str> {
+        let exceeded = self.exemption_rates.iter().filter(|(_, rate)| rate.is_exceeded());
+        exceeded.map(|(name, _)| *name).collect()
     }
 
     /// The sums so far, while the sweep runs.
@@ -275,7 +289,12 @@ impl Summary {
         for (name, times) in &self.exemptions {
             let seeds = count_of(self.exemption_seeds[name], "seed");
             let reason = exemptions::reason(name).unwrap_or_default();
-            println!("  exempt   {times} × {name} in {seeds}. {reason}");
+            let rate = self.exemption_rates.get(name.as_str());
+            let rate = rate.map_or(String::new(), |rate| format!(" ({rate})"));
+            println!("  exempt   {times} × {name} in {seeds}{rate}. {reason}");
+        }
+        for name in self.exceeded_rates() {
+            println!("  exceeded {name}: {}", self.exemption_rates[name]);
         }
         println!("  inconclusive {}", by_frequency(&self.inconclusive, " × ", ", "));
         for (why, times) in &self.unsupported {

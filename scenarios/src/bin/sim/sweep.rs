@@ -143,6 +143,10 @@ impl Results {
     /// Counts a result, and prints it if it is a failure or JSON is asked for.
     fn add(&mut self, engine: EngineKind, sweep: &Sweep, result: SeedResult) {
         self.summary.add(&result);
+        // The maximum rates are those of the whole table. Any other mix of faults has its own.
+        if result.scenario_name == "swarm" && sweep.with.is_empty() && sweep.changes.options().is_empty() {
+            self.summary.add_to_rates(&result);
+        }
         if sweep.json {
             println!("{}", serde_json::to_string(&result).unwrap_or_default());
         }
@@ -160,7 +164,7 @@ impl Results {
     }
 }
 
-/// Whether every property held in all runs.
+/// Whether every property held in all runs, and no exemption has exceeded its maximum rate.
 ///
 /// # Errors
 /// When there is no such scenario, the engine can't run it, or the file of `--resume` can't be used.
@@ -255,7 +259,7 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool> {
             write_page(engine, &sweep.changes, result);
         }
     }
-    Ok(failures.is_empty())
+    Ok(failures.is_empty() && summary.exceeded_rates().is_empty())
 }
 
 fn print_failure(engine: EngineKind, changes: &Changes, result: &SeedResult, failed: &Failed) {
@@ -310,6 +314,7 @@ fn write_page(engine: EngineKind, changes: &Changes, result: &SeedResult) {
 #[derive(Serialize)]
 struct JsonSummary<'a> {
     first_broken: Option<FirstFailure<'a>>,
+    exceeded_rates: Vec<&'static str>,
     #[serde(flatten)]
     summary: &'a Summary,
 }
@@ -337,6 +342,10 @@ fn print_json(summary: &Summary, first: Option<&SeedResult>) {
         name: &result.name,
         scenario_name: &result.scenario_name,
     });
-    let summary = JsonSummary { first_broken, summary };
+    let summary = JsonSummary {
+        first_broken,
+        exceeded_rates: summary.exceeded_rates(),
+        summary,
+    };
     println!("{}", serde_json::to_string(&summary).unwrap_or_default());
 }
