@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use node::Node;
 use node::access::Revoked;
-use node::backup::restore::{Deletions, Extraction, RestoreError, Target, prepare_clone};
+use node::backup::restore::{Deletions, Extraction, RestoreError, Target, prepare_clone, verify};
 use node::backup::{BackupFiles, back_up_now};
 use node::config::Config;
 use node::identity::UniqueId;
@@ -281,6 +281,18 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
     let files = BackupFiles::among(target.cluster.map_or(0, |id| id.0), store.objects().keys());
     let mut source = store.clone();
     if at_ms.is_none() {
+        let verified = Box::pin(verify(
+            &config,
+            cluster.scratch(),
+            store.mount(),
+            target,
+            false,
+            &mut (),
+        ))
+        .await?;
+        if !verified.problems.is_empty() {
+            return Err(format!("the verification of an intact backup finds {:?}", verified.problems).into());
+        }
         source = cluster.empty_store();
         prepare_clone(
             &config,
