@@ -48,7 +48,7 @@ impl Rate {
         }
     }
 
-    /// Whether it is above its maximum by more than chance explains, by the Chernoff bound of the binomial distribution.
+    /// Whether it is above its maximum by more than chance explains, by the Chernoff bound.
     #[must_use]
     pub fn is_exceeded(self) -> bool {
         let runs = f64::from(self.runs);

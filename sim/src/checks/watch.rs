@@ -1,4 +1,4 @@
-//! Observation of a running cluster: invariants, leaders, convergence. A node is observed right after each step that
+//! The invariants that hold at any time. A node is observed right after each step that
 //! changes its role, term, vote or applied entry, so that no state is missed, and at regular intervals for the rest.
 
 use std::time::Duration;

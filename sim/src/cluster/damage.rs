@@ -122,7 +122,7 @@ impl Cluster {
         self.exempt_if(applies, Exemption::MajorityCorruption)
     }
 
-    /// Whether a node must exit with this error: an operator has removed it, or it lacks the space to recall its objects.
+    /// Whether a node must exit with this error: it was removed, or lacks the space to recall its objects.
     fn must_end(&self, id: u32, ending: &Ending) -> bool {
         if let Ending::Failed(FatalError::Start(error)) = ending {
             let is_recall = matches!(**error, StartError::Data(replication::StartError::Recall(_)));

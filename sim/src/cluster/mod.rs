@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `mod.rs` | size, settings and state of a cluster |
 //! | `machine.rs`, `upgrade.rs` | start, stop and restart of nodes; nodes of an earlier version |
-//! | `deployment.rs`, `placement.rs`, `mixed_settings.rs` | which machines are in use, and their configuration, zones and roles |
+//! | `deployment.rs`, `placement.rs`, `mixed_settings.rs` | the machines in use, and their settings and roles |
 //! | `cold.rs`, `store_access.rs`, `webhooks.rs` | the object store, credentials for it, and webhook receivers |
 //! | `inject.rs`, `aim.rs` | fault injection; where and when races are likely |
 //! | `damage.rs`, `chunks.rs`, `truncation.rs` | damaged disks, corrupt records, and journals that lost their end |

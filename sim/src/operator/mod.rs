@@ -2,7 +2,8 @@
 //! while faults go on.
 //!
 //! A procedure begins and ends with a settled cluster: the operator first finishes an upgrade and all operations, and replaces damaged
-//! disks. One that does not apply to the cluster as it is then is skipped. Operations and damage wait while a procedure is pending.
+//! disks. One that does not apply to the cluster as it is then is skipped. Operations and damage wait
+//! while a procedure is pending.
 
 pub(crate) mod admin_http;
 pub mod erasure;

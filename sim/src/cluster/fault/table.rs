@@ -566,7 +566,7 @@ faults! { |cluster|
     ImpairLeader = "impair-leader", healed by NOTHING, Procedure
         => cluster.operator().queue("impair a leader", impairment::impair_leader);
 
-    /// The object store denies all uploads, listings or deletions for longer than a duty's period. The status must say so.
+    /// The object store denies all uploads, listings or deletions for longer than a period. The status must say so.
     StallDuties = "stall-duties", healed by NOTHING, Procedure
         => cluster.operator().queue("stall the duties", stalled_duties::stall_duties);
 
