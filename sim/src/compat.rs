@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::Cluster;
+use crate::cluster::operator::erasure::Files;
 use crate::engine::Control;
 use crate::environment::EngineHandle;
-use crate::operator::erasure::Files;
 use net::rng::RngSource;
 use node::admin_api::Erasure;
 
@@ -157,7 +157,7 @@ impl crate::events::EventSink {
 macro_rules! moved_methods {
     ($($actor:ident::$file:ident::$name:ident($($argument:ident: $of:ty),*) $(.$wait:tt)? $(-> $result:ty)?;)*) => {
         impl Cluster {$(
-            moved_methods!(@$($wait)? $name($($argument: $of),*) ($($result)?) crate::$actor::$file::$name);
+            moved_methods!(@$($wait)? $name($($argument: $of),*) ($($result)?) crate::cluster::$actor::$file::$name);
         )*}
     };
     (@$name:ident($($argument:ident: $of:ty),*) ($($result:ty)?) $new:path) => {

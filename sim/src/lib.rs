@@ -6,7 +6,7 @@
 //!
 //! # For your own server
 //!
-//! Only [`cluster`], [`operator`], [`checks`], [`invariant`] and [`log_capture`] are specific to Holdfast.
+//! Only [`cluster`], [`invariant`] and [`log_capture`] are specific to Holdfast.
 //! The crate is not on crates.io. With a
 //! clone of Holdfast beside your own project:
 //!
@@ -82,15 +82,14 @@
 //! | [`engine`] | the executor, simulated time, hosts |
 //! | [`net`], [`disk`], [`index`], [`cold`], [`clock`] | simulated implementations of what a server uses |
 //! | [`fault`] | all faults, in one table |
-//! | [`cluster`], [`operator`] | Holdfast's nodes in a simulation, and the procedures that are carried out on them |
-//! | [`checks`], [`invariant`] | what must hold at every moment, and once faults have ended |
+//! | [`cluster`], [`cluster::operator`] | Holdfast's nodes in a simulation, and the procedures that are carried out on them |
+//! | [`cluster::checks`], [`invariant`] | what must hold at every moment, and once faults have ended |
 //! | [`actor`] | the interface of clients and procedures that act on such a cluster |
 //! | [`environment`], `turmoil`, `madsim` | other engines for the same cluster |
 //! | [`events`], [`trace`], [`log_capture`] | what happened in a run |
 
 pub mod actor;
 mod adapter;
-pub mod checks;
 pub mod clock;
 pub mod cluster;
 pub mod cold;
@@ -101,12 +100,10 @@ pub mod environment;
 pub mod events;
 pub mod index;
 pub mod invariant;
-mod load;
 pub mod log_capture;
 #[cfg(madsim)]
 pub mod madsim;
 pub mod net;
-pub mod operator;
 #[cfg(feature = "sdk")]
 pub mod s3;
 mod thread_bound;

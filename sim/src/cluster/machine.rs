@@ -16,9 +16,11 @@ use super::Cluster;
 use super::damage::DiskFault;
 use super::store_access::StoreAccess;
 use super::truncation::check_not_truncated;
-use crate::checks::compaction::Layout;
-use crate::checks::watch::follow;
 use crate::clock::SimulatedClock;
+use crate::cluster::checks::compaction::Layout;
+use crate::cluster::checks::watch::follow;
+use crate::cluster::operator::operations::{note_refill, refused, set_damage_aside};
+use crate::cluster::operator::procedures::inspection::check_seal;
 use crate::cold::SimulatedColdStore;
 use crate::disk::{DiskCopy, PowerLoss, SimulatedDisk};
 use crate::engine::{Down, HostId};
@@ -26,8 +28,6 @@ use crate::environment::EngineHandle;
 use crate::events::EventSink;
 use crate::index::{IndexCopy, Keep, SimulatedIndex};
 use crate::net::Net;
-use crate::operator::operations::{note_refill, refused, set_damage_aside};
-use crate::operator::procedures::inspection::check_seal;
 use crate::thread_bound::ThreadBound;
 
 /// The port that every node serves on at first.

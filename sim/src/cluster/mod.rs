@@ -1,7 +1,7 @@
 //! Simulated cluster: real nodes, started by `Node::start`, each on a simulated machine.
 //!
-//! A [`Cluster`] has machines, faults and observations. The [operator](crate::operator) and the [checks](crate::checks)
-//! use it from outside.
+//! A [`Cluster`] has machines, faults and observations. The [`operator`], the [`checks`] and the clients in `load`
+//! are separate from it, and have their own state. Its faults and nodes start them.
 //!
 //! | file | holds |
 //! |---|---|
@@ -17,6 +17,7 @@
 
 pub mod access;
 mod aim;
+pub mod checks;
 pub(crate) mod chunks;
 mod cold;
 mod damage;
@@ -28,9 +29,11 @@ pub(crate) mod health;
 mod inject;
 mod levels;
 pub mod links;
+mod load;
 pub(crate) mod machine;
 mod mixed_settings;
 pub(crate) mod observation;
+pub mod operator;
 mod placement;
 mod rare;
 pub(crate) mod replicas;
@@ -50,16 +53,13 @@ use net::rng::{RngSource, RngStream};
 use node::Node;
 use node::config::{ColdBackend, Config, GROUPS_DEFAULT};
 
-use crate::checks;
 use crate::cold::SimulatedColdStore;
 use crate::disk::SimulatedDisk;
 use crate::engine::{Control, HostId};
 use crate::environment::EngineHandle;
 use crate::events::EventSink;
 use crate::invariant::{AtMostOneCluster, Violation};
-use crate::load::Load;
 use crate::net::{Net, NetOptions};
-use crate::operator::{self, Operator};
 use crate::thread_bound::ThreadBound;
 pub use cold::ColdLevel;
 use deployment::Deployment;
@@ -69,8 +69,10 @@ use fault::Fault;
 pub use health::{Condition, Health, NodeState, Term};
 pub use levels::Level;
 use links::Links;
+use load::Load;
 use machine::Machine;
 pub use observation::{Rollback, Transfers};
+use operator::Operator;
 pub use placement::Placement;
 pub use rare::Rare;
 use spans::Spans;

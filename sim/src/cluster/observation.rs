@@ -14,9 +14,9 @@ use super::machine::Machine;
 use super::spans::Span;
 use super::{Cluster, Level, Rare};
 use crate::clock::EPOCH_MS;
+use crate::cluster::operator::model::LOG_FORMAT_MEMBERSHIP_CHANGES;
 use crate::engine::HostId;
 use crate::invariant::Violation;
-use crate::operator::model::LOG_FORMAT_MEMBERSHIP_CHANGES;
 
 /// How many transfers of snapshots have begun, by node, incarnation and group.
 pub type Transfers = BTreeMap<(u32, u64, u32), u64>;

@@ -8,8 +8,8 @@ use node::replication::{GroupStatus, Leader};
 
 use super::Cluster;
 use super::machine::Machine;
-use crate::operator::model::Roster;
-use crate::operator::submission::read_roster;
+use crate::cluster::operator::model::Roster;
+use crate::cluster::operator::submission::read_roster;
 
 /// The machine of a member.
 pub(crate) fn machine_of(member: MemberId) -> u32 {

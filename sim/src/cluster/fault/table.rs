@@ -11,17 +11,17 @@ use super::define::faults;
 use super::parameter::Parameter;
 use super::{Property, Target};
 use crate::cluster::Cluster;
-use crate::cluster::store_access::Denied;
-use crate::cluster::{chunks, truncation, upgrade};
-use crate::disk::{FailSync, MisdirectedWrite};
-use crate::engine::Down;
-use crate::load::{greedy, overload};
-use crate::operator::procedures::{
+use crate::cluster::load::{greedy, overload};
+use crate::cluster::operator::procedures::{
     admin_drill, availability, configuration, corrupt_index, empty_nodes, impairment, impeded_join, inspection,
     membership, mistakes, neighbour, older_copy, other_store, outage, quarantine, readiness, recovery, redeployment,
     second_history, self_repair, slow_network, stalled_duties, strangers, tiering, timeouts, vanished_objects,
 };
-use crate::operator::{admin_http, moves, operations};
+use crate::cluster::operator::{admin_http, moves, operations};
+use crate::cluster::store_access::Denied;
+use crate::cluster::{chunks, truncation, upgrade};
+use crate::disk::{FailSync, MisdirectedWrite};
+use crate::engine::Down;
 
 const RESTART: &[Fault] = &[Fault::Restart(Target::Everyone)];
 const THAW: &[Fault] = &[Fault::Thaw(Target::Everyone)];

@@ -1,0 +1,104 @@
+//! Nodes that run, but lack the object store or have a slow disk. No other faults are injected meanwhile.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+
+use super::availability::{QUORUM_LIVENESS, expect_writes};
+use crate::cluster::fault::{Fault, Target};
+use crate::cluster::operator::{Operator, Outcome, POLL, Skipped, require};
+
+const LEADER_HANDOVER: &str = "leader-handover";
+
+/// A node that starts, or finds other peers connected, balances no leadership for `raft.election_max` and this long.
+const BALANCE_PAUSE: Duration = Duration::from_secs(2);
+
+/// How long the leaders must stay the same after a handover.
+const STABLE_FOR: Duration = Duration::from_secs(8);
+
+/// How long an impairment lasts, besides the probes of the object store.
+const OBSERVED_FOR: Duration = Duration::from_secs(14);
+
+/// All nodes are impaired alike, which must change nothing. Then all but one leader recover, and must take over.
+pub(crate) async fn impair_leader(operator: Operator) -> Outcome {
+    operator.require_redundancy()?;
+    operator.quiesce().await;
+    if operator.injected_faults().len() > 1 {
+        // Nodes remember earlier impairments for minutes, and leadership would move when that ends.
+        operator.deployed().into_iter().for_each(|id| operator.kill_somehow(id));
+        operator.quiesce().await;
+    }
+    // After a restart, a node pauses twice, and each pause has a jitter of up to 40 %.
+    let pause = operator.shape().config.raft.election_max + BALANCE_PAUSE;
+    operator.sleep(pause * 3).await;
+    let (nodes, before) = (operator.deployed(), operator.leaders());
+    let victim = before.choose(&mut *operator.rng()).copied().flatten();
+    let victim = victim.ok_or(Skipped("a group has no leader"))?;
+    let lacks_store = operator.has_backup() && operator.rng().random_bool(0.5);
+    let only_writes = operator.rng().random_bool(0.5);
+    let delay = Duration::from_millis(operator.rng().random_range(60..120));
+    // A vote waits for the batch before it, and is then written and synced, on the candidate and on a voter.
+    let can_elect = delay * 8 <= operator.shape().config.raft.election_min;
+    require(
+        lacks_store || can_elect,
+        "a slow disk would outlast the election timeout",
+    )?;
+    let fault = if lacks_store {
+        "no access to the object store"
+    } else {
+        "a slow disk"
+    };
+    let whom = Target::Nodes(nodes.clone());
+    operator.perform(match lacks_store {
+        true => Fault::RevokeStore { whom, only_writes },
+        false => Fault::SlowDisk { whom, by: delay },
+    });
+    let unready = || {
+        let is_unready = |id: &u32| operator.unready_reasons(*id) != Some(Vec::new());
+        nodes.iter().copied().filter(is_unready).collect::<Vec<_>>()
+    };
+    let report = |failure: &str| {
+        let (leaders, unready) = (operator.leaders(), unready());
+        let because = format!("{failure}; the leaders were {before:?} and are {leaders:?}; {unready:?} are not ready");
+        operator.report(LEADER_HANDOVER, because);
+    };
+
+    let failure = format!("every node has {fault}");
+    keep_writing(&operator, &failure).await;
+    if operator.leaders() != before || !unready().is_empty() {
+        report(&failure);
+    }
+
+    for machine in nodes.iter().filter(|id| **id != victim).map(|id| operator.machine(*id)) {
+        machine.store_access.restore();
+        operator.repair_disk(machine);
+    }
+    let failure = format!("only n{victim} has {fault}");
+    keep_writing(&operator, &failure).await;
+    let (handed_over, expected_unready) = (operator.health().terms, Vec::from_iter(lacks_store.then_some(victim)));
+    // The groups must not be given back.
+    operator.sleep(STABLE_FOR).await;
+    let is_stable = operator.health().terms == handed_over;
+    if operator.leaders().contains(&Some(victim)) || !is_stable || unready() != expected_unready {
+        report(&failure);
+    }
+
+    operator.repair_all();
+    while operator.leaders() != before || !unready().is_empty() {
+        operator
+            .wait_for(format!("n{victim} has recovered, but is not ready or lacks its groups"))
+            .await;
+    }
+    Ok(())
+}
+
+async fn keep_writing(operator: &Operator, failure: &str) {
+    operator.note(format_args!("writes while {failure}"));
+    let lasts = OBSERVED_FOR + operator.shape().config.cold.patience * 2;
+    let until_ns = operator.engine().now_ns() + lasts.as_nanos() as u64;
+    while operator.engine().now_ns() < until_ns {
+        expect_writes(operator, QUORUM_LIVENESS, failure, &operator.deployed()).await;
+        operator.sleep(POLL * 5).await;
+    }
+}
