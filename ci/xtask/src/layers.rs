@@ -8,6 +8,7 @@ pub const LAYERS: &[&str] = &[
     "node/raftstore",
     "node/dataplane",
     "node/subscriptions",
+    "node/coldstorage",
     "node/controlplane",
     "node/api",
 ];

@@ -8,6 +8,7 @@ use tracing_subscriber::{EnvFilter, filter::ParseError};
 const CRATES: &[&str] = &[
     "node",
     "node_api",
+    "node_coldstorage",
     "node_controlplane",
     "node_dataplane",
     "node_membership",
@@ -38,6 +39,7 @@ const RENAMED_MODULES: &[(&str, &[&str])] = &[
         &["node_dataplane::service", "node_subscriptions"],
     ),
     ("node_dataplane", &["node_dataplane", "node_subscriptions"]),
+    ("node_controlplane", &["node_controlplane", "node_coldstorage"]),
 ];
 
 /// The module that a directive names, or the level if it names none.
@@ -113,7 +115,7 @@ mod tests {
                         enabled!(target: "node_raftstore::replication::log", Level::DEBUG),
                     ),
                     ("objects", enabled!(target: "node_raftstore::objects", Level::DEBUG)),
-                    ("tiering", enabled!(target: "node_controlplane::tiering", Level::DEBUG)),
+                    ("tiering", enabled!(target: "node_coldstorage::tiering", Level::DEBUG)),
                     ("listener", enabled!(target: "node_api::listener", Level::DEBUG)),
                     ("server", enabled!(target: "node::server", Level::DEBUG)),
                     ("wakes", enabled!(target: "node_subscriptions::wakes", Level::DEBUG)),
@@ -128,6 +130,9 @@ mod tests {
             ("node::raft::log=trace", "log"),
             ("node::rafting=debug", ""),
             ("node::cold=debug", "objects tiering"),
+            ("node_controlplane=debug", "tiering"),
+            ("node_controlplane::tiering=debug", "tiering"),
+            ("node::tiering=warn,node_controlplane=debug", ""),
             ("node::door=debug", "listener server"),
             ("node::server::listener=warn,node::server=debug", "server"),
             ("node::objects=warn,node=debug", "log tiering listener server wakes"),

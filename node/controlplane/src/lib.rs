@@ -1,4 +1,4 @@
-//! Administration of a cluster and of its data.
+//! Administration of a cluster.
 //!
 //! | module | contents |
 //! |---|---|
@@ -6,14 +6,13 @@
 //! | [`recovery`] | forced recovery after the loss of a quorum |
 //! | [`operations`] | adding, replacing and removing nodes |
 //! | [`admin`] | health, metrics and log events |
-//! | [`backup`] | backup and restore of a cluster |
-//! | [`tiering`] | moves cold data to the object store |
 
 #![allow(missing_docs, reason = "many items are public only for the layers above")]
 
 pub mod admin;
-pub mod backup;
 pub mod control_tasks;
 pub mod operations;
 pub mod recovery;
-pub mod tiering;
+
+// Paths of release 0.5.0.
+pub use node_coldstorage::{backup, tiering};

@@ -5,7 +5,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
-use node_controlplane::backup::restore::backup_states;
+use node_coldstorage::backup::restore::backup_states;
 use node_dataplane::service::Service;
 use node_membership::cluster::quarantine::{self, Denied, QuarantineError};
 use node_raftstore::replication::{self, RebuildError};

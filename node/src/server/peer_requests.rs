@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::Mutex;
-use node_controlplane::admin::{answer_reach, clocks::encode_clock};
-use node_controlplane::backup::{answer_back_up, answer_backup_status};
+use node_coldstorage::backup::{answer_back_up, answer_backup_status};
+use node_controlplane::admin::answer_reach;
 use node_controlplane::operations::{Operations, answer_health};
 use node_dataplane::service::Service;
+use node_dataplane::service::clocks::encode_clock;
 use node_membership::peer::{Handler, Message, NotExecuted, Reply};
 use node_model::ids::{GroupId, MemberId};
 use node_raftstore::replication::RepairSource;

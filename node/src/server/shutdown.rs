@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
 use node_api::listener::Listener;
-use node_controlplane::control_tasks;
+use node_coldstorage::tasks as cold_tasks;
 use node_controlplane::operations::Operations;
 use node_dataplane::service::Service;
 
@@ -79,7 +79,7 @@ pub(super) async fn shutdown(service: &Arc<Service>, listener: &Listener, lifecy
     listener.cut();
     service.peers.shutdown();
     let timeout = drain.saturating_sub(began.elapsed()).max(reserved);
-    control_tasks::back_up_before_stop(service, timeout).await;
+    cold_tasks::back_up_before_stop(service, timeout).await;
     service.groups.shutdown().await;
     lifecycle.done.begin();
 }

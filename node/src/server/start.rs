@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use node_api::http::Http;
 use node_api::listener::Listener;
+use node_coldstorage::backup::restore::backup_states;
 use node_controlplane::admin::{ProcessSource, connections::ConnectionCounts, warnings};
-use node_controlplane::backup::restore::backup_states;
 use node_controlplane::operations::Operations;
 use node_dataplane::service::{Resources, Service, waiters::Waiters};
 use node_membership::cluster::{

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use net::{entropy::Entropy, rng::RngSource, rt};
-use node_controlplane::backup::restore::RestoringBootstrap;
+use node_coldstorage::backup::restore::RestoringBootstrap;
+use node_coldstorage::tasks as cold_tasks;
 use node_controlplane::control_tasks;
 use node_controlplane::operations::Operations;
 use node_controlplane::recovery::RecoveringBootstrap;
@@ -59,15 +60,15 @@ pub(super) fn spawn_all(
 /// Tiering, backup and fencing.
 fn spawn_for_object_store(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>, store: &Arc<Store>, rng: &RngSource) {
     spawn_until_shutdown(service, "store check", tasks::check_store(service));
-    let tiering = control_tasks::tier(service, store, rng.stream("cold"));
+    let tiering = cold_tasks::tier(service, store, rng.stream("cold"));
     spawn_until_shutdown(service, "cold", tiering);
     if service.config.cold.has_backup() {
-        let backing_up = control_tasks::back_up(service, store, rng.stream("records"));
+        let backing_up = cold_tasks::back_up(service, store, rng.stream("records"));
         spawn_until_shutdown(service, "records", backing_up);
     }
     // Also without backups: an earlier one can still be restored, and must not run beside this cluster.
     if service.config.cold.backend == ColdBackend::S3 {
-        spawn_until_shutdown(service, "signs", control_tasks::send_heartbeats(service, store));
+        spawn_until_shutdown(service, "signs", cold_tasks::send_heartbeats(service, store));
         let watching = watch_owner(service.clone(), lifecycle.clone(), store.clone());
         spawn_until_shutdown(service, "owner", watching);
     }

@@ -16,7 +16,7 @@ use node::objects::{ObjectBuilder, Options, Store};
 use node::replication::{Duty, DutyState, TieringLimits};
 use node::server::{Environment, Node};
 use node::stream::{StreamName, group_of};
-use node_controlplane::tiering::{GarbageCollector, GroupRound, Setbacks};
+use node_coldstorage::tiering::{GarbageCollector, GroupRound, Setbacks};
 use node_testkit::time::until;
 
 use crate::doubles::{DELETION, FaultyDisk, FaultyStore};

@@ -22,11 +22,12 @@ const HEADER: &str = "\
 ";
 
 /// The crates whose functions are listed: those that store, delete and acknowledge data.
-pub(super) const CRATES: [&str; 6] = [
+pub(super) const CRATES: [&str; 7] = [
     "node/model",
     "node/raftstore",
     "node/dataplane",
     "node/subscriptions",
+    "node/coldstorage",
     "node/controlplane",
     "node/transfer",
 ];

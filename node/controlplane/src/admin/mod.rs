@@ -10,7 +10,6 @@
 //! | `/cluster/hot-cold-stats` | how many bytes are in the journal and in the cold store |
 //! | `/metrics` | measurements, for Prometheus |
 
-pub mod clocks;
 pub mod connections;
 pub mod duties;
 pub(crate) mod events;

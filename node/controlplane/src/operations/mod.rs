@@ -188,7 +188,7 @@ impl Operations {
         let is_new = |voter: &MemberId| !before.iter().any(|set| set.contains(voter));
         if let Some(store) = &service.cold
             && service.groups.voter_sets(group).iter().flatten().any(is_new)
-            && !crate::backup::retention_of(service, group).is_zero()
+            && !node_coldstorage::backup::retention_of(service, group).is_zero()
         {
             store.request_backup();
         }

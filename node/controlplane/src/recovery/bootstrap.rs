@@ -10,6 +10,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use net::entropy::Entropy;
+use node_coldstorage::backup::restore::{
+    BackupReader, FilledGroups, add_members, last_object_term, make_ready, replay_as_leader,
+};
 use node_membership::cluster::{ClusterMembership, GroupBootstrap, GroupError, PendingRecovery, roster::Roster};
 use node_model::ids::{GroupId, MemberId};
 use node_model::stream::{StreamName, group_of};
@@ -19,10 +22,8 @@ use node_raftstore::replication::{Groups, Restoration};
 use tokio::sync::Mutex;
 
 use super::{bucket::backup_of, error::RecoveryError, report::is_ahead};
-use crate::{
-    backup::restore::{BackupReader, FilledGroups, add_members, last_object_term, make_ready, replay_as_leader},
-    operations::replacement_of,
-};
+
+use crate::operations::replacement_of;
 
 /// Makes the survivor the only member of its groups.
 pub struct RecoveringBootstrap {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use node_coldstorage::backup::restore::{BackupReader, GroupFound, RestoreError};
 use node_membership::cluster::ClusterMembership;
 use node_membership::identity::UniqueId;
 use node_model::ids::GroupId;
@@ -9,7 +10,6 @@ use node_policy::decision_row::DecisionRow;
 use node_raftstore::objects::{Owner, Store, is_taken_over};
 
 use super::error::RecoveryError;
-use crate::backup::restore::{BackupReader, GroupFound, RestoreError};
 
 /// The S3 bucket of the cluster.
 pub(super) struct Bucket {

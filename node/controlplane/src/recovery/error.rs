@@ -2,12 +2,11 @@
 
 use std::io;
 
+use node_coldstorage::backup::restore::RestoreError;
 use node_membership::cluster::IdentityError;
 use node_membership::identity::UniqueId;
 use node_model::ids::{GroupId, NodeId};
 use node_raftstore::replication::{CopyError, StartError};
-
-use crate::backup::restore::RestoreError;
 
 /// Why a cluster is not recovered. The message says what to do.
 #[derive(Debug, thiserror::Error)]

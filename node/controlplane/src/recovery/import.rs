@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use node_coldstorage::backup::restore::{BackupReader, Progress, RestoreError, replay_backup};
 use node_membership::identity::UniqueId;
 use node_model::ids::GroupId;
 use node_policy::decision_row::DecisionRow;
@@ -17,7 +18,6 @@ use super::{
     report::{GroupReport, Source},
     survivors::Survivor,
 };
-use crate::backup::restore::{BackupReader, Progress, RestoreError, replay_backup};
 
 /// What must happen to the survivor's replicas before its node starts.
 pub(super) struct Import<'a> {

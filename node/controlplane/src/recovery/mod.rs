@@ -24,6 +24,9 @@ mod survivors;
 use std::{collections::BTreeSet, io, sync::Arc};
 
 use net::{clock::Clock, encryption::Encryption, rng::RngSource, rt};
+use node_coldstorage::backup::restore::{
+    BackupReader, GroupFound, Progress, RestoreError, Silence, offline, retention_warning,
+};
 use node_membership::cluster::{
     Carried, ClusterMembership, FormerMember, IdentityError, MembershipSettings, revocations_in,
 };
@@ -35,7 +38,6 @@ use node_raftstore::objects::{Options, Owner, Store};
 use node_raftstore::replication::{Copies, StartError, StoppedNode, discard_replicas};
 use storage::{cold::ColdStore, disk::Disk, index::Index};
 
-use crate::backup::restore::{BackupReader, GroupFound, Progress, RestoreError, Silence, offline, retention_warning};
 pub use bootstrap::RecoveringBootstrap;
 use bucket::{Bucket, own_generation};
 pub use error::{DirectoryError, RecoveryError};

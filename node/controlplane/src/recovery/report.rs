@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, fmt};
 
+use node_coldstorage::backup::restore::{GroupFound, timestamp};
 use node_membership::identity::UniqueId;
 use node_model::ids::{GroupId, NodeId};
 use node_policy::decision_row::DecisionRow;
@@ -9,7 +10,6 @@ use node_raftstore::replication::{EntryId, LogEnd};
 use serde::Serialize;
 
 use super::error::list;
-use crate::backup::restore::{GroupFound, timestamp};
 
 /// The report on a forced recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, StatusCode, header, request::Parts};
 use http_body::Body;
-use node_controlplane::backup::{BackupNowError, back_up_within};
+use node_coldstorage::backup::{BackupNowError, back_up_within};
 use node_controlplane::operations::{AdminRequestError, AdminRequestRefused, ErasureError};
 use node_dataplane::admin_api::{Accepted, Acknowledged, AdminRequest, Checked, ClusterScrub};
 use node_dataplane::service::WriteError;

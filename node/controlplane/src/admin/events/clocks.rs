@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use net::rt::{self, Instant};
 use node_dataplane::service::Service;
+use node_dataplane::service::clocks::clock_ahead_of;
 use node_membership::peer::PeerState;
 use node_model::ids::NodeId;
 
 use super::change::Change;
-use crate::admin::clocks::clock_ahead_of;
 
 /// The pause between two comparisons with all peers.
 const INTERVAL: Duration = Duration::from_secs(60);

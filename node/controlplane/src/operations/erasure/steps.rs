@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Quantum};
+use node_coldstorage::backup::file_prefix;
+use node_coldstorage::tiering::{GroupRound, TieringError};
 use node_dataplane::admin_api::{ErasurePhase, Remains, RetainingFork};
 use node_dataplane::service::{ReadError, Service, forks::CleanupError};
 use node_membership::cluster::quarantine::REPLACED_INDEX;
@@ -18,9 +20,6 @@ use node_raftstore::replication::{
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
-
-use crate::backup::file_prefix;
-use crate::tiering::{GroupRound, TieringError};
 
 /// Replaces a longer `cold.grace`. No replica lags by then, so it only covers reads in flight.
 const GRACE: Duration = Duration::from_secs(5);

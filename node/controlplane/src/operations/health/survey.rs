@@ -393,7 +393,7 @@ async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, 
         .as_mut()
         .and_then(|audit| audit.period.as_mut()?.since_ms.as_mut())
     {
-        let retention_ms = crate::backup::retention_of(service, group).as_millis() as u64;
+        let retention_ms = node_coldstorage::backup::retention_of(service, group).as_millis() as u64;
         *since_ms = groups.wall_clock_ms().saturating_sub(retention_ms).max(*since_ms);
     }
     let lacks_objects = audit

@@ -23,7 +23,7 @@ use super::{
 };
 
 /// Completes a filled group with its members.
-pub(crate) async fn add_members(
+pub async fn add_members(
     membership: &ClusterMembership,
     filled: &mut Option<FilledGroups>,
     group: GroupId,
@@ -115,7 +115,7 @@ async fn replay_all(
 }
 
 /// Makes filled groups ready to serve after about `delay`, and logs what is lost by it. It may be repeated.
-pub(crate) async fn make_ready(
+pub async fn make_ready(
     groups: &Groups,
     restored: &mut FilledGroups,
     membership: &ClusterMembership,

@@ -40,7 +40,7 @@ pub(crate) use findings::{object_audit, publish_object_audit};
 pub use format::{Head, Section, SectionContent, StateName, backup_frames, backup_head, file_key, file_prefix};
 pub(crate) use heartbeat::send_heartbeats;
 pub use on_demand::{BackupNowError, back_up_now, back_up_within};
-pub(crate) use period::retention_of;
+pub use period::retention_of;
 pub(crate) use retention::{GroupRetention, retained_from_now};
 pub use status::{answer_back_up, answer_backup_status};
 pub(crate) use worker::{back_up_before_stop, back_up_groups};

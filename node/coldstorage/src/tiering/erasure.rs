@@ -12,7 +12,7 @@ use super::worker::GroupRound;
 impl GroupRound<'_> {
     /// Returns when the group refers to no object with bytes that are dead by now. Objects that cannot be read are
     /// reported once all others have been rewritten.
-    pub(crate) async fn erase(&self, waiter: &mut ErasureWaiter<'_>) -> Result<(), TieringError> {
+    pub async fn erase(&self, waiter: &mut ErasureWaiter<'_>) -> Result<(), TieringError> {
         let view = self.service.groups.view(self.group);
         // A round of tiering or compaction may have read bytes that are dead by now.
         drop(self.store.tiering_turn.lock().await);

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use node_dataplane::service::Service;
 use node_membership::peer::Message;
 use node_model::ids::{GroupId, MemberId};
+
+use super::Service;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -16,7 +17,7 @@ pub fn encode_clock(service: &Service) -> Vec<Bytes> {
 
 /// By how many milliseconds at least the clock of a peer is ahead of this node's, or behind if negative. `None` if the
 /// peer does not answer.
-pub(crate) async fn clock_ahead_of(service: &Service, peer: MemberId) -> Option<i64> {
+pub async fn clock_ahead_of(service: &Service, peer: MemberId) -> Option<i64> {
     let asked = service.groups.wall_clock_ms();
     let answer = service
         .peers

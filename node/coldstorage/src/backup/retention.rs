@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use net::rt::Instant;
 use node_dataplane::service::Service;
+use node_dataplane::service::clocks::clock_ahead_of;
 use node_model::ids::GroupId;
 use node_model::stream::ObjectId;
 use node_raftstore::objects::{
@@ -25,7 +26,6 @@ use node_raftstore::objects::{
 use serde::{Deserialize, Serialize};
 
 use super::period;
-use crate::admin::clocks::clock_ahead_of;
 
 const RETENTION: Kind = Kind {
     magic: b"HFRT",

@@ -27,7 +27,7 @@ pub(super) async fn is_running(store: &Store, cluster: UniqueId) -> Result<bool,
 }
 
 /// A wait that has begun. Whatever is done before [`Silence::wait`] counts towards it.
-pub(crate) struct Silence<'a> {
+pub struct Silence<'a> {
     store: &'a Store,
     cluster: UniqueId,
     known: Vec<String>,
@@ -36,7 +36,7 @@ pub(crate) struct Silence<'a> {
 }
 
 impl<'a> Silence<'a> {
-    pub(crate) async fn begin(store: &'a Store, cluster: UniqueId) -> Result<Self, StoreError> {
+    pub async fn begin(store: &'a Store, cluster: UniqueId) -> Result<Self, StoreError> {
         let (known, duration) = match store.heartbeats(cluster.0).await? {
             Some((known, last)) => (known, Duration::from_millis(last.every_ms.max(100)) * HEARTBEATS_MISSED),
             None => (Vec::new(), Duration::ZERO),
@@ -51,7 +51,7 @@ impl<'a> Silence<'a> {
     }
 
     /// Fails if there was a heartbeat since the beginning.
-    pub(crate) async fn wait(&self, progress: &mut dyn Progress) -> Result<(), RestoreError> {
+    pub async fn wait(&self, progress: &mut dyn Progress) -> Result<(), RestoreError> {
         let cluster = self.cluster;
         match self.next_heartbeat(progress).await? {
             Some(heartbeat) => Err(RestoreError::StillRunning { cluster, heartbeat }),

@@ -37,7 +37,7 @@ mod guard;
 mod history;
 mod later;
 mod lifetimes;
-pub(crate) mod offline;
+pub mod offline;
 mod progress;
 mod reader;
 mod registers;
@@ -61,7 +61,7 @@ use storage::cold::ColdStore;
 use storage::disk::Disk;
 
 pub use bootstrap::RestoringBootstrap;
-pub(crate) use bootstrap::{add_members, make_ready};
+pub use bootstrap::{add_members, make_ready};
 pub use clone::prepare_clone;
 pub use deletions::Deletions;
 pub use error::RestoreError;
@@ -69,11 +69,11 @@ pub use extract::Extraction;
 pub use found::{Found, Target, timestamp};
 pub use history::{Deletion, DeletionKind, History, Keep, PastCursor, PastStream};
 pub use progress::Progress;
-pub use reader::GroupFound;
-pub(crate) use reader::{BackupReader, Heads};
-pub(crate) use replay::{FilledGroups, last_object_term, replay_as_leader, replay_backup};
+pub(crate) use reader::Heads;
+pub use reader::{BackupReader, GroupFound};
+pub use replay::{FilledGroups, last_object_term, replay_as_leader, replay_backup};
 pub use request::Request;
-pub(crate) use silence::Silence;
+pub use silence::Silence;
 pub use states::backup_states;
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
@@ -158,7 +158,7 @@ async fn check_retention(config: &Config, backup: &BackupReader, found: &mut Fou
 }
 
 /// Warns if this configuration shortens the stored period, as it does once no member has a longer one.
-pub(crate) async fn retention_warning(
+pub async fn retention_warning(
     config: &Config,
     backup: &BackupReader,
     groups: u32,

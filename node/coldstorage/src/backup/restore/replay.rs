@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use futures_util::stream::StreamExt;
+use futures_util::{future::BoxFuture, stream::StreamExt};
 use net::{
     entropy::Entropy,
     rt::{self, Quantum},
@@ -30,7 +30,7 @@ const BATCH_STEPS: Quantum = Quantum::new(2..=512);
 const ROUNDS_MAX: usize = 32;
 
 /// Groups that are filled, and have no members yet.
-pub(crate) type FilledGroups = BTreeMap<GroupId, Restoration>;
+pub type FilledGroups = BTreeMap<GroupId, Restoration>;
 
 /// Makes the subscriptions of all groups consistent with their streams.
 pub(super) async fn repair_subscriptions(
@@ -109,13 +109,13 @@ pub(super) async fn replay(
 }
 
 /// The highest term that left an object. A restored group continues above it, so that no name of an object is used twice.
-pub(crate) async fn last_object_term(store: &Store, group: GroupId) -> Result<u64, RestoreError> {
+pub async fn last_object_term(store: &Store, group: GroupId) -> Result<u64, RestoreError> {
     let objects = store.objects_of(group).await?;
     Ok(objects.iter().map(|object| object.term).max().unwrap_or(0))
 }
 
 /// Replays the backup of a group over whatever this node has of it, as the leader of this term.
-pub(crate) async fn replay_as_leader(
+pub async fn replay_as_leader(
     groups: &Groups,
     backup: &Arc<BackupReader>,
     group: GroupId,
@@ -127,15 +127,17 @@ pub(crate) async fn replay_as_leader(
     Ok(restoration)
 }
 
-/// Replays the state and the log in the backup of a group.
-pub(crate) async fn replay_backup(
-    backup: &Arc<BackupReader>,
+/// Replays the state and the log in the backup of a group. Boxed, so that it is optimised with this crate.
+pub fn replay_backup<'a>(
+    backup: &'a Arc<BackupReader>,
     group: GroupId,
-    restoration: &mut Restoration,
-) -> Result<(), RestoreError> {
-    let chain = backup.chain(group);
-    replay_state(backup, group, chain.state, restoration).await?;
-    replay_log(backup, group, chain.log, backup.last_index(group), restoration).await
+    restoration: &'a mut Restoration,
+) -> BoxFuture<'a, Result<(), RestoreError>> {
+    Box::pin(async move {
+        let chain = backup.chain(group);
+        replay_state(backup, group, chain.state, restoration).await?;
+        replay_log(backup, group, chain.log, backup.last_index(group), restoration).await
+    })
 }
 
 /// Replays pieces of the log, up to the entry `last_index` if there is one.

@@ -21,7 +21,7 @@ mod setbacks;
 mod worker;
 
 pub(crate) use duties::run_worker;
-pub(crate) use error::TieringError;
+pub use error::TieringError;
 pub use garbage_collector::GarbageCollector;
 pub use setbacks::Setbacks;
 pub use worker::GroupRound;

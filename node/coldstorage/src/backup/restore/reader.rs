@@ -50,7 +50,7 @@ pub struct GroupFound {
 }
 
 /// The backup of a cluster.
-pub(crate) struct BackupReader {
+pub struct BackupReader {
     pub(super) store: Arc<Store>,
     pub(super) cluster: u128,
     pub(crate) backup_files: Arc<BackupFiles>,
@@ -66,7 +66,7 @@ pub(crate) struct BackupReader {
 
 impl BackupReader {
     /// Lists the backup.
-    pub(crate) async fn open(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, RestoreError> {
+    pub async fn open(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, RestoreError> {
         Ok(Self::open_to(store, cluster, Vec::new()).await?)
     }
 
@@ -115,7 +115,7 @@ impl BackupReader {
     }
 
     /// The errors of the files that an audit has passed over.
-    pub(crate) fn unreachable(&self) -> Vec<String> {
+    pub fn unreachable(&self) -> Vec<String> {
         self.unreachable.acquire().values().cloned().collect()
     }
 
@@ -133,12 +133,12 @@ impl BackupReader {
     }
 
     /// The generation that a group can be restored from.
-    pub(crate) fn generation(&self, group: GroupId) -> Option<u64> {
+    pub fn generation(&self, group: GroupId) -> Option<u64> {
         self.backup_files.generation(group)
     }
 
     /// How far a group is backed up, if it is.
-    pub(crate) async fn group_end(&self, group: GroupId) -> Result<Option<GroupFound>, RestoreError> {
+    pub async fn group_end(&self, group: GroupId) -> Result<Option<GroupFound>, RestoreError> {
         let chain = self.chain(group);
         let (Some(index), Some(last)) = (chain.end(), self.last(group, &chain).await?) else {
             return Ok(None);
@@ -228,7 +228,7 @@ impl BackupReader {
     }
 
     /// Reads all that is restored of a group, which verifies its checksums.
-    pub(crate) async fn check_files(self: &Arc<Self>, group: GroupId) -> Result<(), RestoreError> {
+    pub async fn check_files(self: &Arc<Self>, group: GroupId) -> Result<(), RestoreError> {
         let chain = self.chain(group);
         let mut pieces = self.frames(group, [chain.state, chain.log].concat());
         while let Some(frames) = pieces.next().await {

@@ -36,7 +36,7 @@ pub(super) fn length(service: &Service, stored: Option<Duration>) -> Option<Dura
 }
 
 /// The length for a group that this node leads, by its last audit.
-pub(crate) fn retention_of(service: &Service, group: GroupId) -> Duration {
+pub fn retention_of(service: &Service, group: GroupId) -> Duration {
     let period = service.cold.as_ref().and_then(|store| store.audit(group).period);
     let stored = Duration::from_millis(period.map_or(0, |period| period.retention_ms));
     length(service, Some(stored)).unwrap_or(stored)

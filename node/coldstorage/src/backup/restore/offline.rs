@@ -14,7 +14,7 @@ use storage::disk::Disk;
 use storage::index::Index;
 
 /// The settings of such groups. `member_id` must be in no membership, or it would campaign.
-pub(crate) fn settings(config: &Config, member_id: MemberId, groups: u32, identity: [u8; 16]) -> Settings {
+pub fn settings(config: &Config, member_id: MemberId, groups: u32, identity: [u8; 16]) -> Settings {
     Settings {
         member_id,
         groups,
@@ -33,7 +33,7 @@ pub(crate) fn settings(config: &Config, member_id: MemberId, groups: u32, identi
 ///
 /// # Errors
 /// If their data cannot be used.
-pub(crate) async fn start(
+pub async fn start(
     settings: Settings,
     disk: Arc<dyn Disk>,
     index: Arc<dyn Index>,

@@ -1,0 +1,13 @@
+//! What a cluster keeps in its object store: cold data and backups.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`tasks`] | the background tasks of this crate |
+//! | [`tiering`] | moves cold data to the object store |
+//! | [`backup`] | backup and restore of a cluster |
+
+#![allow(missing_docs, reason = "many items are public only for the layers above")]
+
+pub mod backup;
+pub mod tasks;
+pub mod tiering;
