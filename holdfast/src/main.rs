@@ -55,10 +55,6 @@ use net::rt;
 use serve::ServeArgs;
 use tracing::Level;
 
-/// It returns memory to the system soon, so that an idle node is small.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// A replicated server for durable streams over HTTP.
 #[derive(Parser)]
 #[command(name = "holdfast", version)]

@@ -13,7 +13,7 @@ use node::{
     config::{ColdBackend, Config},
     ids::GroupId,
     keys::Key,
-    objects::{self, Blocking, Store},
+    objects::{self, Store},
     replication::{CorruptDirectory, LOCAL_COLD, Salvaged, applied_index},
 };
 use storage::{
@@ -90,7 +90,7 @@ async fn open(config: &Config, scratch: &Path) -> Result<Salvaged, Failure> {
         ColdBackend::S3 => Some(s3::open_read_only(&config.s3).await?),
         ColdBackend::None | ColdBackend::Local => {
             let local = LocalColdStore::open_existing(directory.join(LOCAL_COLD));
-            local.map(|store| Arc::new(Blocking::new(store)) as Arc<dyn ColdStore>)
+            local.map(holdfast_hot_path::cold_store)
         }
     };
     let cold = cold.map(|cold| Arc::new(Store::new(cold, objects::Options::of(&config.cold))));

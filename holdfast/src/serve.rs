@@ -14,7 +14,6 @@ use node::{
     Ending, Node, StartError,
     access::Access,
     config::{ColdBackend, Config},
-    objects::Blocking,
     replication::LOCAL_COLD,
     server::{Environment, preflight, request_quarantine},
     traces::Traces,
@@ -308,7 +307,7 @@ fn environment(
 
 fn local_cold_store(folder: &Path) -> Result<Arc<dyn ColdStore>, Failure> {
     let store = LocalColdStore::open(folder.join(LOCAL_COLD)).map_err(Failure::refused)?;
-    Ok(Arc::new(Blocking::new(store)))
+    Ok(holdfast_hot_path::cold_store(store))
 }
 
 pub(crate) fn open_index(config: &Config, folder: &Path) -> Result<RocksIndex, Failure> {

@@ -53,7 +53,7 @@ impl Webhooks for SystemWebhooks {
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
             let addresses = (io.local_addr()?, io.peer_addr()?);
             let stream = connector.connect(name, io).await.map_err(without_presented_names)?;
-            Ok(TcpStream::carried_by(stream, addresses))
+            Ok(holdfast_hot_path::connected(stream, addresses))
         })
     }
 }

@@ -229,7 +229,7 @@ impl Encryption for Tls {
                     ));
                 }
             };
-            Ok((TcpStream::carried_by(stream, addresses), remote))
+            Ok((holdfast_hot_path::accepted(stream, addresses), remote))
         })
     }
 
@@ -244,7 +244,7 @@ impl Encryption for Tls {
             let name = ServerName::try_from(host(address).to_owned()).map_err(io::Error::other)?;
             let addresses = addresses(&io)?;
             let stream = TlsConnector::from(config).connect(name, io).await;
-            Ok(TcpStream::carried_by(
+            Ok(holdfast_hot_path::connected(
                 stream.map_err(|error| explain_peer(&error))?,
                 addresses,
             ))

@@ -38,6 +38,7 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
         "holdfast",
         &[
             "ci/harness",
+            "holdfast/hot-path",
             "net",
             "node",
             "node/testkit",
@@ -47,6 +48,7 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
             "storage/s3",
         ],
     ),
+    ("holdfast/hot-path", &["net", "node", "storage"]),
     ("sim", &["net", "node", "storage", "storage/rocks", "storage/s3"]),
     ("jepsen", &["ci/harness"]),
     ("scenarios", &["jepsen", "net", "node", "node/transfer", "sim"]),
@@ -81,6 +83,7 @@ fn dependency_rules() -> BTreeMap<&'static str, Vec<&'static str>> {
 fn product() -> Vec<&'static str> {
     let others = vec![
         "holdfast",
+        "holdfast/hot-path",
         "net",
         "node/transfer",
         "storage",
