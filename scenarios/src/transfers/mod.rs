@@ -14,6 +14,7 @@ mod round;
 mod streams;
 mod worker;
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -88,8 +89,10 @@ impl Actor for Copier {
     /// Runs rounds until the run is stopped.
     async fn run(&mut self) -> Result<(), Violation> {
         let client = &self.client;
-        let needs = Needs::SERVICE.with_log_format(LOG_FORMAT);
+        let is_excused = Cell::new(false);
         let overdue = async || {
+            // Some streams cannot be copied before the upgrade is complete. The other checks apply until then, too.
+            is_excused.set(client.context.excuses(Needs::SERVICE.with_log_format(LOG_FORMAT)));
             let because = format!("the last round does not end: {:?}", client.notices.borrow());
             Violation::new(COMPLETION, because)
         };
@@ -100,7 +103,11 @@ impl Actor for Copier {
         );
         let outdating = run_rounds(&second, &[Kind::Outdated], &mut none);
         let rounds = try_join(run_rounds(client, &KINDS, &mut self.subscribed), outdating).map_ok(drop);
-        client.context.complete(needs, FINISHES_WITHIN, rounds, overdue).await
+        let completing = client
+            .context
+            .complete(Needs::SERVICE, FINISHES_WITHIN, rounds, overdue);
+        let result = completing.await;
+        if is_excused.get() { Ok(()) } else { result }
     }
 
     /// Unclaimed wakes would keep the cluster busy. Only now, because a rollback may bring a subscription back.
