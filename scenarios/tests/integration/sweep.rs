@@ -67,10 +67,11 @@ fn a_sweep_takes_its_scenario_and_faults_from_the_file() {
 
 #[test]
 fn a_sweep_counts_exemptions_and_inconclusive_properties() {
-    let small = IGNORED_SYNCS.replace("fair-weather", "snapshot-catch-up");
-    let (code, _, totals) = sweep(&[], &small.replace("lying-sync", "crash"));
-    assert_eq!(code, Some(1), "a single node installs no Raft snapshot");
+    let (code, _, totals) = sweep(&["truncated-journal"], "");
+    assert_eq!(code, Some(1), "no journal is cut without faults");
     assert_eq!(totals["inconclusive"]["required-coverage"], 1, "{totals}");
+
+    let (_, _, totals) = sweep(&[], &IGNORED_SYNCS.replace("lying-sync", "crash"));
     assert!(
         totals["exemptions"]["request-to-impaired-node"].as_u64() > Some(1),
         "{totals}"
