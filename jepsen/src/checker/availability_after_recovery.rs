@@ -109,11 +109,15 @@ pub(super) fn has_lost_a_race(event: &Event, history: &History) -> bool {
         }
         _ => false,
     };
-    // The server finishes a deletion that has failed in the background.
-    let has_settled =
-        |other: &Event| !other.uncertain() && other.returned.is_some_and(|at| at.ns + GRACE_NS < event.invoked.ns);
+    // The server finishes a deletion that has failed in the background, which faults may prevent until the recovery.
+    let recovery_ns = history.first_of_recovery().map_or(u64::MAX, |first| first.invoked.ns);
+    let has_settled = |other: &Event| {
+        let returned_ns = other.returned.map_or(u64::MAX, |at| at.ns);
+        let ended_ns = returned_ns.max(if other.uncertain() { recovery_ns } else { 0 });
+        ended_ns.saturating_add(GRACE_NS) < event.invoked.ns
+    };
     let mut rivals = history.all_events().filter(is_rival);
-    rivals.any(|other| !std::ptr::eq(other, event) && !event.precedes(other) && !has_settled(other))
+    rivals.any(|other| !other.is_refused() && !event.precedes(other) && !has_settled(other))
 }
 
 /// Whether a call may contain an offset that was valid only before the stream was deleted and created again.
@@ -357,6 +361,35 @@ mod tests {
         let code = "fork_source_changed".into();
         history.forks[0].ending = Ending::Refused(Refusal::Unavailable { code });
         assert!(!check(&history).passes(), "no request has changed a source");
+    }
+
+    /// The recovery phase begins after ten seconds.
+    #[test]
+    fn only_a_deletion_that_may_still_be_in_progress_makes_a_bucket_busy() {
+        const MS: u64 = 1_000_000;
+        let dropped = Ending::Done(Answer::Bucket(crate::history::BucketAnswer::Dropped));
+        let (unknown, code) = (Ending::Unknown("deadline".into()), "bucket_busy".into());
+        let busy = Ending::Refused(Refusal::Unavailable { code });
+        for (rival, returned_ms, busy_ms, is_excused) in [
+            (&dropped, 1000, 3900, true),
+            (&dropped, 1000, 4100, false),
+            (&Ending::Refused(Refusal::Conflict), 1000, 1100, false),
+            (&busy, 1000, 1100, false),
+            (&unknown, 1000, 12_900, true),
+            (&unknown, 1000, 13_100, false),
+            (&unknown, 20_000, 22_900, true),
+            (&unknown, 20_000, 23_100, false),
+        ] {
+            let mut run = HistoryBuilder::new();
+            run.call(Op::Bucket(BucketOp::Drop), rival.clone());
+            run.begin_recovery().create();
+            let mut history = run.call(Op::Bucket(BucketOp::Drop), busy.clone()).history();
+            history.events[0].returned.as_mut().unwrap().ns = returned_ms * MS;
+            history.events[1].invoked.ns = 10_000 * MS;
+            history.events[2].invoked.ns = busy_ms * MS;
+            let has_lost = has_lost_a_race(&history.events[2], &history);
+            assert_eq!(has_lost, is_excused, "{rival:?} {busy_ms}");
+        }
     }
 
     #[test]
