@@ -24,20 +24,6 @@ pub struct RunInfo {
     pub keep: String,
 }
 
-/// The whole report, for JSON.
-#[derive(Clone, Debug, Serialize)]
-pub struct Report<'a> {
-    /// The verdict on every property.
-    pub judgements: &'a [CheckResult],
-    /// Number of calls by outcome.
-    pub tally: Tally,
-    /// The calls that violate a property.
-    pub operations: Vec<&'a Event>,
-    /// How the run is replayed.
-    #[serde(flatten)]
-    pub circumstances: &'a RunInfo,
-}
-
 /// Number of calls by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Tally {
@@ -100,16 +86,15 @@ pub fn to_json(history: &History, results: &[CheckResult], run: &RunInfo) -> Str
 /// Never: every part has a JSON form.
 #[must_use]
 pub fn to_json_with(history: &History, results: &[CheckResult], run: &RunInfo, names: Aliases) -> String {
-    /// A [`Report`] whose results have both names.
     #[derive(Serialize)]
-    struct NamedReport<'a> {
+    struct Report<'a> {
         judgements: Vec<NamedResult<'a>>,
         tally: Tally,
         operations: Vec<&'a Event>,
         #[serde(flatten)]
         circumstances: &'a RunInfo,
     }
-    let report = NamedReport {
+    let report = Report {
         judgements: results.iter().map(|result| result.named(names)).collect(),
         tally: Tally::of(history),
         operations: violating_calls(history, results),

@@ -6,7 +6,7 @@
 //! linearizability.
 
 use crate::history::{Event, History, Op, StreamHistory};
-use crate::single_client::{Clocks, Moment};
+use crate::single_client::Moment;
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -61,70 +61,39 @@ fn too_late<'a>(creates: &[(&'a Event, u64)], found: &Event, history: &History) 
 mod tests {
     use super::*;
     use crate::checker::history_builder::HistoryBuilder;
-    use crate::history::{Answer, Create, Ending, Refusal, Track};
+    use crate::history::Track;
 
-    /// Clocks with an error of at most 100 ms. Each call takes 1 ms.
-    fn run() -> HistoryBuilder {
+    /// A stream that expires after a second, and clocks with an error of at most 100 ms. Each call takes 1 ms.
+    fn expiring() -> HistoryBuilder {
         let mut run = HistoryBuilder::new();
-        run.clock_error(100);
+        run.clock_error(100).create_with(|it| it.expires_ms = Some(1000));
         run
-    }
-
-    fn create(run: &mut HistoryBuilder, expires_ms: u64) -> &mut HistoryBuilder {
-        let create = Create {
-            expires_ms: Some(expires_ms),
-            ..Create::default()
-        };
-        let answer = Answer::Created {
-            new: true,
-            next: None,
-            etag: None,
-        };
-        run.call(Op::Create(create), Ending::Done(answer))
-    }
-
-    fn finds_none(run: &mut HistoryBuilder) -> &mut HistoryBuilder {
-        run.call(Op::Head, Ending::Refused(Refusal::NotFound))
-    }
-
-    fn broken(run: &HistoryBuilder) -> bool {
-        matches!(check(&run.history()), Verdict::Broken { .. })
     }
 
     #[test]
     fn a_stream_that_expires_about_its_time_is_valid() {
-        let mut run = run();
-        create(&mut run, 1000).pass(1050).reads(&[]);
-        finds_none(&mut run);
-        create(&mut run, 3000).pass(500).reads(&[]);
-        finds_none(run.pass(1500));
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        let mut run = expiring();
+        run.pass(1050).reads(&[]).finds_none();
+        run.create_with(|it| it.expires_ms = Some(3000));
+        run.pass(500).reads(&[]).pass(1500).finds_none().satisfies(check);
     }
 
     #[test]
     fn an_early_expiry_is_found_without_any_use() {
-        for (passes, early) in [(850, true), (950, false)] {
-            let mut run = run();
-            finds_none(create(&mut run, 1000).pass(passes));
-            assert_eq!(broken(&run), early, "after {passes} ms");
-        }
-    }
-
-    #[test]
-    fn a_new_stream_in_place_of_an_unexpired_one_is_found() {
-        let mut run = run();
-        create(&mut run, 1000).pass(200);
-        create(&mut run, 2000);
-        assert!(broken(&run));
+        expiring().pass(850).finds_none().violates(check);
+        expiring().pass(950).finds_none().satisfies(check);
+        // A new stream is in its place.
+        let mut run = expiring();
+        run.pass(200).create_with(|it| it.expires_ms = Some(2000));
+        run.violates(check);
     }
 
     #[test]
     fn a_late_expiry_is_found_however_the_stream_is_used() {
-        for (passes, late) in [(40, false), (400, true)] {
-            let mut run = run();
-            create(&mut run, 1000).pass(500).stored(1).pass(500).reads(&[1]);
-            run.pass(passes).reads(&[1]);
-            assert_eq!(broken(&run), late, "{passes} ms more");
+        for (passes, is_valid) in [(40, true), (400, false)] {
+            let mut run = expiring();
+            run.pass(500).stored(1).pass(500).reads(&[1]);
+            run.pass(passes).reads(&[1]).satisfies_if(check, is_valid);
         }
     }
 
@@ -133,15 +102,15 @@ mod tests {
         for (off_ms, passes, early) in [(0, 500, true), (400, 500, true), (600, 500, false), (0, 1100, false)] {
             let mut run = HistoryBuilder::new();
             run.clocks(vec![Track(vec![(0, 0)]), Track(vec![(0, off_ms)])]);
-            finds_none(create(&mut run, 1000).pass(passes));
-            assert_eq!(broken(&run), early, "off by {off_ms} ms, after {passes} ms");
+            run.create_with(|it| it.expires_ms = Some(1000));
+            run.pass(passes).finds_none().satisfies_if(check, !early);
         }
     }
 
     #[test]
     fn with_unknown_clocks_no_expiry_is_too_early() {
         let mut run = HistoryBuilder::new();
-        finds_none(create(&mut run, 1000));
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        run.create_with(|it| it.expires_ms = Some(1000));
+        run.finds_none().satisfies(check);
     }
 }

@@ -55,18 +55,16 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::HistoryBuilder;
+    use crate::checker::history_builder::{HistoryBuilder, unknown};
     use crate::exemption::Exemption;
-    use crate::history::{Action, Ending, OwnReply, Producer, Write};
-    use crate::single_client::tests::{append, create_plain, read, shows, status, text};
+    use crate::single_client::tests::{accepted, append, create_plain, numbered, read, shows, status};
 
     /// A read returns `body` after this many indeterminate appends.
     fn read_after(indeterminate: u8, body: &str) -> Verdict {
         let mut run = HistoryBuilder::new();
         run.own(create_plain(), status(201, 0));
         for letter in (b'a'..).take(indeterminate.into()) {
-            let request = run.begin_own(append(&char::from(letter).to_string()));
-            run.end(request, Ending::Unknown("timeout".into()));
+            run.own_ends(append(&char::from(letter).to_string()), unknown());
         }
         check(&run.own(read(), shows(body.len() as u64, body)).history())
     }
@@ -80,22 +78,9 @@ mod tests {
     #[test]
     fn a_new_append_may_be_reported_as_a_duplicate_only_after_a_fault_or_a_leader_change() {
         const S: u64 = 1_000_000_000;
-        let append = Action::Append(Write {
-            producer: Some(Producer {
-                id: "p".into(),
-                epoch: 0,
-                seq: 0,
-            }),
-            ..text("a")
-        });
-        let duplicate = OwnReply {
-            producer: Some((0, 0)),
-            ..status(204, 1)
-        };
         let mut run = HistoryBuilder::new();
-        run.own(create_plain(), status(201, 0))
-            .pass(10_000)
-            .own(append, duplicate);
+        run.own(create_plain(), status(201, 0));
+        run.pass(10_000).own(numbered(0), accepted(204, 1, 0));
         for (first_fault_s, leader_change_s, is_valid) in [(20, 0, false), (5, 0, true), (20, 10, true)] {
             let context = Context::default()
                 .with_first_fault(first_fault_s * S)

@@ -69,49 +69,25 @@ fn writers(history: &History, tag: Tag, read: u32) -> Vec<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::HistoryBuilder;
+    use crate::checker::history_builder::new_log;
 
     #[test]
-    fn an_append_stored_once_is_valid() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).stored(2).reads(&[1, 2]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+    fn an_append_is_stored_once_and_one_of_unknown_outcome_at_most_once() {
+        new_log().stored(1).stored(2).reads(&[1, 2]).satisfies(check);
+        new_log().stored(1).unknown(2).reads(&[1, 2]).satisfies(check);
+        new_log().stored(1).unknown(2).reads(&[1]).satisfies(check);
+        new_log().unknown(1).reads(&[1, 1]).violates(check);
     }
 
     #[test]
-    fn an_append_of_unknown_outcome_may_be_stored_or_not() {
-        for found in [&[1, 2][..], &[1][..]] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).unknown(2).reads(found);
-            assert_eq!(check(&run.history()), Verdict::Holds);
-        }
-    }
-
-    #[test]
-    fn a_lost_append_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).stored(2).reads(&[1]);
-        assert!(matches!(check(&run.history()), Verdict::Broken { operations, .. } if operations == [2, 3]));
-    }
-
-    #[test]
-    fn an_append_stored_twice_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().unknown(1).reads(&[1, 1]);
-        assert!(matches!(check(&run.history()), Verdict::Broken { .. }));
-    }
-
-    #[test]
-    fn an_append_that_is_missing_for_a_while_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).reads(&[]).reads(&[1]);
-        assert!(matches!(check(&run.history()), Verdict::Broken { .. }));
+    fn an_append_that_is_lost_or_missing_for_a_while_is_found() {
+        new_log().stored(1).stored(2).reads(&[1]).violates_by(check, &[2, 3]);
+        new_log().stored(1).reads(&[]).reads(&[1]).violates(check);
     }
 
     #[test]
     fn without_a_later_read_the_check_is_undecided() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).reads(&[1]).stored(2);
-        assert!(matches!(check(&run.history()), Verdict::Unknown { .. }));
+        let history = new_log().stored(1).reads(&[1]).stored(2).history();
+        assert!(matches!(check(&history), Verdict::Unknown { .. }));
     }
 }

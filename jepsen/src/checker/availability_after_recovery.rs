@@ -175,69 +175,52 @@ fn is_brief(call: &Event) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, append, producing, seen};
-    use crate::history::{Action, NewStream, Policy};
-    use crate::single_client::tests as model;
+    use crate::checker::bucket_history_builder::DROPPED;
+    use crate::checker::history_builder::{
+        CONFLICT, HistoryBuilder, append, new_log, producing, returned_with, unavailable, unknown,
+    };
+    use crate::history::{Action, NewStream};
+    use crate::single_client::tests::{self as model, expiring, retained};
 
-    #[test]
-    fn faults_excuse_no_malformed_response() {
-        for (ending, is_valid) in [
-            (Ending::Unknown("reset".into()), true),
-            (Ending::malformed("no offset"), false),
-        ] {
-            let mut run = HistoryBuilder::new();
-            run.create().call(Op::Head, ending).begin_recovery().stored(1);
-            assert_eq!(check(&run.history()) == Verdict::Holds, is_valid);
-        }
+    const MS: u64 = 1_000_000;
+    const GRACE_MS: u64 = GRACE_NS / MS;
+
+    /// A stream with one record, so long after the first request of the recovery phase.
+    fn recovered_for(ms: u64) -> HistoryBuilder {
+        let mut run = new_log();
+        run.begin_recovery().stored(1).pass(ms);
+        run
     }
 
     #[test]
-    fn failures_in_the_fault_phase_are_valid() {
-        let mut run = HistoryBuilder::new();
-        run.create().unknown(1).begin_recovery().stored(2).reads(&[2]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+    fn faults_excuse_a_failure_but_no_malformed_response() {
+        for (ending, is_valid) in [(unknown(), true), (Ending::malformed("no offset"), false)] {
+            let mut run = new_log();
+            run.call(Op::Head, ending).begin_recovery().stored(1);
+            run.satisfies_if(check, is_valid);
+        }
+        let mut run = new_log();
+        run.unknown(1).begin_recovery().stored(2).reads(&[2]).satisfies(check);
     }
 
     #[test]
     fn a_call_that_never_returns_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create();
-        let _ = run.begin_append(1);
-        run.begin_recovery().stored(2);
-        assert!(matches!(check(&run.history()), Verdict::Broken { operations, .. } if operations == [1]));
+        let mut run = new_log();
+        run.begin_append(1);
+        run.begin_recovery().stored(2).violates_by(check, &[1]);
     }
 
     #[test]
     fn failures_in_the_recovery_phase_are_found_after_a_grace_period() {
-        let unavailable = || {
-            Ending::Refused(Refusal::Unavailable {
-                code: "no_leader".into(),
-            })
-        };
-        let mut run = HistoryBuilder::new();
-        run.create().begin_recovery().stored(1).unknown(2);
-        let mut history = run.history();
-        let context = Context::default();
+        let (history, context) = (recovered_for(0).unknown(2).history(), Context::default());
         assert_eq!(check_in(&history, &context), Verdict::Holds);
         assert_eq!(context.exemptions(), [(Exemption::RecoveryGrace, 1)].into());
-        for ending in [Ending::Unknown("deadline".into()), unavailable()] {
-            let last = history.events.last_mut().unwrap();
-            last.invoked.ns += GRACE_NS;
-            (last.op, last.ending) = (Op::Append(append(2)), ending);
-            assert!(matches!(check(&history), Verdict::Broken { .. }));
+        for ending in [unknown(), unavailable("no_leader")] {
+            recovered_for(GRACE_MS).appends(append(2), ending).violates(check);
         }
     }
 
     /// Ten seconds into the recovery phase, the append with sequence number 1 times out after `lasted_ms`.
-    fn timed_out(acknowledged_seq: u64, lasted_ms: u64) -> History {
-        let mut run = HistoryBuilder::new();
-        run.create().begin_recovery().stores(producing(1, 0, acknowledged_seq));
-        let append = run.pass(10_000).begin(Op::Append(producing(2, 0, 1)));
-        run.pass(lasted_ms)
-            .end(append, Ending::Unknown("timeout".into()))
-            .history()
-    }
-
     #[test]
     fn an_append_may_time_out_only_while_a_new_leader_waits_for_its_predecessor() {
         for (acknowledged_seq, lasted_ms, leader_change_s, is_valid) in [
@@ -250,27 +233,24 @@ mod tests {
             (7, 9000, None, false),
         ] {
             let context = match leader_change_s {
-                Some(at_s) => Context::default().with_leader_changes([at_s * 1_000_000_000]),
+                Some(at_s) => Context::default().with_leader_changes([at_s * 1000 * MS]),
                 None => Context::default(),
             };
-            let verdict = check_in(&timed_out(acknowledged_seq, lasted_ms), &context);
-            assert_eq!(
-                verdict.passes(),
-                is_valid,
-                "{acknowledged_seq} {lasted_ms} {leader_change_s:?}"
-            );
-            assert_eq!(
-                context.exemptions().contains_key(&Exemption::MissingPredecessor),
-                is_valid
-            );
+            let mut run = new_log();
+            run.begin_recovery().produced(1, 0, acknowledged_seq);
+            let append = run.pass(10_000).begin(Op::Append(producing(2, 0, 1)));
+            run.pass(lasted_ms).end(append, unknown());
+            run.satisfies_if(|history| check_in(history, &context), is_valid);
+            let is_counted = context.exemptions().contains_key(&Exemption::MissingPredecessor);
+            assert_eq!(is_counted, is_valid);
         }
     }
 
+    /// One that lasts as long as the grace period was not aborted, but had no answer.
     #[test]
     fn a_read_may_be_aborted_while_its_stream_is_deleted_and_not_otherwise() {
-        for (meanwhile, is_valid) in [(true, true), (false, false)] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).begin_recovery().reads(&[1]);
+        for (meanwhile, lasts_ms) in [(true, 0), (false, 0), (true, GRACE_MS), (false, GRACE_MS)] {
+            let mut run = recovered_for(GRACE_MS);
             if !meanwhile {
                 run.delete().create();
             }
@@ -278,50 +258,26 @@ mod tests {
             if meanwhile {
                 run.delete();
             }
-            run.end(read, Ending::Unknown("the connection broke".into()));
-            let mut history = run.history();
-            for event in history.events.iter_mut().skip(3) {
-                event.invoked.ns += GRACE_NS;
-            }
-            assert_eq!(check(&history) == Verdict::Holds, is_valid, "{meanwhile}");
-            for event in history.events.iter_mut().filter(|event| event.id == read) {
-                event.returned.as_mut().expect("it ended").ns = event.invoked.ns + GRACE_NS;
-            }
-            assert!(matches!(check(&history), Verdict::Broken { .. }), "it had no answer");
+            run.pass(lasts_ms).end(read, unknown());
+            run.satisfies_if(check, meanwhile && lasts_ms == 0);
         }
     }
 
     #[test]
-    fn events_that_break_off_in_the_recovery_phase_are_found_unless_their_stream_was_deleted() {
-        for (deleted, is_valid) in [(true, true), (false, false)] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).begin_recovery().reads(&[1]);
+    fn events_that_break_off_after_the_grace_period_are_found_unless_their_stream_was_deleted() {
+        for (is_deleted, after_ms) in [(true, 0), (false, 0), (true, GRACE_MS), (false, GRACE_MS)] {
+            let mut run = recovered_for(after_ms);
             let read = run.begin_read();
-            if deleted {
+            if is_deleted {
                 run.delete();
             }
-            let received = seen(&[1]);
-            let broke_off = Some("the connection broke".into());
-            run.end(read, Ending::Done(Answer::Read(Seen { broke_off, ..received })));
-            let mut history = run.history();
-            assert_eq!(check(&history), Verdict::Holds, "the recovery phase has just begun");
-            for event in history.events.iter_mut().skip(3) {
-                event.invoked.ns += GRACE_NS;
-            }
-            assert_eq!(check(&history) == Verdict::Holds, is_valid, "{deleted}");
+            run.end(read, returned_with(&[1], |it| it.broke_off = Some("reset".into())));
+            run.satisfies_if(check, is_deleted || after_ms == 0);
         }
     }
 
     #[test]
     fn a_read_of_a_model_client_may_be_aborted_only_if_its_data_can_be_deleted() {
-        let retained = |age_s, bytes| NewStream {
-            keeps: Policy { age_s, bytes },
-            ..NewStream::default()
-        };
-        let expiring = |ttl_s| NewStream {
-            ttl_s: Some(ttl_s),
-            ..NewStream::default()
-        };
         for (options, indeterminate, is_valid) in [
             (NewStream::default(), None, false),
             (NewStream::default(), Some(model::append("b")), false),
@@ -333,57 +289,44 @@ mod tests {
             (expiring(60), None, false),
             (expiring(4), None, true),
         ] {
-            let case = format!("{options:?} {indeterminate:?}");
             let mut run = HistoryBuilder::new();
             run.clock_error(0).own(model::create(options), model::status(201, 0));
             run.own(model::append("a"), model::status(204, 1));
             if let Some(action) = indeterminate {
-                let write = run.begin_own(action);
-                run.end(write, Ending::Unknown("timeout".into()));
+                run.own_ends(action, unknown());
             }
-            let first = run.begin_recovery().begin_own(Action::Head);
-            run.end(first, Ending::Refused(Refusal::NotSent));
-            let read = run.pass(5000).begin_own(model::read());
-            run.end(read, Ending::Unknown("response truncated".into()));
-            assert_eq!(check(&run.history()).passes(), is_valid, "{case}");
+            run.begin_recovery();
+            run.own_ends(Action::Head, Ending::Refused(Refusal::NotSent));
+            run.pass(5000).own_ends(model::read(), unknown());
+            run.satisfies_if(check, is_valid);
         }
     }
 
+    /// No request has changed a source.
     #[test]
     fn calls_to_forked_streams_must_be_answered_too() {
-        let mut run = HistoryBuilder::new();
-        run.create().begin_recovery().stored(1).unknown(2);
-        let mut history = run.history();
-        let mut last = history.events.pop().unwrap();
-        last.invoked.ns += GRACE_NS;
-        history.forks.push(last);
-        assert!(matches!(check(&history), Verdict::Broken { operations, .. } if operations.is_empty()));
-        let code = "fork_source_changed".into();
-        history.forks[0].ending = Ending::Refused(Refusal::Unavailable { code });
-        assert!(!check(&history).passes(), "no request has changed a source");
+        for ending in [unknown(), unavailable("fork_source_changed")] {
+            let mut run = recovered_for(GRACE_MS);
+            run.of_forks().appends(append(2), ending).violates_by(check, &[]);
+        }
     }
 
     /// The recovery phase begins after ten seconds.
     #[test]
     fn only_a_deletion_that_may_still_be_in_progress_makes_a_bucket_busy() {
-        const MS: u64 = 1_000_000;
-        let dropped = Ending::Done(Answer::Bucket(crate::history::BucketAnswer::Dropped));
-        let (unknown, code) = (Ending::Unknown("deadline".into()), "bucket_busy".into());
-        let busy = Ending::Refused(Refusal::Unavailable { code });
         for (rival, returned_ms, busy_ms, is_excused) in [
-            (&dropped, 1000, 3900, true),
-            (&dropped, 1000, 4100, false),
-            (&Ending::Refused(Refusal::Conflict), 1000, 1100, false),
-            (&busy, 1000, 1100, false),
-            (&unknown, 1000, 12_900, true),
-            (&unknown, 1000, 13_100, false),
-            (&unknown, 20_000, 22_900, true),
-            (&unknown, 20_000, 23_100, false),
+            (DROPPED, 1000, 3900, true),
+            (DROPPED, 1000, 4100, false),
+            (CONFLICT, 1000, 1100, false),
+            (unavailable("bucket_busy"), 1000, 1100, false),
+            (unknown(), 1000, 12_900, true),
+            (unknown(), 1000, 13_100, false),
+            (unknown(), 20_000, 22_900, true),
+            (unknown(), 20_000, 23_100, false),
         ] {
             let mut run = HistoryBuilder::new();
-            run.call(Op::Bucket(BucketOp::Drop), rival.clone());
-            run.begin_recovery().create();
-            let mut history = run.call(Op::Bucket(BucketOp::Drop), busy.clone()).history();
+            run.drop(rival.clone()).begin_recovery().on("log-0").create();
+            let mut history = run.drop(unavailable("bucket_busy")).history();
             history.events[0].returned.as_mut().unwrap().ns = returned_ms * MS;
             history.events[1].invoked.ns = 10_000 * MS;
             history.events[2].invoked.ns = busy_ms * MS;
@@ -394,18 +337,13 @@ mod tests {
 
     #[test]
     fn a_valid_request_that_is_refused_as_malformed_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).begin_recovery().reads(&[1]);
-        let mut history = run.history();
         let (status, code) = (400, "bad_offset".into());
-        history.events[2].ending = Ending::Refused(Refusal::Other { status, code });
-        assert!(matches!(check(&history), Verdict::Broken { operations, .. } if operations == [2]));
+        let refused = Ending::Refused(Refusal::Other { status, code });
+        recovered_for(0).read_ends(refused).violates_by(check, &[2]);
     }
 
     #[test]
     fn without_a_recovery_phase_the_check_is_undecided() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1);
-        assert!(matches!(check(&run.history()), Verdict::Unknown { .. }));
+        assert!(matches!(check(&new_log().stored(1).history()), Verdict::Unknown { .. }));
     }
 }

@@ -80,46 +80,43 @@ fn unexplained_failure<'a>(event: &'a Event, history: &History, context: &Contex
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, producing, stored_at};
+    use crate::checker::history_builder::{new_log, producing, stored_at};
     use crate::history::Op;
 
-    fn holds(run: &HistoryBuilder, guarantee: impl Fn(&Event) -> Guarantee) -> bool {
-        check_in(&run.history(), 0, &Context::default(), guarantee).passes()
+    fn responds(history: &History) -> Verdict {
+        check_in(history, 0, &Context::default(), |_| Guarantee::Response)
     }
 
-    fn within_a_second(event: &Event) -> Guarantee {
-        Guarantee::ResponseBy(event.invoked.ns + 1_000_000_000)
+    fn responds_within_a_second(history: &History) -> Verdict {
+        let guarantee = |event: &Event| Guarantee::ResponseBy(event.invoked.ns + 1_000_000_000);
+        check_in(history, 0, &Context::default(), guarantee)
     }
 
     #[test]
     fn a_request_may_fail_only_without_a_guarantee() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1);
-        assert!(holds(&run, |_| Guarantee::Response));
-        run.unknown(2);
-        assert!(!holds(&run, |_| Guarantee::Response));
-        assert!(holds(&run, |_| Guarantee::None));
+        let mut run = new_log();
+        run.stored(1).satisfies(responds).unknown(2).violates(responds);
+        run.satisfies(|history| check_in(history, 0, &Context::default(), |_| Guarantee::None));
     }
 
     #[test]
     fn a_late_response_is_found() {
         for (took_ms, is_valid) in [(900, true), (1100, false)] {
-            let mut run = HistoryBuilder::new();
-            let append = run.create().begin_append(1);
-            run.pass(took_ms).end(append, stored_at(1));
-            assert_eq!(holds(&run, within_a_second), is_valid);
-            assert!(holds(&run, |_| Guarantee::Response));
+            let mut run = new_log();
+            let append = run.begin_append(1);
+            run.pass(took_ms).end(append, stored_at(1)).satisfies(responds);
+            run.satisfies_if(responds_within_a_second, is_valid);
         }
     }
 
     #[test]
     fn the_wait_for_a_predecessor_extends_the_bound() {
         for (after_predecessor_ms, is_valid) in [(900, true), (1100, false)] {
-            let mut run = HistoryBuilder::new();
-            let early = run.create().begin(Op::Append(producing(2, 0, 1)));
-            run.pass(1500).stores(producing(1, 0, 0));
+            let mut run = new_log();
+            let early = run.begin(Op::Append(producing(2, 0, 1)));
+            run.pass(1500).produced(1, 0, 0);
             run.pass(after_predecessor_ms).end(early, stored_at(2));
-            assert_eq!(holds(&run, within_a_second), is_valid);
+            run.satisfies_if(responds_within_a_second, is_valid);
         }
     }
 }

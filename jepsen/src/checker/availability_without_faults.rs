@@ -54,44 +54,33 @@ pub(super) fn failure<'a>(event: &'a Event, history: &History, context: &Context
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::HistoryBuilder;
+    use crate::checker::bucket_history_builder::DROPPED;
+    use crate::checker::history_builder::{HistoryBuilder, new_log, unavailable, unknown};
+
+    fn without_faults(history: &History) -> Verdict {
+        check(history, u64::MAX)
+    }
 
     #[test]
     fn a_read_may_be_aborted_only_while_its_stream_is_deleted() {
-        for is_deleted in [true, false] {
-            let mut run = HistoryBuilder::new();
-            let read = run.create().stored(1).begin_read();
-            if is_deleted {
-                run.delete();
-            }
-            run.end(read, Ending::Unknown("the connection broke".into()));
-            assert_eq!(check(&run.history(), u64::MAX) == Verdict::Holds, is_deleted);
-        }
+        let mut run = new_log();
+        let read = run.stored(1).begin_read();
+        run.delete().end(read, unknown()).satisfies(without_faults);
+        new_log().stored(1).read_ends(unknown()).violates(without_faults);
     }
 
     #[test]
     fn a_bucket_is_busy_only_while_another_request_deletes_one() {
-        use crate::history::{Answer, BucketAnswer, BucketOp, Op};
         for (earlier_ms, is_valid) in [(0, true), (5000, false)] {
             let mut run = HistoryBuilder::new();
-            run.call(
-                Op::Bucket(BucketOp::Drop),
-                Ending::Done(Answer::Bucket(BucketAnswer::Dropped)),
-            );
-            let code = "bucket_busy".into();
-            run.pass(earlier_ms).call(
-                Op::Bucket(BucketOp::Drop),
-                Ending::Refused(Refusal::Unavailable { code }),
-            );
-            assert_eq!(check(&run.history(), u64::MAX) == Verdict::Holds, is_valid);
+            run.drop(DROPPED).pass(earlier_ms).drop(unavailable("bucket_busy"));
+            run.satisfies_if(without_faults, is_valid);
         }
     }
 
     #[test]
     fn only_failures_before_the_first_fault_count() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).unknown(2);
-        let history = run.history();
+        let history = new_log().stored(1).unknown(2).history();
         let failed = history.events[2].returned.map_or(0, |returned| returned.ns);
         assert_eq!(check(&history, failed), Verdict::Holds);
         assert!(matches!(check(&history, failed + 1), Verdict::Broken { .. }));

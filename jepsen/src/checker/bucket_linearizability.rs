@@ -324,122 +324,80 @@ impl Minimal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::bucket_history_builder::{
-        BucketHistoryBuilder, conflict, created, done, missing, unavailable, unknown,
-    };
+    use crate::checker::bucket_history_builder::{DROPPED, MADE, bucket_with, counted};
+    use crate::checker::history_builder::{CONFLICT, DELETED, HistoryBuilder, MISSING, created, unavailable, unknown};
 
-    fn holds(run: &BucketHistoryBuilder) -> bool {
-        let verdict = check(&run.history());
-        assert!(!matches!(verdict, Verdict::Unknown { .. }), "{verdict:?}");
-        verdict.passes()
+    fn new() -> Ending {
+        created(true, None)
     }
 
     #[test]
     fn a_bucket_is_created_and_deleted_in_turn() {
-        let mut run = BucketHistoryBuilder::new();
-        run.look(missing())
-            .make(done())
-            .make(conflict())
-            .create("a", true, created())
-            .drop(conflict());
-        run.delete("a", done())
-            .drop(done())
-            .drop(missing())
-            .create("a", true, missing());
-        run.create("a", false, created()).make(conflict());
-        assert!(holds(&run));
+        let mut run = HistoryBuilder::new();
+        run.look(MISSING).make(MADE).make(CONFLICT);
+        run.create_in("a", true, new()).drop(CONFLICT).delete_in("a", DELETED);
+        run.drop(DROPPED).drop(MISSING).create_in("a", true, MISSING);
+        run.create_in("a", false, new()).make(CONFLICT).satisfies(check);
     }
 
     #[test]
-    fn a_bucket_that_is_deleted_with_a_stream_in_it_is_found() {
-        let mut run = BucketHistoryBuilder::new();
-        run.make(done()).create("a", true, created()).drop(done());
-        assert!(!holds(&run));
+    fn a_bucket_that_is_deleted_with_a_stream_or_absent_after_its_creation_is_found() {
+        bucket_with(&["a"]).drop(DROPPED).violates(check);
+        bucket_with(&[]).create_in("a", true, MISSING).violates(check);
     }
 
     #[test]
     fn a_create_that_races_the_deletion_wins_or_loses() {
-        for (created_one, dropped, look, is_valid) in [
-            (created(), done(), missing(), false),
-            (created(), conflict(), done(), true),
-            (missing(), done(), missing(), true),
-            (missing(), conflict(), done(), false),
+        for (created, dropped, look, is_valid) in [
+            (new(), DROPPED, MISSING, false),
+            (new(), CONFLICT, counted(0), true),
+            (MISSING, DROPPED, MISSING, true),
+            (MISSING, CONFLICT, counted(0), false),
         ] {
-            let mut run = BucketHistoryBuilder::new();
-            run.make(done());
-            let create = run.begin_create("a", true);
-            let drop = run.begin_drop();
-            run.end(create, created_one.clone()).end(drop, dropped.clone());
-            run.look(look);
-            assert_eq!(holds(&run), is_valid, "{created_one:?} {dropped:?}");
+            let mut run = bucket_with(&[]);
+            let (create, drop) = (run.begin_create_in("a", true), run.begin_bucket(BucketOp::Drop));
+            run.end(create, created).end(drop, dropped);
+            run.look(look).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn a_flat_create_may_make_the_bucket_twice_and_a_bucketed_one_never() {
-        for (needs, is_valid) in [(false, true), (true, false)] {
-            let mut run = BucketHistoryBuilder::new();
-            let create = run.begin_create("a", needs);
-            run.drop(done()).drop(done()).end(create, created()).drop(conflict());
-            assert_eq!(holds(&run), is_valid, "{needs}");
+        for needs_bucket in [false, true] {
+            let mut run = HistoryBuilder::new();
+            let create = run.begin_create_in("a", needs_bucket);
+            run.drop(DROPPED).drop(DROPPED).end(create, new()).drop(CONFLICT);
+            run.satisfies_if(check, !needs_bucket);
         }
     }
 
     #[test]
     fn a_bucket_does_not_appear_once_the_create_that_may_make_it_is_over() {
-        let mut run = BucketHistoryBuilder::new();
-        run.create("a", false, created())
-            .delete("a", done())
-            .drop(done())
-            .look(done());
-        assert!(!holds(&run));
-        let mut run = BucketHistoryBuilder::new();
-        run.create("a", false, unavailable())
-            .look(missing())
-            .look(done())
-            .create("a", true, created());
-        assert!(holds(&run));
+        let mut run = HistoryBuilder::new();
+        run.create_in("a", false, new()).delete_in("a", DELETED);
+        run.drop(DROPPED).look(counted(0)).violates(check);
+        let mut run = HistoryBuilder::new();
+        run.create_in("a", false, unavailable("no_leader")).look(MISSING);
+        run.look(counted(0)).create_in("a", true, new()).satisfies(check);
     }
 
     #[test]
     fn an_unknown_deletion_happens_at_most_once_and_only_when_it_may() {
-        let mut run = BucketHistoryBuilder::new();
-        run.make(done())
-            .drop(unknown())
-            .look(done())
-            .look(missing())
-            .make(done());
-        assert!(holds(&run));
-        run.look(missing());
-        assert!(!holds(&run));
-        let mut run = BucketHistoryBuilder::new();
-        run.make(done())
-            .create("a", true, created())
-            .drop(unknown())
-            .look(missing());
-        assert!(!holds(&run));
+        let mut run = bucket_with(&[]);
+        run.drop(unknown()).look(counted(0)).look(MISSING).make(MADE);
+        run.satisfies(check).look(MISSING).violates(check);
+        bucket_with(&["a"]).drop(unknown()).look(MISSING).violates(check);
     }
 
     /// Most of these calls can be done and undone any number of times. When they were tried one by one, the search exceeded its limit.
     #[test]
     fn many_calls_of_unknown_outcome_cause_no_false_violation() {
-        let mut run = BucketHistoryBuilder::new();
-        for _ in 0..5 {
-            for stream in ["a", "b", "c", "d", "e"] {
-                run.create(stream, false, unknown()).delete(stream, unknown());
-            }
+        let mut run = HistoryBuilder::new();
+        for stream in ["a", "b", "c", "d", "e"].repeat(5) {
+            run.create_in(stream, false, unknown()).delete_in(stream, unknown());
         }
-        run.create("a", false, created()).delete("a", done()).drop(done());
-        run.delete("b", missing()).drop(missing());
-        assert!(holds(&run));
-        run.create("a", true, created()).drop(missing());
-        assert!(!holds(&run));
-    }
-
-    #[test]
-    fn a_bucket_that_is_absent_after_its_creation_is_found() {
-        let mut run = BucketHistoryBuilder::new();
-        run.make(done()).create("a", true, missing());
-        assert!(!holds(&run));
+        run.create_in("a", false, new()).delete_in("a", DELETED).drop(DROPPED);
+        run.delete_in("b", MISSING).drop(MISSING).satisfies(check);
+        run.create_in("a", true, new()).drop(MISSING).violates(check);
     }
 }

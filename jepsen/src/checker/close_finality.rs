@@ -52,41 +52,28 @@ fn contradicts(event: &Event) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, append, closing, stored_at};
-
-    fn broken(run: &HistoryBuilder) -> bool {
-        matches!(check(&run.history()), Verdict::Broken { .. })
-    }
+    use crate::checker::history_builder::{append, closing, new_log, stored_at};
 
     #[test]
     fn a_stream_that_stays_closed_is_valid() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).reads(&[1]).stores(closing()).reads_closed(&[1]);
-        run.refused(append(2), Refusal::Closed { next: None })
-            .reads_locally(&[1]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        let mut run = new_log();
+        run.stored(1).reads(&[1]).stores(closing()).reads_closed(&[1]);
+        run.refused(append(2), Refusal::Closed { next: None });
+        run.reads_locally(&[1]).satisfies(check);
     }
 
     #[test]
-    fn an_append_that_overlaps_the_close_is_valid() {
-        let mut run = HistoryBuilder::new();
-        run.create();
+    fn an_append_may_overlap_the_close_but_not_follow_it() {
+        let mut run = new_log();
         let racing = run.begin_append(1);
-        run.stores(closing()).end(racing, stored_at(1));
-        assert_eq!(check(&run.history()), Verdict::Holds);
-    }
-
-    #[test]
-    fn an_append_after_the_close_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stores(closing()).stored(1);
-        assert!(broken(&run));
+        run.stores(closing()).end(racing, stored_at(1)).satisfies(check);
+        new_log().stores(closing()).stored(1).violates(check);
     }
 
     #[test]
     fn a_stream_that_is_open_again_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).stores(closing()).reads_closed(&[1]).reads(&[1]);
-        assert!(broken(&run));
+        let mut run = new_log();
+        run.stored(1).stores(closing()).reads_closed(&[1]);
+        run.reads(&[1]).violates(check);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::retention_enforced::{earliest, next, written};
 use crate::history::{Action, Event, History, Op, Read, StreamHistory};
-use crate::single_client::{Clocks, Span, may_lose_data};
+use crate::single_client::{Span, may_lose_data};
 
 /// Whether this is a read of a stream that may have been deleted or trimmed, or may have expired, meanwhile.
 pub(super) fn may_have_lost_its_data(read: &Event, history: &History) -> bool {
@@ -93,9 +93,9 @@ fn may_have_expired(read: &Event, history: &History) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, offset};
+    use crate::checker::history_builder::{HistoryBuilder, gone, offset, unknown};
     use crate::client::BEGINNING;
-    use crate::history::{Create, Ending, Policy, Refusal, Track};
+    use crate::history::{Create, Policy, Track};
     use crate::record::LEN_MIN;
 
     fn stream_with(age_s: Option<u32>, records: Option<u64>) -> HistoryBuilder {
@@ -105,8 +105,7 @@ mod tests {
             ..Create::default()
         };
         let mut run = HistoryBuilder::new();
-        run.clock_error(0)
-            .call(Op::Create(create), Ending::Unknown("timed out".into()));
+        run.clock_error(0).call(Op::Create(create), unknown());
         run
     }
 
@@ -120,7 +119,7 @@ mod tests {
     }
 
     fn may_be_aborted(run: &mut HistoryBuilder, read: u32) -> bool {
-        let history = run.end(read, Ending::Unknown("the connection broke".into())).history();
+        let history = run.end(read, unknown()).history();
         may_have_lost_its_data(&history.events[read as usize], &history)
     }
 
@@ -141,12 +140,8 @@ mod tests {
                 expires_ms,
                 ..Create::default()
             };
-            let read = run
-                .call(Op::Create(create), Ending::Unknown("timed out".into()))
-                .begin_read();
-            run.pass(200).end(read, Ending::Unknown("the connection broke".into()));
-            let history = run.history();
-            assert_eq!(may_have_lost_its_data(&history.events[1], &history), is_lost);
+            let read = run.call(Op::Create(create), unknown()).begin_read();
+            assert_eq!(may_be_aborted(run.pass(200), read), is_lost);
         }
     }
 
@@ -165,11 +160,8 @@ mod tests {
             if appends {
                 run.stored(3);
             }
-            assert_eq!(
-                may_be_aborted(&mut run, read),
-                is_lost,
-                "{limit_records:?} {after:?} {appends}"
-            );
+            let may_be_lost = may_be_aborted(&mut run, read);
+            assert_eq!(may_be_lost, is_lost, "{limit_records:?} {after:?} {appends}");
         }
     }
 
@@ -183,11 +175,8 @@ mod tests {
         ] {
             let mut run = stream_with(Some(2), None);
             let read = begin_read(run.stored(1).pass(1500).stored(2), after, false);
-            assert_eq!(
-                may_be_aborted(run.pass(lasts_ms), read),
-                is_lost,
-                "{after:?} {lasts_ms}"
-            );
+            let may_be_lost = may_be_aborted(run.pass(lasts_ms), read);
+            assert_eq!(may_be_lost, is_lost, "{after:?} {lasts_ms}");
         }
     }
 
@@ -196,9 +185,7 @@ mod tests {
         for local in [false, true] {
             let mut run = stream_with(Some(2), None);
             let trimmed = begin_read(run.stored(1).pass(3000).stored(2), Some(0), false);
-            let earliest = Some(offset(1));
-            run.end(trimmed, Ending::Refused(Refusal::Gone { earliest }));
-            let read = begin_read(&mut run, None, local);
+            let read = begin_read(run.end(trimmed, gone(1)), None, local);
             assert_eq!(may_be_aborted(&mut run, read), local);
         }
     }

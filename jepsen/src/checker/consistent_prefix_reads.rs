@@ -100,60 +100,45 @@ fn never_shrink<P: Ord>(stream: &str, sessions: &[Session<'_>], process_of: impl
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, returned};
+    use crate::checker::history_builder::{HistoryBuilder, new_log, returned};
     use crate::context::ReadConditions;
+
+    fn two_records() -> HistoryBuilder {
+        let mut run = new_log();
+        run.stored(1).stored(2);
+        run
+    }
 
     #[test]
     fn an_old_prefix_is_valid() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .stored(1)
-            .stored(2)
-            .reads_locally(&[])
-            .reads_locally(&[1])
-            .reads_locally(&[])
-            .reads(&[1, 2]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        let mut run = two_records();
+        run.reads_locally(&[]).reads_locally(&[1]).reads_locally(&[]);
+        run.reads(&[1, 2]).satisfies(check);
     }
 
     #[test]
     fn a_read_that_is_no_prefix_is_found() {
         for seen in [&[2][..], &[2, 1], &[1, 3]] {
-            let mut run = HistoryBuilder::new();
-            run.create()
-                .stored(1)
-                .stored(2)
-                .unknown(3)
-                .reads_locally(seen)
-                .reads(&[1, 2, 3]);
-            assert!(matches!(check(&run.history()), Verdict::Broken { .. }), "{seen:?}");
+            let mut run = two_records();
+            run.unknown(3).reads_locally(seen).reads(&[1, 2, 3]).violates(check);
         }
+        // An uncommitted record vanishes.
+        let mut run = new_log();
+        run.stored(1).unknown(2).reads_locally(&[1, 2]);
+        run.reads(&[1]).violates(check);
     }
 
     #[test]
     fn a_node_may_return_less_in_the_fault_phase_only() {
-        for (recovery, is_valid) in [(false, true), (true, false)] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).stored(2);
-            if recovery {
-                run.begin_recovery();
-            }
-            run.reads_locally(&[1])
-                .reads_locally(&[1, 2])
-                .reads_locally(&[1])
-                .reads(&[1, 2]);
-            assert_eq!(
-                check(&run.history()) == Verdict::Holds,
-                is_valid,
-                "recovery phase: {recovery}"
-            );
+        for (run, is_valid) in [(&mut two_records(), true), (two_records().begin_recovery(), false)] {
+            run.reads_locally(&[1]).reads_locally(&[1, 2]).reads_locally(&[1]);
+            run.reads(&[1, 2]).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn during_faults_a_node_may_return_less_only_after_a_restart() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).stored(2);
+        let mut run = two_records();
         let first = run.begin_local_read();
         let second = run.end(first, returned(&[1, 2])).begin_local_read();
         run.end(second, returned(&[1])).reads(&[1, 2]);
@@ -163,25 +148,15 @@ mod tests {
         };
         for restarts in [0, 1] {
             let context = Context::default().with_reads([(first, after(0)), (second, after(restarts))]);
-            assert_eq!(check_in(&run.history(), &context) == Verdict::Holds, restarts > 0);
+            run.satisfies_if(|history| check_in(history, &context), restarts > 0);
         }
     }
 
     #[test]
     fn of_two_concurrent_local_reads_either_may_return_more() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).stored(2).begin_recovery();
-        let (one, other) = (run.begin_local_read(), run.begin_local_read());
-        run.end(one, returned(&[1, 2]))
-            .end(other, returned(&[1]))
-            .reads(&[1, 2]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
-    }
-
-    #[test]
-    fn an_uncommitted_record_that_vanishes_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).unknown(2).reads_locally(&[1, 2]).reads(&[1]);
-        assert!(matches!(check(&run.history()), Verdict::Broken { .. }));
+        let mut run = two_records();
+        let (one, other) = (run.begin_recovery().begin_local_read(), run.begin_local_read());
+        run.end(one, returned(&[1, 2])).end(other, returned(&[1]));
+        run.reads(&[1, 2]).satisfies(check);
     }
 }

@@ -52,33 +52,18 @@ fn check(history: &History) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::HistoryBuilder;
+    use crate::checker::history_builder::new_log;
 
     #[test]
     fn a_recreated_stream_is_empty() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .stored(1)
-            .reads(&[1])
-            .delete()
-            .create()
-            .stored(2)
-            .reads_locally(&[1])
-            .reads(&[2]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        let mut run = new_log();
+        run.stored(1).reads(&[1]).delete().create().stored(2);
+        run.reads_locally(&[1]).reads(&[2]).satisfies(check);
+        run.reads(&[1, 2]).violates(check);
     }
 
     #[test]
     fn an_append_of_unknown_outcome_may_be_stored_in_the_recreated_stream() {
-        let mut run = HistoryBuilder::new();
-        run.create().unknown(1).delete().create().reads(&[1]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
-    }
-
-    #[test]
-    fn deleted_records_that_come_back_are_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).delete().create().stored(2).reads(&[1, 2]);
-        assert!(matches!(check(&run.history()), Verdict::Broken { .. }));
+        new_log().unknown(1).delete().create().reads(&[1]).satisfies(check);
     }
 }

@@ -19,151 +19,95 @@
 #[cfg(test)]
 mod tests {
     use crate::checker::PROPERTIES;
-    use crate::checker::history_builder::{HistoryBuilder, append, closing, offset, seen, stored_at, tag};
-    use crate::history::{Answer, Ending, Live, Op, Read, Refusal, Seen};
-    use crate::names::PROPERTY_NAMES;
-    use crate::record::LEN_MIN;
+    use crate::checker::history_builder::{
+        HistoryBuilder, append, closing, new_log, read_behind, returned_behind, returned_with,
+    };
+    use crate::history::{Append, Ending, Live, Refusal};
     use crate::verdict::{Verdict, check};
 
-    /// The properties that are broken.
-    fn broken(run: &HistoryBuilder) -> Vec<String> {
-        let results = check(&PROPERTIES, &run.history()).into_iter();
-        let broken = results.filter(|one| matches!(one.verdict, Verdict::Broken { .. }));
-        broken
-            .map(|one| PROPERTY_NAMES.current(&one.law).to_owned())
-            .filter(|name| name != "minimum-activity")
-            .collect()
-    }
-
-    fn is_lawful(run: &HistoryBuilder) {
-        assert_eq!(broken(run), [""; 0]);
-    }
-
-    fn is_found_by(run: &HistoryBuilder, properties: &[&str]) {
-        let broken = broken(run);
-        for property in properties {
-            assert!(broken.iter().any(|found| found == property), "{property} in {broken:?}");
+    impl HistoryBuilder {
+        /// Asserts that at least these properties are violated, or that none is if the list is empty.
+        #[track_caller]
+        fn is_found_by(&mut self, properties: &[&str]) -> &mut Self {
+            let results = PROPERTIES.iter().zip(check(&PROPERTIES, &self.history()));
+            let broken = results.filter(|(_, result)| matches!(result.verdict, Verdict::Broken { .. }));
+            let mut broken: Vec<String> = broken.map(|(property, _)| property.to_string()).collect();
+            broken.retain(|name| name != "minimum-activity");
+            let has_all = properties.iter().all(|name| broken.iter().any(|found| found == name));
+            assert!(has_all && broken.is_empty() == properties.is_empty(), "{broken:?}");
+            self
         }
     }
 
-    /// A stream with three records, which were read.
-    fn three() -> HistoryBuilder {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).stored(2).stored(3).reads(&[1, 2, 3]);
+    /// A stream with three records, which were read, and which a follower receives as these.
+    fn three_as(numbers: &[u32]) -> HistoryBuilder {
+        let mut run = new_log();
+        run.stored_up_to(3).reads(&[1, 2, 3]).follows(50, &[], numbers);
         run
     }
 
-    fn waits(from: u64) -> Op {
-        Op::Read(Read {
-            from: offset(from),
-            local: false,
-            session: 99,
-            before: None,
-            bootstrap: false,
-            live: Some(Live::Sse),
-        })
+    /// The follower with the session 50 has received the first record, and the second is stored.
+    fn behind() -> HistoryBuilder {
+        let mut run = new_log();
+        run.stored(1).follows(50, &[], &[1]).stored(2);
+        run
     }
 
-    /// The answer to a live read behind the first record, which returned these.
-    fn shown(numbers: &[u32], closed: bool) -> Ending {
-        Ending::Done(Answer::Read(Seen {
-            next: offset(1 + numbers.len() as u64),
-            up_to_date: true,
-            closed,
-            tags: numbers.iter().map(|number| tag(*number)).collect(),
-            bytes: u64::from(LEN_MIN) * numbers.len() as u64,
-            ..Seen::default()
-        }))
+    /// In the recovery phase, a follower waits behind the first record during an append, and then receives these.
+    fn waits_for(append: Append, numbers: &[u32], closed: bool) -> HistoryBuilder {
+        let mut run = new_log();
+        run.stored(1).begin_recovery().pass(2000);
+        let waiting = run.begin(read_behind(1, Some(Live::Sse)));
+        run.stores(append).pass(5000);
+        run.end(waiting, returned_behind(1, numbers, closed));
+        run
     }
 
     #[test]
     fn ordered() {
-        let mut run = three();
-        is_lawful(run.follows(50, &[], &[1, 2, 3]));
-        let mut run = three();
-        is_found_by(run.follows(50, &[], &[2, 1, 3]), &["offset-monotonicity", "log-order"]);
+        three_as(&[1, 2, 3]).is_found_by(&[]);
+        three_as(&[2, 1, 3]).is_found_by(&["offset-monotonicity", "log-order"]);
     }
 
     #[test]
     fn unique() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).follows(50, &[], &[1]).stored(2);
-        is_lawful(run.follows(50, &[1], &[2]));
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).follows(50, &[], &[1]).stored(2);
-        is_found_by(run.follows(50, &[1], &[1]), &["append-durability"]);
-        run.reads(&[1, 2]);
-        is_found_by(&run, &["offset-monotonicity"]);
+        behind().follows(50, &[1], &[2]).is_found_by(&[]);
+        let mut run = behind();
+        run.follows(50, &[1], &[1]).is_found_by(&["append-durability"]);
+        run.reads(&[1, 2]).is_found_by(&["offset-monotonicity"]);
     }
 
     #[test]
     fn atomic() {
-        for (torn, is_valid) in [(false, true), (true, false)] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1);
-            let read = run.begin_read();
-            let seen = Seen {
-                inside_a_record: torn,
-                ..seen(&[1])
-            };
-            run.end(read, Ending::Done(Answer::Read(seen)));
-            if is_valid {
-                is_lawful(&run);
-            } else {
-                is_found_by(&run, &["read-integrity"]);
-            }
-        }
+        new_log().stored(1).reads(&[1]).is_found_by(&[]);
+        let torn = returned_with(&[1], |it| it.inside_a_record = true);
+        new_log().stored(1).read_ends(torn).is_found_by(&["read-integrity"]);
     }
 
     #[test]
     fn reliable() {
-        let mut run = three();
-        is_found_by(run.follows(50, &[], &[1, 3]), &["offset-monotonicity"]);
-        for (numbers, is_valid) in [(&[2][..], true), (&[], false)] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).begin_recovery().pass(2000);
-            let waiting = run.begin(waits(1));
-            run.call(Op::Append(append(2)), stored_at(2)).pass(5000);
-            run.end(waiting, shown(numbers, false));
-            if is_valid {
-                is_lawful(&run);
-            } else {
-                is_found_by(&run, &["live-read-delivery"]);
-            }
-        }
+        three_as(&[1, 3]).is_found_by(&["offset-monotonicity"]);
+        waits_for(append(2), &[2], false).is_found_by(&[]);
+        waits_for(append(2), &[], false).is_found_by(&["live-read-delivery"]);
     }
 
     #[test]
     fn resumable() {
-        let broken_off = || {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).follows(50, &[], &[1]).stored(2).stored(3);
-            run
-        };
-        let mut run = broken_off();
-        is_lawful(run.follows(50, &[1], &[2, 3]));
-        let mut run = broken_off();
-        is_found_by(run.follows(50, &[1], &[3]).reads(&[1, 2, 3]), &["offset-monotonicity"]);
-        let mut run = broken_off();
-        run.call(waits(3), Ending::Refused(Refusal::BeyondTail));
-        is_found_by(&run, &["linearizability"]);
+        behind().stored(3).follows(50, &[1], &[2, 3]).is_found_by(&[]);
+        let mut run = behind();
+        run.stored(3).follows(50, &[1], &[3]).reads(&[1, 2, 3]);
+        run.is_found_by(&["offset-monotonicity"]);
+        let (read, refused) = (read_behind(3, Some(Live::Sse)), Ending::Refused(Refusal::BeyondTail));
+        behind().stored(3).call(read, refused).is_found_by(&["linearizability"]);
     }
 
     #[test]
     fn end() {
-        for (returned, is_valid) in [(true, true), (false, false)] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).begin_recovery().pass(2000);
-            let waiting = run.begin(waits(1));
-            run.stores(closing()).pass(5000).end(waiting, shown(&[], returned));
-            if is_valid {
-                is_lawful(&run);
-            } else {
-                is_found_by(&run, &["live-read-delivery"]);
-            }
-        }
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).call(waits(1), shown(&[], true)).stored(2);
-        is_found_by(&run, &["close-finality"]);
+        waits_for(closing(), &[], true).is_found_by(&[]);
+        waits_for(closing(), &[], false).is_found_by(&["live-read-delivery"]);
+        let (read, ended) = (read_behind(1, Some(Live::Sse)), returned_behind(1, &[], true));
+        let mut run = new_log();
+        run.stored(1).call(read, ended).stored(2);
+        run.is_found_by(&["close-finality"]);
     }
 }

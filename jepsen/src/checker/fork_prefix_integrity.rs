@@ -52,73 +52,31 @@ fn check(history: &History) -> Verdict {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::checker::history_builder::{append, returned, stored_at, tag};
-    use crate::client::BEGINNING;
-    use crate::history::{Answer, Create, Ending, Fork, Read, Recorder};
-    use crate::record::LEN_MIN;
+    use crate::checker::history_builder::{HistoryBuilder, created, fork_of, unknown};
+    use crate::history::Ending;
 
-    /// `a` begins with 1 and gets 2, is forked as `b`, which begins with 10, and gets 3. Then `b` is read.
-    fn check_read(fork: Ending, read: &[u32]) -> Verdict {
-        let recorder = Recorder::new(true).of_forks();
-        let mut now_ns = 0;
-        let mut call = |stream: &str, op: Op, ending: Ending| {
-            now_ns += 1;
-            let id = recorder.invoke(1, 0, &Arc::from(stream), op, now_ns);
-            recorder.end(id, ending, now_ns);
-        };
-        let create = Create {
-            tag: Some(tag(1)),
-            len: LEN_MIN,
-            ..Create::default()
-        };
-        call("a", Op::Create(create), done());
-        call("a", Op::Append(append(2)), stored_at(0));
-        let forked = Fork {
-            source: "a".into(),
-            offset: None,
-            sub: 0,
-            tag: tag(10),
-            len: LEN_MIN,
-        };
-        call("b", Op::Fork(forked), fork);
-        call("a", Op::Append(append(3)), stored_at(0));
-        let reading = Read {
-            from: BEGINNING.into(),
-            session: 1,
-            ..Read::default()
-        };
-        call("b", Op::Read(reading), returned(read));
-        check(&recorder.history())
-    }
-
-    fn done() -> Ending {
-        Ending::Done(Answer::Created {
-            new: true,
-            next: None,
-            etag: None,
-        })
+    /// `a` begins with 1 and gets 2, is forked as `b`, which begins with 10, and gets 3. The next call goes to `b`.
+    fn forked(ending: Ending) -> HistoryBuilder {
+        let mut run = HistoryBuilder::new();
+        run.of_forks().create_as("a", 1).stored(2);
+        run.on("b").call(Op::Fork(fork_of("a", None, 10)), ending);
+        run.on("a").stored(3).on("b");
+        run
     }
 
     #[test]
-    fn the_source_as_it_was_or_less_is_valid() {
+    fn a_fork_has_the_source_as_it_was_or_less_but_no_later_records() {
         for read in [&[1, 2, 10][..], &[10], &[2, 10], &[1, 10], &[]] {
-            assert_eq!(check_read(done(), read), Verdict::Holds, "{read:?}");
+            forked(created(true, None)).reads(read).satisfies(check);
         }
-    }
-
-    #[test]
-    fn later_records_of_the_source_are_found() {
         for read in [&[1, 3, 10][..], &[3, 10], &[3, 2, 10]] {
-            assert!(matches!(check_read(done(), read), Verdict::Broken { .. }), "{read:?}");
+            forked(created(true, None)).reads(read).violates(check);
         }
     }
 
     #[test]
     fn a_fork_of_unknown_outcome_may_have_been_created_later() {
-        let unknown = Ending::Unknown("deadline".into());
-        assert_eq!(check_read(unknown, &[1, 2, 3, 10]), Verdict::Holds);
+        forked(unknown()).reads(&[1, 2, 3, 10]).satisfies(check);
     }
 }

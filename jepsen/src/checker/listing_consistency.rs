@@ -123,19 +123,29 @@ fn presence(changes: &[&Event], call: &Event) -> Presence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::bucket_history_builder::{BucketHistoryBuilder, created, done, listed, unknown};
+    use crate::checker::bucket_history_builder::{bucket_with, counted};
+    use crate::checker::history_builder::{DELETED, HistoryBuilder, created, unknown};
 
-    fn holds(run: &BucketHistoryBuilder) -> bool {
-        check(&run.history()).passes()
+    fn three() -> HistoryBuilder {
+        bucket_with(&["a", "b", "c"])
     }
 
-    fn three() -> BucketHistoryBuilder {
-        let mut run = BucketHistoryBuilder::new();
-        run.make(done());
-        for name in ["a", "b", "c"] {
-            run.create(name, true, created());
+    fn list(prefix: &str, after: &str, limit: usize) -> BucketOp {
+        let (prefix, after) = (prefix.to_owned(), after.to_owned());
+        BucketOp::List { prefix, after, limit }
+    }
+
+    fn listed(names: &[&str], has_more: bool) -> Ending {
+        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        let next = names.last().cloned();
+        Ending::Done(Answer::Bucket(BucketAnswer::Listed { names, next, has_more }))
+    }
+
+    impl HistoryBuilder {
+        fn lists(&mut self, names: &[&str]) -> &mut Self {
+            let id = self.begin_bucket(list("", "", 10));
+            self.end(id, listed(names, false))
         }
-        run
     }
 
     #[test]
@@ -162,30 +172,26 @@ mod tests {
         ];
         for ((prefix, after, limit, names, more), is_valid) in table {
             let mut run = three();
-            run.lists(prefix, after, limit, names, more);
-            assert_eq!(holds(&run), is_valid, "{prefix} {after} {limit} {names:?}");
+            let id = run.begin_bucket(list(prefix, after, limit));
+            run.end(id, listed(names, more)).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn a_deleted_stream_is_not_listed() {
         let mut run = three();
-        run.delete("b", done()).lists("", "", 10, &["a", "c"], false).counts(2);
-        assert!(holds(&run));
-        run.lists("", "", 10, &["a", "b", "c"], false);
-        assert!(!holds(&run));
+        run.delete_in("b", DELETED).lists(&["a", "c"]).look(counted(2));
+        run.satisfies(check).lists(&["a", "b", "c"]).violates(check);
     }
 
     #[test]
     fn a_stream_that_changes_meanwhile_may_be_listed_or_not() {
         for names in [&["a", "b", "c"][..], &["a", "c"]] {
             let mut run = three();
-            let list = run.begin_list("", "", 10);
-            run.delete("b", done()).end(list, listed(names, false));
-            assert!(holds(&run));
-            let mut run = three();
-            run.delete("b", unknown()).lists("", "", 10, names, false);
-            assert!(holds(&run));
+            let id = run.begin_bucket(list("", "", 10));
+            run.delete_in("b", DELETED);
+            run.end(id, listed(names, false)).satisfies(check);
+            three().delete_in("b", unknown()).lists(names).satisfies(check);
         }
     }
 
@@ -193,12 +199,12 @@ mod tests {
     #[test]
     fn a_change_of_unknown_outcome_may_take_effect_later() {
         for names in [&["a", "b", "c"][..], &["a", "c"]] {
-            let mut run = three();
-            run.delete("b", unknown()).create("b", true, created());
-            assert!(holds(run.lists("", "", 10, names, false)), "{names:?}");
-            let mut run = three();
-            run.create("b", true, unknown()).delete("b", done());
-            assert!(holds(run.lists("", "", 10, names, false)), "{names:?}");
+            let (mut recreated, mut deleted) = (three(), three());
+            recreated.delete_in("b", unknown());
+            recreated.create_in("b", true, created(true, None));
+            recreated.lists(names).satisfies(check);
+            deleted.create_in("b", true, unknown()).delete_in("b", DELETED);
+            deleted.lists(names).satisfies(check);
         }
     }
 
@@ -206,8 +212,8 @@ mod tests {
     fn a_count_lies_between_the_bounds() {
         for (count, is_valid) in [(1, false), (2, true), (3, true), (4, false)] {
             let mut run = three();
-            run.delete("b", unknown()).counts(count);
-            assert_eq!(holds(&run), is_valid, "{count}");
+            run.delete_in("b", unknown()).look(counted(count));
+            run.satisfies_if(check, is_valid);
         }
     }
 }

@@ -89,34 +89,26 @@ fn acknowledged(event: &Event) -> Option<Acknowledged<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, append, closing, offset, stored_at, tag};
+    use crate::checker::history_builder::{
+        HistoryBuilder, append, closing, new_log, offset, read_behind, returned_behind, returned_with,
+    };
     use crate::context::ReadConditions;
-    use crate::history::{Answer, Ending, Live, Op};
+    use crate::history::{Append, Ending, Live, Op};
 
-    fn waiting(from: u64) -> Op {
-        Op::Read(Read {
-            from: offset(from),
-            session: 1,
-            live: Some(Live::LongPoll),
-            ..Read::default()
-        })
+    fn waiting(behind: u64) -> Op {
+        read_behind(behind, Some(Live::LongPoll))
     }
 
+    /// The answer that the tail is behind so many records.
     fn shows(count: u64) -> Ending {
-        Ending::Done(Answer::Read(Seen {
-            next: offset(count),
-            up_to_date: true,
-            ..Seen::default()
-        }))
+        returned_behind(count, &[], false)
     }
 
-    /// A live read waits behind the first record. The second is appended this long before the answer, which ends at `ends_at` records.
-    fn live_read(before_ms: u64, ends_at: u64) -> HistoryBuilder {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).begin_recovery().pass(2000);
-        let waiting = run.begin(waiting(1));
-        run.call(Op::Append(append(2)), stored_at(2));
-        run.pass(before_ms).end(waiting, shows(ends_at));
+    /// In the recovery phase a read of a stream with one record begins, and ends this long after an append.
+    fn during(read: Op, append: Append, after_ms: u64, ending: Ending) -> HistoryBuilder {
+        let mut run = new_log();
+        let read = run.stored(1).begin_recovery().pass(2000).begin(read);
+        run.stores(append).pass(after_ms).end(read, ending);
         run
     }
 
@@ -128,8 +120,8 @@ mod tests {
             (false, true, 1, false),
             (true, true, 2, false),
         ] {
-            let mut run = HistoryBuilder::new();
-            let live = run.create().stored(1).begin(waiting(1));
+            let mut run = new_log();
+            let live = run.stored(1).begin(waiting(1));
             let other = run.stored(2).begin_read();
             run.end(other, shows(2)).pass(2000).end(live, shows(1));
             let on = |node| ReadConditions {
@@ -138,106 +130,56 @@ mod tests {
                 reaches_leader,
             };
             let context = Context::default().with_reads([(live, on(1)), (other, on(other_node))]);
-            assert_eq!(check_in(&run.history(), &context) == Verdict::Holds, is_valid);
+            run.satisfies_if(|history| check_in(history, &context), is_valid);
         }
     }
 
     #[test]
     fn only_a_long_transfer_that_has_just_ended_excuses_a_missed_append() {
         for (bytes, heard_ms, is_valid) in [(70_000, 3900, true), (70_000, 2100, false), (8, 3900, false)] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).begin_recovery().reads(&[1]).pass(2000);
-            let live = run.begin(waiting(0));
-            run.call(Op::Append(append(2)), stored_at(2)).pass(2000);
-            let seen = Seen {
-                next: offset(1),
-                bytes,
-                up_to_date: true,
-                heard_ns: Some(heard_ms * 1_000_000),
-                ..Seen::default()
-            };
-            run.end(live, Ending::Done(Answer::Read(seen)));
-            assert_eq!(check(&run.history()) == Verdict::Holds, is_valid);
+            let mut run = new_log();
+            run.stored(1).begin_recovery().reads(&[1]).pass(2000);
+            let (live, heard_ns) = (run.begin(waiting(0)), Some(heard_ms * 1_000_000));
+            let ending = returned_with(&[1], |it| (it.bytes, it.heard_ns) = (bytes, heard_ns));
+            run.stored(2).pass(2000).end(live, ending).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn a_read_that_ends_while_it_catches_up_did_not_wait() {
-        for (tags, bytes, up_to_date, is_valid) in [
-            (vec![1], 8, false, true),
-            (vec![1], 8, true, false),
-            (vec![], 4, false, true),
-            (vec![], 0, false, false),
+        for (numbers, bytes, up_to_date, is_valid) in [
+            (&[1][..], 8, false, true),
+            (&[1], 8, true, false),
+            (&[], 4, false, true),
+            (&[], 0, false, false),
         ] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).begin_recovery().pass(2000);
-            let catching_up = run.begin(waiting(0));
-            run.call(Op::Append(append(2)), stored_at(2));
-            let seen = Seen {
-                next: offset(1),
-                tags: tags.into_iter().map(tag).collect(),
-                bytes,
-                up_to_date,
-                ..Seen::default()
-            };
-            run.pass(9000).end(catching_up, Ending::Done(Answer::Read(seen)));
-            assert_eq!(check(&run.history()) == Verdict::Holds, is_valid, "{up_to_date}");
+            let shown = (offset(1), bytes, up_to_date);
+            let ending = returned_with(numbers, |it| (it.next, it.bytes, it.up_to_date) = shown);
+            during(waiting(0), append(2), 9000, ending).satisfies_if(check, is_valid);
         }
+        // It is no live read.
+        during(read_behind(0, None), append(2), 9000, shows(1)).satisfies(check);
     }
 
     #[test]
-    fn a_record_returned_in_time_is_valid() {
-        for (before_ms, ends_at) in [(10, 2), (10, 1), (1400, 1), (9000, 2)] {
-            assert_eq!(
-                check(&live_read(before_ms, ends_at).history()),
-                Verdict::Holds,
-                "{before_ms} {ends_at}"
-            );
+    fn a_record_must_be_returned_in_time() {
+        for (after_ms, ends_at) in [(10, 2), (10, 1), (1400, 1), (9000, 2)] {
+            during(waiting(1), append(2), after_ms, shows(ends_at)).satisfies(check);
         }
-    }
-
-    #[test]
-    fn a_missed_append_is_found() {
-        let verdict = check(&live_read(5000, 1).history());
-        assert!(matches!(verdict, Verdict::Broken { operations, .. } if operations == [3, 2]));
+        during(waiting(1), append(2), 5000, shows(1)).violates_by(check, &[3, 2]);
     }
 
     #[test]
     fn a_missed_end_is_found() {
-        for (returned, is_valid) in [(true, true), (false, false)] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).begin_recovery().pass(2000);
-            let waiting = run.begin(waiting(1));
-            run.stores(closing()).pass(5000);
-            let seen = Seen {
-                next: offset(1),
-                up_to_date: true,
-                closed: returned,
-                ..Seen::default()
-            };
-            run.end(waiting, Ending::Done(Answer::Read(seen)));
-            assert_eq!(check(&run.history()) == Verdict::Holds, is_valid, "{returned}");
-        }
+        during(waiting(1), closing(), 5000, returned_behind(1, &[], true)).satisfies(check);
+        during(waiting(1), closing(), 5000, shows(1)).violates(check);
     }
 
     #[test]
     fn in_the_fault_phase_new_records_may_take_any_time() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1);
-        let waiting = run.begin(waiting(1));
-        run.call(Op::Append(append(2)), stored_at(2));
-        run.pass(9000).end(waiting, shows(1));
-        run.begin_recovery().stored(3);
-        assert_eq!(check(&run.history()), Verdict::Holds);
-    }
-
-    #[test]
-    fn a_catch_up_read_does_not_wait() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).begin_recovery().pass(2000);
-        let read = run.begin_read();
-        run.call(Op::Append(append(2)), stored_at(2));
-        run.pass(9000).end(read, shows(1));
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        let mut run = new_log();
+        let waiting = run.stored(1).begin(waiting(1));
+        run.stored(2).pass(9000).end(waiting, shows(1));
+        run.begin_recovery().stored(3).satisfies(check);
     }
 }

@@ -44,38 +44,30 @@ fn check(history: &History) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, seen};
-    use crate::history::{Answer, Ending, Live, Op, Read, Seen};
+    use crate::checker::history_builder::{HistoryBuilder, new_log, read_behind, returned, returned_with};
+    use crate::history::{Ending, Live};
 
     /// A live read ends with the first record, so long after another read has got this.
-    fn live_read(other: Seen, after_ms: u64) -> History {
-        let mut run = HistoryBuilder::new();
-        let live = run.create().stored(1).begin(Op::Read(Read {
-            live: Some(Live::LongPoll),
-            ..Read::default()
-        }));
+    fn live_read(other: Ending, after_ms: u64) -> HistoryBuilder {
+        let mut run = new_log();
+        let live = run.stored(1).begin(read_behind(0, Some(Live::LongPoll)));
         let local = run.begin_local_read();
-        run.end(local, Ending::Done(Answer::Read(other))).pass(after_ms);
-        run.end(live, Ending::Done(Answer::Read(seen(&[1])))).history()
+        run.end(local, other).pass(after_ms).end(live, returned(&[1]));
+        run
     }
 
     #[test]
     fn a_missed_record_or_end_is_found() {
-        let closed = Seen {
-            closed: true,
-            ..seen(&[1])
-        };
-        for other in [seen(&[1, 2]), closed] {
-            let verdict = check(&live_read(other, 2000));
-            assert!(matches!(verdict, Verdict::Broken { operations, .. } if operations == [3, 2]));
+        for other in [returned(&[1, 2]), returned_with(&[1], |it| it.closed = true)] {
+            live_read(other, 2000).violates_by(check, &[3, 2]);
         }
     }
 
     #[test]
     fn a_live_read_may_be_a_little_late_and_other_nodes_far_ahead() {
-        assert_eq!(check(&live_read(seen(&[1]), 2000)), Verdict::Holds);
-        assert_eq!(check(&live_read(seen(&[1, 2]), 100)), Verdict::Holds);
-        let mut history = live_read(seen(&[1, 2]), 2000);
+        live_read(returned(&[1]), 2000).satisfies(check);
+        live_read(returned(&[1, 2]), 100).satisfies(check);
+        let mut history = live_read(returned(&[1, 2]), 2000).history();
         history.events[3].node = 1;
         assert_eq!(check(&history), Verdict::Holds);
     }

@@ -115,68 +115,41 @@ impl<'a> Sequence<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, offset, returned, stored_at, tag};
+    use crate::checker::history_builder::{appended, new_log, offset, returned, stored_at, tag, unknown};
     use crate::history::{Answer, Ending, Op, Stored};
     use crate::linear;
     use proptest::prelude::*;
 
-    fn broken(run: &HistoryBuilder) -> bool {
-        matches!(check(&run.history()), Verdict::Broken { .. })
-    }
-
     #[test]
-    fn overlapping_appends_in_either_order_are_valid() {
+    fn only_overlapping_appends_may_be_in_either_order() {
         for order in [[1, 2], [2, 1]] {
-            let mut run = HistoryBuilder::new();
-            run.create();
+            let mut run = new_log();
             let (one, two) = (run.begin_append(1), run.begin_append(2));
-            run.end(one, stored_at(1)).end(two, stored_at(2)).reads(&order);
-            assert_eq!(check(&run.history()), Verdict::Holds);
+            run.end(one, stored_at(1)).end(two, stored_at(2));
+            run.reads(&order).satisfies(check);
         }
+        new_log().stored(1).stored(2).reads(&[2, 1]).violates(check);
     }
 
     #[test]
-    fn an_order_against_real_time_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).stored(2).reads(&[2, 1]);
-        assert!(broken(&run));
+    fn a_stale_read_is_found_even_if_no_other_returns_the_record() {
+        new_log().stored_up_to(2).reads(&[1]).reads(&[1, 2]).violates(check);
+        new_log().stored(1).reads(&[]).violates(check);
     }
 
     #[test]
-    fn a_stale_read_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).stored(2).reads(&[1]).reads(&[1, 2]);
-        assert!(broken(&run));
-    }
-
-    #[test]
-    fn a_read_that_returns_less_than_an_earlier_one_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create();
+    fn reads_that_shrink_or_disagree_are_found() {
+        let mut run = new_log();
         let append = run.begin_append(1);
-        run.reads(&[1]).reads(&[]).end(append, stored_at(1));
-        assert!(broken(&run));
-    }
-
-    #[test]
-    fn an_unread_acknowledged_append_makes_an_older_read_stale() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).reads(&[]);
-        assert!(broken(&run));
-    }
-
-    #[test]
-    fn reads_that_disagree_are_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().unknown(1).unknown(2).reads(&[1]).reads(&[2, 1]);
-        assert!(broken(&run));
+        run.reads(&[1]).reads(&[]).end(append, stored_at(1)).violates(check);
+        let mut run = new_log();
+        run.unknown(1).unknown(2).reads(&[1]).reads(&[2, 1]).violates(check);
     }
 
     /// A valid history of appends and reads: every call takes effect between its beginning and its end. `choices` determine for each step
     /// which call begins, takes effect or ends.
     fn valid_history(choices: &[(u8, u8)]) -> History {
-        let mut run = HistoryBuilder::new();
-        run.create();
+        let mut run = new_log();
         let mut log: Vec<u32> = Vec::new();
         // Open calls: event, the number that it appends (0: a read), and the content when it took effect.
         let mut open: Vec<(u32, u32, Option<Vec<u32>>)> = Vec::new();
@@ -195,16 +168,11 @@ mod tests {
                 }
                 3 if pick < open.len() => {
                     let (event, number, saw) = open.swap_remove(pick);
-                    let unanswered = || Ending::Unknown("deadline".into());
                     let ending = match (number, saw) {
-                        (_, None) => unanswered(),
+                        (_, None) => unknown(),
                         (0, Some(saw)) => returned(&saw),
-                        (_, Some(_)) if which % 5 == 0 => unanswered(),
-                        (..) => Ending::Done(Answer::Appended {
-                            stored: Stored::Now,
-                            next: None,
-                            etag: None,
-                        }),
+                        (_, Some(_)) if which % 5 == 0 => unknown(),
+                        (..) => appended(Stored::Now, None),
                     };
                     run.end(event, ending);
                 }
@@ -220,11 +188,7 @@ mod tests {
         let count = history.events.len();
         let event = &mut history.events[which % count];
         if let (Op::Append(_), Ending::Unknown(_)) = (&event.op, &event.ending) {
-            event.ending = Ending::Done(Answer::Appended {
-                stored: Stored::Now,
-                next: None,
-                etag: None,
-            });
+            event.ending = appended(Stored::Now, None);
         }
         let Ending::Done(Answer::Read(seen)) = &mut event.ending else {
             return;
@@ -239,11 +203,7 @@ mod tests {
             _ => seen.tags.push(tag(1 + place as u32 % 8)),
         }
         seen.next = offset(seen.tags.len() as u64);
-        seen.after = Some(
-            seen.tags
-                .iter()
-                .fold(Content::default(), |content, tag| content.then(*tag)),
-        );
+        seen.after = Some(seen.tags.iter().copied().collect());
     }
 
     fn both(history: &History) -> (Verdict, Verdict) {

@@ -31,35 +31,15 @@ fn check(history: &History) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::HistoryBuilder;
-
-    fn busy() -> HistoryBuilder {
-        let mut run = HistoryBuilder::new();
-        run.create();
-        for number in 1..=10 {
-            run.stored(number);
-        }
-        run
-    }
+    use crate::checker::history_builder::new_log;
 
     #[test]
-    fn a_busy_run_passes() {
-        let mut run = busy();
-        run.reads(&[1]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
-    }
-
-    #[test]
-    fn a_run_without_writes_reads_or_faults_is_found() {
-        let unread = busy();
-        let mut unwritten = HistoryBuilder::new();
-        unwritten.create().stored(1).reads(&[1]);
-        let mut without_faults = busy();
-        without_faults.reads(&[1]);
-        let mut history = without_faults.history();
+    fn a_run_needs_writes_reads_and_faults() {
+        new_log().stored(1).reads(&[1]).violates(check);
+        let mut run = new_log();
+        run.stored_up_to(10).violates(check).reads(&[1]).satisfies(check);
+        let mut history = run.history();
         history.blows = Some(0);
-        for history in [unread.history(), unwritten.history(), history] {
-            assert!(matches!(check(&history), Verdict::Broken { .. }));
-        }
+        assert!(matches!(check(&history), Verdict::Broken { .. }));
     }
 }

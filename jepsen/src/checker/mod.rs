@@ -39,7 +39,7 @@ pub mod availability_after_recovery;
 pub mod availability_during_faults;
 pub mod availability_without_faults;
 #[cfg(test)]
-pub(crate) mod bucket_history_builder;
+mod bucket_history_builder;
 pub mod bucket_linearizability;
 pub mod close_finality;
 mod concurrent_deletion;

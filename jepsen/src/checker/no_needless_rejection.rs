@@ -66,7 +66,7 @@ fn may_delete_data(event: &Event) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::HistoryBuilder;
+    use crate::checker::history_builder::new_log;
 
     #[test]
     fn a_read_of_a_stream_that_keeps_its_data_is_not_rejected() {
@@ -82,14 +82,12 @@ mod tests {
             (other(429), false, false),
             (other(400), false, false),
         ] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1);
+            let mut run = new_log();
+            run.stored(1);
             if is_trimmed {
                 let _in_flight = run.begin(Op::Trim { offset: "1".into() });
             }
-            let read = run.begin_read();
-            run.end(read, Ending::Refused(refusal.clone()));
-            assert_eq!(check(&run.history()).passes(), is_valid, "{refusal} {is_trimmed}");
+            run.read_ends(Ending::Refused(refusal)).satisfies_if(check, is_valid);
         }
     }
 }

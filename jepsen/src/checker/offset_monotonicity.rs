@@ -163,82 +163,52 @@ fn acknowledged_offsets_grow(history: &History) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, append, seen, stored_at};
-    use crate::history::{Answer, Ending, Op};
-
-    fn broken(run: &HistoryBuilder) -> bool {
-        matches!(check(&run.history()), Verdict::Broken { .. })
-    }
+    use crate::checker::history_builder::{append, new_log, returned_with, stored_at};
 
     #[test]
     fn growing_offsets_are_valid() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .stored(1)
-            .reads(&[1])
-            .stored(2)
-            .reads(&[1, 2])
-            .reads_locally(&[1]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        let mut run = new_log();
+        run.stored(1).reads(&[1]).stored(2).reads(&[1, 2]);
+        run.reads_locally(&[1]).satisfies(check);
     }
 
     #[test]
     fn overlapping_appends_may_be_stored_in_either_order() {
-        let mut run = HistoryBuilder::new();
-        run.create();
+        let mut run = new_log();
         let (one, two) = (run.begin_append(1), run.begin_append(2));
-        run.end(one, stored_at(2)).end(two, stored_at(1)).reads(&[2, 1]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        run.end(one, stored_at(2)).end(two, stored_at(1));
+        run.reads(&[2, 1]).satisfies(check);
     }
 
     #[test]
     fn a_record_that_changes_is_found_even_by_a_local_read() {
-        let mut run = HistoryBuilder::new();
-        run.create().unknown(1).unknown(2).reads(&[1]).reads_locally(&[2]);
-        assert!(broken(&run));
+        let mut run = new_log();
+        run.unknown(1).unknown(2).reads(&[1]);
+        run.reads_locally(&[2]).violates(check);
     }
 
     #[test]
     fn an_order_that_changes_is_found_in_a_deleted_stream_too() {
-        for (second, is_valid) in [
-            (&[1, 2][..], true),
-            (&[2, 1], false),
-            (&[1, 3], false),
-            (&[1, 1], false),
-        ] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1).stored(2).stored(3).reads(&[1, 2, 3]);
-            run.reads_locally(second).delete().create().stored(4).reads(&[4]);
-            assert_eq!(broken(&run), !is_valid, "{second:?}");
+        for (second, is_valid) in [([1, 2], true), ([2, 1], false), ([1, 3], false), ([1, 1], false)] {
+            let mut run = new_log();
+            run.stored_up_to(3).reads(&[1, 2, 3]).reads_locally(&second);
+            run.delete().create().stored(4).reads(&[4]);
+            run.satisfies_if(check, is_valid);
         }
     }
 
     #[test]
-    fn an_offset_that_is_used_twice_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .call(Op::Append(append(1)), stored_at(1))
-            .call(Op::Append(append(2)), stored_at(1));
-        assert!(broken(&run));
-    }
-
-    #[test]
-    fn a_later_append_at_a_smaller_offset_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .call(Op::Append(append(1)), stored_at(2))
-            .call(Op::Append(append(2)), stored_at(1));
-        assert!(broken(&run));
+    fn a_later_append_at_the_same_or_a_smaller_offset_is_found() {
+        for first in [1, 2] {
+            let mut run = new_log();
+            run.appends(append(1), stored_at(first));
+            run.appends(append(2), stored_at(1)).violates(check);
+        }
     }
 
     #[test]
     fn bytes_that_do_not_add_up_are_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1);
-        let read = run.begin_read();
-        let mut seen = seen(&[1]);
-        seen.bytes += 1;
-        run.end(read, Ending::Done(Answer::Read(seen)));
-        assert!(broken(&run));
+        let longer = returned_with(&[1], |it| it.bytes += 1);
+        new_log().stored(1).read_ends(longer).violates(check);
     }
 }

@@ -94,85 +94,43 @@ fn contents(part: &StreamHistory<'_>, claims: &[(&Producer, &Event)]) -> Verdict
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, producing};
-    use crate::history::{Answer, Ending, Op, Refusal, Stored};
+    use crate::checker::history_builder::{HistoryBuilder, new_log, producing, repeat};
+    use crate::history::Refusal;
 
-    fn repeat(highest: u64) -> Ending {
-        Ending::Done(Answer::Appended {
-            stored: Stored::Before(highest),
-            next: None,
-            etag: None,
-        })
-    }
-
-    fn broken(run: &HistoryBuilder) -> bool {
-        matches!(check(&run.history()), Verdict::Broken { .. })
+    /// The first append is stored, but has no answer.
+    fn unanswered() -> HistoryBuilder {
+        let mut run = new_log();
+        run.unknown_but_stored(producing(1, 0, 0));
+        run
     }
 
     #[test]
-    fn a_retry_that_was_stored_before_is_valid() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .unknown_but_stored(producing(1, 0, 0))
-            .call(Op::Append(producing(1, 0, 0)), repeat(0));
-        run.stores(producing(2, 0, 1)).reads(&[1, 2]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+    fn a_repeat_is_valid_only_if_its_record_is_stored() {
+        let mut run = unanswered();
+        run.appends(producing(1, 0, 0), repeat(0));
+        run.produced(2, 0, 1).reads(&[1, 2]).satisfies(check);
+        let mut run = unanswered();
+        run.appends(producing(1, 0, 0), repeat(0)).reads(&[]).violates(check);
+    }
+
+    #[test]
+    fn a_retry_that_is_acknowledged_as_new_or_stored_again_is_found() {
+        new_log().produced(1, 0, 0).produced(1, 0, 0).violates(check);
+        unanswered().produced(1, 0, 0).reads(&[1, 1]).violates(check);
     }
 
     #[test]
     fn a_new_epoch_fences_the_old() {
-        let mut run = HistoryBuilder::new();
-        run.create().stores(producing(1, 0, 0)).stores(producing(2, 1, 0));
-        run.refused(producing(3, 0, 1), Refusal::Fenced { epoch: 1 })
-            .reads(&[1, 2]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
-    }
-
-    #[test]
-    fn a_retry_acknowledged_as_new_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stores(producing(1, 0, 0)).stores(producing(1, 0, 0));
-        assert!(broken(&run));
-    }
-
-    #[test]
-    fn a_retry_stored_again_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .unknown_but_stored(producing(1, 0, 0))
-            .stores(producing(1, 0, 0))
-            .reads(&[1, 1]);
-        assert!(broken(&run));
-    }
-
-    #[test]
-    fn a_repeat_that_was_never_stored_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .unknown_but_stored(producing(1, 0, 0))
-            .call(Op::Append(producing(1, 0, 0)), repeat(0))
-            .reads(&[]);
-        assert!(broken(&run));
-    }
-
-    #[test]
-    fn a_stale_epoch_accepted_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .stores(producing(1, 0, 0))
-            .stores(producing(2, 1, 0))
-            .stores(producing(3, 0, 1));
-        assert!(broken(&run));
+        let mut run = new_log();
+        run.produced(1, 0, 0).produced(2, 1, 0);
+        run.refused(producing(3, 0, 1), Refusal::Fenced { epoch: 1 });
+        run.reads(&[1, 2]).satisfies(check).produced(3, 0, 1).violates(check);
     }
 
     #[test]
     fn a_gap_between_stored_appends_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .unknown(1)
-            .stores(producing(2, 0, 0))
-            .stores(producing(3, 0, 2))
-            .reads(&[2, 3]);
-        assert!(broken(&run));
+        let mut run = new_log();
+        run.unknown(1).produced(2, 0, 0).produced(3, 0, 2);
+        run.reads(&[2, 3]).violates(check);
     }
 }

@@ -95,67 +95,39 @@ fn may_span_incarnations(part: &StreamHistory<'_>, event: &Event) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, append, seen};
-    use crate::history::{Answer, Ending, Refusal};
-
-    fn broken(run: &HistoryBuilder) -> bool {
-        matches!(check(&run.history()), Verdict::Broken { .. })
-    }
+    use crate::checker::history_builder::{append, new_log, returned_with, stored_at, unavailable};
 
     #[test]
-    fn records_that_were_sent_may_be_read() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).unknown(2).reads(&[1, 2]).reads_locally(&[1]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
-    }
-
-    #[test]
-    fn an_append_may_be_read_before_it_is_answered() {
-        let mut run = HistoryBuilder::new();
-        run.create();
+    fn records_that_were_sent_may_be_read_even_before_the_answer() {
+        let mut run = new_log();
+        run.stored(1).unknown(2).reads(&[1, 2]);
+        run.reads_locally(&[1]).satisfies(check);
+        let mut run = new_log();
         let append = run.begin_append(1);
-        run.reads(&[1])
-            .end(append, crate::checker::history_builder::stored_at(1));
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        run.reads(&[1]).end(append, stored_at(1)).satisfies(check);
     }
 
     #[test]
-    fn a_record_that_was_never_sent_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().stored(1).reads(&[1, 9]);
-        assert!(broken(&run));
-    }
-
-    #[test]
-    fn a_record_that_is_read_before_it_was_sent_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create().reads(&[1]).stored(1);
-        assert!(broken(&run));
+    fn a_record_that_was_sent_later_or_never_is_found() {
+        new_log().reads(&[1]).stored(1).violates(check);
+        new_log().stored(1).reads(&[1, 9]).violates(check);
     }
 
     #[test]
     fn a_refused_record_is_found_unless_another_attempt_was_not_refused() {
-        let no_leader = || Refusal::Unavailable {
-            code: "no_leader".into(),
-        };
-        let mut run = HistoryBuilder::new();
-        run.create().refused(append(1), no_leader()).reads_locally(&[1]);
-        assert!(broken(&run));
-        let mut run = HistoryBuilder::new();
-        run.create().unknown(1).refused(append(1), no_leader()).reads(&[1]);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        let mut run = new_log();
+        run.appends(append(1), unavailable("no_leader"));
+        run.reads_locally(&[1]).violates(check);
+        let mut run = new_log();
+        run.unknown(1).appends(append(1), unavailable("no_leader"));
+        run.reads(&[1]).satisfies(check);
     }
 
     #[test]
     fn damaged_and_incomplete_records_are_found() {
-        for (garbage, inside_a_record) in [(Some("flipped".to_owned()), false), (None, true)] {
-            let mut run = HistoryBuilder::new();
-            run.create().stored(1);
-            let read = run.begin_read();
-            let mut seen = seen(&[1]);
-            (seen.garbage, seen.inside_a_record) = (garbage, inside_a_record);
-            run.end(read, Ending::Done(Answer::Read(seen)));
-            assert!(broken(&run));
+        let damaged = returned_with(&[1], |it| it.garbage = Some("flipped".into()));
+        for ending in [damaged, returned_with(&[1], |it| it.inside_a_record = true)] {
+            new_log().stored(1).read_ends(ending).violates(check);
         }
     }
 }

@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use crate::client::BEGINNING;
 use crate::history::{Answer, Ending, Event, History, Op, Policy, Read, Refusal, Seen};
 use crate::record::{LEN_MIN, Tag};
-use crate::single_client::{Clocks, Moment, Span, max_age_ms};
+use crate::single_client::{Moment, Span, max_age_ms};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Event, StreamHistory};
-use crate::record::{Content, Tag};
+use crate::record::Tag;
 
 /// The GETs of one session, from the beginning of the stream.
 #[derive(Clone, Debug)]
@@ -51,18 +51,4 @@ pub fn sessions<'a>(part: &StreamHistory<'a>) -> Vec<Session<'a>> {
         }
     }
     sessions
-}
-
-impl Session<'_> {
-    /// The content of its first `count` records.
-    #[must_use]
-    pub fn content(&self, count: usize) -> Content {
-        self.tags[..count].iter().map(|(tag, _)| *tag).collect()
-    }
-
-    /// The ids of its events.
-    #[must_use]
-    pub fn ids(&self) -> Vec<u32> {
-        self.events.iter().map(|event| event.id).collect()
-    }
 }

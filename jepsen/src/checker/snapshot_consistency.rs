@@ -112,186 +112,120 @@ fn found(event: &Event) -> Option<Option<&Snapshot>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, offset, seen, tag};
-    use crate::history::{Read, Seen};
+    use crate::checker::history_builder::{HistoryBuilder, gone, new_log, offset, returned_with, tag, unknown};
+    use crate::history::Read;
     use crate::record::Content;
-    use crate::snapshots::content;
 
-    fn records(numbers: &[u32]) -> Content {
-        let tags: Vec<_> = numbers.iter().map(|number| tag(*number)).collect();
-        content(&tags)
-    }
-
-    fn publish(numbers: &[u32]) -> Op {
-        Op::Publish(Snapshot {
-            offset: offset(numbers.len() as u64),
-            content: records(numbers),
-        })
-    }
+    const PUBLISHED: Ending = Ending::Done(Answer::Published);
 
     fn snapshot(numbers: &[u32]) -> Snapshot {
         Snapshot {
             offset: offset(numbers.len() as u64),
-            content: records(numbers),
+            content: numbers.iter().copied().map(tag).collect(),
         }
     }
 
-    fn bootstrap(local: bool) -> Op {
-        bootstrap_in(1, local)
-    }
-
-    fn bootstrap_in(session: u32, local: bool) -> Op {
+    /// A bootstrap in a session of its own.
+    fn bootstrap(run: &HistoryBuilder, local: bool) -> Op {
         Op::Read(Read {
             from: crate::client::BEGINNING.into(),
             local,
-            session,
+            session: run.history().events.len() as u32,
             before: Some(Content::default()),
             bootstrap: true,
             live: None,
         })
     }
 
-    /// A bootstrap that returned these records, the first of them in a snapshot.
-    fn bootstrapped(numbers: &[u32], from: Option<Snapshot>) -> Ending {
-        Ending::Done(Answer::Read(Seen {
-            snapshot: from,
-            ..seen(numbers)
-        }))
-    }
+    impl HistoryBuilder {
+        fn publishes(&mut self, numbers: &[u32], ending: Ending) -> &mut Self {
+            self.call(Op::Publish(snapshot(numbers)), ending)
+        }
 
-    fn published() -> Ending {
-        Ending::Done(Answer::Published)
-    }
+        /// A bootstrap that returned these records, the first of them in a snapshot.
+        fn bootstraps(&mut self, numbers: &[u32], from: Option<Snapshot>) -> &mut Self {
+            self.call(bootstrap(self, false), returned_with(numbers, |it| it.snapshot = from))
+        }
 
-    fn deleted(count: u64) -> Ending {
-        Ending::Refused(Refusal::Gone {
-            earliest: Some(offset(count)),
-        })
+        /// A local bootstrap that returned the first record, without a snapshot.
+        fn bootstraps_stale(&mut self) -> &mut Self {
+            self.call(bootstrap(self, true), returned_with(&[1], |_| {}))
+        }
     }
 
     /// Records 1, 2 and 3, and a snapshot behind the second.
     fn snapped() -> HistoryBuilder {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .stored(1)
-            .stored(2)
-            .call(publish(&[1, 2]), published())
-            .stored(3);
+        let mut run = new_log();
+        run.stored(1).stored(2).publishes(&[1, 2], PUBLISHED).stored(3);
         run
     }
 
-    fn broken(run: &HistoryBuilder) -> bool {
-        matches!(check(&run.history()), Verdict::Broken { .. })
+    #[test]
+    fn a_published_snapshot_is_returned_and_only_what_it_covers_is_deleted() {
+        let (mut run, snapshot, garbage) = (snapped(), Some(snapshot(&[1, 2])), None);
+        run.bootstraps(&[1, 2, 3], snapshot.clone());
+        run.call(Op::Newest, Ending::Done(Answer::Newest { snapshot, garbage }));
+        run.bootstraps_stale();
+        run.call(bootstrap(&run, false), gone(2)).satisfies(check);
+        run.call(bootstrap(&run, false), gone(3)).violates(check);
     }
 
     #[test]
-    fn a_published_snapshot_is_returned() {
-        let mut run = snapped();
-        let newest = Answer::Newest {
-            snapshot: Some(snapshot(&[1, 2])),
-            garbage: None,
-        };
-        run.call(bootstrap(false), bootstrapped(&[1, 2, 3], Some(snapshot(&[1, 2]))))
-            .call(Op::Newest, Ending::Done(newest))
-            .call(bootstrap_in(2, true), bootstrapped(&[1], None))
-            .call(bootstrap_in(3, false), deleted(2));
-        assert_eq!(check(&run.history()), Verdict::Holds);
-    }
-
-    #[test]
-    fn a_publication_of_unknown_outcome_may_be_returned_or_not() {
-        for found in [None, Some(snapshot(&[1]))] {
-            let mut run = HistoryBuilder::new();
-            run.create()
-                .stored(1)
-                .call(publish(&[1]), Ending::Unknown("deadline".into()));
-            run.call(bootstrap(false), bootstrapped(&[1], found));
-            assert_eq!(check(&run.history()), Verdict::Holds);
+    fn a_publication_of_unknown_outcome_may_be_returned_or_not_and_a_refused_one_not() {
+        for (ending, found, is_valid) in [
+            (unknown(), None, true),
+            (unknown(), Some(snapshot(&[1])), true),
+            (Ending::Refused(Refusal::IfMatch), Some(snapshot(&[1])), false),
+        ] {
+            let mut run = new_log();
+            run.stored(1).publishes(&[1], ending);
+            run.bootstraps(&[1], found).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn a_snapshot_that_was_never_published_is_found() {
-        for wrong in [
-            snapshot(&[1]),
-            snapshot(&[2, 1]),
-            Snapshot {
-                content: records(&[1]),
-                ..snapshot(&[1, 2])
-            },
-        ] {
-            let mut run = snapped();
-            run.call(bootstrap(false), bootstrapped(&[1, 2, 3], Some(wrong)));
-            assert!(broken(&run));
+        let misplaced = Snapshot {
+            offset: offset(2),
+            ..snapshot(&[1])
+        };
+        for wrong in [snapshot(&[1]), snapshot(&[2, 1]), misplaced] {
+            snapped().bootstraps(&[1, 2, 3], Some(wrong)).violates(check);
         }
     }
 
     #[test]
-    fn a_refused_snapshot_is_found() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .stored(1)
-            .call(publish(&[1]), Ending::Refused(Refusal::IfMatch));
-        run.call(bootstrap(false), bootstrapped(&[1], Some(snapshot(&[1]))));
-        assert!(broken(&run));
-    }
-
-    #[test]
     fn a_lost_snapshot_is_found() {
+        snapped().bootstraps(&[1, 2, 3], None).violates(check);
         let mut run = snapped();
-        run.call(bootstrap(false), bootstrapped(&[1, 2, 3], None));
-        assert!(broken(&run));
-        let mut run = snapped();
-        run.call(publish(&[1, 2, 3]), published())
-            .call(bootstrap(false), bootstrapped(&[1, 2, 3], Some(snapshot(&[1, 2]))));
-        assert!(broken(&run));
+        run.publishes(&[1, 2, 3], PUBLISHED);
+        run.bootstraps(&[1, 2, 3], Some(snapshot(&[1, 2]))).violates(check);
         // A recreated stream has none.
-        let mut run = snapped();
-        run.delete().create().call(bootstrap(false), bootstrapped(&[], None));
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        snapped().delete().create().bootstraps(&[], None).satisfies(check);
     }
 
     #[test]
     fn a_snapshot_that_was_returned_once_must_not_disappear() {
-        let mut run = HistoryBuilder::new();
-        run.create()
-            .stored(1)
-            .call(publish(&[1]), Ending::Unknown("deadline".into()))
-            .call(bootstrap(false), bootstrapped(&[1], Some(snapshot(&[1]))))
-            .call(bootstrap_in(2, true), bootstrapped(&[1], None));
-        assert_eq!(check(&run.history()), Verdict::Holds);
-        run.call(bootstrap_in(3, false), bootstrapped(&[1], None));
-        assert!(broken(&run));
-    }
-
-    #[test]
-    fn bytes_deleted_without_a_snapshot_are_found() {
-        let mut run = snapped();
-        run.call(bootstrap(false), deleted(3));
-        assert!(broken(&run));
+        let mut run = new_log();
+        run.stored(1).publishes(&[1], unknown());
+        run.bootstraps(&[1], Some(snapshot(&[1]))).bootstraps_stale();
+        run.satisfies(check).bootstraps(&[1], None).violates(check);
     }
 
     #[test]
     fn a_trim_without_a_snapshot_for_it_is_found() {
-        let trim = |count| Op::Trim { offset: offset(count) };
-        let trimmed = |count| {
-            Ending::Done(Answer::Trimmed {
-                earliest: offset(count),
-            })
-        };
-        for (below, begins, is_invalid) in [(1, 1, false), (2, 2, false), (1, 2, false), (3, 3, true), (2, 1, true)] {
-            let mut run = snapped();
-            run.call(trim(below), trimmed(begins));
-            assert_eq!(broken(&run), is_invalid, "below {below}, from {begins}");
+        for (below, begins, is_valid) in [(1, 1, true), (2, 2, true), (1, 2, true), (3, 3, false), (2, 1, false)] {
+            let (trim, earliest) = (Op::Trim { offset: offset(below) }, offset(begins));
+            let trimmed = Ending::Done(Answer::Trimmed { earliest });
+            snapped().call(trim, trimmed).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn a_gap_behind_a_snapshot_is_found_by_the_property_of_logs() {
         let mut run = snapped();
-        run.call(bootstrap(false), bootstrapped(&[1, 2, 3], Some(snapshot(&[1, 2]))))
-            .call(bootstrap_in(2, false), bootstrapped(&[1, 3], Some(snapshot(&[1, 2]))));
-        let verdict = (crate::checker::log_order::PROPERTY.judge)(&run.history());
-        assert!(matches!(verdict, Verdict::Broken { .. }));
+        run.bootstraps(&[1, 2, 3], Some(snapshot(&[1, 2])));
+        run.bootstraps(&[1, 3], Some(snapshot(&[1, 2])));
+        run.violates(crate::checker::log_order::PROPERTY.judge);
     }
 }

@@ -14,7 +14,7 @@
 use crate::context::Context;
 use crate::exemption::Exemption;
 use crate::history::{Answer, Ending, Event, History, Op, Refusal, StreamHistory};
-use crate::single_client::{Clocks, Moment, max_idle_ms};
+use crate::single_client::{Moment, max_idle_ms};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -32,9 +32,6 @@ const LOCAL_RENEWAL_NS: u64 = 5_000 * MS;
 
 /// A live read renews the TTL at intervals: the last time at most this long before its end, for a TTL of a few seconds.
 const RENEWED_NS: u64 = 1_000 * MS;
-
-/// Clock readings are rounded to the millisecond.
-const ROUNDED_MS: i64 = 2;
 
 /// For this long after the beginning of the recovery phase a live read may not renew the TTL.
 const GRACE_NS: u64 = 1_000 * MS;
@@ -57,7 +54,7 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
         let ttl_ms = u64::from(ttl_s) * 1000;
         for event in &events {
             let violation = match history.clock_error_ms {
-                None if event.shows_absence() => too_early_by_clocks(history, &events, event, ttl_ms as i64),
+                None if event.shows_absence() => too_early_by_clocks(history, &events, event, ttl_ms),
                 Some(error_ms) if event.shows_absence() => {
                     let least_ns = ttl_ms.saturating_sub(2 * error_ms) * MS;
                     too_early(&events, event, least_ns, can_renew)
@@ -92,23 +89,13 @@ fn too_early_by_clocks<'a>(
     history: &History,
     events: &[&'a Event],
     absent: &Event,
-    ttl_ms: i64,
+    ttl_ms: u64,
 ) -> Option<Violation<'a>> {
-    let (_, latest_ms) = history.shown_ms(0..=absent.returned?.ns)?;
-    let is_unexpired = |used: &&&Event| {
-        let stamped = used
-            .returned
-            .and_then(|returned| history.shown_ms(used.invoked.ns..=returned.ns));
-        stamped.is_some_and(|(earliest_ms, _)| latest_ms + ROUNDED_MS < earliest_ms + ttl_ms)
-    };
-    let used = events
-        .iter()
-        .filter(|used| is_use(used) && used.precedes(absent))
-        .find(is_unexpired)?;
-    Some((
-        *used,
-        "found the stream expired before any clock had advanced by the TTL since",
-    ))
+    let absent_ns = absent.returned?.ns;
+    let mut uses = events.iter().filter(|used| is_use(used) && used.precedes(absent));
+    let used = uses.find(|used| !history.may_have_passed(Moment::of(used, history).span, absent_ns, ttl_ms))?;
+    let what = "found the stream expired before any clock had advanced by the TTL since";
+    Some((*used, what))
 }
 
 /// The last use before a call that found no stream, if that was less than the TTL ago.
@@ -183,191 +170,109 @@ fn may_be_use(event: &Event) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, append};
-    use crate::history::{Create, Track};
+    use crate::checker::history_builder::{HistoryBuilder, read_behind, returned_with};
+    use crate::history::{Live, Track};
 
-    /// A stream with a TTL of two seconds, and clocks with an error of at most 100 ms. Each call takes 1 ms.
-    fn run() -> HistoryBuilder {
+    impl HistoryBuilder {
+        /// Creates a stream with a TTL of two seconds.
+        fn create_mortal(&mut self) -> &mut Self {
+            self.create_with(|it| it.ttl_s = Some(2))
+        }
+    }
+
+    /// Such a stream of this age, and clocks with an error of at most 100 ms. Each call takes 1 ms.
+    fn aged(ms: u64) -> HistoryBuilder {
         let mut run = HistoryBuilder::new();
-        run.clock_error(100);
-        create(&mut run);
+        run.clock_error(100).create_mortal().pass(ms);
         run
-    }
-
-    fn create(run: &mut HistoryBuilder) -> &mut HistoryBuilder {
-        let create = Create {
-            ttl_s: Some(2),
-            ..Create::default()
-        };
-        let answer = Answer::Created {
-            new: true,
-            next: None,
-            etag: None,
-        };
-        run.call(Op::Create(create), Ending::Done(answer))
-    }
-
-    fn finds_none(run: &mut HistoryBuilder) -> &mut HistoryBuilder {
-        run.call(Op::Head, Ending::Refused(Refusal::NotFound))
-    }
-
-    fn finds_one(run: &mut HistoryBuilder) -> &mut HistoryBuilder {
-        let answer = Answer::Head {
-            next: String::new(),
-            closed: false,
-            content_type: String::new(),
-            etag: None,
-        };
-        run.call(Op::Head, Ending::Done(answer))
-    }
-
-    fn broken(run: &HistoryBuilder) -> bool {
-        matches!(check(&run.history()), Verdict::Broken { .. })
     }
 
     #[test]
     fn a_stream_that_expires_after_its_last_use_is_valid() {
-        let mut run = run();
-        run.pass(1_500).stored(1).pass(1_500).reads(&[1]).pass(1_850);
-        finds_none(&mut run);
-        create(&mut run);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        let mut run = aged(1_500);
+        run.stored(1).pass(1_500).reads(&[1]).pass(1_850);
+        run.finds_none().create_mortal().satisfies(check);
     }
 
     #[test]
     fn an_early_expiry_is_found() {
-        for case in 0..4 {
-            let mut run = run();
-            run.pass(1_500);
-            match case {
-                0 => drop(run.stored(1)),
-                1 => drop(run.reads(&[])),
-                2 => drop(run.reads_locally(&[])),
-                _ => drop(finds_one(&mut run)),
-            }
-            run.pass(1_500);
-            finds_none(&mut run);
-            assert_eq!(broken(&run), case < 2, "a HEAD is no use, and a local read may be none");
+        // A local read may be no use, and a HEAD is none.
+        for (run, is_valid) in [
+            (aged(1_500).stored(1), false),
+            (aged(1_500).reads(&[]), false),
+            (aged(1_500).reads_locally(&[]), true),
+            (aged(1_500).finds(0, false), true),
+        ] {
+            run.pass(1_500).finds_none().satisfies_if(check, is_valid);
         }
-    }
-
-    #[test]
-    fn a_new_stream_in_place_of_an_unexpired_one_is_found() {
-        let mut run = run();
-        run.pass(1_000);
-        create(&mut run);
-        assert!(broken(&run));
+        // A new stream is in its place.
+        aged(1_000).create_mortal().violates(check);
     }
 
     #[test]
     fn an_unused_stream_that_does_not_expire_is_found() {
-        let mut run = run();
-        finds_one(run.pass(2_300));
-        assert!(!broken(&run));
-        finds_one(run.pass(200));
-        assert!(broken(&run));
+        let mut run = aged(2_300);
+        run.finds(0, false).satisfies(check);
+        run.pass(200).finds(0, false).violates(check);
     }
 
     /// Seed 8088 of `swarm` failed because of that.
     #[test]
     fn a_local_read_may_renew_the_ttl_after_its_response() {
-        let mut run = run();
-        run.pass(1_500).reads_locally(&[]);
-        finds_one(run.pass(2_600));
-        assert!(!broken(&run));
-        finds_one(run.pass(LOCAL_RENEWAL_NS / MS));
-        assert!(broken(&run));
+        let mut run = aged(1_500);
+        run.reads_locally(&[]).pass(2_600).finds(0, false).satisfies(check);
+        run.pass(LOCAL_RENEWAL_NS / MS).finds(0, false).violates(check);
     }
 
     #[test]
     fn a_use_of_unknown_outcome_may_have_renewed_the_ttl_or_not() {
-        let mut run = run();
-        run.pass(1_500)
-            .call(Op::Append(append(1)), Ending::Unknown("deadline".into()));
-        run.pass(1_500);
-        finds_one(&mut run);
-        finds_none(&mut run);
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        let mut run = aged(1_500);
+        run.unknown(1).pass(1_500).finds(0, false).finds_none().satisfies(check);
     }
 
     #[test]
     fn in_the_recovery_phase_a_live_read_is_a_use() {
-        use crate::history::{Live, Read, Seen};
-        for (heard_ms, early) in [(1_200, false), (4_100, true)] {
-            let mut run = run();
+        for (heard_ms, is_valid) in [(1_200, true), (4_100, false)] {
+            let mut run = aged(0);
             run.begin_recovery().stored(1).pass(1_100);
-            let read = Read {
-                from: crate::client::BEGINNING.into(),
-                session: 1,
-                live: Some(Live::Sse),
-                ..Read::default()
-            };
-            let read = run.begin(Op::Read(read));
-            let seen = Seen {
-                heard_ns: Some(heard_ms * MS),
-                ..Seen::default()
-            };
-            run.pass(3_000).end(read, Ending::Done(Answer::Read(seen)));
-            finds_none(&mut run);
-            assert_eq!(broken(&run), early, "last event after {heard_ms} ms");
+            let read = run.begin(read_behind(0, Some(Live::Sse)));
+            let ending = returned_with(&[], |it| it.heard_ns = Some(heard_ms * MS));
+            run.pass(3_000).end(read, ending);
+            run.finds_none().satisfies_if(check, is_valid);
         }
     }
 
-    /// One clock is right. Another one is an hour ahead from the third second to the fifth, and then three seconds.
-    fn wrong_clocks() -> HistoryBuilder {
-        let (wrong, hour_ms) = (|ms: u64, off_ms| (ms * MS, off_ms), 3_600_000);
+    /// A stream that is created at this time. One clock is right. Another one is an hour ahead from the third second to
+    /// the fifth, and then three seconds.
+    fn with_wrong_clocks(created_ms: u64) -> HistoryBuilder {
+        let jumps = [(3_000, 0), (3_000, 3_600_000), (5_000, 3_600_000), (5_000, 3_000)];
+        let wrong = Track(jumps.map(|(at_ms, off_ms)| (at_ms * MS, off_ms)).into());
         let mut run = HistoryBuilder::new();
-        run.clocks(vec![
-            Track(vec![wrong(0, 0)]),
-            Track(vec![
-                wrong(3_000, 0),
-                wrong(3_000, hour_ms),
-                wrong(5_000, hour_ms),
-                wrong(5_000, 3_000),
-            ]),
-        ]);
+        run.clocks(vec![Track(vec![(0, 0)]), wrong]);
+        run.pass(created_ms).create_mortal();
         run
     }
 
     #[test]
     fn with_wrong_clocks_no_stream_expires_before_one_has_shown_its_ttl() {
-        for (passes, early) in [(500, true), (1_900, true), (2_100, false)] {
-            let mut run = wrong_clocks();
-            create(&mut run).pass(passes);
-            finds_none(&mut run);
-            assert_eq!(
-                broken(&run),
-                early,
-                "{passes} ms after its creation, by the right clock"
-            );
-        }
-        let mut ahead = wrong_clocks();
-        create(&mut ahead).pass(1_900);
-        ahead.stored(1).pass(1_500);
-        finds_none(&mut ahead);
-        assert!(!broken(&ahead), "by one clock an hour has passed");
-        let mut later = wrong_clocks();
-        later.pass(6_000);
-        finds_none(create(&mut later).pass(100));
-        assert!(
-            !broken(&later),
-            "it may be created by one clock, and expire by the other"
-        );
+        with_wrong_clocks(0).pass(500).finds_none().violates(check);
+        with_wrong_clocks(0).pass(1_900).finds_none().violates(check);
+        with_wrong_clocks(0).pass(2_100).finds_none().satisfies(check);
+        // By one clock an hour has passed.
+        let mut run = with_wrong_clocks(0);
+        run.pass(1_900).stored(1).pass(1_500).finds_none().satisfies(check);
+        // It may be created by one clock, and expire by the other.
+        with_wrong_clocks(6_000).pass(100).finds_none().satisfies(check);
     }
 
     #[test]
     fn with_wrong_clocks_a_stream_expires_once_all_have_passed_its_ttl() {
-        for (passes, late) in [(2_000, false), (2_300, true)] {
-            let mut run = wrong_clocks();
-            finds_one(create(&mut run).pass(passes));
-            assert_eq!(broken(&run), late, "{passes}");
-        }
+        with_wrong_clocks(0).pass(2_000).finds(0, false).satisfies(check);
+        with_wrong_clocks(0).pass(2_300).finds(0, false).violates(check);
     }
 
     #[test]
     fn with_unknown_clocks_no_expiry_is_too_early() {
-        let mut run = HistoryBuilder::new();
-        finds_none(create(&mut run));
-        assert_eq!(check(&run.history()), Verdict::Holds);
+        HistoryBuilder::new().create_mortal().finds_none().satisfies(check);
     }
 }

@@ -183,105 +183,58 @@ pub(crate) fn error_code(body: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::checker::history_builder::{append, appended, closing, producing, unavailable};
     use crate::history::Append;
-    use crate::record::Tag;
 
-    fn answer(status: u16, headers: &[(&str, &str)], body: &'static str) -> Response<Bytes> {
+    fn outcome_of(append: Append, status: u16, headers: &[(&str, &str)], code: &str) -> Ending {
         let mut response = Response::builder().status(status);
         for (name, value) in headers {
             response = response.header(*name, *value);
         }
-        response.body(Bytes::from(body)).unwrap()
-    }
-
-    fn producing(body: bool) -> Op {
-        let producer = Some(crate::history::Producer {
-            id: "p".into(),
-            epoch: 0,
-            seq: 3,
-        });
-        let tag = body.then_some(Tag { client: 1, number: 1 });
-        Op::Append(Append {
-            tag,
-            producer,
-            close: !body,
-            ..Append::default()
-        })
+        let body = (!code.is_empty()).then(|| format!(r#"{{"error":{{"code":"{code}"}}}}"#));
+        let response = response.body(body.unwrap_or_default().into()).unwrap();
+        outcome(&Op::Append(append), &response)
     }
 
     #[test]
-    fn the_outcome_after_a_server_error_is_unknown() {
-        let append = Op::Append(Append::default());
-        for (status, body) in [
-            (500, ""),
-            (502, ""),
-            (504, r#"{"error":{"code":"outcome_unknown"}}"#),
-            (503, r#"{"error":{"code":"outcome_unknown"}}"#),
-            (503, ""),
-        ] {
-            assert!(
-                matches!(outcome(&append, &answer(status, &[], body)), Ending::Unknown(_)),
-                "{status}"
-            );
+    fn the_outcome_after_a_server_error_is_unknown_unless_it_has_no_leader_or_backpressure() {
+        const UNKNOWN: &str = "outcome_unknown";
+        for (status, code) in [(500, ""), (502, ""), (504, UNKNOWN), (503, UNKNOWN), (503, "")] {
+            let ending = outcome_of(append(1), status, &[], code);
+            assert!(matches!(ending, Ending::Unknown(_)), "{status}");
         }
-    }
-
-    #[test]
-    fn without_a_leader_and_under_backpressure_a_call_is_refused() {
-        for body in [
-            r#"{"error":{"code":"no_leader"}}"#,
-            r#"{"error":{"code":"backpressure"}}"#,
-        ] {
-            let ending = outcome(&Op::Delete, &answer(503, &[], body));
-            assert!(matches!(ending, Ending::Refused(Refusal::Unavailable { .. })), "{body}");
+        for code in ["no_leader", "backpressure"] {
+            assert_eq!(outcome_of(append(1), 503, &[], code), unavailable(code));
         }
     }
 
     #[test]
     fn an_answer_to_a_producer_says_whether_the_append_was_stored_before() {
-        let stored = |op: &Op, response| match outcome(op, &response) {
-            Ending::Done(Answer::Appended { stored, .. }) => stored,
-            other => panic!("{other:?}"),
-        };
-        assert_eq!(stored(&producing(true), answer(200, &[], "")), Stored::Now);
-        assert_eq!(
-            stored(&producing(true), answer(204, &[("Producer-Seq", "7")], "")),
-            Stored::Before(7)
-        );
-        assert_eq!(stored(&producing(false), answer(204, &[], "")), Stored::NowOrBefore);
-        assert_eq!(
-            stored(&Op::Append(Append::default()), answer(204, &[], "")),
-            Stored::Now
-        );
+        let producer = producing(1, 0, 3).producer;
+        for (append, status, headers, expected) in [
+            (producing(1, 0, 3), 200, &[][..], Stored::Now),
+            (producing(1, 0, 3), 204, &[("Producer-Seq", "7")], Stored::Before(7)),
+            (Append { producer, ..closing() }, 204, &[], Stored::NowOrBefore),
+            (Append::default(), 204, &[], Stored::Now),
+        ] {
+            assert_eq!(outcome_of(append, status, headers, ""), appended(expected, None));
+        }
     }
 
     #[test]
     fn refusals_are_distinguished_by_their_headers() {
-        let append = producing(true);
-        let closed = answer(409, &[("Stream-Closed", "true"), ("Stream-Next-Offset", "9")], "");
-        assert_eq!(
-            outcome(&append, &closed),
-            Ending::Refused(Refusal::Closed { next: Some("9".into()) })
-        );
-        let gap = answer(
-            409,
-            &[("Producer-Expected-Seq", "2"), ("Producer-Received-Seq", "3")],
-            "",
-        );
-        assert_eq!(
-            outcome(&append, &gap),
-            Ending::Refused(Refusal::Gap {
-                expected: 2,
-                received: 3
-            })
-        );
-        let fenced = answer(403, &[("Producer-Epoch", "4")], "");
-        assert_eq!(outcome(&append, &fenced), Ending::Refused(Refusal::Fenced { epoch: 4 }));
-        let seq = answer(409, &[], r#"{"error":{"code":"stream_seq_conflict"}}"#);
-        assert_eq!(outcome(&append, &seq), Ending::Refused(Refusal::StreamSeq));
-        assert_eq!(
-            outcome(&append, &answer(412, &[], "")),
-            Ending::Refused(Refusal::IfMatch)
-        );
+        let closed = [("Stream-Closed", "true"), ("Stream-Next-Offset", "9")];
+        let gap = [("Producer-Expected-Seq", "2"), ("Producer-Received-Seq", "3")];
+        let (expected, received) = (2, 3);
+        for (status, headers, code, refusal) in [
+            (409, &closed[..], "", Refusal::Closed { next: Some("9".into()) }),
+            (409, &gap, "", Refusal::Gap { expected, received }),
+            (403, &[("Producer-Epoch", "4")], "", Refusal::Fenced { epoch: 4 }),
+            (409, &[], "stream_seq_conflict", Refusal::StreamSeq),
+            (412, &[], "", Refusal::IfMatch),
+        ] {
+            let ending = outcome_of(producing(1, 0, 3), status, headers, code);
+            assert_eq!(ending, Ending::Refused(refusal));
+        }
     }
 }

@@ -118,31 +118,13 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{Content, Tag};
+    use crate::checker::history_builder::{HistoryBuilder, unknown};
 
     #[test]
     fn a_history_reads_back_from_its_lines() {
-        let recorder = Recorder::new(true);
-        let stream: Arc<str> = "log-0".into();
-        let tag = Some(Tag { client: 1, number: 2 });
-        let append = Append {
-            tag,
-            len: 64,
-            content_type: "text/plain".into(),
-            ..Append::default()
-        };
-        let first = recorder.invoke(1, 0, &stream, Op::Append(append), 10);
-        let read = Read {
-            from: "-1".into(),
-            session: 1,
-            before: Some(Content::default()),
-            ..Read::default()
-        };
-        let second = recorder.invoke(2, 1, &stream, Op::Read(read), 11);
-        recorder.end(second, Ending::Done(Answer::Read(Seen::default())), 12);
-        recorder.begin_recovery();
-        recorder.end(first, Ending::Unknown("deadline".into()), 13);
-        let history = recorder.history();
+        let mut run = HistoryBuilder::new();
+        let append = run.begin_append(2);
+        let history = run.reads(&[]).begin_recovery().end(append, unknown()).history();
         assert_eq!(History::from_json_lines(&history.to_json_lines()).unwrap(), history);
         assert_eq!(history.events[0].returned.map(|at| at.order), Some(5));
     }

@@ -190,34 +190,18 @@ pub(super) fn names(events: &[Event]) -> Vec<Arc<str>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Append, Producer, Refusal};
-    use crate::record::Tag;
+    use crate::checker::history_builder::{appended, producing};
+    use crate::history::Refusal;
 
     #[test]
     fn a_record_that_only_one_call_can_have_stored_is_credited_to_it() {
         let recorder = Recorder::new(true);
-        let append = Append {
-            tag: Some(Tag { client: 1, number: 2 }),
-            producer: Some(Producer {
-                id: "p".into(),
-                epoch: 0,
-                seq: 0,
-            }),
-            ..Append::default()
-        };
-        let begin = |ns| recorder.invoke(1, 0, &"log-0".into(), Op::Append(append.clone()), ns);
-        let answered = |stored, next: Option<&str>| {
-            Ending::Done(Answer::Appended {
-                stored,
-                next: next.map(Into::into),
-                etag: None,
-            })
-        };
-        let repeat = answered(Stored::Before(0), Some("64"));
+        let begin = |ns| recorder.invoke(1, 0, &"log-0".into(), Op::Append(producing(2, 0, 0)), ns);
+        let repeat = appended(Stored::Before(0), Some("64".into()));
         let refused = begin(0);
         recorder.end(refused, Ending::Refused(Refusal::NotSent), 1);
         let first = begin(1);
-        assert_eq!(recorder.credited(first, repeat.clone()), answered(Stored::Now, None));
+        assert_eq!(recorder.credited(first, repeat.clone()), appended(Stored::Now, None));
         recorder.end(first, Ending::Unknown("no answer".into()), 2);
         let second = begin(3);
         assert_eq!(recorder.credited(second, repeat.clone()), repeat);

@@ -102,28 +102,17 @@ fn bucket_policy<'a>(mut events: impl Iterator<Item = &'a Event>) -> Option<Poli
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Create, Ending, Recorder, Refusal};
+    use crate::checker::history_builder::{HistoryBuilder, MISSING, unknown};
+    use crate::history::Create;
 
     #[test]
     fn a_stream_has_its_own_policy_or_that_of_its_bucket() {
-        let recorder = Recorder::new(true);
-        let call = |stream: &str, op: Op| {
-            let id = recorder.invoke(1, 0, &stream.into(), op, 1);
-            recorder.end(id, Ending::Unknown("lost".into()), 2);
-        };
         let (young, few) = ((Some(60), None), (None, Some(100)));
         let policy = |(age_s, bytes)| Policy { age_s, bytes };
-        let create = |keeps| {
-            Op::Create(Create {
-                keeps,
-                ..Create::default()
-            })
-        };
-        call("b", Op::Bucket(BucketOp::MakeKeeping(policy(young))));
-        call("b/own", create(Some(policy(few))));
-        call("b/plain", create(None));
-        call("plain", create(None));
-        let history = recorder.history();
+        let (mut run, make) = (HistoryBuilder::new(), BucketOp::MakeKeeping(policy(young)));
+        run.on("b").call(Op::Bucket(make), unknown());
+        run.on("b/own").create_with(|it| it.keeps = Some(policy(few)));
+        let history = run.on("b/plain").create().on("plain").create().history();
         let both = Some(policy((Some(60), Some(100))));
         for (stream, expected) in [("b/own", both), ("b/plain", Some(policy(young))), ("plain", None)] {
             assert_eq!(history.stream(stream).policy, expected, "{stream}");
@@ -135,13 +124,7 @@ mod tests {
 
     #[test]
     fn a_stream_lives_once_unless_it_may_have_been_deleted_or_expired() {
-        let lives_once = |op: Op, ending: Ending| {
-            let recorder = Recorder::new(true);
-            let id = recorder.invoke(1, 0, &"s".into(), op, 1);
-            recorder.end(id, ending, 2);
-            recorder.history().stream("s").lives_once
-        };
-        let unknown = || Ending::Unknown("lost".into());
+        let lives_once = |op, ending| HistoryBuilder::new().call(op, ending).history().by_stream()[0].lives_once;
         let expiring = |ttl_s, expires_ms| {
             Op::Create(Create {
                 ttl_s,
@@ -149,7 +132,7 @@ mod tests {
                 ..Create::default()
             })
         };
-        assert!(lives_once(Op::Delete, Ending::Refused(Refusal::NotFound)));
+        assert!(lives_once(Op::Delete, MISSING));
         assert!(!lives_once(Op::Delete, unknown()));
         assert!(lives_once(expiring(None, None), unknown()));
         assert!(!lives_once(expiring(Some(3), None), unknown()));

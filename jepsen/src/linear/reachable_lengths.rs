@@ -71,34 +71,24 @@ impl ReachableLengths {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, append};
-    use crate::history::{Answer, Append, Create, Ending, Op};
+    use crate::checker::history_builder::{append, head, new_log, unknown};
+    use crate::history::{Append, Create, Op};
     use crate::model::Effect;
-    use crate::record::Format;
 
     /// An empty stream, appends of these lengths without an answer, and a HEAD that reports `bytes`.
     fn reaches(lens: &[u32], bytes: u64, deletes: bool) -> bool {
-        let mut run = HistoryBuilder::new();
-        let lost = || Ending::Unknown("lost".into());
-        run.create();
+        let mut run = new_log();
         for len in lens {
-            run.call(Op::Append(Append { len: *len, ..append(9) }), lost());
+            run.call(Op::Append(Append { len: *len, ..append(9) }), unknown());
         }
         if deletes {
             let create = Create {
                 len: 1000,
                 ..Create::default()
             };
-            run.call(Op::Delete, lost()).call(Op::Create(create), lost());
+            run.call(Op::Delete, unknown()).call(Op::Create(create), unknown());
         }
-        let head = Answer::Head {
-            next: format!("{bytes:020}"),
-            closed: false,
-            content_type: Format::Bytes.content_type().into(),
-            etag: None,
-        };
-        run.call(Op::Head, Ending::Done(head));
-        let history = run.history();
+        let history = run.call(Op::Head, head(format!("{bytes:020}"), false)).history();
         let calls = Calls::of(&history.by_stream()[0], true);
         let [create, between @ .., due] = &calls.calls[..] else {
             panic!("there are at least two");

@@ -100,57 +100,30 @@ impl ReadEvidence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, append};
-    use crate::history::{Ending, Op};
+    use crate::checker::history_builder::{HistoryBuilder, closing, new_log, unknown};
 
-    /// The beginnings of the calls of unknown outcome, after narrowing.
-    fn begins(run: &HistoryBuilder) -> Vec<u64> {
+    /// Asserts that after narrowing the only call of unknown outcome begins with this event.
+    #[track_caller]
+    fn assert_begins_with(event: usize, run: &HistoryBuilder) {
         let history = run.history();
         let part = history.by_stream().pop().expect("one stream");
         let mut calls = Calls::of(&part, true);
         ReadEvidence::of(&part).narrow(&mut calls);
         assert!(calls.calls.is_sorted_by_key(|call| call.invoked));
-        calls
-            .calls
-            .iter()
-            .filter(|call| call.unknown())
-            .map(|call| call.invoked)
-            .collect()
-    }
-
-    fn invoked(run: &HistoryBuilder, event: usize) -> u64 {
-        run.history().events[event].invoked.order
+        let unknown = calls.calls.iter().filter(|call| call.unknown());
+        let begins: Vec<u64> = unknown.map(|call| call.invoked).collect();
+        assert_eq!(begins, [history.events[event].invoked.order]);
     }
 
     #[test]
-    fn a_write_missing_from_whole_reads_took_effect_after_the_last_of_them() {
-        let mut run = HistoryBuilder::new();
-        run.create().unknown(1).reads(&[]).stored(2).reads(&[2]);
-        assert_eq!(begins(&run), [invoked(&run, 4)]);
-    }
-
-    #[test]
-    fn a_write_that_was_read_took_effect_after_the_last_whole_read_without_it() {
-        let mut run = HistoryBuilder::new();
-        run.create().unknown(1).reads(&[]).stored(2).reads(&[2, 1]);
-        assert_eq!(begins(&run), [invoked(&run, 2)]);
-    }
-
-    #[test]
-    fn a_close_took_effect_after_the_last_whole_read_of_the_open_stream() {
-        let mut run = HistoryBuilder::new();
-        let mut close = append(1);
-        (close.tag, close.close) = (None, true);
-        run.create()
-            .call(Op::Append(close), Ending::Unknown("lost".into()))
-            .reads(&[]);
-        assert_eq!(begins(&run), [invoked(&run, 2)]);
+    fn a_write_or_a_close_took_effect_after_the_last_whole_read_without_it() {
+        assert_begins_with(4, new_log().unknown(1).reads(&[]).stored(2).reads(&[2]));
+        assert_begins_with(2, new_log().unknown(1).reads(&[]).stored(2).reads(&[2, 1]));
+        assert_begins_with(2, new_log().appends(closing(), unknown()).reads(&[]));
     }
 
     #[test]
     fn reads_of_a_recreated_stream_are_no_evidence() {
-        let mut run = HistoryBuilder::new();
-        run.create().unknown(1).reads(&[]).delete();
-        assert_eq!(begins(&run), [invoked(&run, 1)]);
+        assert_begins_with(1, new_log().unknown(1).reads(&[]).delete());
     }
 }

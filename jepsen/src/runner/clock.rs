@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
+use super::command::run;
 use super::fault::Unsupported;
-use super::network::succeeded;
 
 /// Where packages install the library, for programs with threads.
 const LIBRARIES: [&str; 4] = [
@@ -33,11 +33,7 @@ pub(super) async fn library(in_namespaces: bool) -> io::Result<Result<&'static P
         return Ok(Err(Unsupported::NoNamespaces));
     }
     // A process that is killed leaves files of the library there.
-    let mounted = Command::new("mount")
-        .args(["-t", "tmpfs", "none", "/dev/shm"])
-        .output()
-        .await?;
-    succeeded("mount", &mounted)?;
+    run(Command::new("mount").args(["-t", "tmpfs", "none", "/dev/shm"])).await?;
     Ok(Ok(library))
 }
 

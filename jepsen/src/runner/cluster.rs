@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::Request;
+use jepsen::history::node_name;
 use jepsen::transport::{Transport, TransportError};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -19,7 +20,7 @@ use super::fault::{Fault, Unsupported};
 use super::http::Http;
 use super::layout::{Layout, VOTERS, ZONES, zone_name};
 use super::network::Network;
-use super::node::{Node, name};
+use super::node::Node;
 use super::options::Options;
 use super::record::Record;
 
@@ -171,7 +172,7 @@ impl Cluster {
     pub(super) fn fault_begins(&self, what: String, nodes: &[usize]) -> usize {
         let at_ns = self.now_ns();
         println!("{:>7.1} s  {what}", at_ns as f64 / 1e9);
-        let lanes = nodes.iter().map(|node| name(*node)).collect();
+        let lanes = nodes.iter().map(|node| node_name(*node)).collect();
         self.record.borrow_mut().injected(what, lanes, at_ns)
     }
 

@@ -21,7 +21,6 @@ use super::nemesis::{Nemesis, OLD_DISK_IS_REFUSED, ZONE_LOSS_TOLERANCE};
 use super::options::Options;
 use super::outcome::{Outcome, described};
 use super::placement::{MOVE_ACTIVITY, PLACEMENT_CONVERGENCE, Placement};
-use super::prefixed::Prefixed;
 use super::receiver::Receiver;
 use super::record::Record;
 
@@ -190,13 +189,11 @@ async fn recover(clients: &Clients) {
 /// # Errors
 /// If the test can't run.
 pub(super) async fn running_cluster(options: &Options, seed: u64, folder: &Path) -> io::Result<bool> {
-    let transport: Arc<dyn Transport> = Arc::new(Http::to(options.url.clone()));
+    let mut http = Http::to(options.url.clone());
     // Another run with the same seed needs other names.
-    let prefix = format!("jepsen-{:x}-", transport.epoch_ms().unwrap_or_default());
-    let transport: Arc<dyn Transport> = Arc::new(Prefixed {
-        transport,
-        prefix: prefix.clone(),
-    });
+    let prefix = format!("jepsen-{:x}-", http.epoch_ms().unwrap_or_default());
+    http.prefix.clone_from(&prefix);
+    let transport: Arc<dyn Transport> = Arc::new(http);
     let minutes = options.minutes.as_secs_f64() / 60.0;
     println!(
         "{}, {minutes} minutes, seed {seed}, streams {prefix}*",

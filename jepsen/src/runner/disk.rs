@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,7 +10,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tokio::process::Command;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::network::succeeded;
+use super::command::run;
 
 /// The size of a file system. Only what is written takes room.
 const SIZE_BYTES: u64 = 2 << 30;
@@ -47,19 +47,9 @@ impl Disk {
     pub(super) async fn mount(&self) -> io::Result<()> {
         let image = self.folder.join("disk.ext4");
         File::create(&image)?.set_len(SIZE_BYTES)?;
-        let made = Command::new("mkfs.ext4")
-            .args(["-q", "-m", "0"])
-            .arg(&image)
-            .output()
-            .await;
-        succeeded("mkfs.ext4", &made.map_err(|error| named("mkfs.ext4", &error))?)?;
-        let mounted = Command::new("mount")
-            .args(["-o", "loop"])
-            .arg(&image)
-            .arg(self.path("disk"))
-            .output()
-            .await;
-        succeeded("mount", &mounted?)
+        run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image)).await?;
+        let disk = self.path("disk");
+        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(disk)).await
     }
 
     /// The data directory.
@@ -127,13 +117,7 @@ impl Disk {
     /// # Errors
     /// If the copy fails.
     pub(super) async fn copy(&self) -> io::Result<()> {
-        let copied = Command::new("cp")
-            .arg("-a")
-            .arg(self.data())
-            .arg(self.path("older"))
-            .output()
-            .await?;
-        succeeded("cp", &copied)
+        run(Command::new("cp").arg("-a").args([self.data(), self.path("older")])).await
     }
 
     /// Puts the copy in the place of the data directory.
@@ -142,13 +126,7 @@ impl Disk {
     /// If that fails.
     pub(super) async fn set_back(&self) -> io::Result<()> {
         fs::rename(self.data(), self.path("disk/newest"))?;
-        let copied = Command::new("cp")
-            .arg("-a")
-            .arg(self.path("older"))
-            .arg(self.data())
-            .output()
-            .await?;
-        succeeded("cp", &copied)
+        run(Command::new("cp").arg("-a").args([self.path("older"), self.data()])).await
     }
 
     /// Deletes the copy, and puts the newest data directory back.
@@ -174,9 +152,4 @@ impl Writer {
             ended => ended,
         }
     }
-}
-
-/// An error with the name of the program that it concerns.
-pub(super) fn named(name: impl AsRef<Path>, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("{}: {error}", name.as_ref().display()))
 }

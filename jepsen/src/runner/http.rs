@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use http::{Request, Response, Uri};
+use http::{HeaderValue, Request, Response, Uri};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
@@ -12,11 +12,15 @@ use hyper_util::rt::TokioExecutor;
 use jepsen::transport::{Fut, Piece, Pieces, Transport, TransportError};
 use tokio::time::{sleep, timeout};
 
+const STREAMS: &str = "/v1/stream/";
+
 /// HTTP connections to the nodes of one server.
 pub(crate) struct Http {
     client: Client<HttpConnector, Full<Bytes>>,
     /// `http://HOST:PORT` of each.
     nodes: Vec<String>,
+    /// It is put before the names of streams, for a server that has other streams, too.
+    pub(crate) prefix: String,
     begun: Instant,
     epoch_ms: u64,
 }
@@ -27,6 +31,7 @@ impl Http {
         Self {
             client: Client::builder(TokioExecutor::new()).build_http(),
             nodes,
+            prefix: String::new(),
             begun: Instant::now(),
             epoch_ms: epoch.as_millis() as u64,
         }
@@ -34,7 +39,15 @@ impl Http {
 
     async fn send(&self, node: usize, mut request: Request<Bytes>) -> Result<Response<Incoming>, TransportError> {
         let refused = |why: String| TransportError { sent: false, why };
-        let uri = format!("{}{}", self.nodes[node].trim_end_matches('/'), request.uri());
+        let prefixed = |path: &str| Some(format!("{STREAMS}{}{}", self.prefix, path.strip_prefix(STREAMS)?));
+        if let Some(source) = request.headers_mut().get_mut("Stream-Forked-From")
+            && let Some(Ok(renamed)) = source.to_str().ok().and_then(prefixed).map(HeaderValue::try_from)
+        {
+            *source = renamed;
+        }
+        let path = request.uri().to_string();
+        let path = prefixed(&path).unwrap_or(path);
+        let uri = format!("{}{path}", self.nodes[node].trim_end_matches('/'));
         *request.uri_mut() = uri.parse::<Uri>().map_err(|error| refused(error.to_string()))?;
         // Only a request without a connection has certainly not been sent.
         self.client

@@ -13,8 +13,7 @@ use rustix::process::{Pid, Signal, kill_current_process_group, kill_process_grou
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::disk::named;
-use super::network::succeeded;
+use super::command::run;
 
 /// Without `--kill-child`, the child would outlive `unshare`.
 const NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -26,12 +25,8 @@ async fn namespaces() -> io::Result<Vec<&'static str>> {
     if !rustix::process::geteuid().is_root() {
         unshare.push("--map-root-user");
     }
-    let tried = Command::new(unshare[0])
-        .args(&unshare[1..])
-        .args(["ip", "link", "set", "lo", "up"])
-        .output()
-        .await;
-    succeeded("unshare", &tried.map_err(|error| named("unshare", &error))?)?;
+    let trial = ["ip", "link", "set", "lo", "up"];
+    run(Command::new(unshare[0]).args(&unshare[1..]).args(trial)).await?;
     Ok(unshare)
 }
 

@@ -5,16 +5,17 @@
 //! | `options`, `fault` | the command line |
 //! | `isolation` | the run takes place in a child process, which leaves nothing behind |
 //! | `cluster`, `node`, `layout` | the servers, with their zones and roles |
-//! | `network`, `disk`, `clock` | what the nodes run on, each with its faults |
+//! | `network`, `disk`, `clock`, `command` | what the nodes run on, each with its faults |
 //! | `nemesis` | when which fault is injected, and where |
 //! | `placement`, `probe` | replica moves, and availability without a zone |
-//! | `clients`, `http`, `prefixed` | workloads over real sockets |
+//! | `clients`, `http` | workloads over real sockets |
 //! | `receiver` | the webhook receiver |
 //! | `record`, `outcome` | what happened, and whether it was right |
 
 mod clients;
 mod clock;
 mod cluster;
+mod command;
 mod course;
 mod disk;
 mod fault;
@@ -27,7 +28,6 @@ mod node;
 mod options;
 mod outcome;
 mod placement;
-mod prefixed;
 mod probe;
 mod receiver;
 mod record;

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::io;
 use std::time::Duration;
 
+use jepsen::history::node_name;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha8Rng;
@@ -14,7 +15,6 @@ use tokio::time::sleep;
 use super::cluster::Cluster;
 use super::fault::Fault;
 use super::layout::{ZONES, zone_name};
-use super::node::name;
 use super::placement::{PLACEMENT_CONVERGENCE, Placement};
 use super::probe;
 
@@ -328,5 +328,5 @@ impl<'a> Nemesis<'a> {
 fn names(nodes: &[usize]) -> String {
     let mut nodes = nodes.to_vec();
     nodes.sort_unstable();
-    nodes.into_iter().map(name).collect::<Vec<_>>().join(", ")
+    nodes.into_iter().map(node_name).collect::<Vec<_>>().join(", ")
 }

@@ -8,6 +8,8 @@ use std::process::Stdio;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
+use super::command::succeeded;
+
 /// A link address that no node has. What is sent there gets lost silently, as behind a cut cable. Unlike a packet filter, this needs
 /// nothing but `ip`.
 const NO_NODE: &str = "02:00:00:00:00:00";
@@ -232,15 +234,4 @@ async fn tc(pid: u32, change: &str, qdisc: &str) -> io::Result<()> {
         .output()
         .await?;
     succeeded("tc", &output)
-}
-
-/// The error of a command that failed, with what it said.
-pub(super) fn succeeded(name: &str, output: &std::process::Output) -> io::Result<()> {
-    if output.status.success() {
-        return Ok(());
-    }
-    let said = String::from_utf8_lossy(&output.stderr);
-    // Many programs begin with their name themselves.
-    let said = said.trim().trim_start_matches(name).trim_start_matches(": ");
-    Err(io::Error::other(format!("{name}: {said}")))
 }

@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use harness::{Builder, Server, Signal};
+use jepsen::history::node_name;
 use tokio::time::{sleep, timeout};
 
 use super::clock::Clock;
@@ -31,11 +32,6 @@ hold_bytes = "1MiB"
 webhook_networks = ["127.0.0.1/32"]
 "#;
 
-/// `n1` for the first node.
-pub(super) fn name(node: usize) -> String {
-    format!("n{}", node + 1)
-}
-
 /// See the [module](self).
 pub(super) struct Node {
     /// `n1` for the first.
@@ -58,7 +54,7 @@ impl Node {
         number: usize,
         addresses: &[String],
     ) -> io::Result<Self> {
-        let name = name(number);
+        let name = node_name(number);
         let folder = run.join(&name);
         let disk = Disk::new(folder.clone())?;
         let clock = Clock::new(&folder)?;

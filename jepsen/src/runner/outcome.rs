@@ -16,8 +16,8 @@ use jepsen::verdict::{CheckResult, Verdict, check};
 
 use super::clients::Clients;
 use super::cluster::NODES_KEEP_RUNNING;
+use super::command::named;
 use super::course::CLUSTER_RECOVERS;
-use super::disk::named;
 use super::nemesis::OLD_DISK_IS_REFUSED;
 use super::record::Record;
 

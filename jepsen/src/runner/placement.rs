@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request};
+use jepsen::history::node_name;
 use jepsen::transport::Transport;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, READY_WITHIN};
 use super::layout::{Layout, Move, ZONES};
-use super::node::name;
 
 /// After all faults were healed, every operation must finish, and every group must have a valid placement.
 pub(super) const PLACEMENT_CONVERGENCE: &str = "placement-convergence";
@@ -223,8 +223,8 @@ impl<'a> Placement<'a> {
         let Accepted { operation } = accepted.await?;
         let what = format!(
             "move group {group} from {} to {} (operation {operation})",
-            name(from),
-            name(to)
+            node_name(from),
+            node_name(to)
         );
         self.record(what, &[from, to]);
         Ok(())
@@ -251,7 +251,7 @@ impl<'a> Placement<'a> {
         body: Bytes,
     ) -> Result<T, Unsettled> {
         let failed = |reason: String| Unsettled::Request {
-            path: format!("{}{path}", name(node)),
+            path: format!("{}{path}", node_name(node)),
             reason,
         };
         let request = Request::builder().method(method).uri(path).body(body);

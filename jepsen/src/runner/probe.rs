@@ -5,10 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use http::{Method, Request};
+use jepsen::history::node_name;
 use jepsen::transport::Transport;
 use tokio::time::{Instant, sleep};
-
-use super::node::name;
 
 /// Streams are assigned to groups by a hash of their name. With this many, each of the four groups has some.
 const STREAMS: usize = 24;
@@ -65,7 +64,7 @@ async fn send(transport: &dyn Transport, node: usize, method: &Method, path: &st
     Err(Unavailable {
         method: method.clone(),
         path: path.to_owned(),
-        node: name(node),
+        node: node_name(node),
         reason,
     })
 }

@@ -9,47 +9,13 @@ pub(crate) struct Span {
     pub(crate) ended_ns: u64,
 }
 
-/// What servers' clocks may have shown.
-pub(crate) trait Clocks {
-    /// Whether a time may have passed for a server since something that happened within a span.
-    fn may_have_passed(&self, since: Span, until_ns: u64, ms: u64) -> bool;
-
-    /// Whether a server's clock may have shown a time of the run.
-    fn may_have_shown(&self, until_ns: u64, ms: u64) -> bool;
-
-    /// Whether a time has passed for all servers during a call, since something that happened before `since_ns`.
-    fn must_have_passed(&self, since_ns: u64, call: Span, ms: u64) -> bool;
-
-    /// Whether the clocks of all servers were beyond a time of the run during a call.
-    fn must_show(&self, call: Span, ms: u64) -> bool;
-}
-
-/// A client knows nothing of the servers' clocks.
-pub(crate) struct Unknown;
-
-impl Clocks for Unknown {
-    fn may_have_passed(&self, _: Span, _: u64, _: u64) -> bool {
-        true
-    }
-
-    fn may_have_shown(&self, _: u64, _: u64) -> bool {
-        true
-    }
-
-    fn must_have_passed(&self, _: u64, _: Span, _: u64) -> bool {
-        false
-    }
-
-    fn must_show(&self, _: Span, _: u64) -> bool {
-        false
-    }
-}
-
 /// Clock readings are rounded to the millisecond.
 const ROUNDED_MS: i64 = 2;
 
-impl Clocks for History {
-    fn may_have_passed(&self, since: Span, until_ns: u64, ms: u64) -> bool {
+/// If a history says nothing of the clocks, they may have shown anything.
+impl History {
+    /// Whether a time may have passed for a server since something that happened within a span.
+    pub(crate) fn may_have_passed(&self, since: Span, until_ns: u64, ms: u64) -> bool {
         if let Some(error_ms) = self.clock_error_ms {
             return until_ns / 1_000_000 + 2 * error_ms + 2 >= since.began_ns / 1_000_000 + ms;
         }
@@ -59,7 +25,8 @@ impl Clocks for History {
         passed.is_none_or(|passed| passed + ROUNDED_MS >= i64::try_from(ms).unwrap_or(i64::MAX))
     }
 
-    fn may_have_shown(&self, until_ns: u64, ms: u64) -> bool {
+    /// Whether a server's clock may have shown a time of the run.
+    pub(crate) fn may_have_shown(&self, until_ns: u64, ms: u64) -> bool {
         if let Some(error_ms) = self.clock_error_ms {
             return until_ns / 1_000_000 + error_ms + 2 >= ms;
         }
@@ -67,7 +34,8 @@ impl Clocks for History {
         latest.is_none_or(|(_, to)| to + ROUNDED_MS >= i64::try_from(ms).unwrap_or(i64::MAX))
     }
 
-    fn must_have_passed(&self, since_ns: u64, call: Span, ms: u64) -> bool {
+    /// Whether a time has passed for all servers during a call, since something that happened before `since_ns`.
+    pub(crate) fn must_have_passed(&self, since_ns: u64, call: Span, ms: u64) -> bool {
         let latest_ms = match self.clock_error_ms {
             Some(error_ms) => Some(since_ns / 1_000_000 + error_ms),
             None => self.shown_ms(0..=since_ns).and_then(|(_, to)| to.try_into().ok()),
@@ -75,7 +43,8 @@ impl Clocks for History {
         latest_ms.is_some_and(|latest_ms| self.must_show(call, latest_ms + ms))
     }
 
-    fn must_show(&self, call: Span, ms: u64) -> bool {
+    /// Whether the clocks of all servers were beyond a time of the run during a call.
+    pub(crate) fn must_show(&self, call: Span, ms: u64) -> bool {
         let earliest_ms = match self.clock_error_ms {
             Some(error_ms) => (call.began_ns / 1_000_000).checked_sub(error_ms),
             None => {

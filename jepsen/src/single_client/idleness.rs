@@ -1,7 +1,7 @@
 //! How long a stream has been idle at least, and so whether its TTL must have elapsed.
 
-use super::{Clocks, Moment, Span};
-use crate::history::{Action, Ending, OwnCall};
+use super::{Moment, Span};
+use crate::history::{Action, Ending, History, OwnCall};
 
 /// A server can send a second renewal during a request that takes this long: a retry after a timeout, or the keep-alive of a read, which
 /// comes after a quarter of the TTL. One of the two may still be in flight when the request ends.
@@ -47,7 +47,7 @@ impl LastUse {
     }
 
     /// Whether a TTL has elapsed on all clocks throughout a request.
-    pub(super) fn has_elapsed(self, ttl_s: u32, request: Span, clocks: &dyn Clocks) -> bool {
+    pub(super) fn has_elapsed(self, ttl_s: u32, request: Span, clocks: &History) -> bool {
         let (used_ns, lifetimes) = match self {
             Self::Never | Self::Indeterminate => return false,
             Self::Ended(used_ns) => (used_ns, 1),
@@ -61,24 +61,18 @@ impl LastUse {
 mod tests {
     use crate::checker::api_conformance::PROPERTY;
     use crate::checker::history_builder::HistoryBuilder;
-    use crate::history::{Action, Answer, Ending, NewStream, OwnReply};
-    use crate::single_client::tests::{append, create, status};
+    use crate::history::{Action, Answer, Ending, OwnReply};
+    use crate::single_client::tests::{append, create, expiring, status};
 
     /// Whether a HEAD may find a stream this long after an append that took `append_ms`.
     fn may_exist(ttl_s: u32, append_ms: u64, idle_ms: u64) -> bool {
-        let ttl_s = Some(ttl_s);
-        let options = NewStream {
-            ttl_s,
-            ..NewStream::default()
-        };
         let found = OwnReply {
-            ttl_s,
+            ttl_s: Some(ttl_s),
             content_type: Some("text/plain".into()),
             ..status(200, 1)
         };
         let mut run = HistoryBuilder::new();
-        run.clock_error(0);
-        run.own(create(options), status(201, 0));
+        run.clock_error(0).own(create(expiring(ttl_s)), status(201, 0));
         let request = run.begin_own(append("a"));
         run.pass(append_ms);
         run.end(request, Ending::Done(Answer::Own(Box::new(status(204, 1)))));

@@ -45,7 +45,7 @@ mod times;
 mod validation;
 mod window;
 
-pub(crate) use clocks::{Clocks, Span, Unknown};
+pub(crate) use clocks::Span;
 pub(crate) use contents::{Kind, has_json_suffix};
 use idleness::LastUse;
 pub(crate) use idleness::max_idle_ms;
@@ -72,7 +72,7 @@ pub(crate) struct Moment<'a> {
     /// The id of its event.
     pub(crate) event: u32,
     pub(crate) span: Span,
-    pub(crate) clocks: &'a dyn Clocks,
+    pub(crate) clocks: &'a History,
     /// Whether the cluster had no fault and no leader change from [`STABLE_NS`] before the request to its end.
     pub(crate) is_stable: bool,
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Clocks, Kind, LastUse, Moment, STABLE_NS, Span};
-use crate::history::{NewStream, Policy, Producer, Source, Write};
+use super::{Kind, LastUse, Moment, STABLE_NS, Span};
+use crate::history::{History, NewStream, Policy, Producer, Source, Write};
 
 /// The age beyond which data must be deleted: a stream can exceed its age limit by an eighth.
 pub(crate) fn max_age_ms(age_s: u32) -> u64 {
@@ -37,7 +37,7 @@ pub(crate) struct Appended {
 }
 
 /// A stream, or what is left of a deleted one that has forks.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Stream {
     /// The event that created it.
     pub(crate) id: u32,
@@ -95,36 +95,13 @@ impl Stream {
     pub(crate) fn new(id: u32, options: &NewStream, at: Span) -> Self {
         Self {
             id,
-            token: None,
-            is_deleted: false,
-            was_source: false,
             content_type: options.write.content_type.clone(),
-            json_mode: false,
-            closed: false,
-            closed_by: None,
-            close_reason: None,
-            idle_s: None,
-            active: Span::default(),
             ttl_s: options.ttl_s,
             expires_ms: options.expires_ms,
             keeps: options.keeps,
-            base: None,
             has_own_lifetime: options.ttl_s.is_some() || options.expires_ms.is_some(),
-            earliest: 0,
-            may_begin_at: Vec::new(),
-            overdue: 0,
-            pieces: Vec::new(),
-            appends: Vec::new(),
-            tail: 0,
-            seq: None,
-            producers: BTreeMap::new(),
-            tails_after: BTreeMap::new(),
-            snapshot: None,
-            snapshot_type: String::new(),
-            records_snapshot: false,
-            had_snapshot: false,
-            covered: 0,
             used: at,
+            ..Self::default()
         }
     }
 
@@ -156,16 +133,10 @@ impl Stream {
 
     /// The options with which it would be found again.
     pub(crate) fn as_created(&self) -> NewStream {
-        let own = |value| {
-            if self.has_own_lifetime || self.base.is_none() {
-                value
-            } else {
-                None
-            }
-        };
+        let is_own = self.has_own_lifetime || self.base.is_none();
         NewStream {
-            ttl_s: own(self.ttl_s),
-            expires_ms: own(self.expires_ms.map(|_| 0)).and(self.expires_ms),
+            ttl_s: self.ttl_s.filter(|_| is_own),
+            expires_ms: self.expires_ms.filter(|_| is_own),
             keeps: self.keeps,
             source: self.base.as_ref().map(|(source, _)| source.clone()),
             write: Write {
@@ -200,7 +171,7 @@ impl Stream {
     }
 
     /// Whether its idle timeout may have closed it.
-    pub(super) fn may_be_abandoned(&self, until_ns: u64, clocks: &dyn Clocks) -> bool {
+    pub(super) fn may_be_abandoned(&self, until_ns: u64, clocks: &History) -> bool {
         let has_passed = |idle_s| clocks.may_have_passed(self.active, until_ns, u64::from(idle_s) * 1000);
         !self.closed && !self.is_deleted && self.idle_s.is_some_and(has_passed)
     }
@@ -233,20 +204,20 @@ impl Stream {
     }
 
     /// Whether it may have expired.
-    pub(super) fn may_have_expired(&self, until_ns: u64, clocks: &dyn Clocks) -> bool {
+    pub(super) fn may_have_expired(&self, until_ns: u64, clocks: &History) -> bool {
         let by_ttl = |ttl_s| clocks.may_have_passed(self.used, until_ns, u64::from(ttl_s) * 1000);
         self.ttl_s.is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.may_have_shown(until_ns, ms))
     }
 
     /// Whether time alone may have deleted any of the data that it is known to have.
-    pub(super) fn may_be_due(&self, until_ns: u64, clocks: &dyn Clocks) -> bool {
+    pub(super) fn may_be_due(&self, until_ns: u64, clocks: &History) -> bool {
         let mut retained = self.pieces.iter().filter(|piece| piece.end() > self.earliest);
         let by_age = |age_s| retained.any(|piece| clocks.may_have_passed(piece.at, until_ns, u64::from(age_s) * 1000));
         self.keeps.age_s.is_some_and(by_age) || self.may_have_expired(until_ns, clocks)
     }
 
     /// Whether it must have expired before a call.
-    pub(super) fn must_have_expired(&self, used: LastUse, call: Span, clocks: &dyn Clocks) -> bool {
+    pub(super) fn must_have_expired(&self, used: LastUse, call: Span, clocks: &History) -> bool {
         // The close by an idle timeout renews the TTL once more. The third lifetime covers the slack of the second.
         let lifetimes = if self.idle_s.is_some() { 3 } else { 1 };
         let by_ttl = |ttl_s: u32| used.has_elapsed(ttl_s.saturating_mul(lifetimes), call, clocks);
@@ -264,12 +235,12 @@ impl Stream {
     }
 
     /// Applies retention by age, as every append does.
-    pub(super) fn delete_overdue(&mut self, append: Span, clocks: &dyn Clocks) {
+    pub(super) fn delete_overdue(&mut self, append: Span, clocks: &History) {
         self.overdue = self.overdue_during(append, clocks);
     }
 
     /// The end of the data that exceeds the age limit by more than an eighth, on all clocks throughout a period.
-    fn overdue_during(&self, period: Span, clocks: &dyn Clocks) -> u64 {
+    fn overdue_during(&self, period: Span, clocks: &History) -> u64 {
         let Some(age_s) = self.keeps.age_s else { return 0 };
         let limit_ms = max_age_ms(age_s);
         let retained = self.pieces.iter().filter(|piece| piece.end() > self.overdue);
@@ -294,7 +265,7 @@ impl Stream {
     }
 
     /// Whether everything before an offset may be gone.
-    pub(super) fn may_forget(&self, upto: u64, until_ns: u64, clocks: &dyn Clocks) -> bool {
+    pub(super) fn may_forget(&self, upto: u64, until_ns: u64, clocks: &History) -> bool {
         let Policy { age_s, bytes } = self.keeps;
         let is_forgotten = |piece: &Arc<Piece>| {
             piece.end() == upto
@@ -335,7 +306,7 @@ impl Stream {
     }
 
     /// Where it may begin by now.
-    pub(super) fn possible_beginnings(&self, until_ns: u64, clocks: &dyn Clocks) -> Vec<u64> {
+    pub(super) fn possible_beginnings(&self, until_ns: u64, clocks: &History) -> Vec<u64> {
         let ends = self.pieces.iter().map(|piece| piece.end());
         let all = ends
             .chain(self.may_begin_at.iter().copied())

@@ -1,212 +1,108 @@
 //! Hand-written histories of streams with a retention policy of two seconds or of twenty records. Each call takes 1 ms.
 
 use super::*;
-use crate::checker::history_builder::{HistoryBuilder, append, offset, seen, stored_at, tag};
-use crate::history::Create;
+use crate::checker::history_builder::{HistoryBuilder, append, gone, read_behind, returned_behind, unknown};
 
-fn keeping(policy: Policy) -> HistoryBuilder {
-    let mut run = HistoryBuilder::new();
-    run.clock_error(100);
-    let create = Create {
-        keeps: Some(policy),
-        ..Create::default()
-    };
-    let answer = Answer::Created {
-        new: true,
-        next: Some(offset(0)),
-        etag: None,
-    };
-    run.call(Op::Create(create), Ending::Done(answer));
+/// A stream that keeps twenty records of 32 bytes, and has got so many.
+fn size(stored: u32) -> HistoryBuilder {
+    let (mut run, age_s, bytes) = (HistoryBuilder::new(), None, Some(20 * u64::from(LEN_MIN)));
+    run.create_with(|it| it.keeps = Some(Policy { age_s, bytes }));
+    run.clock_error(100).stored_up_to(stored);
     run
 }
 
-/// Twenty records of 32 bytes.
-fn size() -> HistoryBuilder {
-    keeping(Policy {
-        age_s: None,
-        bytes: Some(20 * u64::from(LEN_MIN)),
-    })
-}
-
+/// A stream that keeps records for two seconds, and has got one. Its clocks are unknown.
 fn age() -> HistoryBuilder {
-    keeping(Policy {
-        age_s: Some(2),
-        bytes: None,
-    })
+    let (mut run, age_s, bytes) = (HistoryBuilder::new(), Some(2), None);
+    run.create_with(|it| it.keeps = Some(Policy { age_s, bytes })).stored(1);
+    run
 }
 
-fn stores(run: &mut HistoryBuilder, count: u32) {
-    for number in 1..=count {
-        run.stored(number);
+impl HistoryBuilder {
+    /// A read finds so many records deleted.
+    fn has_deleted(&mut self, count: u64) -> &mut Self {
+        self.call(read_behind(0, None), gone(count))
     }
-}
 
-fn read(from: &str) -> Op {
-    Op::Read(Read {
-        from: from.into(),
-        session: 900,
-        ..Read::default()
-    })
-}
-
-fn deleted(run: &mut HistoryBuilder, count: u64) -> &mut HistoryBuilder {
-    let earliest = Some(offset(count));
-    run.call(read(&offset(0)), Ending::Refused(Refusal::Gone { earliest }))
-}
-
-/// A read from behind `count` records, which returned these.
-fn reads_behind<'a>(run: &'a mut HistoryBuilder, count: u64, numbers: &[u32]) -> &'a mut HistoryBuilder {
-    let found = Seen {
-        next: offset(count + numbers.len() as u64),
-        after: None,
-        ..seen(numbers)
-    };
-    run.call(read(&offset(count)), Ending::Done(Answer::Read(found)))
-}
-
-fn broken(run: &HistoryBuilder) -> bool {
-    matches!(check(&run.history()), Verdict::Broken { .. })
+    /// A read from behind `count` records, which returned these.
+    fn reads_behind(&mut self, count: u64, numbers: impl IntoIterator<Item = u32>) -> &mut Self {
+        let ending = returned_behind(count, &Vec::from_iter(numbers), false);
+        self.call(read_behind(count, None), ending)
+    }
 }
 
 #[test]
 fn records_beyond_the_size_may_be_deleted() {
-    let mut run = size();
-    stores(&mut run, 25);
-    deleted(&mut run, 4);
-    reads_behind(&mut run, 4, &(5..=25).collect::<Vec<_>>());
-    deleted(&mut run, 5);
-    reads_behind(&mut run, 25, &[]);
-    assert_eq!(check(&run.history()), Verdict::Holds);
+    let mut run = size(25);
+    run.has_deleted(4).reads_behind(4, 5..=25);
+    run.has_deleted(5).reads_behind(25, []).satisfies(check);
 }
 
 #[test]
 fn a_record_that_is_deleted_too_early_is_found() {
-    for (went, is_invalid) in [(5, false), (6, true)] {
-        let mut run = size();
-        stores(&mut run, 25);
-        deleted(&mut run, went);
-        reads_behind(&mut run, 25, &[]);
-        assert_eq!(broken(&run), is_invalid, "{went} of 25 went");
-    }
-    for (passes, is_invalid) in [(1_900, false), (1_500, true)] {
-        let mut run = age();
-        run.stored(1).pass(passes);
-        deleted(&mut run, 1);
-        assert_eq!(broken(&run), is_invalid, "after {passes} ms");
-    }
+    size(25).has_deleted(5).reads_behind(25, []).satisfies(check);
+    size(25).has_deleted(6).reads_behind(25, []).violates(check);
+    age().clock_error(100).pass(1_900).has_deleted(1).satisfies(check);
+    age().clock_error(100).pass(1_500).has_deleted(1).violates(check);
 }
 
 #[test]
 fn a_read_from_the_beginning_starts_at_the_earliest_offset() {
-    for (begins, is_invalid) in [(4, false), (5, false), (6, true)] {
-        let mut run = size();
-        stores(&mut run, 25);
-        let numbers: Vec<u32> = (begins + 1..=25).collect();
-        let found = Seen {
-            next: offset(25),
-            after: None,
-            ..seen(&numbers)
-        };
-        run.call(read(BEGINNING), Ending::Done(Answer::Read(found)));
-        reads_behind(&mut run, 25, &[]);
-        assert_eq!(broken(&run), is_invalid, "from {begins}");
+    for (begins, is_valid) in [(4, true), (5, true), (6, false)] {
+        let (mut run, numbers) = (size(25), Vec::from_iter(begins + 1..=25));
+        run.read_ends(returned_behind(begins.into(), &numbers, false));
+        run.reads_behind(25, []).satisfies_if(check, is_valid);
     }
 }
 
 #[test]
 fn with_unknown_clocks_no_record_is_too_young() {
-    let mut run = HistoryBuilder::new();
-    let create = Create {
-        keeps: Some(Policy {
-            age_s: Some(2),
-            bytes: None,
-        }),
-        ..Create::default()
-    };
-    run.call(Op::Create(create), stored_at(0)).stored(1);
-    deleted(&mut run, 1);
-    assert_eq!(check(&run.history()), Verdict::Holds);
+    age().has_deleted(1).satisfies(check);
 }
 
 #[test]
 fn an_earliest_offset_that_shrinks_is_found() {
-    let mut run = size();
-    stores(&mut run, 30);
-    deleted(&mut run, 6);
-    deleted(&mut run, 5);
-    assert!(broken(&run));
-    let mut run = size();
-    stores(&mut run, 25);
-    deleted(&mut run, 5);
-    reads_behind(&mut run, 4, &(5..=25).collect::<Vec<_>>());
-    assert!(broken(&run));
+    size(30).has_deleted(6).has_deleted(5).violates(check);
+    size(25).has_deleted(5).reads_behind(4, 5..=25).violates(check);
 }
 
 #[test]
 fn an_earliest_offset_inside_a_record_is_found() {
-    let mut run = size();
-    stores(&mut run, 30);
     let earliest = Some(format!("{:020}", 3 * 32 + 7));
-    run.call(read(&offset(0)), Ending::Refused(Refusal::Gone { earliest }));
-    assert!(broken(&run));
+    let refused = Ending::Refused(Refusal::Gone { earliest });
+    size(30).call(read_behind(0, None), refused).violates(check);
 }
 
 #[test]
 fn a_stream_that_keeps_too_much_is_found() {
     // Twenty records, an eighth of that, and one more.
-    for (stored, is_invalid) in [(23, false), (24, true)] {
-        let mut run = size();
-        stores(&mut run, stored);
-        reads_behind(&mut run, 0, &(1..=stored).collect::<Vec<_>>());
-        assert_eq!(broken(&run), is_invalid, "{stored}");
-    }
+    size(23).reads_behind(0, 1..=23).satisfies(check);
+    size(24).reads_behind(0, 1..=24).violates(check);
 }
 
 #[test]
 fn in_the_recovery_phase_old_records_are_deleted_in_time() {
-    for (passes, is_invalid) in [(4_000, false), (6_000, true)] {
+    for (passes, is_valid) in [(4_000, true), (6_000, false)] {
         let mut run = age();
-        run.stored(1).begin_recovery();
-        deleted(&mut run, 0).pass(passes);
-        let mut history = run.history();
         // The first call of the recovery phase only marks the time.
-        history.events.last_mut().expect("a call").ending = Ending::Unknown("deadline".into());
-        assert_eq!(check(&history), Verdict::Holds);
-        reads_behind(&mut run, 0, &[1]);
-        let mut history = run.history();
-        history.events[2].ending = Ending::Unknown("deadline".into());
-        let verdict = check(&history);
-        assert_eq!(
-            matches!(verdict, Verdict::Broken { .. }),
-            is_invalid,
-            "after {passes} ms"
-        );
+        run.clock_error(100).begin_recovery().read_ends(unknown());
+        run.pass(passes).satisfies(check);
+        run.reads_behind(0, [1]).satisfies_if(check, is_valid);
     }
 }
 
 #[test]
 fn records_that_change_their_positions_are_found() {
-    let mut run = size();
-    run.stored(1).stored(2).stored(3);
-    reads_behind(&mut run, 1, &[3, 2]);
-    assert!(broken(&run));
+    size(3).reads_behind(1, [3, 2]).violates(check);
     // An acknowledged record is missing.
-    let mut run = size();
-    run.stored(1).stored(2).stored(3);
-    reads_behind(&mut run, 1, &[3]);
-    assert!(broken(&run));
+    size(3).reads_behind(1, [3]).violates(check);
     // A record with an unknown position lies between.
-    let mut run = size();
-    run.stored(1).unknown_but_stored(append(2)).stored(3);
-    reads_behind(&mut run, 1, &[2, 3]);
-    assert_eq!(check(&run.history()), Verdict::Holds);
-    assert_eq!(tag(2).number, 2);
+    let mut run = size(1);
+    run.unknown_but_stored(append(2)).stored(3);
+    run.reads_behind(1, [2, 3]).satisfies(check);
 }
 
 #[test]
 fn a_tail_that_shrinks_is_found() {
-    let mut run = size();
-    run.stored(1).stored(2);
-    reads_behind(&mut run, 0, &[1]);
-    assert!(broken(&run));
+    size(2).reads_behind(0, [1]).violates(check);
 }

@@ -3,8 +3,6 @@
 use super::*;
 use crate::history::extensions::{Creation, Details, Limit, Malformed, Operation, Options, SNAPSHOT};
 
-const A: &str = "own-1-0";
-const B: &str = "own-1-1";
 const TOKEN: u64 = (1 << 52) + 1;
 const OTHER: u64 = TOKEN + 1;
 
@@ -58,15 +56,25 @@ impl Play {
         self.observe(name, &call.pack(), &Ending::Done(Answer::Own(Box::new(reply.pack()))))
     }
 
+    /// Asserts that a response to a request to [`A`] is valid.
+    #[track_caller]
+    fn accepts(&mut self, call: Call, reply: Reply) {
+        self.accepts_if(call, reply, true);
+    }
+
+    #[track_caller]
+    fn accepts_if(&mut self, call: Call, reply: Reply, is_valid: bool) {
+        let result = self.send(A, call.clone(), reply.clone());
+        assert_eq!(result.is_ok(), is_valid, "{result:?} for {call:?} and {reply:?}");
+    }
+
     /// Creates [`A`] in second 1, and appends in the following seconds. The bodies of a JSON stream are given as stored.
     fn filled(content_type: &str, bodies: &[&str]) -> Self {
         let (mut play, mut tail) = (Self::new(), 0);
-        play.send(A, Call::of(create_as(content_type)), tokened(status(201, 0)))
-            .unwrap();
+        play.accepts(Call::of(create_as(content_type)), tokened(status(201, 0)));
         for body in bodies {
             tail += body.len() as u64;
-            play.call(A, Action::Append(typed(content_type, body, body)), status(204, tail))
-                .unwrap();
+            play.given(A, Action::Append(typed(content_type, body, body)), status(204, tail));
         }
         play
     }
@@ -80,7 +88,7 @@ impl Play {
         let mut play = Self::filled(content_type, &[]);
         let empty = if content_type == "text/plain" { "" } else { "[]" };
         let reply = changed(page(0, 0, empty), |reply| reply.details.has_cursor = true);
-        play.send(A, Call::of(read()), reply).unwrap();
+        play.accepts(Call::of(read()), reply);
         play
     }
 
@@ -89,7 +97,7 @@ impl Play {
         let mut play = Self::with_history("application/json");
         for (stored, tail) in [("1\n2\n", 4), ("3\n", 6)] {
             let write = typed("application/json", stored, stored);
-            play.call(A, Action::Append(write), status(204, tail)).unwrap();
+            play.given(A, Action::Append(write), status(204, tail));
         }
         play
     }
@@ -112,12 +120,7 @@ fn tail_selects_the_newest_records_that_fit() {
                 (it.tail, it.before) = (Some(tail), before)
             });
             let reply = page(got_start as u64, got_end as u64, &"aabbcc"[got_start..got_end]);
-            let is_valid = Play::of_text().send(A, call, reply).is_ok();
-            assert_eq!(
-                is_valid,
-                (got_start, got_end) == (start, end),
-                "{from} {tail} {got_start}..{got_end}"
-            );
+            Play::of_text().accepts_if(call, reply, (got_start, got_end) == (start, end));
         }
     }
 }
@@ -126,7 +129,7 @@ fn tail_selects_the_newest_records_that_fit() {
 fn tail_counts_the_messages_of_a_json_stream() {
     for (reply, is_valid) in [(page(2, 6, "[2,3]"), true), (page(0, 6, "[1,2,3]"), false)] {
         let call = with(read(), |it| it.tail = Some(2));
-        assert_eq!(Play::of_messages().send(A, call, reply).is_ok(), is_valid);
+        Play::of_messages().accepts_if(call, reply, is_valid);
     }
 }
 
@@ -134,14 +137,13 @@ fn tail_counts_the_messages_of_a_json_stream() {
 fn tail_counts_inherited_appends_and_stops_at_the_earliest_offset_of_a_fork() {
     for (tail, start, is_valid) in [(1, 4, true), (1, 2, false), (3, 2, true), (3, 0, false)] {
         let mut play = Play::of_text();
-        play.call(A, Action::Publish { at: 2, blob: vec![] }, refused(204, ""))
-            .unwrap();
+        play.given(A, Action::Publish { at: 2, blob: vec![] }, refused(204, ""));
         let trimmed = OwnReply {
             earliest: Some(2),
             ..refused(204, "")
         };
-        play.call(A, Action::Trim { at: 2 }, trimmed).unwrap();
-        play.call(B, fork_as("text/plain"), status(201, 6)).unwrap();
+        play.given(A, Action::Trim { at: 2 }, trimmed);
+        play.given(B, fork_as("text/plain"), status(201, 6));
         let reply = changed(page(start as u64, 6, &"aabbcc"[start..]), |reply| {
             (reply.details.token, reply.base.earliest) = (Some(OTHER), Some(2));
         });
@@ -195,8 +197,8 @@ fn invalid_requests_must_be_rejected() {
         (with(append("d"), creating), "bad_header"),
         (Call::of_operation(unchanged), "bad_retention"),
     ] {
-        let rejection = changed(tokened(refused(400, code)), |it| it.base.next = Some(6));
-        assert_eq!(Play::of_text().send(A, call.clone(), rejection), Ok(()));
+        let rejection = tokened(refused_at(400, code, 6));
+        Play::of_text().accepts(call.clone(), rejection);
         let accepted = Play::of_text().send(A, call, page(0, 6, "aabbcc"));
         assert_eq!(accepted, Err(Mismatch::Status { status: 400, code }));
     }
@@ -217,7 +219,7 @@ fn envelopes(times: [Option<u64>; 3]) -> Reply {
 fn an_envelope_has_the_offsets_and_the_commit_time_of_its_message() {
     let enveloped = || with(read(), |it| it.envelope = true);
     let valid = || envelopes([Some(3), Some(3), Some(4)]);
-    assert_eq!(Play::of_messages().send(A, enveloped(), valid()), Ok(()));
+    Play::of_messages().accepts(enveloped(), valid());
     for times in [
         [Some(2), Some(2), Some(4)],
         [Some(3), Some(3), Some(5)],
@@ -237,17 +239,10 @@ fn an_envelope_has_the_offsets_and_the_commit_time_of_its_message() {
 fn only_the_oldest_records_may_be_untimed_and_they_stay_so() {
     let enveloped = || with(read(), |it| it.envelope = true);
     let upgraded = || Play::filled("application/json", &["1\n2\n", "3\n"]);
-    assert!(
-        upgraded()
-            .send(A, enveloped(), envelopes([Some(2), Some(2), None]))
-            .is_err()
-    );
+    upgraded().accepts_if(enveloped(), envelopes([Some(2), Some(2), None]), false);
     let mut play = upgraded();
-    play.send(A, enveloped(), envelopes([None, None, Some(3)])).unwrap();
-    assert!(
-        play.send(A, enveloped(), envelopes([Some(2), Some(2), Some(3)]))
-            .is_err()
-    );
+    play.accepts(enveloped(), envelopes([None, None, Some(3)]));
+    play.accepts_if(enveloped(), envelopes([Some(2), Some(2), Some(3)]), false);
 }
 
 #[test]
@@ -265,7 +260,7 @@ fn since_starts_at_the_first_record_that_is_new_enough() {
             let mut play = Play::of_messages();
             if is_known {
                 let times = envelopes([Some(3), Some(3), Some(4)]);
-                play.send(A, with(read(), |it| it.envelope = true), times).unwrap();
+                play.accepts(with(read(), |it| it.envelope = true), times);
             }
             let call = with(read(), |it| (it.since_ms, it.tail) = (Some(since_ms), tail));
             play.send(A, call, reply).is_ok()
@@ -281,24 +276,23 @@ fn since_may_start_early_among_untimed_records_but_not_late() {
             it.base.content_type = Some("text/plain".into())
         });
         let call = with(Action::Head, |it| it.since_ms = Some(2500));
-        assert_eq!(Play::of_text().send(A, call, head).is_ok(), is_valid);
+        Play::of_text().accepts_if(call, head, is_valid);
     }
 }
 
 /// [`A`] is recreated with the token [`OTHER`].
 fn recreated() -> Play {
     let mut play = Play::of_text();
-    play.call(A, Action::Delete, refused(204, "")).unwrap();
+    play.given(A, Action::Delete, refused(204, ""));
     let created = changed(tokened(status(201, 0)), |it| it.details.token = Some(OTHER));
-    play.send(A, Call::of(create_plain()), created).unwrap();
+    play.accepts(Call::of(create_plain()), created);
     play
 }
 
 #[test]
 fn only_a_stale_token_is_rejected() {
-    let mismatch = changed(tokened(refused(412, "incarnation_mismatch")), |it| {
-        it.details.token = Some(OTHER)
-    });
+    let mut mismatch = tokened(refused(412, "incarnation_mismatch"));
+    mismatch.details.token = Some(OTHER);
     for (action, mut accepted, is_qualifier) in [
         (append("a"), tokened(status(204, 1)), false),
         (Action::Delete, tokened(refused(204, "")), false),
@@ -312,11 +306,8 @@ fn only_a_stale_token_is_rejected() {
                 true => it.qualifier = Some(token),
                 false => it.incarnation = Some(token),
             });
-            assert_eq!(
-                recreated().send(A, call.clone(), accepted.clone()).is_ok(),
-                token == OTHER
-            );
-            assert_eq!(recreated().send(A, call, mismatch.clone()).is_ok(), token == TOKEN);
+            recreated().accepts_if(call.clone(), accepted.clone(), token == OTHER);
+            recreated().accepts_if(call, mismatch.clone(), token == TOKEN);
         }
     }
 }
@@ -330,7 +321,7 @@ fn a_token_identifies_one_incarnation() {
     let fork = Play::of_text().send(B, Call::of(fork_as("text/plain")), tokened(status(201, 6)));
     assert_eq!(fork, Err(Mismatch::NewToken(TOKEN)));
     let put = with(create_plain(), |it| it.incarnation = Some(TOKEN));
-    assert!(Play::new().send(A, put, tokened(status(201, 0))).is_err());
+    Play::new().accepts_if(put, tokened(status(201, 0)), false);
 }
 
 #[test]
@@ -343,14 +334,14 @@ fn offsets_are_qualified_on_request_only() {
     ] {
         let reply = changed(page(0, 6, "aabbcc"), |it| it.details.qualifiers = vec![qualifier]);
         let call = with(read(), |it| it.wants_qualified = wants_qualified);
-        assert_eq!(Play::of_text().send(A, call, reply).is_ok(), is_valid);
+        Play::of_text().accepts_if(call, reply, is_valid);
     }
 }
 
 fn with_snapshot() -> Play {
     let mut play = Play::of_text();
     let blob = b"state".to_vec();
-    play.call(A, Action::Publish { at: 2, blob }, refused(204, "")).unwrap();
+    play.given(A, Action::Publish { at: 2, blob }, refused(204, ""));
     play
 }
 
@@ -367,7 +358,7 @@ fn a_read_from_the_snapshot_continues_at_its_offset() {
         });
         assert_eq!(with_snapshot().send(A, call(), reply), result);
     }
-    assert_eq!(Play::of_text().send(A, call(), page(0, 6, "aabbcc")), Ok(()));
+    Play::of_text().accepts(call(), page(0, 6, "aabbcc"));
 }
 
 #[test]
@@ -430,10 +421,7 @@ fn a_removed_limit_deletes_nothing_more() {
         patch(&mut play, None, None, 0).unwrap();
         play.now_ms += 20_000;
         let reply = changed(page(4, 6, "cc"), |it| it.base.earliest = Some(earliest));
-        assert_eq!(
-            play.send(A, Call::of(read_by(None, "4", None)), reply).is_ok(),
-            is_valid
-        );
+        play.accepts_if(Call::of(read_by(None, "4", None)), reply, is_valid);
     }
 }
 
@@ -444,14 +432,11 @@ fn a_suffixed_type_holds_messages_only_in_json_mode() {
     for (json_mode, body, tail) in [(true, "[1]", 2), (false, "[ 1 ]", 5)] {
         let put = |json_mode| with(create_as(TYPE), |it| it.json_mode = json_mode);
         let mut play = Play::new();
-        play.send(A, put(json_mode), in_mode(tokened(status(201, 0)), json_mode))
-            .unwrap();
-        play.call(A, Action::Append(typed(TYPE, "[ 1 ]", "1\n")), status(204, tail))
-            .unwrap();
-        play.send(A, Call::of(read()), in_mode(page(0, tail, body), json_mode))
-            .unwrap();
-        let exists = changed(tokened(refused(409, "stream_exists")), |it| it.base.next = Some(tail));
-        play.send(A, put(!json_mode), exists).unwrap();
+        play.accepts(put(json_mode), in_mode(tokened(status(201, 0)), json_mode));
+        play.given(A, Action::Append(typed(TYPE, "[ 1 ]", "1\n")), status(204, tail));
+        play.accepts(Call::of(read()), in_mode(page(0, tail, body), json_mode));
+        let exists = tokened(refused_at(409, "stream_exists", tail));
+        play.accepts(put(!json_mode), exists);
         let other_mode = play.send(A, Call::of(read()), in_mode(page(0, tail, body), !json_mode));
         assert_eq!(other_mode, Err(Mismatch::JsonMode(json_mode)));
     }
@@ -463,21 +448,14 @@ fn creating_append() -> Call {
 
 #[test]
 fn an_append_creates_only_a_missing_stream() {
-    assert_eq!(Play::new().send(A, creating_append(), tokened(status(204, 1))), Ok(()));
-    assert_eq!(
-        Play::of_text().send(A, creating_append(), tokened(status(204, 7))),
-        Ok(())
-    );
-    assert!(
-        Play::of_text()
-            .send(A, creating_append(), tokened(status(204, 1)))
-            .is_err()
-    );
+    Play::new().accepts(creating_append(), tokened(status(204, 1)));
+    Play::of_text().accepts(creating_append(), tokened(status(204, 7)));
+    Play::of_text().accepts_if(creating_append(), tokened(status(204, 1)), false);
     let mut unframed = creating_append();
     unframed.base.action = Action::Append(typed("application/x-other", "[ 1 ]", "1\n"));
-    assert_eq!(Play::new().send(A, unframed, tokened(status(204, 5))), Ok(()));
+    Play::new().accepts(unframed, tokened(status(204, 5)));
     let not_found = Reply::unpack(&refused(404, "stream_not_found"));
-    assert!(Play::new().send(A, creating_append(), not_found).is_err());
+    Play::new().accepts_if(creating_append(), not_found, false);
 }
 
 #[test]
@@ -505,9 +483,9 @@ fn a_claim_without_a_producer_takes_its_stream_seq() {
     };
     for (status_again, code, is_valid) in [(409, "stream_seq_conflict", true), (204, "", false)] {
         let mut play = Play::of_text();
-        play.send(A, claim(), tokened(status(204, 6))).unwrap();
-        let again = changed(tokened(status(status_again, 6)), |it| it.base.code = code.into());
-        assert_eq!(play.send(A, claim(), again).is_ok(), is_valid);
+        play.accepts(claim(), tokened(status(204, 6)));
+        let again = tokened(refused_at(status_again, code, 6));
+        play.accepts_if(claim(), again, is_valid);
     }
 }
 

@@ -28,47 +28,42 @@ pub(super) fn check(history: &History) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::HistoryBuilder;
+    use super::super::history_builder::{claimed, subscribed};
     use super::check;
     use crate::subscriptions::history::{Op, Outcome};
 
     #[test]
     fn a_done_response_covers_only_the_snapshot() {
         for (cursor, is_valid) in [(0, true), (16, true), (32, false)] {
-            let mut run = HistoryBuilder::subscribed();
-            run.append(1).deliver(1, 0..16).append(2);
-            run.respond_done(1, 0..16).inspect(cursor);
-            assert_eq!(check(&run.history).is_ok(), is_valid, "cursor {cursor}");
+            let mut run = subscribed();
+            run.append(1).deliver(1, 0..16).append(2).respond_done(1, 0..16);
+            run.inspect(cursor).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn an_ack_with_an_unknown_outcome_may_take_effect_later() {
-        let mut run = HistoryBuilder::subscribed();
-        run.append(1).append(2).ack(1, 0..16, Outcome::Accepted);
-        run.ack(2, 16..32, Outcome::Unknown).inspect(16).inspect(32);
-        assert_eq!(check(&run.history), Ok(()));
+        let mut run = subscribed();
+        run.append(1).append(2).acked(1, 0..16).ack(2, 16..32, Outcome::Unknown);
+        run.inspect(16).inspect(32).satisfies(check);
     }
 
     #[test]
     fn a_later_ack_does_not_justify_a_cursor() {
-        let mut run = HistoryBuilder::subscribed();
-        run.append(1).append(2).ack(1, 0..16, Outcome::Accepted);
-        run.inspect(32).ack(2, 16..32, Outcome::Accepted);
-        assert!(check(&run.history).is_err());
+        let mut run = subscribed();
+        run.append(1).append(2).acked(1, 0..16);
+        run.inspect(32).acked(2, 16..32).violates(check);
     }
 
     #[test]
     fn an_ack_that_is_applied_to_the_next_incarnation_is_found() {
-        let mut run = HistoryBuilder::subscribed();
-        run.append(1).claim("a", 1, 0..16).delete_stream().append(2);
-        run.ack(1, 0..16, Outcome::Accepted).read_all(&[2]).inspect(16);
-        assert!(check(&run.history).is_err());
+        let mut run = claimed();
+        run.delete_stream().append(2).acked(1, 0..16);
+        run.read_all(&[2]).inspect(16).violates(check);
     }
 
     #[test]
     fn an_accepted_invalid_ack_is_found() {
-        let mut run = HistoryBuilder::subscribed();
-        assert!(check(&run.call(Op::InvalidAck, Outcome::Accepted).history).is_err());
+        subscribed().call(Op::InvalidAck, Outcome::Accepted).violates(check);
     }
 }

@@ -45,30 +45,24 @@ fn first_stall(history: &History, is_selected: fn(&str, &BTreeSet<String>) -> bo
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::{HistoryBuilder, STREAM};
+    use super::super::history_builder::{STREAM, pool};
     use super::*;
     use crate::subscriptions::history::Op;
     use crate::subscriptions::pools::POISON;
 
     #[test]
     fn a_known_backlog_must_drain_whatever_another_stream_does() {
-        for (pending, cursor, expected) in [
+        for (pending, cursor, [drains, is_isolated]) in [
             (&[STREAM, POISON][..], 16, [true, true]),
             (&[STREAM, POISON], 0, [false, false]),
             (&[STREAM], 0, [false, true]),
             (&[POISON], 0, [true, true]),
         ] {
             let pending = pending.iter().map(|stream| (*stream).to_owned()).collect();
-            let mut run = HistoryBuilder::pool();
-            run.append(1).call(
-                Op::Status,
-                Outcome::Backlog {
-                    pending,
-                    parked: BTreeSet::new(),
-                },
-            );
-            let history = &run.read_all(&[1]).inspect(cursor).history;
-            assert_eq!([check(history).is_ok(), check_isolation(history).is_ok()], expected);
+            let (mut run, parked) = (pool(), BTreeSet::new());
+            run.append(1).call(Op::Status, Outcome::Backlog { pending, parked });
+            run.read_all(&[1]).inspect(cursor).satisfies_if(check, drains);
+            run.satisfies_if(check_isolation, is_isolated);
         }
     }
 }

@@ -73,35 +73,30 @@ fn check_subscription(events: &[&Event], concurrency: usize) -> Result<(), Strin
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::HistoryBuilder;
+    use super::super::history_builder::pool;
     use super::check;
-    use crate::subscriptions::history::Outcome;
 
     #[test]
     fn a_stream_passes_to_another_wake_only_after_the_last_accepted_ack() {
-        let mut run = HistoryBuilder::pool();
-        run.claim("a", 1, 0..16)
-            .ack(1, 0..16, Outcome::Accepted)
-            .claim("b", 2, 16..32);
-        assert_eq!(check(&run.overlap().history), Ok(()));
-        let mut run = HistoryBuilder::pool();
-        run.claim("a", 1, 0..16)
-            .claim("b", 2, 0..16)
-            .ack(1, 0..16, Outcome::Accepted);
-        assert!(check(&run.history).is_err());
+        let mut run = pool();
+        run.claim("a", 1, 0..16).acked(1, 0..16);
+        run.claim("b", 2, 16..32).overlap().satisfies(check);
+        let mut run = pool();
+        run.claim("a", 1, 0..16).claim("b", 2, 0..16);
+        run.acked(1, 0..16).violates(check);
     }
 
     #[test]
     fn the_concurrency_bounds_the_valid_leases() {
         for (wakes, is_valid) in [(3, true), (4, false)] {
-            let mut run = HistoryBuilder::pool();
+            let mut run = pool();
             for generation in 1..=wakes {
                 run.claim("a", generation, 0..16).with_stream(&generation.to_string());
             }
             for generation in 1..=wakes {
-                run.ack(generation, 0..16, Outcome::Accepted);
+                run.acked(generation, 0..16);
             }
-            assert_eq!(check(&run.history).is_ok(), is_valid, "{wakes} wakes");
+            run.satisfies_if(check, is_valid);
         }
     }
 }

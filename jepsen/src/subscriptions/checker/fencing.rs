@@ -78,61 +78,35 @@ fn lowest_valid_generation(event: &Event) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::{HistoryBuilder, fenced};
+    use super::super::history_builder::{claimed, fenced};
     use super::check;
     use crate::subscriptions::history::{Op, Outcome};
 
-    fn claimed() -> HistoryBuilder {
-        let mut run = HistoryBuilder::subscribed();
-        run.append(1).claim("a", 1, 0..16);
-        run
-    }
-
     #[test]
-    fn a_fenced_ack_without_effect_is_valid() {
+    fn a_fenced_ack_has_no_effect() {
         let mut run = claimed();
         run.claim("b", 2, 0..16).ack(1, 0..16, fenced()).inspect(0);
-        run.ack(2, 0..16, Outcome::Accepted).inspect(16);
-        assert_eq!(check(&run.history), Ok(()));
+        run.acked(2, 0..16).inspect(16).satisfies(check);
+        claimed().ack(1, 0..16, fenced()).inspect(16).violates(check);
     }
 
     #[test]
     fn an_ack_that_overlaps_the_next_claim_is_valid() {
         let mut run = claimed();
-        run.ack(1, 0..16, Outcome::Accepted).claim("b", 2, 16..32).overlap();
-        assert_eq!(check(&run.history), Ok(()));
+        run.acked(1, 0..16).claim("b", 2, 16..32).overlap().satisfies(check);
     }
 
     #[test]
-    fn two_holders_are_found() {
-        assert!(check(&claimed().claim("b", 1, 0..16).history).is_err());
+    fn two_holders_and_two_concurrent_endings_are_found() {
+        claimed().claim("b", 1, 0..16).violates(check);
+        claimed().acked(1, 0..16).acked(1, 0..16).overlap().violates(check);
     }
 
     #[test]
-    fn two_concurrent_endings_are_found() {
-        let mut run = claimed();
-        run.ack(1, 0..16, Outcome::Accepted);
-        run.ack(1, 0..16, Outcome::Accepted).overlap();
-        assert!(check(&run.history).is_err());
-    }
-
-    #[test]
-    fn an_ack_after_the_next_wake_is_found() {
-        let mut run = claimed();
-        run.claim("b", 2, 0..16).ack(1, 0..16, Outcome::Accepted);
-        assert!(check(&run.history).is_err());
-    }
-
-    #[test]
-    fn an_ack_after_the_deletion_is_found() {
+    fn an_ack_after_the_next_wake_or_the_deletion_is_found() {
+        claimed().claim("b", 2, 0..16).acked(1, 0..16).violates(check);
         let mut run = claimed();
         run.call(Op::Unsubscribe, Outcome::Accepted);
-        run.ack(1, 0..16, Outcome::Accepted);
-        assert!(check(&run.history).is_err());
-    }
-
-    #[test]
-    fn a_fenced_ack_that_moves_the_cursor_is_found() {
-        assert!(check(&claimed().ack(1, 0..16, fenced()).inspect(16).history).is_err());
+        run.acked(1, 0..16).violates(check);
     }
 }

@@ -52,40 +52,29 @@ pub(super) fn check(history: &History) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::HistoryBuilder;
+    use super::super::history_builder::subscribed;
     use super::check;
     use crate::subscriptions::history::Outcome;
 
     #[test]
     fn repeated_and_late_deliveries_are_valid() {
-        let mut run = HistoryBuilder::subscribed();
-        run.deliver(1, 0..16)
-            .deliver(1, 0..16)
-            .deliver(2, 0..16)
-            .deliver(1, 0..16);
-        assert_eq!(check(&run.history), Ok(()));
+        let mut run = subscribed();
+        run.deliver(1, 0..16).deliver(1, 0..16);
+        run.deliver(2, 0..16).deliver(1, 0..16).satisfies(check);
     }
 
     #[test]
-    fn two_wake_ids_of_one_generation_are_found() {
-        let mut run = HistoryBuilder::subscribed();
-        run.deliver(1, 0..16).deliver(1, 0..16).with_wake_id("other");
-        assert!(check(&run.history).is_err());
-    }
-
-    #[test]
-    fn two_generations_of_one_wake_id_are_found() {
-        let mut run = HistoryBuilder::subscribed();
-        run.deliver(1, 0..16).with_wake_id("same");
-        run.deliver(2, 0..16).with_wake_id("same");
-        assert!(check(&run.history).is_err());
+    fn a_generation_has_one_wake_id_and_a_wake_id_one_generation() {
+        for (generation, wake_id) in [(1, "other"), (2, "first")] {
+            let mut run = subscribed();
+            run.deliver(1, 0..16).with_wake_id("first");
+            run.deliver(generation, 0..16).with_wake_id(wake_id).violates(check);
+        }
     }
 
     #[test]
     fn a_claim_of_an_earlier_generation_is_found() {
-        let mut run = HistoryBuilder::subscribed();
-        run.claim("a", 2, 0..16).claim("b", 1, 0..16);
-        assert!(check(&run.history).is_err());
+        subscribed().claim("a", 2, 0..16).claim("b", 1, 0..16).violates(check);
     }
 
     #[test]
@@ -95,10 +84,9 @@ mod tests {
             (Outcome::Accepted, 5, false),
             (Outcome::Created, 1, true),
         ] {
-            let mut run = HistoryBuilder::subscribed();
+            let mut run = subscribed();
             run.claim("a", 5, 0..16).roll_back().subscribe(outcome);
-            run.claim("a", generation, 0..16);
-            assert_eq!(check(&run.history).is_ok(), is_valid, "generation {generation}");
+            run.claim("a", generation, 0..16).satisfies_if(check, is_valid);
         }
     }
 }

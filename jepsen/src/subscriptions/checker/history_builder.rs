@@ -20,20 +20,45 @@ pub(super) fn fenced() -> Outcome {
     Outcome::Rejected("FENCED".into())
 }
 
+pub(super) fn subscribed() -> HistoryBuilder {
+    let mut run = HistoryBuilder::default();
+    run.subscribe(Outcome::Created);
+    run
+}
+
+/// A subscription with one record, whose first wake the worker `a` holds.
+pub(super) fn claimed() -> HistoryBuilder {
+    let mut run = subscribed();
+    run.append(1).claim("a", 1, 0..16);
+    run
+}
+
+pub(super) fn pool() -> HistoryBuilder {
+    let mut run = HistoryBuilder {
+        is_pool: true,
+        ..HistoryBuilder::default()
+    };
+    run.subscribe(Outcome::Created);
+    run
+}
+
 impl HistoryBuilder {
-    pub(super) fn subscribed() -> Self {
-        let mut run = Self::default();
-        run.subscribe(Outcome::Created);
-        run
+    /// Asserts whether a check accepts the history.
+    #[track_caller]
+    pub(super) fn satisfies_if(&mut self, check: fn(&History) -> Result<(), String>, is_valid: bool) -> &mut Self {
+        let result = check(&self.history);
+        assert_eq!(result.is_ok(), is_valid, "{result:?}\n{}", self.history.to_json_lines());
+        self
     }
 
-    pub(super) fn pool() -> Self {
-        let mut run = Self {
-            is_pool: true,
-            ..Self::default()
-        };
-        run.subscribe(Outcome::Created);
-        run
+    #[track_caller]
+    pub(super) fn satisfies(&mut self, check: fn(&History) -> Result<(), String>) -> &mut Self {
+        self.satisfies_if(check, true)
+    }
+
+    #[track_caller]
+    pub(super) fn violates(&mut self, check: fn(&History) -> Result<(), String>) -> &mut Self {
+        self.satisfies_if(check, false)
     }
 
     /// Adds an event of the subscription.
@@ -101,6 +126,11 @@ impl HistoryBuilder {
             ends_wake: true,
         };
         self.call(op, outcome)
+    }
+
+    /// The same, if it is accepted.
+    pub(super) fn acked(&mut self, generation: u64, read: Range<u64>) -> &mut Self {
+        self.ack(generation, read, Outcome::Accepted)
     }
 
     pub(super) fn respond_done(&mut self, generation: u64, read: Range<u64>) -> &mut Self {

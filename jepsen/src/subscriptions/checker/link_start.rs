@@ -42,7 +42,7 @@ fn check_link(link: &Link<'_>) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::{HistoryBuilder, STREAM};
+    use super::super::history_builder::{HistoryBuilder, STREAM, subscribed};
     use super::check;
     use crate::subscriptions::history::{Op, Outcome};
 
@@ -50,8 +50,7 @@ mod tests {
     fn a_request_that_is_in_flight_at_a_rollback_may_have_started_the_link() {
         let mut run = HistoryBuilder::default();
         run.begin(Op::Link { stream: STREAM.into() }).append(1);
-        run.subscribe(Outcome::Accepted).inspect(0).roll_back();
-        assert_eq!(check(&run.history), Ok(()));
+        run.subscribe(Outcome::Accepted).inspect(0).roll_back().satisfies(check);
     }
 
     #[test]
@@ -59,37 +58,24 @@ mod tests {
         for (cursor, is_valid) in [(0, false), (16, true), (32, true), (48, false)] {
             let mut run = HistoryBuilder::default();
             run.append(1).append(2).subscribe(Outcome::Created).overlap();
-            run.append(3).deliver(1, cursor..48);
-            assert_eq!(check(&run.history).is_ok(), is_valid, "cursor {cursor}");
+            run.append(3).deliver(1, cursor..48).satisfies_if(check, is_valid);
         }
     }
 
     fn acknowledged() -> HistoryBuilder {
-        let mut run = HistoryBuilder::subscribed();
-        run.append(1).deliver(1, 0..16).ack(1, 0..16, Outcome::Accepted);
+        let mut run = subscribed();
+        run.append(1).deliver(1, 0..16).acked(1, 0..16);
         run
     }
 
     #[test]
-    fn a_late_delivery_may_show_an_old_cursor() {
-        assert_eq!(check(&acknowledged().inspect(16).deliver(1, 0..16).history), Ok(()));
-    }
-
-    #[test]
-    fn a_regression_is_found() {
-        assert!(check(&acknowledged().inspect(0).history).is_err());
-        assert!(check(&acknowledged().deliver(2, 0..16).history).is_err());
-    }
-
-    #[test]
-    fn a_regression_in_a_rollback_is_valid() {
+    fn a_cursor_regresses_only_in_a_late_delivery_a_recreated_stream_or_a_rollback() {
+        acknowledged().inspect(0).violates(check);
+        acknowledged().deliver(2, 0..16).violates(check);
+        acknowledged().inspect(16).deliver(1, 0..16).satisfies(check);
+        acknowledged().delete_stream().inspect(0).satisfies(check);
         let mut run = acknowledged();
-        run.roll_back().subscribe(Outcome::Accepted).append(2).inspect(0);
-        assert_eq!(check(&run.history), Ok(()));
-    }
-
-    #[test]
-    fn the_cursor_of_a_recreated_stream_may_regress() {
-        assert_eq!(check(&acknowledged().delete_stream().inspect(0).history), Ok(()));
+        run.roll_back().subscribe(Outcome::Accepted);
+        run.append(2).inspect(0).satisfies(check);
     }
 }

@@ -32,72 +32,30 @@ pub struct Property {
     pub check: fn(&History) -> Result<(), String>,
 }
 
+impl Property {
+    const fn new(name: &'static str, check: fn(&History) -> Result<(), String>) -> Self {
+        Self { name, check }
+    }
+}
+
 /// All properties. Lost work comes last, because it is often a consequence of another violation.
 pub const PROPERTIES: [Property; 16] = [
-    Property {
-        name: "generations-grow",
-        check: generations::check,
-    },
-    Property {
-        name: "stale-workers-are-fenced",
-        check: fencing::check,
-    },
-    Property {
-        name: "no-stream-has-two-leases",
-        check: exclusion::check,
-    },
-    Property {
-        name: "leases-are-delivered-once",
-        check: single_delivery::check,
-    },
-    Property {
-        name: "only-own-failures-count",
-        check: jobs::check_attempts,
-    },
-    Property {
-        name: "pausing-and-parking-stop-wakes",
-        check: jobs::check_stops,
-    },
-    Property {
-        name: "acks-cover-only-delivered-bytes",
-        check: ack_coverage::check,
-    },
-    Property {
-        name: "streams-are-handed-out-in-order",
-        check: order::check,
-    },
-    Property {
-        name: "links-start-at-the-tail",
-        check: link_start::check,
-    },
-    Property {
-        name: "subscription-rejections-have-a-reason",
-        check: rejections::check,
-    },
-    Property {
-        name: "cursors-follow-seeks",
-        check: seeks::check,
-    },
-    Property {
-        name: "failing-streams-delay-no-other",
-        check: drain::check_isolation,
-    },
-    Property {
-        name: "subscriptions-drain",
-        check: drain::check,
-    },
-    Property {
-        name: "no-wake-is-lost",
-        check: wake_delivery::check,
-    },
-    Property {
-        name: "jobs-and-closes-complete",
-        check: jobs::check_completion,
-    },
-    Property {
-        name: "hanging-jobs-are-parked",
-        check: jobs::check_hangs,
-    },
+    Property::new("generations-grow", generations::check),
+    Property::new("stale-workers-are-fenced", fencing::check),
+    Property::new("no-stream-has-two-leases", exclusion::check),
+    Property::new("leases-are-delivered-once", single_delivery::check),
+    Property::new("only-own-failures-count", jobs::check_attempts),
+    Property::new("pausing-and-parking-stop-wakes", jobs::check_stops),
+    Property::new("acks-cover-only-delivered-bytes", ack_coverage::check),
+    Property::new("streams-are-handed-out-in-order", order::check),
+    Property::new("links-start-at-the-tail", link_start::check),
+    Property::new("subscription-rejections-have-a-reason", rejections::check),
+    Property::new("cursors-follow-seeks", seeks::check),
+    Property::new("failing-streams-delay-no-other", drain::check_isolation),
+    Property::new("subscriptions-drain", drain::check),
+    Property::new("no-wake-is-lost", wake_delivery::check),
+    Property::new("jobs-and-closes-complete", jobs::check_completion),
+    Property::new("hanging-jobs-are-parked", jobs::check_hangs),
 ];
 
 /// Checks all [`PROPERTIES`] of the history of a finished run.

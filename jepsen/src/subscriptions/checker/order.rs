@@ -43,7 +43,7 @@ fn check_link(link: &Link<'_>) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::HistoryBuilder;
+    use super::super::history_builder::pool;
     use super::check;
     use crate::subscriptions::history::Outcome;
 
@@ -56,17 +56,10 @@ mod tests {
             (Outcome::Unknown, 0, true),
             (Outcome::NotSent, 16, false),
         ] {
-            let mut run = HistoryBuilder::pool();
-            run.append(1)
-                .append(2)
-                .append(3)
-                .claim("a", 1, 0..48)
-                .ack(1, 0..16, outcome.clone());
-            assert_eq!(
-                check(&run.claim("b", 2, start..48).history).is_ok(),
-                is_valid,
-                "{outcome:?} {start}"
-            );
+            let mut run = pool();
+            run.append(1).append(2).append(3);
+            run.claim("a", 1, 0..48).ack(1, 0..16, outcome);
+            run.claim("b", 2, start..48).satisfies_if(check, is_valid);
         }
     }
 }

@@ -181,7 +181,7 @@ impl Context<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscriptions::checker::history_builder::{HistoryBuilder, fenced};
+    use crate::subscriptions::checker::history_builder::{claimed, fenced, subscribed};
 
     fn rejected(code: &str) -> Outcome {
         Outcome::Rejected(code.into())
@@ -189,53 +189,39 @@ mod tests {
 
     #[test]
     fn a_worker_is_fenced_only_after_its_wake_may_have_ended() {
-        for (has_ended, has_right_clocks, is_valid) in [(true, true, true), (false, true, false), (false, false, true)]
-        {
-            let mut run = HistoryBuilder::subscribed();
+        for (run, has_right_clocks, is_valid) in [
+            (claimed().ack(1, 0..16, Outcome::Unknown), true, true),
+            (&mut claimed(), true, false),
+            (&mut claimed(), false, true),
+        ] {
             run.history.has_right_clocks = has_right_clocks;
-            run.append(1).claim("a", 1, 0..16);
-            if has_ended {
-                run.ack(1, 0..16, Outcome::Unknown);
-            }
-            run.ack(1, 0..16, fenced());
-            assert_eq!(check(&run.history).is_ok(), is_valid, "{has_ended} {has_right_clocks}");
+            run.ack(1, 0..16, fenced()).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn the_lease_of_a_webhook_lasts_until_it_expires_or_a_response_ends_it() {
-        for (response, is_renewed, fenced_ms, early_ends) in [
-            (None, false, 900, 1),
-            (None, false, 1000, 0),
-            (None, true, 1400, 1),
-            (None, true, 1500, 0),
-            (Some(Op::FailedResponse { generation: 1 }), false, 900, 0),
-            (Some(Op::FailedResponse { generation: 2 }), false, 900, 1),
+        let failed = |generation| Some(Op::FailedResponse { generation });
+        for (response, renewal, fenced_ms, early_ends) in [
+            (None, Outcome::Unknown, 900, 1),
+            (None, Outcome::Unknown, 1000, 0),
+            (None, Outcome::Accepted, 1400, 1),
+            (None, Outcome::Accepted, 1500, 0),
+            (failed(1), Outcome::Unknown, 900, 0),
+            (failed(2), Outcome::Unknown, 900, 1),
         ] {
             let heartbeat = Op::Ack {
                 generation: 1,
                 acks: Vec::new(),
                 ends_wake: false,
             };
-            let mut run = HistoryBuilder::subscribed();
-            run.append(1).at_ms(1000).deliver(1, 0..16);
-            run.call(
-                heartbeat,
-                if is_renewed {
-                    Outcome::Accepted
-                } else {
-                    Outcome::Unknown
-                },
-            );
+            let mut run = subscribed();
+            run.append(1).at_ms(1000).deliver(1, 0..16).call(heartbeat, renewal);
             if let Some(response) = response {
                 run.call(response, Outcome::Unknown);
             }
             run.at_ms(1000 + fenced_ms).ack(1, 0..16, fenced());
-            assert_eq!(
-                early_lease_ends(&run.history).len(),
-                early_ends,
-                "{is_renewed} {fenced_ms}"
-            );
+            assert_eq!(early_lease_ends(&run.history).len(), early_ends, "{fenced_ms}");
             assert_eq!(check(&run.history.with_right_clocks()), Ok(()));
         }
     }
@@ -243,33 +229,28 @@ mod tests {
     #[test]
     fn a_claim_is_rejected_only_while_another_may_hold_the_wake() {
         for (ack, is_valid) in [(Outcome::Unknown, true), (Outcome::Accepted, false)] {
-            let mut run = HistoryBuilder::subscribed();
-            run.append(1).claim("a", 1, 0..16).ack(1, 0..16, ack);
-            run.call(Op::Claim { worker: "b".into() }, rejected("ALREADY_CLAIMED"));
-            assert_eq!(check(&run.history).is_ok(), is_valid);
+            let (mut run, claim) = (claimed(), Op::Claim { worker: "b".into() });
+            run.ack(1, 0..16, ack).call(claim, rejected("ALREADY_CLAIMED"));
+            run.satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn a_claim_that_is_in_flight_at_a_rollback_may_hold_the_wake() {
         let claim = || Op::Claim { worker: "a".into() };
-        let mut run = HistoryBuilder::subscribed();
+        let mut run = subscribed();
         run.append(1).begin(claim()).call(claim(), rejected("ALREADY_CLAIMED"));
-        assert_eq!(check(&run.roll_back().history), Ok(()));
+        run.roll_back().satisfies(check);
 
-        let mut run = HistoryBuilder::subscribed();
+        let mut run = subscribed();
         run.append(1).call(claim(), rejected("ALREADY_CLAIMED")).begin(claim());
-        assert!(check(&run.roll_back().history).is_err());
+        run.roll_back().violates(check);
     }
 
     #[test]
     fn an_existing_subscription_is_found_and_rejects_invalid_acks() {
-        for (op, outcome) in [
-            (Op::Inspect, rejected("SUBSCRIPTION_NOT_FOUND")),
-            (Op::InvalidAck, Outcome::Accepted),
-        ] {
-            let mut run = HistoryBuilder::subscribed();
-            assert!(check(&run.call(op, outcome).history).is_err());
-        }
+        let not_found = rejected("SUBSCRIPTION_NOT_FOUND");
+        subscribed().call(Op::Inspect, not_found).violates(check);
+        subscribed().call(Op::InvalidAck, Outcome::Accepted).violates(check);
     }
 }

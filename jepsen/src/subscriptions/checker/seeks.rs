@@ -56,7 +56,7 @@ fn seeks<'a>(events: &[&'a Event], of: &str) -> impl Iterator<Item = (u64, &'a E
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::{HistoryBuilder, STREAM};
+    use super::super::history_builder::{STREAM, pool};
     use super::*;
 
     #[test]
@@ -71,12 +71,10 @@ mod tests {
             (Outcome::Accepted, 2, 16, true),
             (Outcome::Unknown, 1, 16, true),
         ] {
-            let mut run = HistoryBuilder::pool();
-            run.claim("a", 1, 0..16)
-                .call(seek(16), first)
-                .call(seek(0), Outcome::Accepted);
-            run.ack(generation, 0..16, Outcome::Accepted).inspect(cursor);
-            assert_eq!(check(&run.history).is_ok(), is_valid, "{generation} {cursor}");
+            let mut run = pool();
+            run.claim("a", 1, 0..16).call(seek(16), first);
+            run.call(seek(0), Outcome::Accepted).acked(generation, 0..16);
+            run.inspect(cursor).satisfies_if(check, is_valid);
         }
     }
 }

@@ -18,13 +18,13 @@ pub(super) fn check(history: &History) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::HistoryBuilder;
+    use super::super::history_builder::subscribed;
     use super::check;
 
     #[test]
     fn a_repeat_needs_a_new_generation() {
-        let mut run = HistoryBuilder::subscribed();
-        assert_eq!(check(&run.deliver(1, 0..16).deliver(2, 0..16).history), Ok(()));
-        assert!(check(&run.deliver(1, 0..16).history).is_err());
+        let mut run = subscribed();
+        run.deliver(1, 0..16).deliver(2, 0..16).satisfies(check);
+        run.deliver(1, 0..16).violates(check);
     }
 }

@@ -128,7 +128,7 @@ impl fmt::Display for FinalRecord<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::{HistoryBuilder, fenced};
+    use super::super::history_builder::{HistoryBuilder, fenced, subscribed};
     use super::check;
     use crate::subscriptions::history::{Op, Outcome};
 
@@ -136,7 +136,7 @@ mod tests {
     fn a_complete_run_has_all_properties() {
         let mut run = HistoryBuilder::default();
         run.append(1).subscribe(Outcome::Created).find_no_work().append(2);
-        run.claim("a", 1, 16..32).ack(1, 16..32, Outcome::Accepted);
+        run.claim("a", 1, 16..32).acked(1, 16..32);
         run.find_no_work().read_all(&[1, 2]).inspect(32);
         for result in super::super::check(&run.history) {
             assert!(result.verdict.passes(), "{result:?}");
@@ -150,41 +150,40 @@ mod tests {
             (Outcome::Unknown, 0, false),
             (fenced(), 16, false),
         ] {
-            let mut run = HistoryBuilder::subscribed();
-            run.append(1).ack(1, 0..16, outcome).read_all(&[1]).inspect(cursor);
-            assert_eq!(check(&run.history).is_ok(), is_valid);
+            let mut run = subscribed();
+            run.append(1).ack(1, 0..16, outcome);
+            run.read_all(&[1]).inspect(cursor).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn a_claim_that_misses_an_acknowledged_append_is_found() {
-        let mut run = HistoryBuilder::subscribed();
-        run.append(1).find_no_work().ack(1, 0..16, Outcome::Accepted);
-        assert!(check(&run.read_all(&[1]).inspect(16).history).is_err());
+        let mut run = subscribed();
+        run.append(1).find_no_work().acked(1, 0..16);
+        run.read_all(&[1]).inspect(16).violates(check);
     }
 
     #[test]
     fn deleted_streams_and_subscriptions_need_no_wake() {
-        let mut run = HistoryBuilder::subscribed();
-        run.append(1).delete_stream().read_all(&[]).inspect(0);
-        assert_eq!(check(&run.history), Ok(()));
-        let mut run = HistoryBuilder::subscribed();
-        run.append(1).call(Op::Unsubscribe, Outcome::Accepted).read_all(&[1]);
-        assert_eq!(check(&run.history), Ok(()));
+        let mut run = subscribed();
+        run.append(1).delete_stream().read_all(&[]).inspect(0).satisfies(check);
+        let mut run = subscribed();
+        run.append(1).call(Op::Unsubscribe, Outcome::Accepted);
+        run.read_all(&[1]).satisfies(check);
     }
 
     #[test]
     fn a_restored_append_keeps_its_wake_unless_the_subscription_was_lost() {
         for (outcome, is_valid) in [(Outcome::Accepted, false), (Outcome::Created, true)] {
-            let mut run = HistoryBuilder::subscribed();
-            run.append(1).roll_back().subscribe(outcome).read_all(&[1]).inspect(16);
-            assert_eq!(check(&run.history).is_ok(), is_valid);
+            let mut run = subscribed();
+            run.append(1).roll_back().subscribe(outcome);
+            run.read_all(&[1]).inspect(16).satisfies_if(check, is_valid);
         }
     }
 
     #[test]
     fn missing_final_reads_are_no_pass() {
-        assert!(check(&HistoryBuilder::subscribed().append(1).inspect(0).history).is_err());
-        assert!(check(&HistoryBuilder::subscribed().append(1).read_all(&[1]).history).is_err());
+        subscribed().append(1).inspect(0).violates(check);
+        subscribed().append(1).read_all(&[1]).violates(check);
     }
 }

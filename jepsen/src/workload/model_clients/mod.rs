@@ -10,8 +10,8 @@ use rand::{Rng, RngExt};
 use super::{ClientTask, RunState};
 use crate::client::{BEGINNING, Client, long_names};
 use crate::history::extensions::{Call, Reply, Support};
-use crate::history::{Action, Answer, Ending, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
-use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds, has_json_suffix};
+use crate::history::{Action, Answer, Ending, History, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
+use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Worlds, has_json_suffix};
 
 pub(super) mod deadlines;
 mod lifecycle;
@@ -76,7 +76,8 @@ pub(super) async fn run(mut task: ClientTask) {
         let moment = Moment {
             event,
             span: Span { began_ns, ended_ns },
-            clocks: &Unknown,
+            // A client knows nothing of the servers' clocks.
+            clocks: &History::default(),
             is_stable: false,
         };
         if user.worlds.observe(&name, &call, &ending, &moment).is_err() {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http::Response;
 use jepsen::transport::{Fut, Piece, Pieces};
@@ -25,7 +26,7 @@ pub(crate) fn stream(answer: Response<Bytes>) -> Response<Box<dyn Pieces>> {
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
     let is_binary = header("Content-Type") == Some("application/octet-stream");
     let data = if is_binary {
-        base64(&body)
+        BASE64_STANDARD.encode(&body)
     } else {
         String::from_utf8_lossy(&body).replace('\n', "\ndata: ")
     };
@@ -45,23 +46,4 @@ pub(crate) fn stream(answer: Response<Bytes>) -> Response<Box<dyn Pieces>> {
         format!("event: data\ndata: {data}\n\n{control}")
     };
     Response::from_parts(head, Box::new(Once(Some(events.into()))))
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for three in bytes.chunks(3) {
-        let bits = (0..3).fold(0_u32, |bits, at| {
-            bits << 8 | u32::from(three.get(at).copied().unwrap_or(0))
-        });
-        for digit in 0..4 {
-            let value = bits >> (18 - 6 * digit) & 63;
-            text.push(if digit <= three.len() {
-                char::from(DIGITS[value as usize])
-            } else {
-                '='
-            });
-        }
-    }
-    text
 }
