@@ -18,6 +18,7 @@ use super::store_access::StoreAccess;
 use super::truncation::check_not_truncated;
 use crate::clock::SimulatedClock;
 use crate::cluster::checks::compaction::Layout;
+use crate::cluster::checks::members::holders_beside;
 use crate::cluster::checks::watch::follow;
 use crate::cluster::operator::operations::{note_refill, refused, set_damage_aside};
 use crate::cluster::operator::procedures::inspection::check_seal;
@@ -270,6 +271,7 @@ impl Cluster {
             let (state, cluster) = (machine.state.clone(), self.clone());
             let (drain, host) = (config.server.drain, machine.host);
             let run = control.spawn_on(machine.host, "node", async move {
+                let holders = holders_beside(&cluster, id);
                 match Node::start(config, environment).await {
                     Ok(node) => {
                         {
@@ -291,7 +293,7 @@ impl Cluster {
                         }
                         ending
                     }
-                    Err(error) => refused(&cluster, id, error).await,
+                    Err(error) => refused(&cluster, id, error, holders).await,
                 }
             });
             // An error: a fault took the machine down, and decides what happens next.

@@ -1,5 +1,6 @@
 //! Operations outside of procedures: each is requested until a node accepts it, and is supervised until it ends.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -123,8 +124,12 @@ pub(crate) fn note_refill(cluster: &Cluster, id: u32, node: &Node) {
     }
 }
 
-/// What the program does when the node refuses to start.
-pub(crate) async fn refused(cluster: &Cluster, id: u32, error: StartError) -> Ending {
+/// What the program does when the node refuses to start. `holders` had their data when the start began.
+pub(crate) async fn refused(cluster: &Cluster, id: u32, error: StartError, holders: BTreeSet<u64>) -> Ending {
+    // A node that cannot rebuild its index asks its peers by itself.
+    if matches!(error, StartError::Quarantined) {
+        check_quarantine(cluster, id, holders);
+    }
     let is_damage = error.is_damage();
     let failed = Ending::from(error);
     // A single node must be denied.
