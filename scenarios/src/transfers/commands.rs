@@ -9,6 +9,7 @@ use node_transfer::archive::{Archive, ArchiveWriter, MemoryArchive};
 use node_transfer::backup::{Moment, Undo, UndoRequest};
 use node_transfer::{Failure, Remote, Selection, ServerSource, Transfer};
 use sim::actor::Violation;
+use sim::cluster::Exemption;
 use sim::cluster::access::READER;
 
 use super::round::{Kind, Round};
@@ -51,6 +52,7 @@ impl Round {
         let is_backed_up = cluster.check_backup_on_request().await;
         let Some((config, cold, id)) = cluster.backup_since(since_ms).await.filter(|_| is_backed_up) else {
             // An operator whose backup does not cover the deletion imports an export instead.
+            cluster.exempt(Exemption::UndoWithoutBackup);
             return Ok(None);
         };
         let request = UndoRequest {

@@ -129,6 +129,8 @@ exemptions! {
         "A PUT with an unknown outcome may create a stream again after it was deleted or has expired.",
     CopyWithWrongClocks "copy-with-wrong-clocks" 20%
         "With wrong clocks, a copy lowers a commit time that is in the future of its group, and raises one that decreases.",
+    UndoWithoutBackup "undo-without-backup" 5%
+        "If a backup fails, or a deletion may be outside of the restorable period, the copier imports an export.",
     FollowedReadDelay "followed-read-delay" 5%
         "While a disk or the object store has faults, `/v1/follow` may serve other streams before one whose read is slow.",
     EarlySubscriptionTimer "early-subscription-timer" 15%
@@ -148,7 +150,6 @@ exemptions! {
     ErasureWithDeadMember "erasure-with-dead-member",
     ErasureAcrossRollback "erasure-across-rollback",
     TransferAcrossRollback "transfer-across-rollback",
-    UndoWithoutBackup "undo-without-backup",
     ReadCheckInterrupted "read-check-interrupted",
     ReadCheckDuringUpgrade "read-check-during-upgrade",
     QuarantineOutsideProcedure "quarantine-outside-procedure",
