@@ -288,7 +288,8 @@ impl Cluster {
         self.state().restoring
     }
 
-    /// Whether the bootstrap node of a restored cluster is still filling its groups.
+    /// Whether the bootstrap node of a restored cluster is still filling its groups. That takes a request for each backup
+    /// file, so the time limit for convergence depends on their number. No check is skipped meanwhile.
     #[must_use]
     pub fn is_replaying_backup(&self) -> bool {
         let is_filling = |node: Node| {

@@ -85,7 +85,8 @@ pub(super) async fn check_disks(cluster: &Cluster) -> Result<(), Violation> {
     let machines = cluster.machines();
     for node in machines.iter().filter_map(Machine::node) {
         for status in node.groups().status() {
-            // A restore or a forced recovery begins with entries from the backup or from one node.
+            // A precondition, not an exemption: a restore or a forced recovery begins with entries from the backup or from
+            // one node, which no quorum has acknowledged. The first entry that a new leader commits covers them.
             let is_own = |found: &Committed| {
                 let has_quorum = leads(&status) && node.status().membership.bootstrapped;
                 !cluster.is_restoring() || has_quorum && found.entry.1 == status.term

@@ -95,7 +95,8 @@ fn check_member_of(
     let log = other.groups().status_of(group);
     // A replica saves a new term before it changes its log, but may report it only afterwards.
     let terms_differ = log.term != seen.term || log.saved_vote.is_some_and(|vote| vote.term > seen.term);
-    // A later leader may have removed the member, which has then released its log.
+    // A precondition, not an exemption: only a member must keep what it has acknowledged. A later leader may have
+    // removed this one, which has then released its log, and may have begun a new one as a learner.
     let is_voter = |voters: &Vec<u64>| voters.contains(&member.0);
     if terms_differ && !cluster.state().voters.get(&group.0).is_some_and(is_voter) {
         return Ok(());

@@ -151,8 +151,9 @@ pub(super) async fn submit(cluster: &Cluster, id: u32, order: &AdminRequest) -> 
         Err(reason) => {
             let line = format_args!("{order} rejected: {reason}");
             cluster.engine().tell(HostId::WORLD, 0x0bdf, line);
-            let is_undisturbed = undisturbed.is_some() && undisturbed == undisturbed_incarnations(cluster);
-            if !is_justified(cluster, order, &reason, &views, is_undisturbed) {
+            let after = undisturbed_incarnations(cluster);
+            let is_same = |before| unless(before != after?, Exemption::RequestToImpairedNode);
+            if !is_justified(cluster, order, &reason, &views, undisturbed.and_then(is_same)) {
                 let because = format!("n{id} rejected `{order}` for a reason that does not apply: {reason}");
                 cluster.report(NO_NEEDLESS_REJECTION, because);
             }
@@ -161,16 +162,21 @@ pub(super) async fn submit(cluster: &Cluster, id: u32, order: &AdminRequest) -> 
     }
 }
 
-/// `is_undisturbed`: no fault, restart or operation has affected the cluster during the request.
+fn unless(applies: bool, obstacle: Exemption) -> Result<(), Exemption> {
+    if applies { Err(obstacle) } else { Ok(()) }
+}
+
+/// `undisturbed` fails with the fault, restart or operation that has affected the cluster during the request.
 fn is_justified(
     cluster: &Cluster,
     order: &AdminRequest,
     reason: &AdminRequestRefused,
     [before, after]: &[View; 2],
-    is_undisturbed: bool,
+    undisturbed: Result<(), Exemption>,
 ) -> bool {
+    let is_excused = |due: Result<(), Exemption>| due.inspect_err(|obstacle| cluster.exempt(*obstacle)).is_err();
     let (Some(old), Some(new)) = (&before.roster, &after.roster) else {
-        return cluster.exempt_if(!is_undisturbed, Exemption::RequestToImpairedNode);
+        return is_excused(undisturbed);
     };
     let views = [&before.connectivity, &after.connectivity];
     let mut models = [old, new]
@@ -180,12 +186,16 @@ fn is_justified(
         AdminRequestRefused::Unavailable(_) => {
             let is_connected = models.all(|model| model.0.nodes.keys().all(|node| model.reaches(*node)));
             let has_leaders = views[0].leaders.iter().all(|(_, leader)| leader.is_some());
-            let is_stable = old.version == new.version && views[0].leaders == views[1].leaders;
+            let has_election = !has_leaders || views[0].leaders != views[1].leaders;
             // A node that a procedure has just lost still looks connected.
             let deployed = cluster.deployed();
             let is_complete = old.nodes.keys().all(|node| deployed.contains(&(node.0 as u32)));
-            let is_healthy = is_undisturbed && is_complete && is_connected && has_leaders && is_stable;
-            cluster.exempt_if(!is_healthy, Exemption::RequestToImpairedNode)
+            let due = undisturbed
+                .and(unless(!is_connected, Exemption::RequestToImpairedNode))
+                .and(unless(!is_complete, Exemption::RequestToSpareNode))
+                .and(unless(has_election, Exemption::RequestWithoutLeader))
+                .and(unless(old.version != new.version, Exemption::SlowOperation));
+            is_excused(due)
         }
         AdminRequestRefused::Harmful(Infeasible::DiskFull(..) | Infeasible::NoSpace { .. }) => {
             has_filled_disks(cluster)
@@ -197,8 +207,7 @@ fn is_justified(
             | Infeasible::NoQuorumOfVoters(_)
             | Infeasible::NoSuccessor(_),
         ) if new.placement.is_some() || creates_placement(order, new) => {
-            models.any(|model| model.justifies(order, reason))
-                || cluster.exempt_if(!is_undisturbed, Exemption::RequestToImpairedNode)
+            models.any(|model| model.justifies(order, reason)) || is_excused(undisturbed)
         }
         // It may have begun and ended during the request.
         AdminRequestRefused::Invalid(AdminRequestError::Busy { number, .. })
@@ -222,18 +231,23 @@ pub(super) fn has_filled_disks(cluster: &Cluster) -> bool {
 }
 
 /// The incarnation of each machine, if all nodes are intact and running members, no operation is open, and all faults were healed
-/// a while ago.
-fn undisturbed_incarnations(cluster: &Cluster) -> Option<Vec<u64>> {
-    let is_intact = {
-        let state = cluster.state();
-        state.damaged.is_subset(&state.rejoining) && state.corruption.machines.is_empty() && !state.has_forgotten
-    };
+/// a while ago. Otherwise the first obstacle.
+fn undisturbed_incarnations(cluster: &Cluster) -> Result<Vec<u64>, Exemption> {
     let serves = |id| {
         let node = cluster.machine(id).node();
         node.is_some_and(|node| node.status().membership.bootstrapped)
     };
-    let is_idle = cluster.deployed().into_iter().all(serves) && cluster.open_operation().is_none();
-    (cluster.is_healed() && is_intact && is_idle).then(|| cluster.machines().iter().map(Machine::incarnation).collect())
+    let is_impaired = !cluster.is_healed() || !cluster.deployed().into_iter().all(serves);
+    unless(is_impaired, Exemption::RequestToImpairedNode)?;
+    unless(cluster.open_operation().is_some(), Exemption::SlowOperation)?;
+    let state = cluster.state();
+    unless(state.has_forgotten, Exemption::RequestAfterDataLoss)?;
+    unless(
+        !state.damaged.is_subset(&state.rejoining),
+        Exemption::RequestToSpareNode,
+    )?;
+    unless(!state.corruption.machines.is_empty(), Exemption::RequestNeedsRepair)?;
+    Ok(cluster.machines().iter().map(Machine::incarnation).collect())
 }
 
 /// Whether a node runs, and is connected to exactly these nodes, itself among them.
