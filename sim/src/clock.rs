@@ -155,10 +155,8 @@ mod tests {
     fn clock() -> (SimulatedClock, Arc<AtomicU64>) {
         let true_ms = Arc::new(AtomicU64::new(0));
         let shown = true_ms.clone();
-        (
-            SimulatedClock::new(move || shown.load(Relaxed) * 1_000_000, EventSink::none()),
-            true_ms,
-        )
+        let clock = SimulatedClock::new(move || shown.load(Relaxed) * 1_000_000, EventSink::none());
+        (clock, true_ms)
     }
 
     #[test]

@@ -312,33 +312,25 @@ mod tests {
             .with_latency(Duration::ZERO..Duration::ZERO)
     }
 
-    fn now<T>(call: Fut<'_, T>) -> T {
+    fn now<T>(call: impl Future<Output = T>) -> T {
         call.now_or_never().expect("without latency nothing waits")
     }
 
     #[test]
     fn satisfies_the_contract() {
-        contract::cold::all(&|| cold().mount())
-            .now_or_never()
-            .expect("without latency nothing waits");
+        now(contract::cold::all(&|| cold().mount()));
     }
 
     #[test]
-    fn a_call_that_fails_before_has_no_effect() {
-        let cold = cold();
-        cold.change(|faults| faults.fail_before_chance = 1.0);
-        assert!(matches!(now(cold.put_if_absent("a", vec![])), Err(ColdError::Io(_))));
-        cold.repair();
-        now(cold.put_if_absent("a", vec![])).unwrap();
-    }
-
-    #[test]
-    fn a_call_that_fails_after_has_its_effect() {
-        let cold = cold();
-        cold.change(|faults| faults.fail_after_chance = 1.0);
-        assert!(matches!(now(cold.put_if_absent("a", vec![])), Err(ColdError::Io(_))));
-        cold.repair();
-        assert!(matches!(now(cold.put_if_absent("a", vec![])), Err(ColdError::Exists)));
+    fn a_failed_call_has_its_effect_only_if_it_fails_after_that() {
+        for (before, after, has_effect) in [(1.0, 0.0, false), (0.0, 1.0, true)] {
+            let cold = cold();
+            cold.change(|faults| (faults.fail_before_chance, faults.fail_after_chance) = (before, after));
+            assert!(matches!(now(cold.put_if_absent("a", vec![])), Err(ColdError::Io(_))));
+            cold.repair();
+            let again = (now(cold.put_if_absent("a", vec![])), has_effect);
+            assert!(matches!(again, (Ok(()), false) | (Err(ColdError::Exists), true)));
+        }
     }
 
     #[test]

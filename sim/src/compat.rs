@@ -190,7 +190,6 @@ moved_methods! {
     checks::convergence::placement_problem().await -> Option<String>;
     checks::convergence::unreplaced_voter() -> Option<String>;
     checks::durability::check_durability().await;
-    checks::duties::reported_stalls() -> u64;
     checks::leaks::leaked_fork_state() -> Option<String>;
     checks::leaks::leaked_subscription_state() -> Option<String>;
     checks::leaks::leftover() -> Option<String>;
@@ -200,7 +199,6 @@ moved_methods! {
     operator::erasure::erase().await -> Erasure;
     operator::erasure::erasure_status().await -> Erasure;
     operator::erasure::files_after(erasure: &Erasure).await -> (Files, Files);
-    operator::erasure::stored_files().await -> Files;
     operator::restore::finish_restore();
     operator::restore::lose_all();
     operator::restore::prepare_restore().await -> Result<(), String>;

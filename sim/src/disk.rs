@@ -12,6 +12,7 @@ mod tests;
 use std::{cell::RefMut, fmt, ops::Range, sync::Arc};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use net::rng::{RngSource, RngStream};
 use net::rt::Instant;
 use rand::RngExt;
@@ -480,6 +481,11 @@ impl SimulatedDisk {
     pub fn used(&self) -> u64 {
         self.shared.lock().store.pages() * PAGE
     }
+}
+
+/// The result of reading a [snapshot](SimulatedDisk::durable_snapshot).
+pub(crate) fn at_once<T>(reading: impl Future<Output = T>) -> T {
+    reading.now_or_never().expect("a snapshot of a disk has no latency")
 }
 
 impl fmt::Debug for SimulatedDisk {

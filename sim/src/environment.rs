@@ -89,11 +89,14 @@ impl EngineHandle {
         name: &'static str,
         future: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        let (mut future, mut task) = (Some(future), None);
-        self.as_host(host, &mut || {
-            task = future.take().map(|future| rt::spawn(name, future));
-        });
-        task.expect("a host runs what it is given, once")
+        self.run_as(host, || rt::spawn(name, future))
+    }
+
+    /// Runs a function as code of a host, and returns its result.
+    pub(crate) fn run_as<T>(&self, host: HostId, code: impl FnOnce() -> T) -> T {
+        let (mut code, mut result) = (Some(code), None);
+        self.as_host(host, &mut || result = code.take().map(|code| code()));
+        result.expect("a host runs what it is given, once")
     }
 }
 

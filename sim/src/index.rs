@@ -469,7 +469,7 @@ impl Index for Mounted {
         }
         if !batch.is_empty() {
             state.events.record(
-                batch_hash(&batch),
+                word_of(parts(&batch)),
                 format_args!("index writes {} changes", batch.changes.len()),
             );
             #[cfg(feature = "rocks")]
@@ -590,12 +590,8 @@ impl Index for Mounted {
     }
 
     fn approximate_bytes(&self) -> u64 {
-        self.index
-            .lock()
-            .rows
-            .iter()
-            .map(|(key, value)| (key.len() + value.len()) as u64)
-            .sum()
+        let rows = &self.index.lock().rows;
+        rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum()
     }
 }
 
@@ -611,10 +607,6 @@ impl fmt::Debug for SimulatedIndex {
 fn disk_full(doing: &str) -> io::Error {
     let message = format!("could not {doing} the index: the disk is full");
     io::Error::new(io::ErrorKind::StorageFull, message)
-}
-
-fn batch_hash(batch: &Batch) -> u64 {
-    word_of(parts(batch))
 }
 
 /// The keys and values of a batch, and the kind of each change.

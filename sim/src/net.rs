@@ -109,7 +109,7 @@ struct State {
     bytes: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Listening {
     /// Tells it from a later listener on the same port.
     number: u64,
@@ -179,28 +179,23 @@ impl Net {
 
     /// Cuts the link from one host to the other.
     pub fn cut_one_way(&self, from: HostId, to: HostId) {
-        {
-            let mut state = self.0.state();
-            state.links.direction(from, to).cut = true;
-            // A connection that waited for a clogged link indefinitely times out on a cut one.
-            let at_ns = self.0.control.now_ns();
-            for (key, tcp) in state.connections.iter() {
-                for side in (0..2).filter(|side| tcp.flows[*side].blocked_since.is_some()) {
-                    self.0.call_at(at_ns + tcp.timeout_ns, call::SILENCE, side, key);
-                }
+        let (control, mut state) = (&self.0.control, self.0.state());
+        state.links.direction(from, to).cut = true;
+        // A connection that waited for a clogged link indefinitely times out on a cut one.
+        let at_ns = self.0.control.now_ns();
+        for (key, tcp) in state.connections.iter() {
+            for side in (0..2).filter(|side| tcp.flows[*side].blocked_since.is_some()) {
+                self.0.call_at(at_ns + tcp.timeout_ns, call::SILENCE, side, key);
             }
         }
-        self.0
-            .control
-            .tell(from, 0xc07, format_args!("cut to {}", self.0.control.name_of(to)));
+        control.tell(from, 0xc07, format_args!("cut to {}", control.name_of(to)));
     }
 
     /// Holds back packets from one host to the other; connections don't time out.
     pub fn clog(&self, from: HostId, to: HostId) {
         self.0.state().links.direction(from, to).clogged = true;
-        self.0
-            .control
-            .tell(from, 0xc106, format_args!("clogged to {}", self.0.control.name_of(to)));
+        let control = &self.0.control;
+        control.tell(from, 0xc106, format_args!("clogged to {}", control.name_of(to)));
     }
 
     /// Reopens the links between two hosts.
@@ -324,11 +319,7 @@ impl Part for Inner {
                         tcp.sides[side].gone = true;
                         // Packets that had left the machine may arrive, up to some point; the rest is lost.
                         let flow = &mut tcp.flows[side];
-                        let left = flow
-                            .flying
-                            .iter()
-                            .take_while(|packet| packet.leaves_ns <= now_ns)
-                            .count();
+                        let left = flow.flying.iter().take_while(|it| it.leaves_ns <= now_ns).count();
                         let kept = scaled(state.rng.next_u64(), left as u64 + 1);
                         flow.flying.truncate(usize::try_from(kept).expect("a length"));
                         flow.flying_bytes = flow.flying.iter().map(Packet::bytes).sum();

@@ -1,6 +1,6 @@
 //! Tasks: tokio runs them, and each checks first whether its host is running.
 
-use std::future::Future;
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -67,13 +67,8 @@ impl Task {
         let before = self.shared.enter(self.incarnation);
         let ended = catch_unwind(AssertUnwindSafe(|| code(self)));
         self.shared.leave(before);
-        match ended {
-            Ok(value) => Some(value),
-            Err(panic) => {
-                self.shared.panicked(self.incarnation, self.name, message(&*panic));
-                None
-            }
-        }
+        let report = |panic: Box<dyn Any + Send>| self.shared.panicked(self.incarnation, self.name, message(&*panic));
+        ended.map_err(report).ok()
     }
 }
 

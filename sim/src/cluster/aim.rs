@@ -20,7 +20,7 @@ impl Cluster {
     /// The id of a running node that has no replica of a group, or else one that lags the most.
     #[must_use]
     pub fn least_informed(&self, group: u32) -> Option<u32> {
-        let mut nodes: Vec<_> = self.members().filter_map(|it| Some((it.id, it.node()?))).collect();
+        let mut nodes: Vec<_> = self.running().collect();
         nodes.shuffle(&mut *self.rng());
         let group = GroupId(group);
         let known = nodes.iter().map(|(id, node)| {

@@ -7,11 +7,9 @@ use node::ids::GroupId;
 use node::keys::{Chunk, Key, Location, SegmentRow, number};
 use node::replication::applied_index;
 use node::stream::Offset;
-use rand::RngExt;
 
 use super::machine::Machine;
 use super::{Cluster, Exemption};
-use crate::engine::HostId;
 
 /// Identifies the same bytes on all replicas: group, incarnation of the stream, and end offset.
 pub(crate) type ChunkId = (u32, u64, Offset);
@@ -63,10 +61,9 @@ impl Contents {
                         let id = (generation, (group.0, incarnation, end));
                         contents.unjoined.push((id, (at.segment, chunk.len.into())));
                     }
-                    let parts = chunk.parts(end).into_iter();
-                    contents
-                        .chunks
-                        .extend(parts.map(|(end, part)| ((group.0, incarnation, end), part)));
+                    for (end, part) in chunk.parts(end) {
+                        contents.chunks.push(((group.0, incarnation, end), part));
+                    }
                 }
                 Ok(Key::SegmentLive { group, generation, .. }) if generation == current(group) => {
                     *contents.live.entry(group.0).or_default() += SegmentRow::decode(value).map_or(0, |row| row.live);
@@ -80,6 +77,11 @@ impl Contents {
 
 pub(crate) fn chunks_in(rows: &BTreeMap<Bytes, Bytes>) -> BTreeMap<ChunkId, Chunk> {
     Contents::of(rows).chunks.into_iter().collect()
+}
+
+/// The last entry of a group that these rows have applied.
+pub(crate) fn applied_in(rows: &BTreeMap<Bytes, Bytes>, group: GroupId) -> Option<u64> {
+    applied_index(rows.get(&Key::Applied { group }.encode())?).ok()
 }
 
 pub(super) fn segment_path(segment: u64) -> String {
@@ -108,17 +110,15 @@ pub(super) fn corrupt_record(cluster: &Cluster, machine: &Machine) {
     let is_source = |id: &u32| *id != machine.id && !cluster.state().replaced_disks.contains_key(id);
     let sources: Vec<u32> = deployed.into_iter().filter(is_source).collect();
     let mut candidates = chunks_in(&machine.index.durable_rows());
-    let voters: Vec<Vec<u32>> = (0..cluster.shape().groups)
-        .map(|group| cluster.voters_of(group))
-        .collect();
+    let voters = Vec::from_iter((0..cluster.shape().groups).map(|group| cluster.voters_of(group)));
     let is_expected = |source: &u32, group: u32| !cluster.is_spread() || voters[group as usize].contains(source);
     for source in &sources {
         let theirs = chunks_in(&cluster.machine(*source).index.durable_rows());
         candidates.retain(|id, _| theirs.contains_key(id) || !is_expected(source, id.0));
     }
     candidates.retain(|id, _| sources.iter().any(|source| is_expected(source, id.0)));
-    if !sources.is_empty() && corrupt_any(cluster, machine, candidates) {
-        cluster.state().corruption.machines.insert(machine.id);
+    if !sources.is_empty() {
+        corrupt_any(cluster, machine, candidates);
     }
 }
 
@@ -126,22 +126,17 @@ pub(super) fn corrupt_record(cluster: &Cluster, machine: &Machine) {
 pub(crate) fn corrupt_one_of(cluster: &Cluster, id: u32, intact: u32) {
     let (machine, other) = (cluster.machine(id), cluster.machine(intact));
     let (ours, theirs) = (machine.index.rows(), other.index.rows());
-    let applied = |rows: &BTreeMap<Bytes, Bytes>, group| {
-        let row = rows.get(&Key::Applied { group: GroupId(group) }.encode());
-        row.and_then(|row| applied_index(row).ok())
-    };
+    let applied = |rows, group| applied_in(rows, GroupId(group));
     let (mut candidates, copies) = (chunks_in(&ours), chunks_in(&theirs));
     // An index that is further on may have deleted the data already.
     candidates.retain(|id, _| {
         copies.get(id).is_some_and(|copy| is_intact(other, copy)) && applied(&ours, id.0) >= applied(&theirs, id.0)
     });
-    if corrupt_any(cluster, machine, candidates) {
-        cluster.state().corruption.machines.insert(id);
-    }
+    corrupt_any(cluster, machine, candidates);
 }
 
-/// Flips a bit in one of these chunks of a machine. Returns whether any was suitable.
-fn corrupt_any(cluster: &Cluster, machine: &Machine, candidates: BTreeMap<ChunkId, Chunk>) -> bool {
+/// Flips a bit in one of these chunks of a machine, if any is suitable.
+fn corrupt_any(cluster: &Cluster, machine: &Machine, candidates: BTreeMap<ChunkId, Chunk>) {
     let candidates: Vec<_> = candidates
         .into_iter()
         // One chunk of each append, so that no log entry is corrupted twice either.
@@ -153,17 +148,17 @@ fn corrupt_any(cluster: &Cluster, machine: &Machine, candidates: BTreeMap<ChunkI
         .filter(|(_, at, len, _)| !machine.disk.is_near_end(&segment_path(at.segment), at.offset + len))
         .collect();
     if candidates.is_empty() {
-        return false;
+        return;
     }
-    let (id, at, len, chunk) = candidates[cluster.rng().random_range(0..candidates.len())].clone();
-    let offset = at.offset + cluster.rng().random_range(0..len);
-    let bit = cluster.rng().random_range(0..8);
+    let (id, at, len, chunk) = candidates[cluster.draw(0..candidates.len())].clone();
+    let offset = at.offset + cluster.draw(0..len);
+    let bit = cluster.draw(0..8);
     machine.disk.rot(&segment_path(at.segment), offset, bit);
     let line = format_args!("n{}: corrupted chunk {id:?}", machine.id);
-    cluster.engine().tell(HostId::WORLD, 0xc022, line);
+    cluster.tell(0xc022, line);
     cluster.state().corruption.chunks.insert(id, (machine.id, chunk));
+    cluster.state().corruption.machines.insert(machine.id);
     cluster.record_corruption();
-    true
 }
 
 impl Cluster {
@@ -174,7 +169,7 @@ impl Cluster {
     }
 
     pub(crate) fn record_corruption(&self) {
-        let now_ns = self.engine().now_ns();
+        let now_ns = self.now_ns();
         self.state().corruption.since_ns.get_or_insert(now_ns);
     }
 

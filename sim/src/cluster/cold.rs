@@ -57,10 +57,7 @@ impl Cluster {
 
     /// Ends all faults of the cold store.
     pub(crate) fn repair_cold(&self) {
-        self.0
-            .machines
-            .iter()
-            .for_each(|machine| machine.store_access.restore());
+        self.machines().iter().for_each(|it| it.store_access.restore());
         self.change_cold(|faults| *faults = ColdFaults::default());
         #[cfg(feature = "sdk")]
         if let Some(s3) = &self.0.s3 {
@@ -104,9 +101,7 @@ impl Cluster {
     #[must_use]
     pub fn backup_gap(&self, entries: &BTreeMap<u32, u64>) -> Option<String> {
         let cluster = self.state().clusters.id();
-        let entries: Vec<Option<u64>> = (0..self.0.shape.groups)
-            .map(|group| entries.get(&group).copied())
-            .collect();
+        let entries = Vec::from_iter((0..self.0.shape.groups).map(|group| entries.get(&group).copied()));
         incomplete_backup(cluster.filter(|_| self.has_backup())?, &entries, &self.cold_names())
     }
 
@@ -127,7 +122,7 @@ impl Cluster {
     }
 
     pub(crate) fn empty_store(&self) -> SimulatedColdStore {
-        let name = format!("other store {}", self.engine().now_ns());
+        let name = format!("other store {}", self.now_ns());
         SimulatedColdStore::new(&self.engine().rng().fork(&name), EventSink::none())
     }
 

@@ -15,7 +15,7 @@ use super::Cluster;
 use super::exemptions::Exemption;
 use super::fault::Fault;
 use super::machine::{Machine, STOPPED};
-use crate::engine::{Down, HostId};
+use crate::engine::Down;
 use crate::index::SimulatedIndex;
 
 /// How long after the repair of its disk a node may still exit: it may have been frozen meanwhile.
@@ -39,7 +39,7 @@ impl Cluster {
         machine.index.repair();
         let mut state = machine.state();
         if matches!(state.disk_fault, Some(DiskFault::Active)) {
-            let (at_ns, incarnation) = (self.engine().now_ns(), state.incarnation);
+            let (at_ns, incarnation) = (self.now_ns(), state.incarnation);
             state.disk_fault = Some(DiskFault::Repaired { at_ns, incarnation });
         }
     }
@@ -135,13 +135,11 @@ impl Cluster {
 
     /// Whether it must, or its own disk has failed, or a node may have forgotten what it acknowledged.
     pub(super) fn may_end(&self, id: u32, ending: &Ending) -> bool {
-        let is_undetected = |(_, fault): &(u64, Fault)| matches!(fault, Fault::OlderDisk(_) | Fault::LyingSync(_));
-        let has_lost_data = {
-            let state = self.state();
-            let is_corrupt =
-                state.damaged.contains(&id) && !state.leaving.contains(&id) || state.rebuilding.contains(&id);
-            is_corrupt || state.may_damage_all || state.injected_faults.iter().any(is_undetected)
-        };
+        let is_undetected = self.has_had(|fault| matches!(fault, Fault::OlderDisk(_) | Fault::LyingSync(_)));
+        let state = self.state();
+        let is_corrupt = state.damaged.contains(&id) && !state.leaving.contains(&id) || state.rebuilding.contains(&id);
+        let has_lost_data = is_corrupt || state.may_damage_all || is_undetected;
+        drop(state);
         self.must_end(id, ending)
             || self.exempt_if(self.has_met_disk_fault(self.machine(id)), Exemption::ExitAfterDiskFault)
             || self.exempt_if(has_lost_data, Exemption::ExitAfterDataLoss)
@@ -161,7 +159,7 @@ impl Cluster {
         if self.operator().busy_operator().is_none() && machine.restore_copy() {
             self.state().has_forgotten = true;
             let line = format_args!("the disk of n{id} is rolled back to its last copy");
-            self.engine().tell(HostId::WORLD, u64::from(id), line);
+            self.tell(u64::from(id), line);
         }
     }
 
@@ -195,8 +193,7 @@ impl Cluster {
     pub fn down(&self) -> Vec<(u32, bool)> {
         let is_down = |machine: &&Machine| machine.node().is_none() && !machine.state().is_spare;
         let down = self.0.machines.iter().filter(is_down);
-        down.map(|machine| (machine.id, !machine.exit_reasons().is_empty()))
-            .collect()
+        down.map(|it| (it.id, !it.exit_reasons().is_empty())).collect()
     }
 
     /// Removes the damaged nodes for good; returns their indexes, from 0.
@@ -209,8 +206,7 @@ impl Cluster {
             self.exempt(Exemption::CorruptNodeRemoved);
             self.kill(*id, Down::Crash);
             self.machine(*id).state().removed = true;
-            self.engine()
-                .tell(HostId::WORLD, u64::from(*id), format_args!("n{id} is removed"));
+            self.tell(u64::from(*id), format_args!("n{id} is removed"));
         }
         damaged.into_iter().map(|id| id as usize - 1).collect()
     }

@@ -66,6 +66,10 @@ impl Cluster {
         deployed.map(|machine| machine.id).collect()
     }
 
+    pub(crate) fn deployed_except(&self, ids: &[u32]) -> Vec<u32> {
+        self.deployed().into_iter().filter(|id| !ids.contains(id)).collect()
+    }
+
     /// The deployed machines whose nodes may vote.
     pub(crate) fn storage_nodes(&self) -> Vec<u32> {
         let mut nodes = self.deployed();
@@ -110,8 +114,7 @@ impl Cluster {
         let machine = self.machine(id);
         let mut config = self.0.shape.config.clone();
         config.server.node_id = NodeId(u64::from(id));
-        config.server.listen = machine.authority();
-        config.server.advertise = Some(machine.authority());
+        machine.give_address(&mut config);
         config.subscriptions.webhook_networks = vec![webhooks::NETWORK.into()];
         config.server.role = self.role_of(id);
         config.cold.backend = match config.server.role {

@@ -30,8 +30,8 @@ pub struct Downtime {
 }
 
 impl Cluster {
-    fn begin_downtime(&self, node: u32, exit: Exit) {
-        let from_ns = self.engine().now_ns();
+    pub(super) fn begin_downtime(&self, node: u32, exit: Exit) {
+        let from_ns = self.now_ns();
         self.state().health.downtimes.push(Downtime {
             node,
             exit,
@@ -43,10 +43,8 @@ impl Cluster {
 
     fn each_open_downtime(&self, node: u32, visit: impl FnMut(&mut Downtime)) {
         let downtimes = &mut self.state().health.downtimes;
-        let open = downtimes
-            .iter_mut()
-            .filter(|it| it.node == node && it.until_ns == u64::MAX);
-        open.for_each(visit);
+        let is_open = |it: &&mut Downtime| it.node == node && it.until_ns == u64::MAX;
+        downtimes.iter_mut().filter(is_open).for_each(visit);
     }
 
     pub(crate) fn has_downtime_since(&self, node: u32, since_ns: u64) -> bool {
@@ -54,12 +52,8 @@ impl Cluster {
         downtimes.iter().any(|it| it.node == node && it.until_ns > since_ns)
     }
 
-    pub(super) fn record_shutdown(&self, node: u32) {
-        self.begin_downtime(node, Exit::Shutdown);
-    }
-
     pub(super) fn record_end_of_shutdown(&self, node: u32) {
-        let now_ns = self.engine().now_ns();
+        let now_ns = self.now_ns();
         self.each_open_downtime(node, |it| it.exited_ns = it.exited_ns.or(Some(now_ns)));
     }
 
@@ -75,7 +69,7 @@ impl Cluster {
     }
 
     pub(super) fn record_start(&self, node: u32) {
-        let now_ns = self.engine().now_ns();
+        let now_ns = self.now_ns();
         self.each_open_downtime(node, |it| it.until_ns = now_ns);
     }
 }

@@ -104,10 +104,8 @@ impl Health {
 
     /// Each set counts from the previous observation on.
     fn record_voters(&mut self, node: &Node, now_ns: u64) {
-        let sets = node
-            .groups()
-            .ids()
-            .flat_map(|group| node.groups().applied_members(group).0);
+        let groups = node.groups();
+        let sets = groups.ids().flat_map(|group| groups.applied_members(group).0);
         for set in sets.filter(|set| !set.is_empty()) {
             let periods = self.voters.entry(set.into_iter().map(machine_of).collect());
             extend(periods.or_default(), self.observed_ns..now_ns);
@@ -121,10 +119,22 @@ impl Cluster {
     pub fn health(&self) -> Health {
         self.state().health.clone()
     }
+
+    pub(crate) fn record_action(&self, fault: Fault) {
+        self.state().health.actions.push((self.now_ns(), fault));
+    }
+
+    /// A request for the machine `id` goes to the node `to`.
+    pub(super) fn record_stand_in(&self, id: u32, to: u32) {
+        let (health, now_ns) = (&mut self.state().health, self.now_ns());
+        if health.receiver(id, now_ns) != to {
+            health.stand_ins.entry(id).or_default().push((now_ns, to));
+        }
+    }
 }
 
 pub(crate) fn record_terms(cluster: &Cluster, id: u32, groups: &[GroupStatus]) {
-    let now_ns = cluster.engine().now_ns();
+    let now_ns = cluster.now_ns();
     let Health { terms, term_base, .. } = &mut cluster.state().health;
     for status in groups {
         let term = terms.entry((status.group.0, *term_base + status.term)).or_insert(Term {
@@ -141,22 +151,6 @@ pub(crate) fn record_terms(cluster: &Cluster, id: u32, groups: &[GroupStatus]) {
     }
 }
 
-impl Cluster {
-    pub(crate) fn record_action(&self, fault: Fault) {
-        let now_ns = self.engine().now_ns();
-        self.state().health.actions.push((now_ns, fault));
-    }
-
-    /// A request for the machine `id` goes to the node `to`.
-    pub(super) fn record_stand_in(&self, id: u32, to: u32) {
-        let now_ns = self.engine().now_ns();
-        let health = &mut self.state().health;
-        if health.receiver(id, now_ns) != to {
-            health.stand_ins.entry(id).or_default().push((now_ns, to));
-        }
-    }
-}
-
 fn record_conditions(cluster: &Cluster, machine: &Machine, now_ns: u64) {
     let (id, own, mut state) = (machine.id, machine.state(), cluster.state());
     let is_absent = own.is_spare && own.incarnation > 0
@@ -167,51 +161,38 @@ fn record_conditions(cluster: &Cluster, machine: &Machine, now_ns: u64) {
         || state.lifecycle.may_exit.contains(&id)
         || state.rejoining.contains(&id) && !state.draining.contains(&id)
         || state.damaged.contains(&id) && own.node.is_none();
-    let health = &mut state.health;
-    for (condition, applies) in [
+    let has_disk_fault = machine.disk.is_frozen() || machine.disk.is_filled();
+    let is_misconfigured = own.other_store.is_some() || own.has_long_timeouts;
+    let conditions = [
         (Condition::Absent, is_absent),
-        (
-            Condition::DiskFault,
-            machine.disk.is_frozen() || machine.disk.is_filled(),
-        ),
-        (
-            Condition::Misconfigured,
-            own.other_store.is_some() || own.has_long_timeouts,
-        ),
-    ] {
-        if applies {
-            extend(
-                health.conditions.entry((id, condition)).or_default(),
-                health.observed_ns..now_ns,
-            );
-        }
+        (Condition::DiskFault, has_disk_fault),
+        (Condition::Misconfigured, is_misconfigured),
+    ];
+    let since_ns = state.health.observed_ns;
+    for (condition, _) in conditions.into_iter().filter(|(_, applies)| *applies) {
+        let periods = state.health.conditions.entry((id, condition));
+        extend(periods.or_default(), since_ns..now_ns);
     }
 }
 
 /// Whether a machine is spare again, and every member has forgotten its node.
 fn has_retired(cluster: &Cluster, machine: &Machine) -> bool {
     let has_forgotten = |node: Node| !node.status().membership.members.contains(&NodeId(machine.id.into()));
-    let (was_retired, has_run) = (
-        cluster.state().health.retired.contains(&machine.id),
-        machine.incarnation() > 0,
-    );
-    let is_spare = machine.state().is_spare;
+    let was_retired = cluster.state().health.retired.contains(&machine.id);
+    let (has_run, is_spare) = (machine.incarnation() > 0, machine.state().is_spare);
     is_spare && has_run && (was_retired || cluster.members().all(|it| it.node().is_some_and(has_forgotten)))
 }
 
 /// Records the state of a node at a periodic observation; `None` if it does not run.
 pub(crate) fn record_node_state(cluster: &Cluster, machine: &Machine, node: Option<&Node>) {
-    let now_ns = cluster.engine().now_ns();
+    let now_ns = cluster.now_ns();
     if node.is_none() && has_retired(cluster, machine) {
         // Its downtime ends here, or it would excuse every delay in the rest of the run.
         cluster.record_start(machine.id);
         let health = &mut cluster.state().health;
         health.retired.insert(machine.id);
-        return health
-            .nodes
-            .entry(machine.id)
-            .or_default()
-            .push((now_ns, NodeState::CaughtUp));
+        let states = health.nodes.entry(machine.id).or_default();
+        return states.push((now_ns, NodeState::CaughtUp));
     }
     record_conditions(cluster, machine, now_ns);
     let is_stopping = machine.state().is_stopping;
@@ -219,11 +200,8 @@ pub(crate) fn record_node_state(cluster: &Cluster, machine: &Machine, node: Opti
     let is_current =
         |status: &GroupStatus| status.applied.map(|entry| entry.index) >= health.applied.get(&status.group.0).copied();
     let has_caught_up = |node: &Node| {
-        let has_leaders = node
-            .groups()
-            .ids()
-            .all(|group| cluster.leader_known_on(machine.id, node, group).is_some());
-        has_leaders && cluster.replicas_on(node).iter().all(is_current)
+        let has_leader = |group| cluster.leader_known_on(machine.id, node, group).is_some();
+        node.groups().ids().all(has_leader) && cluster.replicas_on(node).iter().all(is_current)
     };
     let state = match node.filter(|_| !is_stopping) {
         None => NodeState::Down,
@@ -241,7 +219,7 @@ pub(crate) fn record_node_state(cluster: &Cluster, machine: &Machine, node: Opti
 pub(crate) fn end_node_states(cluster: &Cluster) {
     let mut state = cluster.state();
     state.health.applied = state.applied_marks.clone();
-    let between = state.health.observed_ns..cluster.engine().now_ns();
+    let between = state.health.observed_ns..cluster.now_ns();
     state.health.observed_ns = between.end;
     if state.restoring {
         extend(&mut state.health.rollbacks, between);

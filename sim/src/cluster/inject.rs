@@ -3,6 +3,7 @@
 //! The trace and a replay have the resolved form, in which targets are ids.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use fragile::Fragile;
@@ -10,6 +11,8 @@ use net::rng::RngStream;
 use net::rt::JoinHandle;
 use node::stream::{StreamName, group_of};
 use rand::RngExt;
+use rand::distr::uniform::{SampleRange, SampleUniform};
+use rand::seq::IndexedRandom;
 
 use super::damage::DiskFault;
 use super::fault::{Fault, Target};
@@ -64,28 +67,21 @@ impl Cluster {
     /// Injects a fault, and returns it with its targets resolved. One that this engine doesn't support is skipped, see
     /// [`Cluster::left_out`]. So is one that a procedure is in the way of, see [`Cluster::defer`].
     pub fn inject(&self, mut fault: Fault) -> Fault {
-        let engine = self.engine();
         if let Some(why) = self.links().lacks(&fault) {
             *self.state().skipped_faults.entry(why).or_default() += 1;
-            engine.tell(HostId::WORLD, 0x1ef7, format_args!("skips unsupported fault: {fault}"));
+            self.tell(0x1ef7, format_args!("skips unsupported fault: {fault}"));
             return fault;
         }
-        if let Some(repairs) = self
-            .state()
-            .lifecycle
-            .deferred_repairs
-            .as_mut()
-            .filter(|_| fault.is_repair())
+        if fault.is_repair()
+            && let Some(repairs) = &mut self.state().lifecycle.deferred_repairs
         {
             repairs.push(fault.clone());
             return fault;
         }
         self.state().planned_faults += u64::from(!fault.is_repair());
         let is_impossible = fault.is_operation() && !self.is_operable();
-        if let Some(exemption) = self
-            .obstacle(&fault)
-            .or(is_impossible.then_some(Exemption::ProcedureSkipped))
-        {
+        let impossible = is_impossible.then_some(Exemption::ProcedureSkipped);
+        if let Some(exemption) = self.obstacle(&fault).or(impossible) {
             self.exempt(exemption);
             return fault;
         }
@@ -110,8 +106,8 @@ impl Cluster {
                 self.each(target, |it| it.state().disk_fault = Some(DiskFault::Active));
             }
         }
-        let at_ns = engine.now_ns();
-        engine.tell(HostId::WORLD, 0xb10, format_args!("injects: {fault}"));
+        let at_ns = self.now_ns();
+        self.tell(0xb10, format_args!("injects: {fault}"));
         self.state().injected_faults.push((at_ns, fault.clone()));
         fault.inject(self);
         fault
@@ -150,10 +146,7 @@ impl Cluster {
         };
         match target {
             Target::Nodes(ids) => ids.iter().copied().filter(|id| (1..=nodes).contains(id)).collect(),
-            Target::LeaderOf(group) => {
-                let leader = leader_of(*group);
-                vec![leader.unwrap_or_else(|| rng.random_range(1..=nodes))]
-            }
+            Target::LeaderOf(group) => vec![leader_of(*group).unwrap_or_else(|| rng.random_range(1..=nodes))],
             Target::FollowerOf(group) => {
                 let leader = leader_of(*group);
                 let others: Vec<u32> = followers.into_iter().filter(|id| Some(*id) != leader).collect();
@@ -189,8 +182,7 @@ impl Cluster {
     /// Partitions these nodes from the voters of the roster's group.
     pub(super) fn cut_from_roster(&self, target: &Target) {
         let voters = self.voters_of(group_of(&StreamName::roster(), self.0.shape.groups).0);
-        let hosts: Vec<HostId> = voters.into_iter().map(|id| self.machine(id).host).collect();
-        self.cut(target, &hosts);
+        self.cut(target, &self.hosts_of(&voters));
     }
 
     pub(crate) fn engine(&self) -> &EngineHandle {
@@ -212,13 +204,14 @@ impl Cluster {
 
     /// Does something to the hosts of each two different nodes of two targets.
     pub(super) fn each_pair(&self, from: &Target, to: &Target, act: impl Fn(HostId, HostId)) {
-        self.each(from, |a| {
-            self.each(to, |b| {
-                if a.id != b.id {
-                    act(a.host, b.host);
-                }
-            });
-        });
+        for a in self.hosts_of(from.ids()) {
+            let others = self.hosts_of(to.ids()).into_iter().filter(|b| *b != a);
+            others.for_each(|b| act(a, b));
+        }
+    }
+
+    fn hosts_of(&self, ids: &[u32]) -> Vec<HostId> {
+        ids.iter().map(|id| self.machine(*id).host).collect()
     }
 
     pub(super) fn node_hosts(&self) -> Vec<HostId> {
@@ -253,10 +246,9 @@ impl Cluster {
 
     /// Changes both directions of each link between these nodes and all other hosts, or only those nodes.
     pub(super) fn change_links(&self, target: &Target, to: Option<&Target>, change: impl Fn(&mut Link)) {
-        let hosts = |target: &Target| -> Vec<HostId> { target.ids().iter().map(|id| self.machine(*id).host).collect() };
-        let others = to.map_or_else(|| self.all_hosts(), hosts);
+        let others = to.map_or_else(|| self.all_hosts(), |to| self.hosts_of(to.ids()));
         let mut directions = BTreeSet::new();
-        for host in hosts(target) {
+        for host in self.hosts_of(target.ids()) {
             for other in others.iter().filter(|other| **other != host) {
                 directions.extend([(host, *other), (*other, host)]);
             }
@@ -318,7 +310,7 @@ impl Cluster {
                 Ok(()) => actor.finish().await,
                 violated => violated,
             };
-            result.unwrap_or_else(|violation| cluster.record_violation(violation));
+            cluster.record(result);
         };
         // An actor is not `Send`, and a simulation has one thread.
         self.engine().spawn_on(host, name, Fragile::new(Box::pin(life)))
@@ -330,9 +322,34 @@ impl Cluster {
         self.engine().rng().stream(name)
     }
 
+    pub(crate) fn draw<T: SampleUniform>(&self, range: impl SampleRange<T>) -> T {
+        self.rng().random_range(range)
+    }
+
+    pub(crate) fn draw_ms(&self, range: Range<u64>) -> Duration {
+        Duration::from_millis(self.draw(range))
+    }
+
+    pub(crate) fn chance(&self, probability: f64) -> bool {
+        self.rng().random_bool(probability)
+    }
+
+    pub(crate) fn choose<T: Copy>(&self, items: &[T]) -> Option<T> {
+        items.choose(&mut *self.rng()).copied()
+    }
+
+    /// Records an event of the simulation itself. `word` goes into the hash of the run.
+    pub(crate) fn tell(&self, word: u64, what: std::fmt::Arguments<'_>) {
+        self.engine().tell(HostId::WORLD, word, what);
+    }
+
+    pub(crate) fn now_ns(&self) -> u64 {
+        self.engine().now_ns()
+    }
+
     /// The simulated time since this one.
     pub(crate) fn since(&self, began_ns: u64) -> Duration {
-        Duration::from_nanos(self.engine().now_ns() - began_ns)
+        Duration::from_nanos(self.now_ns() - began_ns)
     }
 
     /// Lets simulated time pass.
@@ -355,9 +372,7 @@ mod tests {
         let engine = Engine::new(1, Options::default());
         let cluster = Cluster::new(&engine.control(), Shape::of(3, 1), NetOptions::default());
         let slower = |from: u32, to: u32| {
-            let link = cluster
-                .links()
-                .link(cluster.machine(from).host, cluster.machine(to).host);
+            let link = cluster.links().link(HostId(from), HostId(to));
             (link.latency - usual.latency, link.jitter - usual.jitter)
         };
         let slow = |whom, to| Fault::SlowLink {

@@ -1,7 +1,5 @@
 //! Progress of each node over time: entries logged and applied.
 
-use std::collections::BTreeMap;
-
 use crate::invariant::Observation;
 
 /// The progress of a node from this time on.
@@ -17,28 +15,18 @@ pub struct Level {
     pub applied: u64,
 }
 
-/// The progress of all nodes.
-#[derive(Debug, Default)]
-pub(crate) struct Levels {
-    pub(crate) all: Vec<Level>,
-    last: BTreeMap<u32, (u64, u64)>,
-}
-
-impl Levels {
-    /// Records the progress of a node, if it has changed.
-    pub(crate) fn observe(&mut self, node: u32, at_ns: u64, groups: &[Observation]) {
-        let sum = |place: fn(&Observation) -> Option<(u64, u64)>| {
-            let places = groups.iter().filter_map(place);
-            places.map(|(index, _)| index).sum()
-        };
-        let (logged, applied) = (sum(|seen| seen.last_log), sum(|seen| seen.applied));
-        if self.last.insert(node, (logged, applied)) != Some((logged, applied)) {
-            self.all.push(Level {
-                node,
-                at_ns,
-                logged,
-                applied,
-            });
-        }
+/// Adds the progress of a node, if it has changed.
+pub(crate) fn record_level(levels: &mut Vec<Level>, node: u32, at_ns: u64, groups: &[Observation]) {
+    let index = |place: Option<(u64, u64)>| place.map_or(0, |(index, _)| index);
+    let logged = groups.iter().map(|seen| index(seen.last_log)).sum();
+    let applied = groups.iter().map(|seen| index(seen.applied)).sum();
+    let last = levels.iter().rfind(|level| level.node == node);
+    if last.is_none_or(|last| (last.logged, last.applied) != (logged, applied)) {
+        levels.push(Level {
+            node,
+            at_ns,
+            logged,
+            applied,
+        });
     }
 }

@@ -8,14 +8,17 @@ use std::time::Duration;
 
 use net::rng::RngSource;
 use node::backup::restore::Scratch;
-use node::config::ColdBackend;
+use node::config::{ColdBackend, Config};
+use node::ids::GroupId;
+use node::keys::Key;
+use node::replication::applied_index;
 use node::{Ending, Node};
 use storage::journal::Options;
 
-use super::Cluster;
 use super::damage::DiskFault;
 use super::store_access::StoreAccess;
 use super::truncation::check_not_truncated;
+use super::{Cluster, Exit};
 use crate::clock::SimulatedClock;
 use crate::cluster::checks::compaction::Layout;
 use crate::cluster::checks::members::holders_beside;
@@ -149,8 +152,17 @@ impl Machine {
         Net::addr(self.host, PORT + self.state().moves).to_string()
     }
 
+    pub(crate) fn give_address(&self, config: &mut Config) {
+        (config.server.listen, config.server.advertise) = (self.authority(), Some(self.authority()));
+    }
+
     pub(crate) fn incarnation(&self) -> u64 {
         self.state().incarnation
+    }
+
+    /// The last entry of a group that every crash leaves applied in its index.
+    pub(crate) fn durably_applied(&self, group: GroupId) -> Option<u64> {
+        applied_index(&self.index.durable_row(&Key::Applied { group }.encode())?).ok()
     }
 
     pub(super) fn exit_reasons(&self) -> Vec<String> {
@@ -257,13 +269,8 @@ impl Cluster {
             if self.state().rebuilding.contains(&id) {
                 let cluster = self.clone();
                 let setting_aside = async move { drop(set_damage_aside(&cluster, id).await) };
-                if control
-                    .spawn_on(machine.host, "set aside", setting_aside)
-                    .await
-                    .is_err()
-                {
-                    return;
-                }
+                let task = control.spawn_on(machine.host, "set aside", setting_aside);
+                let Ok(()) = task.await else { return };
             }
             let config = self.config(id);
             let environment = self.environment(machine, &config);
@@ -287,7 +294,7 @@ impl Cluster {
                         drop(engine.spawn_on(host, "watched", follow));
                         let ending = node.fatal().await;
                         if matches!(ending, Ending::StartAgain(_)) {
-                            cluster.record_shutdown(id);
+                            cluster.begin_downtime(id, Exit::Shutdown);
                             node.shutdown(drain).await;
                             cluster.record_end_of_shutdown(id);
                         }
@@ -317,9 +324,8 @@ impl Cluster {
                     && !is_rejoining
                     && state.exit_reasons.len() < EXIT_REASONS_MAX
                 {
-                    state
-                        .exit_reasons
-                        .push(format!("n{id} incarnation {incarnation}: {reason}"));
+                    let reason = format!("n{id} incarnation {incarnation}: {reason}");
+                    state.exit_reasons.push(reason);
                 }
             }
             control.sleep(INIT_PAUSE).await;
@@ -339,11 +345,8 @@ impl Cluster {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        let machine = self.machine(id);
-        self.engine()
-            .spawn_on(machine.host, name, task(machine.node()?))
-            .await
-            .ok()
+        let (host, node) = (self.machine(id).host, self.machine(id).node()?);
+        self.engine().spawn_on(host, name, task(node)).await.ok()
     }
 
     /// Takes a node down at once; it stays down until [`Cluster::boot`].
@@ -360,12 +363,8 @@ impl Cluster {
         };
         // First: a killed process cleans nothing up.
         match how {
-            Down::Crash => {
-                machine.disk.process_crash();
-            }
-            Down::PowerLoss => {
-                machine.disk.power_loss(PowerLoss::Any);
-            }
+            Down::Crash => machine.disk.process_crash(),
+            Down::PowerLoss => drop(machine.disk.power_loss(PowerLoss::Any)),
         }
         machine.index.crash(Keep::Any);
         self.0.control.kill(machine.host, how);
@@ -377,12 +376,10 @@ impl Cluster {
         let machine = self.machine(id);
         let Some(node) = machine.node() else { return };
         let is_first_signal = !std::mem::replace(&mut machine.state().is_stopping, true);
-        self.record_shutdown(id);
+        self.begin_downtime(id, Exit::Shutdown);
         let (cluster, drain, incarnation) = (self.clone(), self.0.shape.config.server.drain, machine.incarnation());
-        let shutdown = self
-            .0
-            .control
-            .spawn_on(machine.host, "sigterm", async move { node.shutdown(drain).await });
+        let shutdown = async move { node.shutdown(drain).await };
+        let shutdown = self.engine().spawn_on(machine.host, "sigterm", shutdown);
         let end = async move {
             // It fails if the node is killed meanwhile.
             let has_completed = shutdown.await.is_ok();
@@ -401,10 +398,8 @@ impl Cluster {
     /// An empty disk and index, outside of the cluster.
     #[must_use]
     pub fn scratch(&self) -> Scratch {
-        let (rng, events) = (
-            self.0.control.rng().fork("scratch"),
-            EventSink::for_host(&self.0.control, HostId::WORLD),
-        );
+        let rng = self.engine().rng().fork("scratch");
+        let events = EventSink::for_host(self.engine(), HostId::WORLD);
         Scratch {
             disk: SimulatedDisk::new(&rng, events.clone()).mount(),
             index: SimulatedIndex::new(&rng, events).mount(),
@@ -448,10 +443,7 @@ impl Cluster {
 
     /// From now on, indexes keep deleted and replaced rows until they are compacted, as RocksDB does.
     pub fn keep_deleted_rows(&self) {
-        self.0
-            .machines
-            .iter()
-            .for_each(|machine| machine.index.keep_deleted_rows());
+        self.machines().iter().for_each(|it| it.index.keep_deleted_rows());
     }
 
     pub(crate) fn journal_options(&self, machine: &Machine) -> Option<Options> {

@@ -241,7 +241,7 @@ pub(crate) struct State {
     pub(crate) leader_changes: u64,
     pub(crate) spans: Spans,
     pub(crate) health: Health,
-    pub(crate) levels: levels::Levels,
+    pub(crate) levels: Vec<Level>,
     pub(crate) seen: rare::Seen,
     /// Nodes with damaged copies of acknowledged data.
     pub(crate) damaged: BTreeSet<u32>,
@@ -325,6 +325,11 @@ impl Cluster {
         &self.0.shape
     }
 
+    /// The configuration that all nodes share.
+    pub(crate) fn settings(&self) -> &Config {
+        &self.0.shape.config
+    }
+
     /// The hosts that clients run on.
     #[must_use]
     pub fn clients(&self) -> &[HostId] {
@@ -366,11 +371,7 @@ impl Cluster {
     /// Why faults were skipped that the engine doesn't support, and how many.
     #[must_use]
     pub fn left_out(&self) -> Vec<(&'static str, u64)> {
-        self.state()
-            .skipped_faults
-            .iter()
-            .map(|(why, times)| (*why, *times))
-            .collect()
+        self.state().skipped_faults.clone().into_iter().collect()
     }
 
     /// Why nodes stopped by themselves or refused to start, in order of nodes.

@@ -45,23 +45,19 @@ impl Cluster {
     /// The true time, in Unix milliseconds.
     #[must_use]
     pub fn true_time_ms(&self) -> u64 {
-        EPOCH_MS + self.0.control.now_ns() / 1_000_000
+        EPOCH_MS + self.now_ns() / 1_000_000
     }
 
     /// How many transfers of snapshots each running replica has begun to receive.
     #[must_use]
     pub fn transfers(&self) -> Transfers {
-        let nodes = self.members().filter_map(|machine| Some((machine, machine.node()?)));
-        let begun = nodes.flat_map(|(machine, node)| {
-            let groups = node.groups().status().into_iter();
-            groups.map(|status| {
-                (
-                    (machine.id, machine.incarnation(), status.group.0),
-                    status.snapshots_begun,
-                )
-            })
-        });
-        begun.collect()
+        let mut transfers = Transfers::new();
+        for (id, node) in self.running() {
+            for status in node.groups().status() {
+                transfers.insert((id, self.incarnation(id), status.group.0), status.snapshots_begun);
+            }
+        }
+        transfers
     }
 
     /// Whether a node is stopping in an orderly way, and still runs.
@@ -73,8 +69,7 @@ impl Cluster {
     /// What requests of clients hold now, by node and kind. Without any, each kind is free at some moment.
     #[must_use]
     pub fn reserved(&self) -> BTreeSet<(u32, &'static str)> {
-        let nodes = self.members().filter_map(|machine| Some((machine.id, machine.node()?)));
-        let taken = nodes.flat_map(|(id, node)| {
+        let taken = self.running().flat_map(|(id, node)| {
             let all = node.reservations().into_iter().filter(|(_, taken)| *taken > 0);
             all.map(move |(kind, _)| (id, kind))
         });
@@ -132,7 +127,7 @@ impl Cluster {
     /// The progress of each node, in the order of observation.
     #[must_use]
     pub fn levels(&self) -> Vec<Level> {
-        self.state().levels.all.clone()
+        self.state().levels.clone()
     }
 
     /// Whether no wall clock has been wrong so far.
@@ -150,8 +145,8 @@ impl Cluster {
 
     /// Keeps the first violation.
     pub(crate) fn record_violation(&self, broken: Violation) {
-        self.0.control.tell(HostId::WORLD, 0xbad, format_args!("{broken}"));
-        let at_ns = self.0.control.now_ns();
+        self.tell(0xbad, format_args!("{broken}"));
+        let at_ns = self.now_ns();
         self.state().violation.get_or_insert((at_ns, broken));
     }
 
@@ -195,6 +190,16 @@ impl Cluster {
         self.0.machines.iter().filter(is_in)
     }
 
+    /// The running nodes of these, with their ids.
+    pub(crate) fn running(&self) -> impl Iterator<Item = (u32, Node)> {
+        self.members().filter_map(|it| Some((it.id, it.node()?)))
+    }
+
+    /// Whether such a fault was injected.
+    pub(crate) fn has_had(&self, is_such: impl Fn(&Fault) -> bool) -> bool {
+        self.state().injected_faults.iter().any(|(_, fault)| is_such(fault))
+    }
+
     /// Whether operations can end: nothing acknowledged is lost, and the log format has them, at the latest after an upgrade.
     pub(crate) fn is_operable(&self) -> bool {
         let (shape, state) = (&self.0.shape, self.state());
@@ -210,9 +215,7 @@ impl Cluster {
     /// The nodes that run, except this one.
     pub(crate) fn others(&self, id: u32) -> Vec<(HostId, Node)> {
         let others = self.0.machines.iter().filter(|machine| machine.id != id);
-        others
-            .filter_map(|machine| Some((machine.host, machine.node()?)))
-            .collect()
+        others.filter_map(|it| Some((it.host, it.node()?))).collect()
     }
 
     /// A description of the operation that a running node knows to be unfinished.
@@ -225,8 +228,13 @@ impl Cluster {
         machines.find_map(|machine| machine.node()?.open_operation())
     }
 
-    pub(crate) fn report(&self, invariant: &'static str, because: String) {
-        self.record_violation(Violation::new(invariant, because));
+    pub(crate) fn report(&self, invariant: &'static str, because: impl Into<String>) {
+        self.record_violation(Violation::new(invariant, because.into()));
+    }
+
+    /// Keeps the violation that a check has found, if any.
+    pub(crate) fn record(&self, checked: Result<(), Violation>) {
+        checked.unwrap_or_else(|violation| self.record_violation(violation));
     }
 
     /// Whether a node is configured with another store now. Procedures are queued, so that may be long after the fault
@@ -239,11 +247,8 @@ impl Cluster {
 
     /// The result of `/readyz/serving`. `None`: the node does not run.
     pub(crate) fn unready_reasons(&self, id: u32) -> Option<Vec<String>> {
-        let machine = self.machine(id);
-        let (node, mut reasons) = (machine.node()?, Vec::new());
-        self.engine()
-            .as_host(machine.host, &mut || reasons = node.unready_reasons());
-        Some(reasons)
+        let (host, node) = (self.machine(id).host, self.machine(id).node()?);
+        Some(self.engine().run_as(host, || node.unready_reasons()))
     }
 
     /// The restores and forced recoveries so far.
@@ -288,8 +293,8 @@ impl Cluster {
         self.state().restoring
     }
 
-    /// Whether the bootstrap node of a restored cluster is still filling its groups. That takes a request for each backup
-    /// file, so the time limit for convergence depends on their number. No check is skipped meanwhile.
+    /// Whether the bootstrap node of a restored cluster is still filling its groups. That takes a request for each
+    /// backup file, so the time limit for convergence depends on their number. No check is skipped meanwhile.
     #[must_use]
     pub fn is_replaying_backup(&self) -> bool {
         let is_filling = |node: Node| {

@@ -61,11 +61,7 @@ mod tests {
         assert_eq!(look(1, id(2, 12), Some(id(2, 9))), 1, "another entry at the old end");
         assert_eq!(look(1, id(3, 11), None), 2, "shorter than it was");
         assert_eq!(look(1, id(3, 90), None), 2, "the old end is purged");
-        assert_eq!(
-            look(2, id(3, 80), None),
-            2,
-            "another life may have lost what was not synced"
-        );
+        assert_eq!(look(2, id(3, 80), None), 2, "a restart may lose unsynced entries");
     }
 
     #[test]

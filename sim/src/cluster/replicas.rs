@@ -37,10 +37,8 @@ pub(crate) fn known_voters(node: &Node, group: GroupId) -> BTreeSet<MemberId> {
 impl Cluster {
     /// [`known_leader`] of the node on a machine, from any host. Announcements expire by that machine's clock.
     pub(crate) fn leader_known_on(&self, id: u32, node: &Node, group: GroupId) -> Option<MemberId> {
-        let mut leader = None;
-        self.engine()
-            .as_host(self.machine(id).host, &mut || leader = known_leader(node, group));
-        leader
+        let host = self.machine(id).host;
+        self.engine().run_as(host, || known_leader(node, group))
     }
 
     /// See [`Shape::is_spread`](super::Shape::is_spread).
@@ -51,14 +49,8 @@ impl Cluster {
     /// The groups that a node must keep up with: all, or those of which it is a member.
     pub(crate) fn replicas_on(&self, node: &Node) -> Vec<GroupStatus> {
         let mut groups = node.groups().status();
-        if self.is_spread() {
-            groups.retain(|status| {
-                node.groups()
-                    .applied_members(status.group)
-                    .1
-                    .contains(&node.member_id())
-            });
-        }
+        let is_member = |group| node.groups().applied_members(group).1.contains(&node.member_id());
+        groups.retain(|status| !self.is_spread() || is_member(status.group));
         groups
     }
 

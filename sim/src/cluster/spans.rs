@@ -1,7 +1,5 @@
 //! Incarnations and leaderships over time, as periodic observations show them.
 
-use std::collections::BTreeMap;
-
 /// What a span shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SpanKind {
@@ -33,27 +31,22 @@ pub struct Span {
 #[derive(Debug, Default)]
 pub(crate) struct Spans {
     pub(crate) all: Vec<Span>,
-    /// The last span of each, by its index.
-    last: BTreeMap<(u32, SpanKind), usize>,
+    /// The time of the previous observation.
     last_ns: u64,
 }
 
 impl Spans {
     /// It is so at this observation.
     pub(crate) fn observe(&mut self, node: u32, what: SpanKind, at_ns: u64) {
-        let last = self.last.get(&(node, what)).map(|place| &mut self.all[*place]);
-        match last {
-            Some(span) if span.to_ns == self.last_ns => span.to_ns = at_ns,
-            _ => {
-                self.last.insert((node, what), self.all.len());
-                let (from_ns, to_ns) = (at_ns, at_ns);
-                self.all.push(Span {
-                    node,
-                    what,
-                    from_ns,
-                    to_ns,
-                });
-            }
+        let is_continued = |span: &&mut Span| (span.node, span.what, span.to_ns) == (node, what, self.last_ns);
+        match self.all.iter_mut().rfind(is_continued) {
+            Some(span) => span.to_ns = at_ns,
+            None => self.all.push(Span {
+                node,
+                what,
+                from_ns: at_ns,
+                to_ns: at_ns,
+            }),
         }
     }
 

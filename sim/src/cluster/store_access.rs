@@ -103,10 +103,7 @@ impl StoreAccess {
     }
 
     fn listed<'a, T: Send + 'a>(&'a self, call: impl FnOnce() -> Call<'a, T>) -> Call<'a, T> {
-        self.call(
-            |it| it.lists,
-            || self.counted(call(), |requests| requests.listings += 1),
-        )
+        self.call(|it| it.lists, || self.counted(call(), |it| it.listings += 1))
     }
 
     pub(crate) fn denied(&self) -> Denied {
@@ -120,10 +117,8 @@ struct Guarded(StoreAccess, Arc<dyn ColdStore>);
 
 impl ColdStore for Guarded {
     fn put_if_absent(&self, key: &str, pieces: Vec<Bytes>) -> Call<'_, ()> {
-        self.0.call(
-            |it| it.puts,
-            || self.0.changed(key, true, self.1.put_if_absent(key, pieces)),
-        )
+        let put = || self.0.changed(key, true, self.1.put_if_absent(key, pieces));
+        self.0.call(|it| it.puts, put)
     }
 
     fn get_range(&self, key: &str, range: Range<u64>) -> Call<'_, Bytes> {

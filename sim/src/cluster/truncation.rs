@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::FutureExt;
 use node::cluster::quarantine::INDEX_MARKER;
 use node::ids::GroupId;
 use node::keys::Key;
-use node::replication::{applied_index, copied_end};
-use rand::RngExt;
+use node::replication::copied_end;
 use rand::seq::IteratorRandom;
 use storage::journal::{Journal, Position, RecordKind, RecoveredRecord};
 
 use super::Cluster;
-use super::chunks::{Contents, segment_path};
+use super::chunks::{Contents, applied_in, segment_path};
 use super::machine::Machine;
+use crate::disk::at_once;
 
 /// Cuts the last segment of a stopped node at a chunk, so that it also loses an applied entry or a marked copy: the
 /// documented condition for its detection. Does nothing if there is no such chunk.
@@ -25,7 +24,7 @@ pub(super) fn truncate_journal(cluster: &Cluster, machine: &Machine) {
     let positions = chunks.filter_map(|(_, chunk)| chunk.location.in_journal());
     let candidates = positions.filter(|at| at.segment == limit.segment && *at < limit);
     // The last chunk is the most likely to be a copy that no applied entry follows.
-    let is_last = cluster.rng().random_bool(0.5);
+    let is_last = cluster.chance(0.5);
     let chosen = match is_last {
         true => candidates.max(),
         false => candidates.choose(&mut *cluster.rng()),
@@ -33,7 +32,7 @@ pub(super) fn truncate_journal(cluster: &Cluster, machine: &Machine) {
     if let Some(at) = chosen {
         machine.disk.truncate(&segment_path(at.segment), at.offset);
         // A rebuild of the index must not hide the loss, whichever row is corrupt.
-        let variant = cluster.rng().random_range(0..4);
+        let variant = cluster.draw(0..4);
         if variant > 0 {
             machine.disk.touch(INDEX_MARKER);
         }
@@ -51,11 +50,8 @@ pub(super) fn truncate_journal(cluster: &Cluster, machine: &Machine) {
 /// How far the journal must reach for the applied positions and the marks of copies, if that is in the last segment.
 fn end_of_index(cluster: &Cluster, machine: &Machine) -> Option<Position> {
     let (options, rows) = (cluster.journal_options(machine)?, machine.index.rows());
-    let applied = |group| {
-        let row = rows.get(&Key::Applied { group }.encode())?;
-        let is_released = rows.contains_key(&Key::Released { group }.encode());
-        applied_index(row).ok().filter(|_| !is_released)
-    };
+    let is_released = |group| rows.contains_key(&Key::Released { group }.encode());
+    let applied = |group| applied_in(&rows, group).filter(|_| !is_released(group));
     let (mut reached, mut last_segment) = (BTreeMap::new(), 0);
     let mut visit = |record: RecoveredRecord| {
         let Position { segment, offset } = record.location.position;
@@ -68,15 +64,12 @@ fn end_of_index(cluster: &Cluster, machine: &Machine) -> Option<Position> {
         }
     };
     let disk = machine.disk.durable_snapshot(&cluster.engine().rng()).mount();
-    let replayed = Journal::replay(&disk, "journal", &options, &mut visit).now_or_never();
     // A journal that is corrupt already is left as it is.
-    replayed.expect("the snapshot of a disk has no latency").ok()?;
-    let marks = rows
-        .iter()
-        .filter(|(key, _)| matches!(Key::decode(key), Ok(Key::Copied { .. })));
-    let ends = reached
-        .into_values()
-        .chain(marks.filter_map(|(_, row)| copied_end(row).ok()));
+    at_once(Journal::replay(&disk, "journal", &options, &mut visit)).ok()?;
+    let is_mark = |key: &[u8]| matches!(Key::decode(key), Ok(Key::Copied { .. }));
+    let marks = rows.iter().filter(|(key, _)| is_mark(key));
+    let marked = marks.filter_map(|(_, row)| copied_end(row).ok());
+    let ends = reached.into_values().chain(marked);
     ends.max().filter(|end| end.segment == last_segment)
 }
 

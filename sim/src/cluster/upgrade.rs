@@ -5,7 +5,7 @@ use node::stream::LOG_FORMAT;
 use storage::index::Batch;
 
 use super::{Cluster, Shape};
-use crate::engine::{Down, HostId};
+use crate::engine::Down;
 
 /// The log format of the first version, whose index has the oldest supported layout.
 const FIRST_LOG_FORMAT: u64 = 1;
@@ -30,11 +30,8 @@ impl Cluster {
     /// The log format that all running nodes write; 0 if none runs.
     #[must_use]
     pub fn log_format(&self) -> u8 {
-        let nodes = self.members().filter_map(|machine| machine.node());
-        nodes
-            .map(|node| node.service().membership.log_format())
-            .min()
-            .unwrap_or(0)
+        let formats = self.running().map(|(_, node)| node.service().membership.log_format());
+        formats.min().unwrap_or(0)
     }
 
     /// How many nodes were upgraded from a version whose index needs no migration.
@@ -60,12 +57,10 @@ pub(crate) fn downgrade_index(cluster: &Cluster, id: u32) {
     let index = &cluster.machine(id).index;
     let is_cold = |value: &[u8]| Chunk::decode(value).is_ok_and(|chunk| matches!(chunk.location, Location::Cold(_)));
     let rows = index.rows();
-    if rows
-        .iter()
-        .any(|(key, value)| matches!(Key::decode(key), Ok(Key::Chunk { .. })) && is_cold(value))
-    {
+    let is_chunk = |key: &[u8]| matches!(Key::decode(key), Ok(Key::Chunk { .. }));
+    if rows.iter().any(|(key, value)| is_chunk(key) && is_cold(value)) {
         let words = format_args!("the index of n{id} is not downgraded: layout 1 cannot reference objects");
-        return cluster.engine().tell(HostId::WORLD, 0x01d, words);
+        return cluster.tell(0x01d, words);
     }
     let mut batch = Batch::default();
     for (key, _) in rows {
@@ -79,6 +74,6 @@ pub(crate) fn downgrade_index(cluster: &Cluster, id: u32) {
     if let Err(error) = mounted.write(batch).and_then(|()| mounted.flush()) {
         // Its disk is full or fails: the batch is written as a whole, or not at all.
         let words = format_args!("the index of n{id} may not be downgraded: {error}");
-        cluster.engine().tell(HostId::WORLD, 0x01e, words);
+        cluster.tell(0x01e, words);
     }
 }

@@ -9,7 +9,7 @@ use storage::disk::{Disk, File, Fut};
 
 use super::{
     Shared, State,
-    store::{Store, folder_of},
+    store::{Change, Store, folder_of},
 };
 
 /// The disk as one incarnation of the node uses it.
@@ -35,7 +35,7 @@ pub(super) enum OperationKind {
 }
 
 impl Mounted {
-    /// Reads or changes the disk, unless this incarnation has ended or the disk is gone.
+    /// Reads or changes the disk, unless this incarnation has ended.
     fn now<T>(&self, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.shared.lock();
         if state.incarnation != self.incarnation {
@@ -43,9 +43,6 @@ impl Mounted {
                 io::ErrorKind::NotConnected,
                 "this handle is of an earlier incarnation",
             ));
-        }
-        if state.faults.gone {
-            return Err(io::Error::other("the disk is gone"));
         }
         act(&mut state)
     }
@@ -100,6 +97,14 @@ impl Mounted {
         }
     }
 
+    /// An operation on the names of files.
+    fn on_names<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&mut Store) -> io::Result<T> + Send + 'static,
+    ) -> Fut<'_, io::Result<T>> {
+        Box::pin(self.perform(OperationKind::Name, |state| act(&mut state.store)))
+    }
+
     /// Creates or opens a file.
     fn open_with(
         &self,
@@ -128,34 +133,23 @@ impl Disk for Mounted {
 
     fn list(&self, folder: &str) -> Fut<'_, io::Result<Vec<String>>> {
         let folder = folder.to_owned();
-        Box::pin(async move {
-            self.perform(OperationKind::Name, |state| {
-                let inside = state.store.names.keys().filter(|path| folder_of(path) == folder);
-                Ok(inside
-                    .map(|path| path[folder.len()..].trim_start_matches('/').to_owned())
-                    .collect())
-            })
-            .await
+        self.on_names(move |store| {
+            let inside = store.names.keys().filter(|path| folder_of(path) == folder);
+            let name = |path: &String| path[folder.len()..].trim_start_matches('/').to_owned();
+            Ok(inside.map(name).collect())
         })
     }
 
     fn entries(&self, folder: &str) -> Fut<'_, io::Result<Vec<String>>> {
         let folder = folder.to_owned();
-        Box::pin(async move {
-            self.perform(OperationKind::Name, |state| {
-                Ok(storage::disk::entries_among(state.store.names.keys(), &folder))
-            })
-            .await
-        })
+        self.on_names(move |store| Ok(storage::disk::entries_among(store.names.keys(), &folder)))
     }
 
     fn rename(&self, from: &str, to: &str) -> Fut<'_, io::Result<()>> {
         let (from, to) = (from.to_owned(), to.to_owned());
         Box::pin(async move {
-            check_path(&from)?;
-            check_path(&to)?;
-            self.perform(OperationKind::Name, |state| state.store.rename(&from, &to))
-                .await
+            check_path(&from).and(check_path(&to))?;
+            self.on_names(move |store| store.rename(&from, &to)).await
         })
     }
 
@@ -163,8 +157,7 @@ impl Disk for Mounted {
         let path = path.to_owned();
         Box::pin(async move {
             check_path(&path)?;
-            self.perform(OperationKind::Name, |state| state.store.remove(&path))
-                .await
+            self.on_names(move |store| store.remove(&path)).await
         })
     }
 
@@ -187,22 +180,17 @@ impl File for FileHandle {
     fn write_at(&self, offset: u64, pieces: Vec<Bytes>) -> Fut<'_, io::Result<()>> {
         Box::pin(async move {
             let len = pieces.iter().map(Bytes::len).sum();
-            let fails = |state: &mut State| {
-                let fails = state.sample(state.faults.fail_write_chance);
-                if fails {
-                    state
-                        .events
-                        .record(offset, format_args!("disk write to {} at {offset} fails", self.path));
-                }
-                fails
-            };
             // A part takes effect at the beginning and the rest at the end, so readers see, and a crash leaves, a
             // partial write.
             let (write, late_offset, late, failed) = self
                 .mounted
                 .begin(OperationKind::Write(len), |state| {
                     state.remap(self.inode, &(offset..offset + len as u64))?;
-                    let failed = fails(state);
+                    let failed = state.sample(state.faults.fail_write_chance);
+                    if failed {
+                        let line = format_args!("disk write to {} at {offset} fails", self.path);
+                        state.events.record(offset, line);
+                    }
                     let cut = if failed || state.rng.random() {
                         state.rng.random_range(0..=len)
                     } else {
@@ -224,11 +212,8 @@ impl File for FileHandle {
     fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>> {
         Box::pin(async move {
             let range = offset..offset.saturating_add(len as u64);
-            self.mounted
-                .perform(OperationKind::Read(len), |state| {
-                    state.read(self.inode, &self.path, range)
-                })
-                .await
+            let read = |state: &mut State| state.read(self.inode, &self.path, range);
+            self.mounted.perform(OperationKind::Read(len), read).await
         })
     }
 
@@ -247,10 +232,8 @@ impl File for FileHandle {
     fn sync(&self) -> Fut<'_, io::Result<()>> {
         Box::pin(async move {
             // What is written during the sync is not covered by it.
-            let upto = self
-                .mounted
-                .begin(OperationKind::Sync, |state| Ok(state.store.next))
-                .await?;
+            let next = |state: &mut State| Ok(state.store.next);
+            let upto = self.mounted.begin(OperationKind::Sync, next).await?;
             self.mounted.now(|state| state.sync(self.inode, &self.path, upto))
         })
     }
@@ -273,7 +256,7 @@ impl File for FileHandle {
                             .record(len, format_args!("disk full, {} stays short of {len} bytes", self.path));
                         return Err(io::Error::new(io::ErrorKind::StorageFull, "no space left on the disk"));
                     }
-                    state.store.set_len(self.inode, len)
+                    state.store.change_file(self.inode, Change::SetLen(len))
                 })
                 .await
         })
@@ -312,14 +295,9 @@ fn split_at(pieces: Vec<Bytes>, mut at: usize) -> (Vec<Bytes>, Vec<Bytes>) {
 }
 
 fn check_path(path: &str) -> io::Result<()> {
-    if path
-        .split('/')
-        .any(|part| part.is_empty() || part == "." || part == "..")
-    {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidInput,
-            format!("{path:?} is no path of a file"),
-        ));
+    if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
+        let message = format!("{path:?} is no path of a file");
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     }
     Ok(())
 }

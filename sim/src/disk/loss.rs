@@ -142,12 +142,9 @@ fn cutoff(store: &Store, how: PowerLoss, rng: &mut RngStream) -> Option<u64> {
         PowerLoss::LoseAll => Some(0),
         PowerLoss::LoseNothing => Some(u64::MAX),
         PowerLoss::Prefix | PowerLoss::Torn => {
-            let writes = store
-                .inodes
-                .values()
-                .flat_map(|inode| inode.pending.iter().map(|pending| pending.at));
+            let writes = store.inodes.values().flat_map(|inode| &inode.pending);
             let names = store.pending_names.iter().map(|pending| pending.at);
-            let mut places: Vec<u64> = writes.chain(names).collect();
+            let mut places: Vec<u64> = writes.map(|pending| pending.at).chain(names).collect();
             places.sort_unstable();
             Some(sample_position(&places, rng))
         }

@@ -200,15 +200,8 @@ impl Store {
             let full = room < piece.len();
             piece.truncate(room);
             if !piece.is_empty() {
-                let at = self.place();
-                let file = self.inode(inode)?;
-                let change = Change::Write {
-                    offset,
-                    bytes: piece.clone(),
-                    write,
-                };
-                change.apply(&mut file.cached);
-                file.pending.push(Pending { at, change });
+                let bytes = piece.clone();
+                self.change_file(inode, Change::Write { offset, bytes, write })?;
             }
             if full {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "no space left on the disk"));
@@ -246,14 +239,12 @@ impl Store {
         Ok(self.inode(inode)?.cached.pages_missing(0..len) <= free)
     }
 
-    pub(super) fn set_len(&mut self, inode: u64, len: u64) -> io::Result<()> {
+    /// Changes a file for reads. It is not durable before the file is synced.
+    pub(super) fn change_file(&mut self, inode: u64, change: Change) -> io::Result<()> {
         let at = self.place();
         let file = self.inode(inode)?;
-        file.cached.set_len(len);
-        file.pending.push(Pending {
-            at,
-            change: Change::SetLen(len),
-        });
+        change.apply(&mut file.cached);
+        file.pending.push(Pending { at, change });
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use net::rt;
 use storage::{
     contract::disk as contract,
-    disk::{Disk, File, Fut},
+    disk::{Disk, File},
 };
 
 use super::*;
@@ -34,8 +34,28 @@ fn disk(seed: u64) -> SimulatedDisk {
 }
 
 /// The result of an operation without latency.
-fn now<T>(operation: Fut<'_, T>) -> T {
+fn now<T>(operation: impl Future<Output = T>) -> T {
     operation.now_or_never().expect("without timing nothing waits")
+}
+
+/// A disk with a durable file `a`.
+fn disk_with_file(seed: u64, bytes: &[u8]) -> (SimulatedDisk, Arc<dyn File>) {
+    let disk = disk(seed);
+    let file = durable_file(&*disk.mount(), "a", bytes);
+    (disk, file)
+}
+
+/// A disk on which only some operations take time, with a new file `a`.
+async fn slow_disk(seed: u64, change: impl FnOnce(&mut Timing)) -> (SimulatedDisk, Arc<dyn File>) {
+    let mut timing = Timing::none();
+    change(&mut timing);
+    let disk = disk(seed).with_timing(timing);
+    let file = disk.mount().create("a").await.unwrap();
+    (disk, file)
+}
+
+fn pieces(bytes: &[u8]) -> Vec<Bytes> {
+    vec![Bytes::copy_from_slice(bytes)]
 }
 
 /// Runs a future in simulated time.
@@ -53,7 +73,7 @@ fn durable_file(disk: &dyn Disk, path: &str, bytes: &[u8]) -> Arc<dyn File> {
 }
 
 fn write(file: &dyn File, offset: u64, bytes: &[u8]) {
-    now(file.write_at(offset, vec![Bytes::copy_from_slice(bytes)])).unwrap();
+    now(file.write_at(offset, pieces(bytes))).unwrap();
 }
 
 fn read(disk: &SimulatedDisk, path: &str) -> Option<Vec<u8>> {
@@ -72,10 +92,7 @@ fn outcomes<T: Ord>(disk: &SimulatedDisk, how: PowerLoss, look: impl Fn(&Simulat
 
 #[test]
 fn satisfies_the_contract() {
-    let disk = disk(1);
-    contract::all(&*disk.mount())
-        .now_or_never()
-        .expect("without timing nothing waits");
+    now(contract::all(&*disk(1).mount()));
     in_time(async {
         let disk = SimulatedDisk::new(&RngSource::from_seed(1), EventSink::none());
         contract::all(&*disk.mount()).await;
@@ -91,8 +108,7 @@ fn satisfies_the_contract_of_power_losses() {
                 disk.power_loss(how);
                 disk.mount()
             };
-            let test = contract::across_power_losses(disk.mount(), crash);
-            test.now_or_never().expect("without timing nothing waits");
+            now(contract::across_power_losses(disk.mount(), crash));
         }
     }
 }
@@ -108,10 +124,7 @@ fn what_was_synced_survives_every_power_loss() {
     assert!(!disk.is_durable("a/one", 0..107));
     assert!(!disk.is_durable("a/two", 0..0));
     let kept = |disk: &SimulatedDisk| disk.durable_range("a/one", 0..8).unwrap();
-    assert_eq!(
-        outcomes(&disk, PowerLoss::Any, kept),
-        BTreeSet::from([Bytes::from_static(b"for ever")])
-    );
+    assert_eq!(Vec::from_iter(outcomes(&disk, PowerLoss::Any, kept)), ["for ever"]);
 }
 
 #[test]
@@ -148,11 +161,9 @@ fn a_handle_from_before_a_crash_fails() {
 
 #[test]
 fn lose_all_and_lose_nothing_are_what_they_say() {
-    let disk = disk(1);
-    let mounted = disk.mount();
-    let file = durable_file(&*mounted, "a", b"old");
+    let (disk, file) = disk_with_file(1, b"old");
     write(&*file, 0, b"new");
-    now(mounted.rename("a", "b")).unwrap();
+    now(disk.mount().rename("a", "b")).unwrap();
     let state = |disk: &SimulatedDisk| (read(disk, "a"), read(disk, "b"));
     let old = (Some(b"old".to_vec()), None);
     let new = (None, Some(b"new".to_vec()));
@@ -183,8 +194,7 @@ fn a_prefix_is_one_across_files_and_names() {
 
 #[test]
 fn the_last_write_is_torn_at_any_byte() {
-    let disk = disk(1);
-    let file = durable_file(&*disk.mount(), "a", b"");
+    let (disk, file) = disk_with_file(1, b"");
     write(&*file, 0, b"abcd");
     write(&*file, 4, b"ef");
     let lengths = outcomes(&disk, PowerLoss::Torn, |disk| read(disk, "a").unwrap());
@@ -201,44 +211,31 @@ fn files_are_cut_each_at_a_point_of_its_own() {
     write(&*b, 0, b"second");
     let later_only =
         |disk: &SimulatedDisk| read(disk, "a").unwrap().is_empty() && read(disk, "b").unwrap() == b"second";
-    assert!(
-        outcomes(&disk, PowerLoss::PerFile, later_only).contains(&true),
-        "the later write without the earlier"
-    );
-    assert!(!outcomes(&disk, PowerLoss::Torn, later_only).contains(&true));
+    let occurs = |how| outcomes(&disk, how, later_only).contains(&true);
+    assert!(occurs(PowerLoss::PerFile) && !occurs(PowerLoss::Torn));
 }
 
 #[test]
 fn sectors_are_kept_or_lost_each_by_itself() {
-    let disk = disk(1);
-    let file = durable_file(&*disk.mount(), "a", &[1; 4 * 512]);
+    let (disk, file) = disk_with_file(1, &[1; 4 * 512]);
     write(&*file, 0, &[2; 4 * 512]);
     write(&*file, 512, &[3; 512]);
     // The second sector has three versions, the others two.
     let found = outcomes(&disk, PowerLoss::Sectors, |disk| {
         let bytes = read(disk, "a").unwrap();
-        let sectors: Vec<u8> = bytes.chunks(512).map(|sector| sector[0]).collect();
-        assert!(
-            bytes
-                .chunks(512)
-                .all(|sector| sector.iter().all(|byte| *byte == sector[0])),
-            "a sector is never torn"
-        );
-        sectors
+        let is_whole = |sector: &[u8]| sector.iter().all(|byte| *byte == sector[0]);
+        assert!(bytes.chunks(512).all(is_whole), "a sector is never torn");
+        bytes
     });
-    assert_eq!(found.len(), 2 * 3 * 2 * 2, "every combination is met: {found:?}");
+    assert_eq!(found.len(), 2 * 3 * 2 * 2, "every combination is met");
 }
 
 #[test]
 fn a_length_may_be_there_before_its_bytes() {
-    let disk = disk(1);
-    let file = durable_file(&*disk.mount(), "a", b"");
+    let (disk, file) = disk_with_file(1, b"");
     write(&*file, 0, b"bytes");
     let found = outcomes(&disk, PowerLoss::Sectors, |disk| read(disk, "a").unwrap());
-    assert_eq!(
-        found,
-        BTreeSet::from([b"".to_vec(), b"\0\0\0\0\0".to_vec(), b"bytes".to_vec()])
-    );
+    assert_eq!(Vec::from_iter(found), [&b""[..], b"\0\0\0\0\0", b"bytes"]);
 }
 
 #[test]
@@ -261,23 +258,14 @@ fn a_removed_file_may_come_back_and_a_renamed_one_be_at_either_name() {
     durable_file(&*mounted, "old", b"3");
     now(mounted.remove("gone")).unwrap();
     now(mounted.rename("new", "old")).unwrap();
-    let names = |disk: &SimulatedDisk| {
-        disk.files()
-            .into_iter()
-            .map(|path| (read(disk, &path), path))
-            .collect::<Vec<_>>()
-    };
+    let names = |disk: &SimulatedDisk| Vec::from_iter(disk.files().into_iter().map(|path| (read(disk, &path), path)));
     let found = outcomes(&disk, PowerLoss::Any, names);
     assert_eq!(found.len(), 4, "{found:?}");
     for names in &found {
-        assert!(
-            names.iter().any(|(bytes, _)| bytes.as_deref() == Some(b"2")),
-            "a renamed file is never lost: {names:?}"
-        );
-        assert!(
-            names.iter().any(|(_, path)| path == "old"),
-            "the name renamed over is never free: {names:?}"
-        );
+        let has_renamed = names.iter().any(|(bytes, _)| bytes.as_deref() == Some(b"2"));
+        assert!(has_renamed, "a renamed file is never lost: {names:?}");
+        let has_target = names.iter().any(|(_, path)| path == "old");
+        assert!(has_target, "the name renamed over is never free: {names:?}");
     }
     now(mounted.sync_dir("")).unwrap();
     assert_eq!(outcomes(&disk, PowerLoss::Any, names).len(), 1);
@@ -286,16 +274,12 @@ fn a_removed_file_may_come_back_and_a_renamed_one_be_at_either_name() {
 #[test]
 fn a_sync_covers_the_writes_before_it_and_no_others() {
     in_time(async {
-        let disk = disk(1).with_timing(Timing {
-            sync: ms(20)..ms(21),
-            ..Timing::none()
-        });
-        let file = disk.mount().create("a").await.unwrap();
-        file.write_at(0, vec![Bytes::from_static(b"before")]).await.unwrap();
+        let (disk, file) = slow_disk(1, |timing| timing.sync = ms(20)..ms(21)).await;
+        file.write_at(0, pieces(b"before")).await.unwrap();
         let meanwhile = async {
             rt::sleep(ms(5)).await;
             assert_eq!(disk.shared.lock().store.names.len(), 1);
-            file.write_at(6, vec![Bytes::from_static(b" meanwhile")]).await.unwrap();
+            file.write_at(6, pieces(b" meanwhile")).await.unwrap();
         };
         let (synced, ()) = futures_util::join!(file.sync(), meanwhile);
         synced.unwrap();
@@ -307,12 +291,8 @@ fn a_sync_covers_the_writes_before_it_and_no_others() {
 #[test]
 fn power_lost_during_a_sync_may_lose_what_it_was_to_cover() {
     in_time(async {
-        let disk = disk(1).with_timing(Timing {
-            sync: ms(20)..ms(21),
-            ..Timing::none()
-        });
-        let file = disk.mount().create("a").await.unwrap();
-        file.write_at(0, vec![Bytes::from_static(b"x")]).await.unwrap();
+        let (disk, file) = slow_disk(1, |timing| timing.sync = ms(20)..ms(21)).await;
+        file.write_at(0, pieces(b"x")).await.unwrap();
         let crash = async {
             rt::sleep(ms(5)).await;
             disk.power_loss(PowerLoss::LoseAll);
@@ -325,24 +305,17 @@ fn power_lost_during_a_sync_may_lose_what_it_was_to_cover() {
 
 #[test]
 fn a_crash_in_the_middle_of_a_write_leaves_a_part_of_it() {
-    let left = in_time(async {
-        let mut left = BTreeSet::new();
-        for seed in 0..60 {
-            let disk = disk(seed).with_timing(Timing {
-                write: ms(2)..ms(3),
-                ..Timing::none()
-            });
-            let file = disk.mount().create("a").await.unwrap();
-            let crash = async {
-                rt::sleep(ms(1)).await;
-                disk.process_crash();
-            };
-            let (written, ()) = futures_util::join!(file.write_at(0, vec![Bytes::from_static(b"abc")]), crash);
-            written.unwrap_err();
-            left.insert(read(&disk, "a").unwrap());
-        }
-        left
-    });
+    let left_by = async |seed| {
+        let (disk, file) = slow_disk(seed, |timing| timing.write = ms(2)..ms(3)).await;
+        let crash = async {
+            rt::sleep(ms(1)).await;
+            disk.process_crash();
+        };
+        let (written, ()) = futures_util::join!(file.write_at(0, pieces(b"abc")), crash);
+        written.unwrap_err();
+        read(&disk, "a").unwrap()
+    };
+    let left = BTreeSet::from_iter((0..60).map(|seed| in_time(left_by(seed))));
     let parts = ["", "a", "ab", "abc"].map(|part| part.as_bytes().to_vec());
     assert_eq!(left, BTreeSet::from(parts));
 }

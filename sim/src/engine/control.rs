@@ -60,12 +60,7 @@ impl Control {
 
     /// The events of [`net::rt::note`] so far, each with the time of its first occurrence.
     pub fn notes(&self) -> Vec<(&'static str, u64)> {
-        self.0
-            .state()
-            .notes
-            .iter()
-            .map(|(event, at_ns)| (*event, *at_ns))
-            .collect()
+        self.0.state().notes.clone().into_iter().collect()
     }
 
     // ---- hosts ----
@@ -85,11 +80,6 @@ impl Control {
         self.0.state().hosts[host.index()].name.clone()
     }
 
-    /// The host whose code is running.
-    pub fn current_host(&self) -> HostId {
-        self.0.state().host
-    }
-
     /// Whether a host is up (it may be frozen).
     pub fn is_up(&self, host: HostId) -> bool {
         self.0.state().hosts[host.index()].alive
@@ -103,16 +93,14 @@ impl Control {
     /// Runs a function as code of a host: it owns the tasks it spawns and the sockets it opens, and its clock counts.
     pub fn as_host<T>(&self, host: HostId, code: impl FnOnce() -> T) -> T {
         let _entered = rt::engine::enter(Arc::clone(&self.0) as Arc<dyn rt::engine::Engine>);
-        let set = |host, outside| {
-            let mut state = self.0.state();
-            (
-                mem::replace(&mut state.host, host),
-                mem::replace(&mut state.is_outside, outside),
-            )
+        let swap = |host, is_outside| {
+            let state = &mut *self.0.state();
+            let host = mem::replace(&mut state.host, host);
+            (host, mem::replace(&mut state.is_outside, is_outside))
         };
-        let (host, outside) = set(host, true);
+        let (host, is_outside) = swap(host, true);
         let value = code();
-        set(host, outside);
+        swap(host, is_outside);
         value
     }
 
@@ -228,14 +216,8 @@ impl Control {
 
     /// Calls [`Part::fire`] with these arguments at a simulated time.
     pub fn call_at(&self, part_id: PartId, at_ns: u64, kind: u32, token: u64) {
-        self.0.state().timer_queue.at(
-            at_ns,
-            Due::Part {
-                part: part_id.0,
-                kind,
-                token,
-            },
-        );
+        let PartId(part) = part_id;
+        self.0.state().timer_queue.at(at_ns, Due::Part { part, kind, token });
     }
 
     /// Sets the network that sockets use.

@@ -188,11 +188,14 @@ struct State {
     closing: bool,
 }
 
+/// A future to poll, and its waker.
+type Job = (BoxFuture<'static, ()>, Waker);
+
 struct Task {
     name: &'static str,
     host: HostId,
-    /// With its waker; `None` while it runs.
-    sleeping: Option<(BoxFuture<'static, ()>, Waker)>,
+    /// `None` while it runs.
+    sleeping: Option<Job>,
     /// Code of a node started it. Tasks of the simulation borrow what others need, and are never suspended within a poll.
     may_suspend: bool,
     taken_locks: TakenLocks,
@@ -276,18 +279,11 @@ impl Engine {
                     }
                 }
                 Pick::Suspended { key, name } => shared.poll_on_stack(key, name, None),
-                Pick::Task {
-                    key,
-                    name,
-                    future,
-                    waker,
-                } if shared.options.suspend > 0.0 => shared.poll_on_stack(key, name, Some((future, waker))),
-                Pick::Task {
-                    key,
-                    name,
-                    mut future,
-                    waker,
-                } => {
+                Pick::Task { key, name, job } if shared.options.suspend > 0.0 => {
+                    shared.poll_on_stack(key, name, Some(job))
+                }
+                Pick::Task { key, name, job } => {
+                    let (mut future, waker) = job;
                     let mut context = Context::from_waker(&waker);
                     let polled = shared.catch_panic(name, || future.as_mut().poll(&mut context));
                     shared.finish_poll(key, future, waker, polled.is_none_or(|polled| polled.is_ready()));
@@ -361,6 +357,12 @@ impl Shared {
 }
 
 impl State {
+    /// A task of the running host has panicked, which ends the run.
+    fn panicked(&mut self, task: &'static str, panic: &(dyn std::any::Any + Send)) {
+        let (host, message) = (self.hosts[self.host.index()].name.clone(), step::message(panic));
+        self.failed.get_or_insert(HaltReason::Panic { host, task, message });
+    }
+
     /// Mixes two words into the hash of the run.
     fn mix(&mut self, a: u64, b: u64) {
         let mut hash = self.hash ^ a.wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -14,7 +14,7 @@ use super::hosts::HostId;
 use super::ready::Entry;
 use super::slots::Key;
 use super::timer_queue::Due;
-use super::{Shared, nanos, scaled};
+use super::{Job, Shared, nanos, scaled};
 
 /// What happens next.
 pub(super) enum Pick {
@@ -24,8 +24,7 @@ pub(super) enum Pick {
     Task {
         key: Key,
         name: &'static str,
-        future: BoxFuture<'static, ()>,
-        waker: Waker,
+        job: Job,
     },
     /// It was suspended within a poll, and goes on.
     Suspended {
@@ -168,15 +167,7 @@ impl Shared {
         state.running = Some(key);
         let name = task.name;
         state.mix(key.pack(), now_ns);
-        match sleeping {
-            Some((future, waker)) => Pick::Task {
-                key,
-                name,
-                future,
-                waker,
-            },
-            None => Pick::Again,
-        }
+        sleeping.map_or(Pick::Again, |job| Pick::Task { key, name, job })
     }
 
     /// A task was polled: its future is stored again, or dropped if it is done or its host went down.
@@ -204,13 +195,8 @@ impl Shared {
         if let Some(task) = state.tasks.remove(key) {
             state.holds.forget(key);
             task.shared.finish();
-            let host = task.host;
-            state
-                .removed_stacks
-                .extend(task.suspended.map(|suspended| (host, suspended)));
-            state
-                .removed
-                .extend(task.sleeping.map(|(future, _)| (task.host, future)));
+            state.removed_stacks.extend(task.suspended.map(|it| (task.host, it)));
+            state.removed.extend(task.sleeping.map(|job| (task.host, job.0)));
         }
     }
 
@@ -240,28 +226,13 @@ impl Shared {
 
     /// Runs foreign code. A panic ends the run.
     pub(super) fn catch_panic<T>(&self, task: &'static str, code: impl FnOnce() -> T) -> Option<T> {
-        match catch_unwind(AssertUnwindSafe(code)) {
-            Ok(value) => Some(value),
-            Err(panic) => {
-                let mut state = self.state();
-                let host = state.hosts[state.host.index()].name.clone();
-                state.failed.get_or_insert(HaltReason::Panic {
-                    host,
-                    task,
-                    message: message(&*panic),
-                });
-                None
-            }
-        }
+        let ended = catch_unwind(AssertUnwindSafe(code));
+        ended.map_err(|panic| self.state().panicked(task, &*panic)).ok()
     }
 
     pub(super) fn halt(&self, why: HaltReason) -> Halt {
         let state = self.state();
-        let mut running: Vec<_> = state
-            .tasks
-            .iter()
-            .map(|(_, task)| (task.steps, task.host, task.name))
-            .collect();
+        let mut running = Vec::from_iter(state.tasks.iter().map(|(_, it)| (it.steps, it.host, it.name)));
         running.sort_by_key(|(steps, host, name)| (std::cmp::Reverse(*steps), *host, *name));
         running.truncate(12);
         let described = |(steps, host, name): &(u64, HostId, &str)| {

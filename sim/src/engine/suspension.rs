@@ -8,10 +8,9 @@
 )]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 use std::thread;
 
-use futures_util::future::BoxFuture;
 use generator::{Generator, Gn};
 use generator::{get_yield, yield_, yield_with};
 #[cfg(doc)]
@@ -21,17 +20,12 @@ use rand::Rng;
 
 use super::slots::Key;
 use super::stalls::Stalls;
-use super::step::message;
 use super::timer_queue::Due;
-use super::{Shared, nanos, scaled};
-use crate::engine::HaltReason;
+use super::{Job, Shared, nanos, scaled};
 use crate::engine::ready::Entry;
 
 /// Size of a stack, in words of 8 bytes. Pages are only used when they are touched.
 const STACK_WORDS: usize = 1 << 17;
-
-/// A future to poll, and its waker.
-type Job = (BoxFuture<'static, ()>, Waker);
 
 enum Outcome {
     Polled(Job, thread::Result<Poll<()>>),
@@ -118,13 +112,7 @@ impl Shared {
         };
         state.stacks.idle.push(stack);
         if let Err(panic) = &polled {
-            let host = state.hosts[state.host.index()].name.clone();
-            let message = message(&**panic);
-            state.failed.get_or_insert(HaltReason::Panic {
-                host,
-                task: name,
-                message,
-            });
+            state.panicked(name, &**panic);
         }
         let shared = state.tasks.get_mut(key).map(|task| task.shared.clone());
         drop(state);

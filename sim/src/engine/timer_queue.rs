@@ -147,12 +147,11 @@ impl TimerQueue {
 
     /// The armed timers of a host, with their due time by its clock.
     pub(super) fn armed_of(&self, host: HostId) -> Vec<(Key, u64)> {
-        let armed = |timer: &Timer| timer.host == host && timer.armed.is_some();
-        self.timers
+        let armed = self
+            .timers
             .iter()
-            .filter(|(_, timer)| armed(timer))
-            .map(|(key, timer)| (key, timer.at_local))
-            .collect()
+            .filter(|(_, it)| it.host == host && it.armed.is_some());
+        armed.map(|(key, timer)| (key, timer.at_local)).collect()
     }
 
     /// Empties it; returns the timers, to be dropped where no state is borrowed.

@@ -11,6 +11,14 @@ fn index(seed: u64) -> SimulatedIndex {
     SimulatedIndex::new(&RngSource::from_seed(seed), EventSink::none())
 }
 
+/// An index, and a handle that has written one row so many times.
+fn written(times: u64) -> (SimulatedIndex, Arc<dyn Index>) {
+    let index = index(1);
+    let mounted = index.mount();
+    (1..=times).for_each(|number| row(&*mounted, number));
+    (index, mounted)
+}
+
 fn row(index: &dyn Index, number: u64) {
     let mut batch = Batch::default();
     batch.put("row", format!("{number}"));
@@ -66,9 +74,7 @@ fn a_crash_keeps_any_prefix_from_the_flushed_on() {
 
 #[test]
 fn a_handle_from_before_a_crash_fails() {
-    let index = index(1);
-    let old = index.mount();
-    row(&*old, 1);
+    let (index, old) = written(1);
     index.crash(Keep::Everything);
     assert_eq!(old.get(b"row").unwrap_err().kind(), io::ErrorKind::NotConnected);
     assert_eq!(old.flush().unwrap_err().kind(), io::ErrorKind::NotConnected);
@@ -77,9 +83,7 @@ fn a_handle_from_before_a_crash_fails() {
 
 #[test]
 fn a_failed_flush_covers_a_prefix_and_a_later_one_the_rest() {
-    let index = index(1);
-    let mounted = index.mount();
-    (1..=5).for_each(|number| row(&*mounted, number));
+    let (index, mounted) = written(5);
     index.change(|faults| faults.fail_flush_chance = 1.0);
     mounted.flush().unwrap_err();
     index.repair();
@@ -90,9 +94,7 @@ fn a_failed_flush_covers_a_prefix_and_a_later_one_the_rest() {
 
 #[test]
 fn writes_and_reads_fail_with_a_probability() {
-    let index = index(1);
-    let mounted = index.mount();
-    row(&*mounted, 1);
+    let (index, mounted) = written(1);
     index.change(|faults| faults.fail_write_chance = 1.0);
     mounted.write(Batch { changes: vec![] }).unwrap_err();
     index.change(|faults| faults.fail_read_chance = 1.0);
@@ -104,9 +106,7 @@ fn writes_and_reads_fail_with_a_probability() {
 #[test]
 fn a_slow_flush_covers_nothing_before_it_ends() {
     let test = async {
-        let index = index(1);
-        let mounted = index.mount();
-        row(&*mounted, 1);
+        let (index, mounted) = written(1);
         index.change(|faults| faults.slow_flush = Duration::from_millis(30));
         let crash = async {
             rt::sleep(Duration::from_millis(5)).await;
@@ -121,8 +121,7 @@ fn a_slow_flush_covers_nothing_before_it_ends() {
 
 #[test]
 fn a_full_disk_fails_flushes_then_asks_writers_to_wait_then_fails_writes() {
-    let index = index(1);
-    let mounted = index.mount();
+    let (index, mounted) = written(0);
     index.change(|faults| faults.is_disk_full = true);
     let write = |bytes| {
         let mut batch = Batch::default();
@@ -140,18 +139,15 @@ fn a_full_disk_fails_flushes_then_asks_writers_to_wait_then_fails_writes() {
 
 #[test]
 fn a_wiped_index_is_empty() {
-    let index = index(1);
-    row(&*index.mount(), 1);
-    index.mount().flush().unwrap();
+    let (index, mounted) = written(1);
+    mounted.flush().unwrap();
     index.wipe();
     assert_eq!(index.mount().get(b"row").unwrap(), None);
 }
 
 #[test]
 fn unflushed_batches_are_bounded() {
-    let index = index(1);
-    let mounted = index.mount();
-    (0..UNFLUSHED_MAX as u64 + 10).for_each(|number| row(&*mounted, number));
+    let (index, _) = written(UNFLUSHED_MAX as u64 + 10);
     assert!(index.unflushed() <= UNFLUSHED_MAX);
     index.crash(Keep::Nothing);
     assert!(index.mount().get(b"row").unwrap().is_some());

@@ -1,7 +1,7 @@
 //! At most one cluster is bootstrapped: all nodes that belong to a cluster belong to the same one. A second one would serve an empty
 //! history under the same name.
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// The id of the cluster, and the node that first reported it.
 #[derive(Default)]
@@ -16,13 +16,9 @@ impl AtMostOneCluster {
     /// If another id was reported before.
     pub fn observe(&mut self, node: u32, cluster: u128) -> Result<(), Violation> {
         let (first, by) = *self.first.get_or_insert((cluster, node));
-        if first == cluster {
-            return Ok(());
-        }
-        Violation::of(
-            "at-most-one-cluster",
-            format!("n{node} belongs to cluster {cluster:032x}, after n{by} belonged to cluster {first:032x}"),
-        )
+        let because =
+            format_args!("n{node} belongs to cluster {cluster:032x}, after n{by} belonged to cluster {first:032x}");
+        ensure(first == cluster, "at-most-one-cluster", because)
     }
 
     /// The id of the cluster, once there is one.

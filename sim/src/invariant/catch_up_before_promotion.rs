@@ -1,7 +1,7 @@
 //! Number of copies: a member that takes the place of a lost one votes only once it has all that was committed before the loss. Otherwise
 //! a change of members leaves fewer copies than there were.
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// Checks a new voter of a group, whose log ends with entry `log_end`.
 ///
@@ -13,15 +13,10 @@ pub fn catch_up_before_promotion(
     log_end: u64,
     committed_before: u64,
 ) -> Result<(), Violation> {
-    if log_end >= committed_before {
-        return Ok(());
-    }
-    Violation::of(
-        "catch-up-before-promotion",
-        format!(
-            "group {group}: n{member} is a voter with a log that ends at index {log_end}, but index {committed_before} was committed before it joined"
-        ),
-    )
+    let because = format_args!(
+        "group {group}: n{member} is a voter with a log that ends at index {log_end}, but index {committed_before} was committed before it joined"
+    );
+    ensure(log_end >= committed_before, "catch-up-before-promotion", because)
 }
 
 #[cfg(test)]

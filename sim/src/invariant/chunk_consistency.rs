@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use node::keys::Chunk;
 use node::stream::Offset;
 
-use super::Violation;
+use super::{Violation, ensure};
 
 const NAME: &str = "chunk-consistency";
 
@@ -19,22 +19,16 @@ pub type Chunks = [((u32, u64, Offset), Chunk)];
 pub fn chunks_are_counted_once(node: u32, chunks: &Chunks, counted: &BTreeMap<u32, u64>) -> Result<(), Violation> {
     let (mut live, mut previous) = (BTreeMap::new(), None);
     for &((group, incarnation, end), ref chunk) in chunks {
-        if previous > Some((group, incarnation, end.0.saturating_sub(chunk.len.into()))) {
-            let problem = format!("group {group}: on n{node}, chunks of stream {incarnation} overlap before {end:?}");
-            return Violation::of(NAME, problem);
-        }
+        let start = (group, incarnation, end.0.saturating_sub(chunk.len.into()));
+        let because = format_args!("group {group}: on n{node}, chunks of stream {incarnation} overlap before {end:?}");
+        ensure(previous <= Some(start), NAME, because)?;
         previous = Some((group, incarnation, end.0));
         if chunk.location.in_journal().is_some() {
             *live.entry(group).or_default() += u64::from(chunk.len);
         }
     }
-    if live == *counted {
-        return Ok(());
-    }
-    Violation::of(
-        NAME,
-        format!("n{node} has {live:?} live bytes by group, but counts {counted:?}"),
-    )
+    let because = format_args!("n{node} has {live:?} live bytes by group, but counts {counted:?}");
+    ensure(live == *counted, NAME, because)
 }
 
 /// Compares nodes of one history.
@@ -47,12 +41,9 @@ pub fn chunks_agree<'a>(nodes: impl IntoIterator<Item = (u32, &'a Chunks)>) -> R
         // A tiered chunk lacks the appends that its replica had trimmed already.
         for (id, chunk) in chunks.iter().filter(|(_, chunk)| chunk.location.in_journal().is_some()) {
             let (other, theirs) = *known.entry((id, chunk.len)).or_insert((node, chunk));
-            if (chunk.crc32c, chunk.ends, &chunk.times) != (theirs.crc32c, theirs.ends, &theirs.times) {
-                return Violation::of(
-                    NAME,
-                    format!("chunk {id:?} is {chunk:?} on n{node}, but {theirs:?} on n{other}"),
-                );
-            }
+            let agrees = (chunk.crc32c, chunk.ends, &chunk.times) == (theirs.crc32c, theirs.ends, &theirs.times);
+            let because = format_args!("chunk {id:?} is {chunk:?} on n{node}, but {theirs:?} on n{other}");
+            ensure(agrees, NAME, because)?;
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Every replica can read every byte that its index refers to: from its journal, after a repair if need be, or from an object store that
 //! it has access to.
 
-use super::Violation;
+use super::{Violation, ensure, violated};
 
 const NAME: &str = "chunk-readability";
 
@@ -15,9 +15,11 @@ pub fn chunk_readability(
 ) -> Result<(), Violation> {
     match unreadable.into_iter().next() {
         None => Ok(()),
-        Some((group, incarnation, end, error)) => Violation::of(
+        Some((group, incarnation, end, error)) => violated(
             NAME,
-            format!("group {group}: n{node} cannot read the chunk of stream {incarnation} that ends at {end}: {error}"),
+            format_args!(
+                "group {group}: n{node} cannot read the chunk of stream {incarnation} that ends at {end}: {error}"
+            ),
         ),
     }
 }
@@ -27,13 +29,8 @@ pub fn chunk_readability(
 /// # Errors
 /// If it refers to any, and its node has no object store.
 pub fn objects_are_reachable(node: u32, group: u32, objects: u64, has_store: bool) -> Result<(), Violation> {
-    if has_store || objects == 0 {
-        return Ok(());
-    }
-    Violation::of(
-        NAME,
-        format!("group {group}: n{node} references {objects} objects but has no object store"),
-    )
+    let because = format_args!("group {group}: n{node} references {objects} objects but has no object store");
+    ensure(has_store || objects == 0, NAME, because)
 }
 
 #[cfg(test)]

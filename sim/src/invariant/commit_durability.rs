@@ -4,7 +4,7 @@
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// What the synced part of one disk has of one group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -36,16 +36,11 @@ impl Durable {
 /// When fewer than a majority of `disks` have it.
 pub fn commit_durability<D: Borrow<Durable>>(group: u32, index: u64, term: u64, disks: &[D]) -> Result<(), Violation> {
     let holding = disks.iter().filter(|disk| (*disk).borrow().holds(index, term)).count();
-    if holding > disks.len() / 2 {
-        return Ok(());
-    }
-    Violation::of(
-        "commit-durability",
-        format!(
-            "group {group}: entry {index} of term {term} is committed, but durable on only {holding} of {} voters",
-            disks.len()
-        ),
-    )
+    let voters = disks.len();
+    let because = format_args!(
+        "group {group}: entry {index} of term {term} is committed, but durable on only {holding} of {voters} voters"
+    );
+    ensure(holding > voters / 2, "commit-durability", because)
 }
 
 #[cfg(test)]
@@ -60,36 +55,14 @@ mod tests {
     }
 
     #[test]
-    fn two_of_three_are_enough() {
-        let disks = [
-            disk(&[(1, 1), (2, 1)], 0),
-            disk(&[(1, 1), (2, 1)], 0),
-            disk(&[(1, 1)], 0),
-        ];
-        assert_eq!(commit_durability(0, 2, 1, &disks), Ok(()));
-    }
-
-    #[test]
-    fn one_of_three_is_not() {
-        let disks = [disk(&[(1, 1), (2, 1)], 0), disk(&[(1, 1)], 0), disk(&[(1, 1)], 0)];
-        assert!(commit_durability(0, 2, 1, &disks).is_err());
-    }
-
-    #[test]
-    fn another_entry_at_the_same_index_does_not_count() {
-        let disks = [disk(&[(2, 1)], 0), disk(&[(2, 2)], 0), disk(&[(2, 3)], 0)];
-        assert!(commit_durability(0, 2, 1, &disks).is_err());
-    }
-
-    #[test]
-    fn what_was_purged_was_covered_by_a_snapshot() {
-        let disks = [disk(&[], 5), disk(&[(2, 1)], 0), disk(&[], 0)];
-        assert_eq!(commit_durability(0, 2, 1, &disks), Ok(()));
-    }
-
-    #[test]
-    fn half_of_four_is_not_a_majority() {
-        let disks = [disk(&[(1, 1)], 0), disk(&[(1, 1)], 0), disk(&[], 0), disk(&[], 0)];
-        assert!(commit_durability(0, 1, 1, &disks).is_err());
+    fn a_majority_must_have_the_entry_or_a_snapshot_that_covers_it() {
+        let (has, lacks) = (&disk(&[(1, 1), (2, 1)], 0), &disk(&[(1, 1)], 0));
+        let (other_term, purged, empty) = (&disk(&[(2, 2)], 0), &disk(&[], 5), &disk(&[], 0));
+        let is_durable = |disks: &[&Durable]| commit_durability(0, 2, 1, disks).is_ok();
+        assert!(is_durable(&[has, has, lacks]));
+        assert!(!is_durable(&[has, lacks, lacks]));
+        assert!(!is_durable(&[has, other_term, other_term]));
+        assert!(is_durable(&[purged, has, empty]));
+        assert!(!is_durable(&[has, has, empty, empty]), "half is no majority");
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Invariant, Observation, Violation};
+use super::{Invariant, Observation, Violation, ensure};
 
 /// The term with which each index was first seen committed, and on which node.
 #[derive(Default)]
@@ -14,17 +14,13 @@ pub struct CommitImmutability {
 
 impl Invariant for CommitImmutability {
     fn observe(&mut self, seen: &Observation) -> Result<(), Violation> {
+        let Observation { group, node, .. } = *seen;
         for (index, term) in [seen.committed, seen.applied].into_iter().flatten() {
-            let (first, by) = *self.terms.entry((seen.group, index)).or_insert((term, seen.node));
-            if first != term {
-                return Violation::of(
-                    "commit-immutability",
-                    format!(
-                        "group {}: index {index} was committed with term {first} on n{by} and with term {term} on n{}",
-                        seen.group, seen.node
-                    ),
-                );
-            }
+            let (first, by) = *self.terms.entry((group, index)).or_insert((term, node));
+            let because = format_args!(
+                "group {group}: index {index} was committed with term {first} on n{by} and with term {term} on n{node}"
+            );
+            ensure(first == term, "commit-immutability", because)?;
         }
         Ok(())
     }
@@ -37,6 +33,7 @@ impl Invariant for CommitImmutability {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::invariant::tests::first_violation;
 
     fn committed(node: u64, index: u64, term: u64) -> Observation {
         Observation {
@@ -47,34 +44,13 @@ mod tests {
     }
 
     #[test]
-    fn nodes_may_learn_of_the_same_commit_one_after_the_other() {
-        let mut invariant = CommitImmutability::default();
-        for seen in [
-            committed(1, 5, 2),
-            committed(2, 5, 2),
-            committed(3, 4, 2),
-            committed(1, 6, 3),
-        ] {
-            assert_eq!(invariant.observe(&seen), Ok(()));
-        }
-    }
-
-    #[test]
-    fn another_term_at_a_committed_index_is_caught() {
-        let mut invariant = CommitImmutability::default();
-        assert_eq!(invariant.observe(&committed(1, 5, 2)), Ok(()));
-        assert!(invariant.observe(&committed(2, 5, 3)).is_err());
-    }
-
-    #[test]
-    fn what_was_applied_was_committed() {
-        let mut invariant = CommitImmutability::default();
-        assert_eq!(invariant.observe(&committed(1, 5, 2)), Ok(()));
-        let applied = Observation {
-            node: 2,
-            applied: Some((5, 1)),
-            ..Observation::default()
-        };
-        assert!(invariant.observe(&applied).is_err());
+    fn an_index_that_was_committed_or_applied_keeps_its_term() {
+        let (check, first) = (first_violation::<CommitImmutability>, committed(1, 5, 2));
+        let one_after_the_other = [first, committed(2, 5, 2), committed(3, 4, 2), committed(1, 6, 3)];
+        assert_eq!(check(&one_after_the_other), None);
+        assert_eq!(check(&[first, committed(2, 5, 3)]), Some(1));
+        let mut applied = committed(2, 5, 1);
+        applied.applied = applied.committed.take();
+        assert_eq!(check(&[first, applied]), Some(1));
     }
 }

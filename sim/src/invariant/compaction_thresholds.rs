@@ -1,7 +1,7 @@
 //! Journal compaction frees segments that are mostly dead, and does not copy those that are almost entirely live. The
 //! thresholds are those of `docs/internals/disk-space.md`.
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// The name of the property.
 pub const NAME: &str = "compaction-thresholds";
@@ -24,11 +24,8 @@ pub(crate) fn is_sparse(bytes: u64, groups: u32, chunks: &[u64]) -> bool {
 
 /// Checks how many bytes were copied out of a segment of this size.
 pub(crate) fn check_copied(node: u32, segment: u64, bytes: u64, copied: u64) -> Result<(), Violation> {
-    if copied * 100 <= bytes * DENSE_PERCENT {
-        return Ok(());
-    }
-    let because = format!("n{node} compacted segment {segment}, although {copied} of its {bytes} bytes were live");
-    Violation::of(NAME, because)
+    let because = format_args!("n{node} compacted segment {segment}, although {copied} of its {bytes} bytes were live");
+    ensure(copied * 100 <= bytes * DENSE_PERCENT, NAME, because)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! A simulated earlier version has the current decoders, so a read or a restore would not reveal this.
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// The first section of a backup file begins within this many bytes.
 pub(crate) const HEAD_BYTES: u64 = 4096;
@@ -14,13 +14,9 @@ pub(crate) fn is_compressed(head: &[u8]) -> bool {
 
 /// Checks the number of compressed files that were put, given a member that runs an earlier version, if there is one.
 pub(crate) fn check(compressed_puts: u64, old_member: Option<u32>) -> Result<(), Violation> {
-    match old_member {
-        Some(node) if compressed_puts > 0 => Violation::of(
-            "compression-deferral",
-            format!("{compressed_puts} compressed files were uploaded, but n{node} runs an earlier version"),
-        ),
-        _ => Ok(()),
-    }
+    let Some(node) = old_member else { return Ok(()) };
+    let because = format_args!("{compressed_puts} compressed files were uploaded, but n{node} runs an earlier version");
+    ensure(compressed_puts == 0, "compression-deferral", because)
 }
 
 #[cfg(test)]

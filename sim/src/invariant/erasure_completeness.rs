@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
+use super::{Violation, ensure, violated};
 
 /// The name of the invariant.
 pub const NAME: &str = "erasure-completeness";
@@ -39,11 +39,11 @@ pub fn find_markers(files: &[(String, Vec<u8>)]) -> Found<'_> {
 pub fn check(found: &Found<'_>, deleted: &[String], live: &[String]) -> Result<(), Violation> {
     for marker in deleted {
         if let Some(file) = found.get(marker.as_bytes()) {
-            return Violation::of(NAME, format!("the deleted marker {marker} is in {file}"));
+            return violated(NAME, format_args!("the deleted marker {marker} is in {file}"));
         }
     }
-    match live.iter().find(|marker| !found.contains_key(marker.as_bytes())) {
-        Some(marker) => Violation::of(NAME, format!("the live marker {marker} is in no file")),
-        None => Ok(()),
-    }
+    live.iter().try_for_each(|marker| {
+        let because = format_args!("the live marker {marker} is in no file");
+        ensure(found.contains_key(marker.as_bytes()), NAME, because)
+    })
 }

@@ -1,6 +1,6 @@
 //! A tenant within its share is served, however much of a node's budgets another one takes.
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// The settings that the rejections for an exhausted budget name.
 const BUDGETS: [&str; 4] = [
@@ -15,11 +15,8 @@ const BUDGETS: [&str; 4] = [
 /// # Errors
 /// If it was rejected because of a budget.
 pub fn fair_share(node: &str, request: &str, response: &str) -> Result<(), Violation> {
-    match BUDGETS.iter().find(|budget| response.contains(*budget)) {
-        Some(budget) => Violation::of(
-            "fair-share",
-            format!("{node} rejected {request} of a tenant within its share of {budget}"),
-        ),
-        None => Ok(()),
-    }
+    BUDGETS.iter().try_for_each(|budget| {
+        let because = format_args!("{node} rejected {request} of a tenant within its share of {budget}");
+        ensure(!response.contains(budget), "fair-share", because)
+    })
 }

@@ -2,22 +2,17 @@
 //!
 //! The log below it is purged. A power loss would show the mistake only between that purge and the next flush.
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// Checks the last entry that a replica counts as flushed against the last one that its durable rows have applied.
 ///
 /// # Errors
 /// When it counts more.
 pub fn flush_durability(node: u32, group: u32, counted: Option<u64>, durable: Option<u64>) -> Result<(), Violation> {
-    if counted <= durable {
-        return Ok(());
-    }
-    Violation::of(
-        "flush-durability",
-        format!(
-            "group {group}: n{node} reports the index as flushed up to {counted:?}, but it is durable only up to {durable:?}"
-        ),
-    )
+    let because = format_args!(
+        "group {group}: n{node} reports the index as flushed up to {counted:?}, but it is durable only up to {durable:?}"
+    );
+    ensure(counted <= durable, "flush-durability", because)
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! A corrupt index is found by a scrub, is reported from then on, and is replaced after one restart, without the log and the vote.
 
-use super::Violation;
+use super::{Violation, ensure, violated};
+
+const NAME: &str = "index-repair";
 
 /// One start may fail before it has recorded the corruption, and the next one replaces the index.
 const STARTS_MAX: u64 = 2;
@@ -27,10 +29,7 @@ pub fn index_repair(node: u32, seen: Observation) -> Result<(), Violation> {
         Observation { starts, .. } if starts > STARTS_MAX => format!("it is still in use after {starts} starts"),
         _ => return Ok(()),
     };
-    Violation::of(
-        "index-repair",
-        format!("the index of n{node} is corrupt, but {because}"),
-    )
+    violated(NAME, format_args!("the index of n{node} is corrupt, but {because}"))
 }
 
 /// Checks a node whose index was corrupt while another replica was intact: it must be the same member as `before`, if that is known. Its
@@ -39,11 +38,6 @@ pub fn index_repair(node: u32, seen: Observation) -> Result<(), Violation> {
 /// # Errors
 /// If it has discarded its whole directory.
 pub fn index_replacement(node: u32, before: Option<u64>, after: Option<u64>) -> Result<(), Violation> {
-    if before.is_none() || before == after {
-        return Ok(());
-    }
-    Violation::of(
-        "index-repair",
-        format!("n{node} has discarded its log and its votes, although only its index was corrupt"),
-    )
+    let because = format_args!("n{node} has discarded its log and its votes, although only its index was corrupt");
+    ensure(before.is_none() || before == after, NAME, because)
 }

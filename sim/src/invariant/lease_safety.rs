@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// The votes that members have given.
 #[derive(Default)]
@@ -46,13 +46,9 @@ impl LeaseSafety {
     pub(crate) fn promise(&mut self, group: u32, member: u64, promised_ns: u64, kept_ns: u64) -> Result<(), Violation> {
         let end_ns = self.promises.entry((group, member)).or_default();
         *end_ns = promised_ns.max(*end_ns);
-        match end_ns.saturating_sub(kept_ns) / 1_000_000 {
-            0 => Ok(()),
-            ms => Violation::of(
-                "lease-safety",
-                format!("group {group}: n{member} is free to vote {ms} ms before its promise ends"),
-            ),
-        }
+        let ms = end_ns.saturating_sub(kept_ns) / 1_000_000;
+        let because = format_args!("group {group}: n{member} is free to vote {ms} ms before its promise ends");
+        ensure(ms == 0, "lease-safety", because)
     }
 
     /// Takes a leader that was confirmed.
@@ -60,30 +56,16 @@ impl LeaseSafety {
     /// # Errors
     /// When no majority was bound to it as the reads asked.
     pub fn confirmed(&self, confirmed: &Confirmed<'_>) -> Result<(), Violation> {
-        let Confirmed {
-            group,
-            leader,
-            term,
-            asked_ns,
-            voters,
-            unbound,
-        } = *confirmed;
-        let has_left = |voter: &&u64| {
-            let mut later = self
-                .votes
-                .range((group, **voter, term + 1)..=(group, **voter, u64::MAX));
-            unbound.contains(voter) || later.any(|(_, at_ns)| *at_ns < asked_ns)
+        let (group, leader, term, voters) = (confirmed.group, confirmed.leader, confirmed.term, confirmed.voters);
+        let has_left = |voter: &u64| {
+            let mut later = self.votes.range((group, *voter, term + 1)..=(group, *voter, u64::MAX));
+            confirmed.unbound.contains(voter) || later.any(|(_, at_ns)| *at_ns < confirmed.asked_ns)
         };
-        let left: Vec<u64> = voters.iter().filter(has_left).copied().collect();
-        if (voters.len() - left.len()) * 2 > voters.len() {
-            return Ok(());
-        }
-        Violation::of(
-            "lease-safety",
-            format!(
-                "group {group}: n{leader} served reads as the leader of term {term} without a valid lease: the voters {left:?} had voted in a later term, or were free to"
-            ),
-        )
+        let left: Vec<u64> = voters.iter().copied().filter(has_left).collect();
+        let because = format_args!(
+            "group {group}: n{leader} served reads as the leader of term {term} without a valid lease: the voters {left:?} had voted in a later term, or were free to"
+        );
+        ensure((voters.len() - left.len()) * 2 > voters.len(), "lease-safety", because)
     }
 
     /// All nodes were lost, and new ones take their ids.
@@ -99,28 +81,20 @@ mod tests {
     #[test]
     fn a_leader_without_a_majority_of_promises_is_caught() {
         let mut votes = LeaseSafety::default();
-        let confirmed = |asked_ns| Confirmed {
+        let confirmed = |asked_ns, unbound| Confirmed {
             group: 0,
             leader: 1,
             term: 5,
             asked_ns,
             voters: &[1, 2, 3],
-            unbound: &[],
+            unbound,
         };
         votes.vote(0, 2, 6, 100);
         votes.vote(1, 3, 6, 100);
-        assert_eq!(votes.confirmed(&confirmed(200)), Ok(()));
-        let unbound = &[3];
-        assert!(
-            votes
-                .confirmed(&Confirmed {
-                    unbound,
-                    ..confirmed(200)
-                })
-                .is_err()
-        );
+        assert_eq!(votes.confirmed(&confirmed(200, &[])), Ok(()));
+        assert!(votes.confirmed(&confirmed(200, &[3])).is_err());
         votes.vote(0, 3, 6, 150);
-        assert_eq!(votes.confirmed(&confirmed(150)), Ok(()), "the reads had asked before");
-        assert!(votes.confirmed(&confirmed(151)).is_err());
+        assert_eq!(votes.confirmed(&confirmed(150, &[])), Ok(()), "asked before");
+        assert!(votes.confirmed(&confirmed(151, &[])).is_err());
     }
 }

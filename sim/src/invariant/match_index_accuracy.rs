@@ -1,7 +1,7 @@
 //! Acknowledgements: what a leader counts as stored by a member is in the log of that member. An answer of another replica, such as one
 //! that took over its address, must not count.
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// Checks an entry, by index and term, that the leader of a group counts as stored by a member. `found` is the term of the entry at this
 /// index in the log of that member.
@@ -10,15 +10,10 @@ use super::Violation;
 /// When that is another entry, or none.
 pub fn match_index_accuracy(group: u32, member: u64, entry: (u64, u64), found: Option<u64>) -> Result<(), Violation> {
     let (index, term) = entry;
-    if found == Some(term) {
-        return Ok(());
-    }
-    Violation::of(
-        "match-index-accuracy",
-        format!(
-            "group {group}: the leader considers entry {index} of term {term} replicated to n{member}, whose log has term {found:?} at that index"
-        ),
-    )
+    let because = format_args!(
+        "group {group}: the leader considers entry {index} of term {term} replicated to n{member}, whose log has term {found:?} at that index"
+    );
+    ensure(found == Some(term), "match-index-accuracy", because)
 }
 
 #[cfg(test)]

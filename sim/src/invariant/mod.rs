@@ -70,6 +70,7 @@ pub mod stall_reporting;
 pub mod state_machine_safety;
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 pub use crate::compat::invariant::*;
 pub use at_most_one_cluster::AtMostOneCluster;
@@ -151,15 +152,20 @@ impl Violation {
         Self { invariant, because }
     }
 
-    fn of<T>(name: &'static str, because: String) -> Result<T, Self> {
-        Err(Self::new(name, because))
-    }
-
     /// The current name of the invariant.
     #[must_use]
     pub fn name(&self) -> &'static str {
         names::names_of(self.invariant).0
     }
+}
+
+/// Fails with a violation of the invariant or property with this name, unless it `holds`.
+pub(crate) fn ensure(holds: bool, name: &'static str, because: fmt::Arguments<'_>) -> Result<(), Violation> {
+    if holds { Ok(()) } else { violated(name, because) }
+}
+
+pub(crate) fn violated<T>(name: &'static str, because: fmt::Arguments<'_>) -> Result<T, Violation> {
+    Err(Violation::new(name, because.to_string()))
 }
 
 /// A property of a sequence of observations.
@@ -217,9 +223,7 @@ impl Invariants {
             return Ok(());
         }
         *last = *seen;
-        self.watched
-            .iter_mut()
-            .try_for_each(|invariant| invariant.observe(seen))
+        self.watched.iter_mut().try_for_each(|it| it.observe(seen))
     }
 
     /// All nodes were lost; the observations that follow are of new ones.
@@ -248,6 +252,12 @@ impl Invariants {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The position of the first observation that violates an invariant.
+    pub(super) fn first_violation<I: Invariant + Default>(observations: &[Observation]) -> Option<usize> {
+        let mut invariant = I::default();
+        observations.iter().position(|seen| invariant.observe(seen).is_err())
+    }
 
     #[test]
     fn after_the_loss_of_all_nodes_equal_observations_are_checked_again() {

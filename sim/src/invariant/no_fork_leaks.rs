@@ -39,24 +39,19 @@ pub fn no_fork_leaks(groups: &[CrossGroupState]) -> Option<String> {
     }
     for (number, ties) in groups.iter().enumerate() {
         for ((incarnation, token), reference) in &ties.references {
+            let (source, fork) = (&reference.source, &reference.fork);
             if !reference.confirmed {
                 return Some(format!(
-                    "the reference to {} for its fork {} is not confirmed",
-                    reference.source, reference.fork
+                    "the reference to {source} for its fork {fork} is not confirmed"
                 ));
             }
             if forks.remove(&(number, *incarnation, *token)).is_none() {
                 return Some(format!(
-                    "{} is retained for the fork {}, which does not exist",
-                    reference.source, reference.fork
+                    "{source} is retained for the fork {fork}, which does not exist"
                 ));
             }
-            let source = ties.streams.values().find(|row| row.incarnation == *incarnation);
-            if source.is_none() {
-                return Some(format!(
-                    "{} does not exist, but its fork {} does",
-                    reference.source, reference.fork
-                ));
+            if !ties.streams.values().any(|row| row.incarnation == *incarnation) {
+                return Some(format!("{source} does not exist, but its fork {fork} does"));
             }
         }
         for (name, row) in &ties.streams {
@@ -72,10 +67,8 @@ pub fn no_fork_leaks(groups: &[CrossGroupState]) -> Option<String> {
             }
         }
     }
-    forks
-        .into_values()
-        .next()
-        .map(|fork| format!("{fork} is a fork, and its source holds no reference for it"))
+    let fork = forks.into_values().next()?;
+    Some(format!("{fork} is a fork, and its source holds no reference for it"))
 }
 
 #[cfg(test)]
@@ -113,18 +106,9 @@ mod tests {
         let (mut a, mut b) = (row(1), row(4));
         (a.refs, a.is_tombstone) = (1, true);
         b.base = Some(Box::new(base));
+        let (group, index) = (GroupId(0), 2);
         CrossGroupState {
-            references: [(
-                (
-                    1,
-                    Token {
-                        group: GroupId(0),
-                        index: 2,
-                    },
-                ),
-                reference,
-            )]
-            .into(),
+            references: [((1, Token { group, index }), reference)].into(),
             streams: [(name("a"), a), (name("b"), b)].into(),
             ..CrossGroupState::default()
         }
@@ -133,10 +117,7 @@ mod tests {
     #[test]
     fn a_fork_with_its_source_is_valid_and_so_are_empty_groups() {
         assert_eq!(no_fork_leaks(&[forked()]), None);
-        assert_eq!(
-            no_fork_leaks(&[CrossGroupState::default(), CrossGroupState::default()]),
-            None
-        );
+        assert_eq!(no_fork_leaks(&<[CrossGroupState; 2]>::default()), None);
     }
 
     #[test]
@@ -146,11 +127,7 @@ mod tests {
             &|ties| drop(ties.streams.remove(&name("b"))),
             &|ties| drop(ties.streams.remove(&name("a"))),
             &|ties| ties.references.clear(),
-            &|ties| {
-                ties.references
-                    .values_mut()
-                    .for_each(|reference| reference.confirmed = false)
-            },
+            &|ties| ties.references.values_mut().for_each(|it| it.confirmed = false),
             &|ties| source(ties, 2),
             &|ties| {
                 ties.references.clear();

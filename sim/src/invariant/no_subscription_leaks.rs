@@ -12,20 +12,16 @@ type WatchKey<'a> = (usize, &'a SubscriptionId, &'a Target, u64);
 /// The first problem found. `groups` holds the rows of each group of one node, in order.
 #[must_use]
 pub fn no_subscription_leaks(groups: &[Vec<SubscriptionRow>]) -> Option<String> {
-    let rows = || {
-        (0..)
-            .zip(groups)
-            .flat_map(|(group, rows)| rows.iter().map(move |row| (group, row)))
-    };
-    let phases: BTreeMap<&SubscriptionId, Phase> = rows()
-        .filter_map(|(_, row)| match row {
-            SubscriptionRow::Subscription(subscription) => Some((&subscription.id, subscription.phase)),
-            _ => None,
-        })
-        .collect();
+    let numbered = groups.iter().enumerate();
+    let rows = numbered.flat_map(|(group, rows)| rows.iter().map(move |row| (group, row)));
+    let phases = rows.clone().filter_map(|(_, row)| match row {
+        SubscriptionRow::Subscription(subscription) => Some((&subscription.id, subscription.phase)),
+        _ => None,
+    });
+    let phases: BTreeMap<&SubscriptionId, Phase> = phases.collect();
     let mut registered: BTreeSet<WatchKey<'_>> = BTreeSet::new();
     let mut installed: BTreeSet<WatchKey<'_>> = BTreeSet::new();
-    for (group, row) in rows() {
+    for (group, row) in rows {
         let (id, what) = (row.owner(), kind(row));
         match phases.get(id) {
             None => return Some(format!("group {group} has {what} of the deleted subscription {id}")),
@@ -168,10 +164,9 @@ mod tests {
 
     /// A subscription with a pattern in the first of two groups, and these rows in the second.
     fn with(phase: Phase, state: RegistrationState, second: Vec<SubscriptionRow>) -> [Vec<SubscriptionRow>; 2] {
-        let row = SubscriptionRow::Subscription(Box::new(Subscription {
-            phase,
-            ..subscription()
-        }));
+        let mut subscription = Box::new(subscription());
+        subscription.phase = phase;
+        let row = SubscriptionRow::Subscription(subscription);
         [vec![row, registration(state), watch(1, true)], second]
     }
 
@@ -202,13 +197,11 @@ mod tests {
             index: 5,
             stream,
         };
+        let deleting = with(Phase::Deleting, RegistrationState::Installed, Vec::new());
         let leaks = [
             ([Vec::new(), vec![watch(1, true)]], "a watch of the deleted"),
             ([vec![pending], Vec::new()], "a pending link of the deleted"),
-            (
-                with(Phase::Deleting, RegistrationState::Installed, Vec::new()),
-                "Deleting",
-            ),
+            (deleting, "Deleting"),
             (with(Phase::Active, RegistrationState::Removing, Vec::new()), "Removing"),
             (active(vec![watch(1, false)]), "not confirmed"),
             (active(vec![watch(0, true)]), "not registered"),

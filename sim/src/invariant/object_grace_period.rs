@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use node::stream::ObjectId;
 
-use super::Violation;
+use super::{Violation, violated};
 
 /// Replicas that are less than this many entries apart may differ only in how far they have cleaned up: an object
 /// counts as referred to only if all of them refer to it.
@@ -103,18 +103,15 @@ impl ObjectGracePeriod {
         let mut gone = self.seen.extract_if(.., |object, _| !stored.contains(object));
         let early = gone.find(|(_, seen)| at_ns - seen.last + slack_ns < grace_ns);
         drop(gone);
-        match early {
-            None => Ok(()),
-            Some(((group, ObjectId { term, sequence }), Seen { last, .. })) => Violation::of(
-                "object-grace-period",
-                format!(
-                    "object {term:x}-{sequence:x} of group {group} was deleted {} ms after its upload or last reference; the grace \
-                     period is {} ms",
-                    (at_ns - last) / 1_000_000,
-                    grace_ns / 1_000_000
-                ),
-            ),
-        }
+        let Some(((group, ObjectId { term, sequence }), Seen { last, .. })) = early else {
+            return Ok(());
+        };
+        let (kept_ms, grace_ms) = ((at_ns - last) / 1_000_000, grace_ns / 1_000_000);
+        let because = format_args!(
+            "object {term:x}-{sequence:x} of group {group} was deleted {kept_ms} ms after its upload or last reference; the \
+            grace period is {grace_ms} ms"
+        );
+        violated("object-grace-period", because)
     }
 
     /// All nodes were lost; new ones have the references of the backup.
@@ -150,63 +147,48 @@ mod tests {
     /// Time, references of replicas, objects that exist.
     type Look<'a> = (u64, &'a [Referring], &'a [ObjectId]);
 
-    fn verdict(looks: &[Look<'_>]) -> Option<String> {
-        let mut property = ObjectGracePeriod::default();
+    fn verdict_of(property: &mut ObjectGracePeriod, looks: &[Look<'_>]) -> Option<String> {
         looks.iter().find_map(|(at_ms, replicas, there)| {
             let seen = property.observe(at_ms * MS, replicas, &stored(there), GRACE, SLACK);
             seen.err().map(|broken| broken.to_string())
         })
     }
 
-    #[test]
-    fn an_object_may_be_deleted_after_the_grace_period() {
-        let looks: [Look<'_>; 3] = [
-            (100, &[refers(1, &[A])], &[A]),
-            (200, &[refers(2, &[])], &[A]),
-            (1100, &[refers(2, &[])], &[]),
-        ];
-        assert_eq!(verdict(&looks), None);
+    fn verdict(looks: &[Look<'_>]) -> Option<String> {
+        verdict_of(&mut ObjectGracePeriod::default(), looks)
     }
 
     #[test]
-    fn an_unreferenced_object_stays_so_when_a_replica_that_still_refers_to_it_is_ahead() {
-        let looks: [Look<'_>; 4] = [
-            (100, &[refers(1, &[A]), refers(1, &[A])], &[A]),
-            (200, &[refers(2, &[]), refers(2, &[A])], &[A]),
-            (900, &[refers(3, &[]), refers(4, &[A])], &[A]),
-            (1100, &[refers(5, &[]), refers(5, &[A])], &[]),
+    fn an_object_may_be_deleted_after_the_grace_period() {
+        let table: [&[Look<'_>]; 3] = [
+            &[
+                (100, &[refers(1, &[A])], &[A]),
+                (200, &[refers(2, &[])], &[A]),
+                (1100, &[refers(2, &[])], &[]),
+            ],
+            // It stays unreferenced when a replica that still refers to it is ahead.
+            &[
+                (100, &[refers(1, &[A]), refers(1, &[A])], &[A]),
+                (200, &[refers(2, &[]), refers(2, &[A])], &[A]),
+                (900, &[refers(3, &[]), refers(4, &[A])], &[A]),
+                (1100, &[refers(5, &[]), refers(5, &[A])], &[]),
+            ],
+            // A replica that is behind does not count, even if the first is down.
+            &[
+                (100, &[refers(1, &[A])], &[A]),
+                (200, &[refers(2, &[]), refers(1, &[A])], &[A]),
+                (1100, &[refers(1, &[A])], &[A]),
+                (1200, &[], &[]),
+            ],
         ];
-        assert_eq!(verdict(&looks), None);
+        assert_eq!(table.map(verdict), [None, None, None]);
     }
 
     #[test]
     fn an_object_deleted_too_early_is_found_whether_it_was_referred_to_or_not() {
-        let referred: [Look<'_>; 2] = [(100, &[refers(1, &[A])], &[A]), (900, &[refers(2, &[])], &[])];
-        let because = verdict(&referred).unwrap_or_default();
-        assert!(
-            because.contains("object 1-a of group 3 was deleted 800 ms after"),
-            "{because}"
-        );
-        let orphan: [Look<'_>; 2] = [(100, &[refers(1, &[])], &[B]), (900, &[refers(1, &[])], &[])];
-        assert!(verdict(&orphan).is_some());
-    }
-
-    #[test]
-    fn a_replica_that_is_behind_does_not_count_even_if_the_first_is_down() {
-        let looks: [Look<'_>; 3] = [
-            (100, &[refers(1, &[A])], &[A]),
-            (200, &[refers(2, &[]), refers(1, &[A])], &[A]),
-            (1100, &[refers(1, &[A])], &[A]),
-        ];
-        let mut property = ObjectGracePeriod::default();
-        for (at_ms, replicas, there) in looks {
-            property
-                .observe(at_ms * MS, replicas, &stored(there), GRACE, SLACK)
-                .expect("valid");
-        }
-        property
-            .observe(1200 * MS, &[], &stored(&[]), GRACE, SLACK)
-            .expect("it was dead for a second");
+        let because = verdict(&[(100, &[refers(1, &[A])], &[A]), (900, &[refers(2, &[])], &[])]).unwrap();
+        assert!(because.contains("1-a of group 3 was deleted 800 ms after"), "{because}");
+        assert!(verdict(&[(100, &[refers(1, &[])], &[B]), (900, &[refers(1, &[])], &[])]).is_some());
     }
 
     #[test]
@@ -224,18 +206,10 @@ mod tests {
 
     #[test]
     fn after_the_loss_of_all_nodes_checks_start_anew() {
-        let mut property = ObjectGracePeriod::default();
-        property
-            .observe(100 * MS, &[refers(9, &[A])], &stored(&[A]), GRACE, SLACK)
-            .expect("valid");
+        let property = &mut ObjectGracePeriod::default();
+        assert_eq!(verdict_of(property, &[(100, &[refers(9, &[A])], &[A])]), None);
         property.all_lost();
-        property
-            .observe(200 * MS, &[refers(2, &[A])], &stored(&[A]), GRACE, SLACK)
-            .expect("valid");
-        assert!(
-            property
-                .observe(300 * MS, &[refers(2, &[A])], &stored(&[]), GRACE, SLACK)
-                .is_err()
-        );
+        assert_eq!(verdict_of(property, &[(200, &[refers(2, &[A])], &[A])]), None);
+        assert!(verdict_of(property, &[(300, &[refers(2, &[A])], &[])]).is_some());
     }
 }

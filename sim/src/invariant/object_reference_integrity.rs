@@ -22,21 +22,19 @@ pub fn object_reference_integrity(
 ) -> Option<String> {
     let mut referred = BTreeSet::new();
     for (group, objects) in (0..).zip(groups) {
-        for (object, row) in objects {
+        for (object, &ObjectRow { live, len }) in objects {
             let key = key_of(cluster, GroupId(group), *object);
-            if row.live == 0 {
+            if live == 0 {
                 return Some(format!("group {group} keeps {key}, which has no live bytes"));
             }
-            if row.live > row.len {
+            if live > len {
                 return Some(format!(
-                    "group {group} references {} bytes of {key}, more than its size of {}",
-                    row.live, row.len
+                    "group {group} references {live} bytes of {key}, more than its size of {len}"
                 ));
             }
-            if row.live < row.len / 2 {
+            if live < len / 2 {
                 return Some(format!(
-                    "group {group} references only {} bytes of {key}, which has {}, but has not compacted it",
-                    row.live, row.len
+                    "group {group} references only {live} bytes of {key}, which has {len}, but has not compacted it"
                 ));
             }
             if !stored.contains(&key) {
@@ -45,15 +43,8 @@ pub fn object_reference_integrity(
             referred.insert(key);
         }
     }
-    let is_object = |key: &str| {
-        (0..)
-            .zip(groups)
-            .any(|(group, _)| object_of(cluster, GroupId(group), key).is_some())
-    };
-    let orphan = stored
-        .iter()
-        .filter(|key| is_object(key))
-        .find(|key| !referred.contains(*key))?;
+    let is_object = |key: &str| GroupId::all(groups.len() as u32).any(|group| object_of(cluster, group, key).is_some());
+    let orphan = stored.difference(&referred).find(|key| is_object(key))?;
     Some(format!("{orphan} is unreferenced"))
 }
 
@@ -62,10 +53,7 @@ pub fn object_reference_integrity(
 pub fn unowned_object(stored: &BTreeSet<String>) -> Option<&String> {
     let is_owned = stored.iter().any(|name| name.contains(OWNER));
     // Marks belong to no cluster.
-    stored
-        .iter()
-        .find(|name| !name.starts_with(MARK_PREFIX))
-        .filter(|_| !is_owned)
+    stored.iter().find(|name| !is_owned && !name.starts_with(MARK_PREFIX))
 }
 
 /// The first group that is not completely backed up. `applied` is the last applied entry of each group, in order.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Invariant, Observation, Violation};
+use super::{Invariant, Observation, Violation, ensure};
 
 /// The leader of each group and term.
 #[derive(Default)]
@@ -15,17 +15,10 @@ impl Invariant for OneLeaderPerTerm {
         if !seen.leads {
             return Ok(());
         }
-        let first = *self.leaders.entry((seen.group, seen.term)).or_insert(seen.node);
-        if first == seen.node {
-            return Ok(());
-        }
-        Violation::of(
-            "one-leader-per-term",
-            format!(
-                "group {} has two leaders in term {}: n{first} and n{}",
-                seen.group, seen.term, seen.node
-            ),
-        )
+        let Observation { group, term, node, .. } = *seen;
+        let first = *self.leaders.entry((group, term)).or_insert(node);
+        let because = format_args!("group {group} has two leaders in term {term}: n{first} and n{node}");
+        ensure(first == node, "one-leader-per-term", because)
     }
 
     fn all_lost(&mut self) {
@@ -37,6 +30,7 @@ impl Invariant for OneLeaderPerTerm {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::invariant::tests::first_violation;
 
     fn leads(node: u64, term: u64) -> Observation {
         Observation {
@@ -48,31 +42,12 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_may_lead_for_long_and_be_followed_by_another_in_a_later_term() {
-        let mut invariant = OneLeaderPerTerm::default();
-        for seen in [leads(1, 1), leads(1, 1), leads(2, 2), leads(1, 3)] {
-            assert_eq!(invariant.observe(&seen), Ok(()));
-        }
-    }
-
-    #[test]
-    fn two_leaders_in_one_term_are_caught_even_long_apart() {
-        let mut invariant = OneLeaderPerTerm::default();
-        assert_eq!(invariant.observe(&leads(1, 1)), Ok(()));
-        assert_eq!(invariant.observe(&leads(2, 2)), Ok(()));
-        assert!(invariant.observe(&leads(2, 1)).is_err());
-    }
-
-    #[test]
-    fn the_same_term_in_another_group_is_another_election() {
-        let mut invariant = OneLeaderPerTerm::default();
-        assert_eq!(invariant.observe(&leads(1, 1)), Ok(()));
-        assert_eq!(
-            invariant.observe(&Observation {
-                group: 1,
-                ..leads(2, 1)
-            }),
-            Ok(())
-        );
+    fn two_leaders_of_a_group_in_one_term_are_caught_even_long_apart() {
+        let check = first_violation::<OneLeaderPerTerm>;
+        assert_eq!(check(&[leads(1, 1), leads(1, 1), leads(2, 2), leads(1, 3)]), None);
+        assert_eq!(check(&[leads(1, 1), leads(2, 2), leads(2, 1)]), Some(2));
+        let mut of_other_group = leads(2, 1);
+        of_other_group.group = 1;
+        assert_eq!(check(&[leads(1, 1), of_other_group]), None);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// The data directory of each member.
 #[derive(Default)]
@@ -17,13 +17,9 @@ impl OneLogPerReplicaId {
     /// # Errors
     /// When it had another one before.
     pub fn observe(&mut self, member: u64, directory: [u8; 16]) -> Result<(), Violation> {
-        if *self.directories.entry(member).or_insert(directory) == directory {
-            return Ok(());
-        }
-        Violation::of(
-            "one-log-per-replica-id",
-            format!("the data directory of voter n{member} has changed"),
-        )
+        let first = *self.directories.entry(member).or_insert(directory);
+        let because = format_args!("the data directory of voter n{member} has changed");
+        ensure(first == directory, "one-log-per-replica-id", because)
     }
 
     /// All nodes were lost, and new ones take their ids.

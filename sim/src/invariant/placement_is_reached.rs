@@ -45,21 +45,15 @@ pub fn placement_is_reached(
     let candidates: Vec<&PlacedNode> = nodes.iter().filter(may_vote).collect();
     let is_placed = groups.iter().all(|group| group.wanted.is_some());
     if !is_placed {
-        let is_plain = nodes.len() <= voters && nodes.iter().all(|node| node.role == NodeRole::Storage);
-        return (!is_plain).then(|| {
-            format!(
-                "the roster places no groups, with {} nodes and {voters} voters",
-                nodes.len()
-            )
-        });
+        let count = nodes.len();
+        let is_plain = count <= voters && nodes.iter().all(|node| node.role == NodeRole::Storage);
+        return (!is_plain).then(|| format!("the roster places no groups, with {count} nodes and {voters} voters"));
     }
     groups.iter().enumerate().find_map(|(number, group)| {
         let problem = wrong_members(voters, nodes, &candidates, group)
             .or_else(|| better_voters(is_balanced, &candidates, groups, group))?;
-        Some(format!(
-            "group {number} has the voters {:?}, but {problem}",
-            group.voters
-        ))
+        let voters = &group.voters;
+        Some(format!("group {number} has the voters {voters:?}, but {problem}"))
     })
 }
 
@@ -151,18 +145,13 @@ mod tests {
     #[test]
     fn each_deviation_is_caught() {
         let even = [[1, 2, 3], [4, 5, 6]];
+        let (uneven, crowded) = ([[1, 2, 3], [1, 5, 6]], [[1, 2, 4], [3, 5, 6]]);
         let table = [
-            (
-                problem(&[[1, 2, 3], [1, 5, 6]], |_| ()),
-                "from n1 to n4 would even the load",
-            ),
-            (problem(&[[1, 2, 4], [3, 5, 6]], |_| ()), "would relieve a zone"),
+            (problem(&uneven, |_| ()), "from n1 to n4 would even the load"),
+            (problem(&crowded, |_| ()), "would relieve a zone"),
             (problem(&even, |group| group.holders.extend([4])), "n4 keeps its rows"),
             (problem(&even, |group| group.members.extend([4])), "the roster names"),
-            (
-                problem(&even, |group| group.voters.retain(|id| *id > 1)),
-                "is to have 3",
-            ),
+            (problem(&even, |group| group.voters = [2, 3].into()), "is to have 3"),
             (problem(&even, |group| group.wanted = None), "places no groups"),
         ];
         for (problem, expected) in table {

@@ -75,11 +75,8 @@ mod tests {
             (4, state(3, 26, 7), false),
             (4, state(4, 25, 9), false),
         ] {
-            assert_eq!(
-                check(&model, 25, backed_up, &restored).is_ok(),
-                is_valid,
-                "{restored:?}"
-            );
+            let checked = check(&model, 25, backed_up, &restored);
+            assert_eq!(checked.is_ok(), is_valid, "{restored:?}");
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// Checks a node that quarantines its directory. `holders` are the other members whose directories can be started.
 ///
@@ -12,16 +12,11 @@ use super::Violation;
 /// If they are no quorum of the voters of this group.
 pub fn quarantine_safety(node: u32, group: u32, voters: &[u64], holders: &BTreeSet<u64>) -> Result<(), Violation> {
     let holding = voters.iter().filter(|voter| holders.contains(voter)).count();
-    if holding > voters.len() / 2 {
-        return Ok(());
-    }
-    Violation::of(
-        "quarantine-safety",
-        format!(
-            "n{node} quarantined its directory, although only {holding} of the {} voters of group {group} have their data",
-            voters.len()
-        ),
-    )
+    let count = voters.len();
+    let because = format_args!(
+        "n{node} quarantined its directory, although only {holding} of the {count} voters of group {group} have their data"
+    );
+    ensure(holding > count / 2, "quarantine-safety", because)
 }
 
 #[cfg(test)]

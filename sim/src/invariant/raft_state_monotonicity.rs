@@ -3,8 +3,9 @@
 //! after a restart.
 
 use std::collections::BTreeMap;
+use std::fmt::{Arguments, Debug};
 
-use super::{Invariant, Observation, Violation};
+use super::{Invariant, Observation, Violation, ensure};
 
 /// The last observation of each replica.
 #[derive(Default)]
@@ -17,46 +18,31 @@ impl Invariant for RaftStateMonotonicity {
         let Some(before) = self.last.insert((seen.group, seen.node), *seen) else {
             return Ok(());
         };
-        let broken = |because: String| {
-            Violation::of(
-                "raft-state-monotonicity",
-                format!("group {} on n{}: {because}", seen.group, seen.node),
-            )
+        let check = |holds, what: Arguments<'_>| {
+            let because = format_args!("group {} on n{}: {what}", seen.group, seen.node);
+            ensure(holds, "raft-state-monotonicity", because)
+        };
+        let grows = |what, from: &dyn Debug, to: &dyn Debug, holds| {
+            check(holds, format_args!("the {what} decreased from {from:?} to {to:?}"))
         };
         if let Some(before) = before.saved {
+            let (term, from) = (before.term, before.voted_for);
             let Some(saved) = seen.saved else {
-                return broken(format!("the persisted vote of term {} was lost", before.term));
+                return check(false, format_args!("the persisted vote of term {term} was lost"));
             };
-            if saved.term < before.term {
-                return broken(format!(
-                    "the persisted term decreased from {} to {}",
-                    before.term, saved.term
-                ));
-            }
+            grows("persisted term", &term, &saved.term, term <= saved.term)?;
             // A vote for a loser may be replaced by the name of the winner, but not by another vote.
-            let learned = saved.elected && !before.elected;
-            if saved.term == before.term && saved.voted_for != before.voted_for && !learned {
-                return broken(format!(
-                    "in term {} the vote changed from n{} to n{}",
-                    saved.term, before.voted_for, saved.voted_for
-                ));
-            }
+            let (learned, to) = (saved.elected && !before.elected, saved.voted_for);
+            let because = format_args!("in term {term} the vote changed from n{from} to n{to}");
+            check(saved.term > term || to == from || learned, because)?;
         }
         if seen.incarnation == before.incarnation {
-            if seen.term < before.term {
-                return broken(format!("the term decreased from {} to {}", before.term, seen.term));
-            }
-            if seen.committed < before.committed {
-                return broken(format!(
-                    "the commit index decreased from {:?} to {:?}",
-                    before.committed, seen.committed
-                ));
-            }
-            if seen.applied < before.applied {
-                return broken(format!(
-                    "the applied index decreased from {:?} to {:?}",
-                    before.applied, seen.applied
-                ));
+            grows("term", &before.term, &seen.term, before.term <= seen.term)?;
+            for (what, from, to) in [
+                ("commit index", before.committed, seen.committed),
+                ("applied index", before.applied, seen.applied),
+            ] {
+                grows(what, &from, &to, from <= to)?;
             }
         }
         Ok(())
@@ -69,8 +55,8 @@ impl Invariant for RaftStateMonotonicity {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Ballot;
     use super::*;
+    use crate::invariant::{Ballot, tests::first_violation};
 
     fn at(incarnation: u64, term: u64, voted_for: u64, committed: u64) -> Observation {
         let saved = Ballot {
@@ -88,47 +74,26 @@ mod tests {
         }
     }
 
-    fn check(observations: &[Observation]) -> Result<(), Violation> {
-        let mut invariant = RaftStateMonotonicity::default();
-        observations.iter().try_for_each(|seen| invariant.observe(seen))
+    fn holds(observations: &[Observation]) -> bool {
+        first_violation::<RaftStateMonotonicity>(observations).is_none()
     }
 
     #[test]
-    fn terms_rise_and_votes_are_cast_once() {
-        assert_eq!(check(&[at(1, 1, 2, 1), at(1, 1, 2, 2), at(1, 2, 1, 2)]), Ok(()));
+    fn terms_and_commits_rise_within_an_incarnation() {
+        assert!(holds(&[at(1, 1, 2, 1), at(1, 1, 2, 2), at(1, 2, 1, 2)]));
+        assert!(!holds(&[at(1, 5, 1, 4), at(1, 5, 1, 3)]));
     }
 
     #[test]
-    fn a_restart_may_forget_how_far_was_committed() {
-        assert_eq!(check(&[at(1, 1, 1, 9), at(2, 1, 1, 3)]), Ok(()));
-    }
-
-    #[test]
-    fn a_restart_may_forget_a_term_that_was_never_saved() {
-        let ahead = Observation {
-            term: 2,
-            ..at(1, 1, 1, 1)
-        };
-        assert_eq!(check(&[ahead, at(2, 1, 1, 1)]), Ok(()));
-        assert!(
-            check(&[ahead, at(1, 1, 1, 1)]).is_err(),
-            "but not within an incarnation"
-        );
-    }
-
-    #[test]
-    fn a_restart_that_forgets_its_term_is_caught() {
-        assert!(check(&[at(1, 5, 1, 1), at(2, 4, 1, 1)]).is_err());
-        let nothing = Observation {
-            saved: None,
-            ..at(2, 5, 1, 1)
-        };
-        assert!(check(&[at(1, 5, 1, 1), nothing]).is_err());
-    }
-
-    #[test]
-    fn a_restart_that_votes_again_in_the_same_term_is_caught() {
-        assert!(check(&[at(1, 5, 1, 1), at(2, 5, 2, 1)]).is_err());
+    fn a_restart_may_forget_only_what_was_never_saved() {
+        let (mut ahead, mut without_vote) = (at(1, 1, 1, 1), at(2, 5, 1, 1));
+        (ahead.term, without_vote.saved) = (2, None);
+        assert!(holds(&[at(1, 1, 1, 9), at(2, 1, 1, 3)]), "the commit index");
+        assert!(holds(&[ahead, at(2, 1, 1, 1)]), "an unsaved term");
+        assert!(!holds(&[ahead, at(1, 1, 1, 1)]), "but not within an incarnation");
+        assert!(!holds(&[at(1, 5, 1, 1), at(2, 4, 1, 1)]), "a saved term");
+        assert!(!holds(&[at(1, 5, 1, 1), without_vote]));
+        assert!(!holds(&[at(1, 5, 1, 1), at(2, 5, 2, 1)]), "a second vote");
     }
 
     #[test]
@@ -138,13 +103,8 @@ mod tests {
             seen.saved = seen.saved.map(|saved| Ballot { elected: true, ..saved });
             seen
         };
-        assert_eq!(check(&[at(1, 5, 1, 1), elected(2), elected(2)]), Ok(()));
-        assert!(check(&[elected(2), elected(1)]).is_err());
-        assert!(check(&[elected(2), at(1, 5, 1, 1)]).is_err());
-    }
-
-    #[test]
-    fn a_commit_that_goes_back_within_an_incarnation_is_caught() {
-        assert!(check(&[at(1, 5, 1, 4), at(1, 5, 1, 3)]).is_err());
+        assert!(holds(&[at(1, 5, 1, 1), elected(2), elected(2)]));
+        assert!(!holds(&[elected(2), elected(1)]));
+        assert!(!holds(&[elected(2), at(1, 5, 1, 1)]));
     }
 }

@@ -25,29 +25,24 @@ pub fn readiness_accuracy(backends: &[Backend]) -> Option<String> {
         let is_complete = !available.is_empty() && backend.serves == available;
         !backend.unready.is_empty() && (is_complete || backend.serves.iter().any(is_needed))
     });
-    if let Some(Backend {
-        id, serves, unready, ..
-    }) = wrongly_unready
-    {
+    if let Some(backend) = wrongly_unready {
+        let (id, serves, unready) = (backend.id, &backend.serves, &backend.unready);
         return Some(format!(
             "n{id} serves the groups {serves:?} of the available {available:?}, but is not ready: {unready:?}"
         ));
     }
-    ready().find_map(
-        |Backend {
-             id, serves, cut_from, ..
-         }| {
-            let is_better = |other: &&Backend| {
-                let can_tell = serves.is_empty() || !cut_from.contains(&other.id);
-                can_tell && other.serves.is_superset(serves) && other.serves != *serves
-            };
-            let better = ready().find(is_better)?;
-            Some(format!(
-                "n{id} is ready, but serves only the groups {serves:?}, while n{} serves {:?}",
-                better.id, better.serves
-            ))
-        },
-    )
+    ready().find_map(|backend| {
+        let (id, serves, cut_from) = (backend.id, &backend.serves, &backend.cut_from);
+        let is_better = |other: &&Backend| {
+            let can_tell = serves.is_empty() || !cut_from.contains(&other.id);
+            can_tell && other.serves.is_superset(serves) && other.serves != *serves
+        };
+        let better = ready().find(is_better)?;
+        Some(format!(
+            "n{id} is ready, but serves only the groups {serves:?}, while n{} serves {:?}",
+            better.id, better.serves
+        ))
+    })
 }
 
 #[cfg(test)]

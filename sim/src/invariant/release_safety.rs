@@ -1,20 +1,15 @@
 //! A replica is released only when its group no longer counts on it, and votes again only once it has been refilled. A released replica
 //! keeps its last log id, so nothing else shows that a quorum has lost a copy.
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// Checks a replica against the voters as of the highest applied entry.
 ///
 /// # Errors
 /// If it is released, and one of them.
 pub fn release_safety(group: u32, member: u64, is_released: bool, voters: &[u64]) -> Result<(), Violation> {
-    if !is_released || !voters.contains(&member) {
-        return Ok(());
-    }
-    Violation::of(
-        "release-safety",
-        format!("group {group}: n{member} is one of the voters {voters:?}, but its replica is released"),
-    )
+    let because = format_args!("group {group}: n{member} is one of the voters {voters:?}, but its replica is released");
+    ensure(!is_released || !voters.contains(&member), "release-safety", because)
 }
 
 #[cfg(test)]

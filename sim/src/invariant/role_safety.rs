@@ -14,7 +14,7 @@ pub fn role_safety(node: u32, role: NodeRole, group: u32, has_log: bool, votes: 
         NodeRole::Learner if votes => format!("group {group}: the learner n{node} is a voter"),
         _ => return Ok(()),
     };
-    Violation::of("role-safety", because)
+    Err(Violation::new("role-safety", because))
 }
 
 #[cfg(test)]

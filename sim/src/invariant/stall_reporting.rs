@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use node::replication::Duty;
 
-use super::Violation;
+use super::{Violation, ensure};
 
 /// How long a node may take to notice that it leads, and to record what a request has returned.
 const SLACK: Duration = Duration::from_secs(4);
@@ -67,13 +67,11 @@ impl<Work: PartialEq + Debug> StallReporting<Work> {
                 // Spares the look at the store while nothing changes.
                 Some((first, due)) if due == work && !is_over(&first) => (first, due),
                 Some((first, due)) if is_undone(&seen, &due) => {
-                    if is_over(&first) && !seen.is_reported {
-                        let stalled = seen.now.saturating_sub(first.now);
-                        let because = format!(
-                            "the {duty} of group {group} on n{node} has stalled at {due:?} for {stalled:?}, but is not overdue"
-                        );
-                        return Violation::of("stall-reporting", because);
-                    }
+                    let stalled = seen.now.saturating_sub(first.now);
+                    let because = format_args!(
+                        "the {duty} of group {group} on n{node} has stalled at {due:?} for {stalled:?}, but is not overdue"
+                    );
+                    ensure(!is_over(&first) || seen.is_reported, "stall-reporting", because)?;
                     reported += u64::from(is_over(&first));
                     (first, due)
                 }

@@ -16,35 +16,28 @@ impl Inner {
     /// The first packets of a flow arrive, if the link is open.
     pub(super) fn arrive(&self, state: &mut State, key: Key, side: usize, wakes: &mut WakeList) {
         let now_ns = self.control.now_ns();
-        let State {
-            connections,
-            links,
-            rng,
-            ..
-        } = &mut *state;
-        let Some(tcp) = connections.get_mut(key) else { return };
+        let (links, rng) = (&mut state.links, &mut state.rng);
+        let Some(tcp) = state.connections.get_mut(key) else {
+            return;
+        };
         let (from, to) = tcp.hosts(side);
         let deliverable = links.can_deliver(from, to);
         let answered = deliverable && links.can_deliver(to, from);
         let there = tcp.sides[1 - side].takes();
-        let mut delivered = 0;
-        let mut end = None;
-        {
-            let flow = &mut tcp.flows[side];
-            flow.called = false;
-            while deliverable && end.is_none() {
-                // A closed side answers with a reset; until that can be delivered, the packet is retransmitted.
-                if !there && !answered {
-                    break;
-                }
-                let Some(packet) = flow.take(now_ns) else { break };
-                delivered += packet.bytes() + 1;
-                match packet.what {
-                    Payload::Data(data) if there => flow.deliver(data),
-                    Payload::Data(_) => end = Some(1 - side),
-                    Payload::End => flow.ended = true,
-                    Payload::Reset => end = Some(side),
-                }
+        let (flow, mut delivered, mut end) = (&mut tcp.flows[side], 0, None);
+        flow.called = false;
+        while deliverable && end.is_none() {
+            // A closed side answers with a reset; until that can be delivered, the packet is retransmitted.
+            if !there && !answered {
+                break;
+            }
+            let Some(packet) = flow.take(now_ns) else { break };
+            delivered += packet.bytes() + 1;
+            match packet.what {
+                Payload::Data(data) if there => flow.deliver(data),
+                Payload::Data(_) => end = Some(1 - side),
+                Payload::End => flow.ended = true,
+                Payload::Reset => end = Some(side),
             }
         }
         if delivered > 0 {
@@ -160,13 +153,9 @@ impl Inner {
         change(&mut state);
         self.control
             .tell(HostId::WORLD, 0x3ea1, format_args!("links are opened"));
-        let State {
-            connections,
-            links,
-            rng,
-            ..
-        } = &mut *state;
-        for (key, tcp) in connections.iter_mut() {
+        let state = &mut *state;
+        let (links, rng) = (&mut state.links, &mut state.rng);
+        for (key, tcp) in state.connections.iter_mut() {
             for side in 0..2 {
                 let (from, to) = tcp.hosts(side);
                 let flow = &mut tcp.flows[side];

@@ -1,7 +1,5 @@
 //! Connection establishment: listeners, and attempts to reach them.
 
-use std::collections::VecDeque;
-use std::collections::btree_map::Entry;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -16,7 +14,7 @@ use rand::Rng;
 use super::flow::{Flow, Side, Tcp, WakeList};
 use super::link::Delivery;
 use super::sockets::Socket;
-use super::{Inner, Listening, Net, State, host_at, ip};
+use super::{Inner, Net, State, host_at, ip};
 use crate::engine::slots::Key;
 use crate::engine::{HostId, Network, nanos, scaled};
 
@@ -58,14 +56,7 @@ impl Network for Net {
             return Err(ErrorKind::AddrInUse.into());
         }
         let number = state.rng.next_u64();
-        state.listeners.insert(
-            (host, port),
-            Listening {
-                number,
-                backlog: VecDeque::new(),
-                acceptor: None,
-            },
-        );
+        state.listeners.entry((host, port)).or_default().number = number;
         let ip = if addr.ip().is_loopback() { addr.ip() } else { mine };
         Ok(Box::new(ListeningSocket {
             net: Arc::clone(&self.0),
@@ -160,6 +151,16 @@ impl Inner {
         (there, Duration::from_nanos(links.travel_ns(to, from, rng)))
     }
 
+    fn socket(self: &Arc<Self>, key: Key, side: usize, local: SocketAddr, peer: SocketAddr) -> Socket {
+        Socket {
+            net: Arc::clone(self),
+            key,
+            side,
+            local,
+            peer,
+        }
+    }
+
     /// An attempt to connect arrives.
     fn attempt_connect(self: &Arc<Self>, from: HostId, to: HostId, addr: SocketAddr) -> ConnectAttempt {
         self.update(|state, wakes| {
@@ -202,13 +203,7 @@ impl Inner {
                 key.pack() ^ 0xc0,
                 format_args!("a connection from {local} to {addr}"),
             );
-            ConnectAttempt::Accepted(Socket {
-                net: Arc::clone(self),
-                key,
-                side: 0,
-                local,
-                peer: addr,
-            })
+            ConnectAttempt::Accepted(self.socket(key, 0, local, addr))
         })
     }
 }
@@ -226,13 +221,7 @@ impl Listener for ListeningSocket {
             };
             let tcp = state.connections.get(key);
             let [peer, local] = tcp.map_or([self.addr; 2], |tcp| tcp.sides.each_ref().map(|side| side.addr));
-            let socket = Socket {
-                net: Arc::clone(&self.net),
-                key,
-                side: 1,
-                local,
-                peer,
-            };
+            let socket = self.net.socket(key, 1, local, peer);
             Poll::Ready(Ok((Box::new(socket) as Box<dyn Conn>, peer)))
         })
     }
@@ -245,25 +234,18 @@ impl Listener for ListeningSocket {
 impl Drop for ListeningSocket {
     fn drop(&mut self) {
         let place = (self.host, self.addr.port());
-        let waiting = {
-            let mut state = self.net.state();
-            let Entry::Occupied(listening) = state.listeners.entry(place) else {
-                return;
-            };
-            if listening.get().number != self.number {
-                return;
-            }
-            let listening = listening.remove();
-            for key in &listening.backlog {
-                if let Some(tcp) = state.connections.get_mut(*key) {
-                    tcp.sides[1].crashed = true;
-                }
-            }
-            listening
+        let mut state = self.net.state();
+        let is_own = |_: &_, listening: &mut super::Listening| listening.number == self.number;
+        let Some((_, listening)) = state.listeners.extract_if(place..=place, is_own).next() else {
+            return;
         };
-        // These connections will never be accepted.
-        for key in &waiting.backlog {
-            self.net.close(*key, 1);
+        for key in &listening.backlog {
+            if let Some(tcp) = state.connections.get_mut(*key) {
+                tcp.sides[1].crashed = true;
+            }
         }
+        drop(state);
+        // These connections will never be accepted.
+        listening.backlog.iter().for_each(|key| self.net.close(*key, 1));
     }
 }

@@ -59,14 +59,8 @@ impl Inner {
     fn write(&self, key: Key, side: usize, pieces: &[IoSlice<'_>], cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let total: usize = pieces.iter().map(|piece| piece.len()).sum();
         self.update(|state, wakes| {
-            let State {
-                connections,
-                rng,
-                bottlenecks,
-                links,
-                ..
-            } = &mut *state;
-            let Some(tcp) = connections.get_mut(key) else {
+            let (rng, bottlenecks, links) = (&mut state.rng, &state.bottlenecks, &mut state.links);
+            let Some(tcp) = state.connections.get_mut(key) else {
                 return Poll::Ready(Err(ErrorKind::NotConnected.into()));
             };
             let mut room = tcp.flows[side].room(self.options.window_bytes);
@@ -124,13 +118,10 @@ impl Inner {
 
     /// Reads data that has arrived, and tells the writer that there is room again, if the link is open.
     fn take(&self, state: &mut State, key: Key, side: usize, buf: &mut ReadBuf<'_>) {
-        let State {
-            connections,
-            rng,
-            links,
-            ..
-        } = state;
-        let Some(tcp) = connections.get_mut(key) else { return };
+        let (rng, links) = (&mut state.rng, &mut state.links);
+        let Some(tcp) = state.connections.get_mut(key) else {
+            return;
+        };
         let (from, to) = tcp.hosts(1 - side);
         let flow = &mut tcp.flows[1 - side];
         let most = partial_length(rng, self.options.partial, flow.arrived_bytes.min(buf.remaining()));

@@ -16,7 +16,7 @@ use net::{
 };
 use node::ids::{GroupId, MemberId, NodeId};
 use node::{
-    cluster::{BootstrapError, ClusterMembership, GroupBootstrap, MembershipSettings, SharedSettings},
+    cluster::{BootstrapError, ClusterMembership, GroupBootstrap, GroupError, MembershipSettings, SharedSettings},
     identity::UniqueId,
     peer::{Handler, NotExecuted, PeerOptions, PeerState, Peers, Reply},
     stream::LOG_FORMAT,
@@ -57,22 +57,15 @@ struct Seen {
 struct Groups(Arc<Mutex<BTreeMap<GroupId, BTreeMap<MemberId, String>>>>);
 
 impl GroupBootstrap for Groups {
-    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, node::cluster::GroupError>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, GroupError>> {
         async move { Ok(self.0.lock().unwrap().contains_key(&GroupId(group.0))) }.boxed()
     }
 
-    fn initialise(
-        &self,
-        group: GroupId,
-        members: BTreeMap<MemberId, String>,
-    ) -> BoxFuture<'_, Result<(), node::cluster::GroupError>> {
+    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), GroupError>> {
         async move {
             rt::sleep(Duration::from_millis(3)).await;
-            assert_eq!(
-                self.0.lock().unwrap().insert(group, members),
-                None,
-                "group {group} is initialised twice"
-            );
+            let before = self.0.lock().unwrap().insert(group, members);
+            assert_eq!(before, None, "group {group} is initialised twice");
             Ok(())
         }
         .boxed()
@@ -89,14 +82,8 @@ impl Handler for Mute {
 
 impl Machine {
     fn start(&self) {
-        {
-            let mut seen = self.seen.lock().unwrap();
-            let clusters = std::mem::take(&mut seen.clusters);
-            *seen = Seen {
-                clusters,
-                ..Seen::default()
-            };
-        }
+        let mut seen = self.seen.lock().unwrap();
+        (seen.entered, seen.connected, seen.refused) = (false, 0, None);
         drop(self.control.spawn_on(self.host, "node", self.clone().run_node()));
     }
 
@@ -119,23 +106,8 @@ impl Machine {
                 }));
             }
         }));
-        let watched = (membership.clone(), peers.clone(), self.seen.clone());
-        drop(rt::spawn("watch", async move {
-            let (membership, peers, seen) = watched;
-            loop {
-                {
-                    let mut seen = seen.lock().unwrap();
-                    seen.clusters
-                        .extend(membership.bootstrap_record().map(|founding| founding.cluster));
-                    let connected = peers
-                        .status()
-                        .into_iter()
-                        .filter(|peer| peer.state == PeerState::Connected);
-                    seen.connected = connected.count();
-                }
-                rt::sleep(Duration::from_millis(5)).await;
-            }
-        }));
+        let watch = watch(membership.clone(), peers.clone(), self.seen.clone());
+        drop(rt::spawn("watch", watch));
         match membership.join_cluster(&peers, &self.groups).await {
             Ok(_) => self.seen.lock().unwrap().entered = true,
             Err(BootstrapError::Rejected(why)) => self.seen.lock().unwrap().refused = Some(why.to_string()),
@@ -153,15 +125,18 @@ impl Machine {
     }
 }
 
-struct Environment {
-    engine: Engine,
-    net: Net,
-    machines: Vec<Machine>,
+async fn watch(membership: ClusterMembership, peers: Peers, seen: Arc<Mutex<Seen>>) {
+    loop {
+        {
+            let (mut seen, peers) = (seen.lock().unwrap(), peers.status());
+            seen.clusters.extend(membership.bootstrap_record().map(|it| it.cluster));
+            seen.connected = peers.iter().filter(|peer| peer.state == PeerState::Connected).count();
+        }
+        rt::sleep(Duration::from_millis(5)).await;
+    }
 }
 
-fn cluster(seed: u64) -> Environment {
-    let engine = Engine::new(seed, Options::default());
-    let net = Net::new(&engine, NetOptions::default());
+fn machines(engine: &Engine) -> Vec<Machine> {
     let hosts: Vec<HostId> = (1..=3).map(|id| engine.host(format!("n{id}"))).collect();
     let addresses: Vec<String> = hosts.iter().map(|host| Net::addr(*host, 4437).to_string()).collect();
     let machine = |(at, host): (usize, &HostId)| Machine {
@@ -186,17 +161,21 @@ fn cluster(seed: u64) -> Environment {
         groups: Groups::default(),
         seen: Arc::default(),
     };
-    let machines = hosts.iter().enumerate().map(machine).collect();
-    Environment { engine, net, machines }
+    hosts.iter().enumerate().map(machine).collect()
+}
+
+/// Lets a random time pass, of a short or a long range.
+fn pause(engine: &mut Engine, rng: &mut impl RngExt, short_us: u64, long_us: u64) {
+    let max_us = if rng.random() { short_us } else { long_us };
+    let time = Duration::from_micros(rng.random_range(0..max_us));
+    engine.run_for(time).unwrap();
 }
 
 /// Runs faults, then recovery, then the checks; returns the hash of all events.
 fn run(seed: u64) -> u64 {
-    let Environment {
-        mut engine,
-        net,
-        machines,
-    } = cluster(seed);
+    let mut engine = Engine::new(seed, Options::default());
+    let net = Net::new(&engine, NetOptions::default());
+    let machines = machines(&engine);
     let mut rng = engine.rng().stream("founding");
     machines.iter().for_each(Machine::start);
     for _ in 0..rng.random_range(0..25) {
@@ -211,18 +190,12 @@ fn run(seed: u64) -> u64 {
             _ => {
                 it.kill(if rng.random() { Down::Crash } else { Down::PowerLoss });
                 // Between any two steps of the bootstrap, and also much later.
-                let pause = if rng.random() { 30_000 } else { 1_000_000 };
-                engine
-                    .run_for(Duration::from_micros(rng.random_range(0..pause)))
-                    .unwrap();
+                pause(&mut engine, &mut rng, 30_000, 1_000_000);
                 engine.boot(it.host);
                 it.start();
             }
         }
-        let pause = if rng.random() { 20_000 } else { 2_000_000 };
-        engine
-            .run_for(Duration::from_micros(rng.random_range(0..pause)))
-            .unwrap();
+        pause(&mut engine, &mut rng, 20_000, 2_000_000);
     }
 
     net.heal_all();
@@ -238,28 +211,15 @@ fn run(seed: u64) -> u64 {
             break;
         }
     }
+    let (mut clusters, mut members) = (BTreeSet::<UniqueId>::new(), BTreeMap::new());
     for machine in &machines {
         let seen = machine.seen.lock().unwrap();
         let (id, entered, connected) = (machine.settings.node_id, seen.entered, seen.connected);
-        assert!(
-            entered && connected == 2,
-            "seed {seed}: 30 s after the faults node {id}: {entered}, {connected} peers"
-        );
+        assert_eq!((entered, connected), (true, 2), "seed {seed}: node {id} after 30 s");
+        clusters.extend(&seen.clusters);
+        members.insert(id.initial_member(), machine.settings.advertise.clone());
     }
-    let clusters: BTreeSet<UniqueId> = machines
-        .iter()
-        .flat_map(|machine| machine.seen.lock().unwrap().clusters.clone())
-        .collect();
     assert_eq!(clusters.len(), 1, "seed {seed}: {clusters:?}");
-    let members: BTreeMap<MemberId, String> = machines
-        .iter()
-        .map(|machine| {
-            (
-                machine.settings.node_id.initial_member(),
-                machine.settings.advertise.clone(),
-            )
-        })
-        .collect();
     let expected: BTreeMap<GroupId, _> = GroupId::all(GROUPS).map(|group| (group, members.clone())).collect();
     assert_eq!(*machines[0].groups.0.lock().unwrap(), expected, "seed {seed}");
     engine.hash()

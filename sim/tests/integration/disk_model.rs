@@ -24,7 +24,6 @@ struct Allowed {
     bytes: Vec<BTreeSet<u8>>,
     /// Bytes whose last change the next sync covers. After a failed sync, no sync covers them.
     dirty: Vec<bool>,
-    lens: BTreeSet<u64>,
 }
 
 impl Allowed {
@@ -32,7 +31,6 @@ impl Allowed {
         Allowed {
             bytes: vec![BTreeSet::from([0]); SIZE],
             dirty: vec![false; SIZE],
-            lens: BTreeSet::from([0]),
         }
     }
 
@@ -41,9 +39,6 @@ impl Allowed {
             self.bytes[at].insert(*byte);
             self.dirty[at] = true;
         }
-        // Cut anywhere, or extended before its bytes are written.
-        let longest = self.lens.last().copied().unwrap_or(0);
-        self.lens.extend(longest.min(at as u64)..=(at + bytes.len()) as u64);
     }
 
     fn set_len(&mut self, len: usize) {
@@ -51,7 +46,6 @@ impl Allowed {
             self.bytes[at].insert(0);
             self.dirty[at] = true;
         }
-        self.lens.insert(len as u64);
     }
 
     fn sync(&mut self, now: &[u8]) {
@@ -68,12 +62,9 @@ impl Allowed {
     }
 
     fn check(&self, found: &[u8], history: &str) {
-        for (at, byte) in found.iter().enumerate() {
-            assert!(
-                self.bytes[at].contains(byte),
-                "{history}: byte {at} is {byte}, not one of {:?}",
-                self.bytes[at]
-            );
+        assert!(found.len() <= SIZE, "{history}");
+        for (at, (byte, allowed)) in found.iter().zip(&self.bytes).enumerate() {
+            assert!(allowed.contains(byte), "{history}: byte {at}: {byte}, {allowed:?}");
         }
     }
 }
@@ -109,12 +100,7 @@ fn every_byte_after_a_power_loss_is_one_that_was_written_there() {
                     now(file.sync()).unwrap();
                     let seen = disk.written("a").unwrap();
                     allowed.sync(&seen);
-                    if !failing {
-                        assert!(
-                            disk.is_durable("a", 0..seen.len() as u64),
-                            "seed {seed}: synced and not durable"
-                        );
-                    }
+                    assert!(failing || disk.is_durable("a", 0..seen.len() as u64), "seed {seed}");
                 }
                 _ => {
                     disk.power_loss(PowerLoss::Any);
@@ -183,18 +169,11 @@ fn every_name_after_a_power_loss_is_one_it_could_have() {
                     let mut found = BTreeSet::new();
                     for name in names {
                         let shown = shows(name);
-                        assert!(
-                            allowed[name].contains(&shown),
-                            "seed {seed}, step {step}: {name} shows {shown:?}, not one of {:?}",
-                            allowed[name]
-                        );
-                        allowed.insert(name, BTreeSet::from([shown]));
+                        let could = allowed.insert(name, BTreeSet::from([shown])).unwrap();
+                        assert!(could.contains(&shown), "seed {seed}, step {step}: {name}: {shown:?}");
                         found.extend(shown);
                     }
-                    assert!(
-                        found.is_superset(&safe),
-                        "seed {seed}, step {step}: {safe:?} had names, {found:?} have"
-                    );
+                    assert!(found.is_superset(&safe), "seed {seed}, step {step}: {safe:?} {found:?}");
                     safe = found;
                 }
                 _ => {}
@@ -214,11 +193,8 @@ fn a_fork_shares_earlier_writes_only() {
     assert_eq!(now(other.read_at(0, 9)).unwrap(), "past");
     fork.power_loss(PowerLoss::LoseAll);
     assert!(fork.files().is_empty());
-    assert_eq!(
-        now(file.read_at(0, 9)).unwrap(),
-        "mine",
-        "the original's handles live on"
-    );
+    let mine = now(file.read_at(0, 9)).expect("the original's handles live on");
+    assert_eq!(mine, "mine");
 }
 
 fn disk(seed: u64) -> SimulatedDisk {

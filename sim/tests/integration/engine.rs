@@ -4,19 +4,25 @@
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use net::rt::{self, Instant};
-use sim::engine::{Down, Engine, HaltReason, HostId, Options, Trace};
+use sim::engine::{Down, Engine, HaltReason, HostId, Options};
+use sim::trace::{TraceBuffer, TraceWriter};
 use tokio::sync::{Notify, mpsc};
+
+use crate::support::{millis, secs, timed};
 
 fn engine(seed: u64) -> Engine {
     Engine::new(seed, Options::default())
 }
 
-fn millis(ms: u64) -> Duration {
-    Duration::from_millis(ms)
+fn engine_with(seed: u64, change: impl FnOnce(&mut Options)) -> Engine {
+    let mut options = Options::default();
+    change(&mut options);
+    Engine::new(seed, options)
 }
 
 /// Hosts whose tasks use channels, timers and random numbers.
@@ -56,11 +62,10 @@ fn the_same_seed_is_the_same_run_and_another_is_another() {
 }
 
 /// Two tasks increment a number without a lock. In most orders no increment is lost.
-fn racy(seed: u64, options: Options) -> u64 {
-    let mut engine = Engine::new(seed, options);
+fn racy(seed: u64, defer: f64) -> u64 {
+    let mut engine = engine_with(seed, |options| options.defer = defer);
     let number = Arc::new(AtomicU64::new(0));
-    let total = Arc::clone(&number);
-    let adding = async move {
+    let adding = async {
         let add = |number: Arc<AtomicU64>, after: u64| async move {
             rt::sleep(Duration::from_micros(after)).await;
             let before = number.load(Ordering::Relaxed);
@@ -68,57 +73,34 @@ fn racy(seed: u64, options: Options) -> u64 {
             number.store(before + 1, Ordering::Relaxed);
         };
         let one = rt::spawn("add", add(Arc::clone(&number), 0));
-        let two = rt::spawn("add", add(number, 40));
+        let two = rt::spawn("add", add(Arc::clone(&number), 40));
         one.await.expect("no panic");
         two.await.expect("no panic");
     };
     engine.run_until(adding).expect("a run without trouble");
-    total.load(Ordering::Relaxed)
+    number.load(Ordering::Relaxed)
 }
 
 #[test]
 fn a_seeded_race_is_found_because_ready_tasks_are_deferred() {
-    let seeds = 0..300;
-    let lost = |options: Options| seeds.clone().filter(|seed| racy(*seed, options.clone()) == 1).count();
-    assert!(
-        lost(Options {
-            defer: 0.05,
-            ..Options::default()
-        }) > 0
-    );
-    assert_eq!(
-        lost(Options {
-            defer: 0.0,
-            ..Options::default()
-        }),
-        0,
-        "two sleeps 40 µs apart do not meet by chance"
-    );
+    let lost = |defer| (0..300).filter(|seed| racy(*seed, defer) == 1).count();
+    assert!(lost(0.05) > 0);
+    assert_eq!(lost(0.0), 0, "two sleeps 40 µs apart do not meet by chance");
 }
 
 #[test]
 fn every_order_of_ready_tasks_occurs() {
-    let orders: BTreeSet<Vec<u8>> = (0..200)
-        .map(|seed| {
-            let mut engine = engine(seed);
-            let order = Arc::new(Mutex::new(Vec::new()));
-            let record = Arc::clone(&order);
-            let running = async move {
-                let tasks: Vec<_> = (0..3)
-                    .map(|n| {
-                        let record = Arc::clone(&record);
-                        rt::spawn("n", async move { record.lock().expect("one thread").push(n) })
-                    })
-                    .collect();
-                for task in tasks {
-                    task.await.expect("no panic");
-                }
-            };
-            engine.run_until(running).expect("a run without trouble");
-            order.lock().expect("one thread").clone()
-        })
-        .collect();
-    assert_eq!(orders.len(), 6);
+    let order = |seed| {
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let record = |n: u8| {
+            let order = Arc::clone(&order);
+            rt::spawn("n", async move { order.lock().expect("one thread").push(n) })
+        };
+        let ended = engine(seed).run_until(async { try_join_all([0, 1, 2].map(record)).await });
+        ended.expect("a run without trouble").expect("no panic");
+        order.lock().expect("one thread").clone()
+    };
+    assert_eq!(BTreeSet::from_iter((0..200).map(order)).len(), 6);
 }
 
 #[test]
@@ -126,21 +108,17 @@ fn timers_fire_in_order_and_not_early() {
     let mut engine = engine(3);
     let ended = engine.run_until(async {
         let began = Instant::now();
-        let first = rt::spawn("first", async {
-            rt::sleep(millis(50)).await;
-            Instant::now()
-        });
-        let second = rt::spawn("second", async {
-            rt::sleep(millis(100)).await;
-            Instant::now()
-        });
-        let (second, first) = (second.await.expect("no panic"), first.await.expect("no panic"));
-        assert!(began + millis(50) <= first && first < began + millis(60));
-        assert!(began + millis(100) <= second && second < began + millis(110));
+        let sleep = |ms| async move {
+            rt::sleep(millis(ms)).await;
+            began.elapsed()
+        };
+        let (first, second) = (rt::spawn("first", sleep(50)), rt::spawn("second", sleep(100)));
+        assert!((millis(100)..millis(110)).contains(&second.await.expect("no panic")));
+        assert!((millis(50)..millis(60)).contains(&first.await.expect("no panic")));
         let none = rt::timeout(millis(5), pending::<()>()).await;
         assert!(none.is_err());
         assert_eq!(rt::timeout(millis(5), async { 7 }).await, Ok(7));
-        let mut sleep = rt::sleep(Duration::from_secs(3_600));
+        let mut sleep = rt::sleep(secs(3_600));
         sleep.reset(Instant::now() + millis(1));
         sleep.await;
         began.elapsed()
@@ -155,22 +133,17 @@ fn a_fast_clock_sleeps_shorter_and_a_slow_one_longer() {
     let control = engine.control();
     let sleep_on = async |host| {
         let began = control.now_ns();
-        let sleeping = control.spawn_on(host, "sleeper", async {
-            let began = Instant::now();
-            rt::sleep(Duration::from_secs(10)).await;
-            began.elapsed()
-        });
+        let sleeping = control.spawn_on(host, "sleeper", timed(async { rt::sleep(secs(10)).await }));
         // The drift changes while it sleeps: the timer is moved.
         rt::sleep(millis(1)).await;
         control.set_drift(fast, 100_000);
         control.set_drift(slow, -100_000);
-        let felt = sleeping.await.expect("no panic");
-        assert!(felt >= Duration::from_secs(10));
+        let ((), felt) = sleeping.await.expect("no panic");
+        assert!(felt >= secs(10));
         control.now_ns() - began
     };
-    let (fast, slow) = engine
-        .run_until(async { (sleep_on(fast).await, sleep_on(slow).await) })
-        .expect("a run");
+    let ended = engine.run_until(async { (sleep_on(fast).await, sleep_on(slow).await) });
+    let (fast, slow) = ended.expect("a run");
     assert!((9_000_000_000..9_200_000_000).contains(&fast), "{fast}");
     assert!((11_000_000_000..11_200_000_000).contains(&slow), "{slow}");
 }
@@ -191,7 +164,7 @@ fn a_frozen_host_runs_nothing_and_goes_on_when_thawed() {
     let before = ticks.load(Ordering::Relaxed);
     assert!(before > 5);
     engine.freeze(host);
-    engine.run_for(Duration::from_secs(10)).expect("a run");
+    engine.run_for(secs(10)).expect("a run");
     assert_eq!(ticks.load(Ordering::Relaxed), before);
     engine.thaw(host);
     engine.run_for(millis(105)).expect("a run");
@@ -239,10 +212,8 @@ fn killing_a_host_drops_its_tasks_at_once_and_in_a_fixed_order() {
         assert_eq!(order.len(), 3);
         assert_eq!((engine.task_count(), engine.is_up(host)), (1, false));
         let late = engine.spawn_on(host, "late", async {});
-        let ended = engine
-            .run_until(async move { (late.await.is_err(), survivor.await) })
-            .expect("a run");
-        assert_eq!(ended, (true, Ok(7)));
+        let ended = engine.run_until(async move { (late.await.is_err(), survivor.await) });
+        assert_eq!(ended.expect("a run"), (true, Ok(7)));
         assert_eq!(dead.lock().expect("one thread").len(), 3, "nothing runs on a dead host");
         engine.boot(host);
         assert_eq!(engine.incarnation(host), 2);
@@ -298,12 +269,8 @@ fn a_panic_ends_the_run_with_the_name_of_the_task() {
         panic!("index {} is not there", 41);
     }));
     let halt = engine.run_until(pending::<()>()).expect_err("a panic");
-    let record = HaltReason::Panic {
-        host: "n3".to_owned(),
-        task: "apply",
-        message: "index 41 is not there".to_owned(),
-    };
-    assert_eq!(halt.why, record);
+    let (host, task, message) = ("n3".to_owned(), "apply", "index 41 is not there".to_owned());
+    assert_eq!(halt.why, HaltReason::Panic { host, task, message });
     assert!(halt.to_string().starts_with("seed 9, at 0.00"), "{halt}");
 }
 
@@ -315,13 +282,7 @@ fn a_deadlock_and_a_busy_loop_are_reported_with_their_tasks() {
     assert_eq!(halt.why, HaltReason::Deadlock);
     assert!(halt.running[0].starts_with("world/waits"), "{halt}");
 
-    let mut looping = Engine::new(
-        10,
-        Options {
-            steps_max: 1_000,
-            ..Options::default()
-        },
-    );
+    let mut looping = engine_with(10, |options| options.steps_max = 1_000);
     let spin = async {
         loop {
             rt::yield_now().await;
@@ -348,41 +309,27 @@ fn work_that_blocks_runs_in_place() {
     assert_eq!(ended.expect("a run"), 3);
 }
 
-struct Lines(Arc<Mutex<Vec<String>>>);
-
-impl Trace for Lines {
-    fn line(&mut self, at_ns: u64, host: &str, what: std::fmt::Arguments<'_>) {
-        self.0
-            .lock()
-            .expect("one thread")
-            .push(format!("{at_ns} {host} {what}"));
-    }
-}
-
 #[test]
 fn events_are_traced_and_the_hash_is_the_same_without_a_trace() {
     let run = |writes: bool, word| {
-        let engine = engine(12);
-        let lines = Arc::new(Mutex::new(Vec::new()));
+        let (engine, lines) = (engine(12), TraceBuffer::default());
         if writes {
-            engine.set_trace(Some(Box::new(Lines(Arc::clone(&lines)))));
+            engine.set_trace(Some(Box::new(TraceWriter::new(lines.clone()))));
         }
         let host = engine.host("n1");
         engine.tell(host, word, format_args!("became leader of {}", 3));
-        (engine.hash(), lines.lock().expect("one thread").clone())
+        (engine.hash(), lines.text())
     };
-    assert_eq!(run(true, 1).1, ["0 n1 became leader of 3"]);
+    assert_eq!(run(true, 1).1, "   0.000000000 n1     became leader of 3\n");
     assert_eq!(run(true, 1).0, run(false, 1).0);
     assert_ne!(run(true, 1).0, run(true, 2).0);
 }
 
 #[test]
 fn three_hundred_simulations_are_freed() {
-    let mut left: Vec<Weak<()>> = Vec::new();
+    let alive = Arc::new(());
     for seed in 0..300 {
         let mut engine = engine(seed);
-        let alive = Arc::new(());
-        left.push(Arc::downgrade(&alive));
         let control = engine.control();
         let host = engine.host("n1");
         for _ in 0..20 {
@@ -391,23 +338,18 @@ fn three_hundred_simulations_are_freed() {
             drop(engine.spawn_on(host, "holder", async move {
                 let (sender, mut receiver) = mpsc::channel::<Arc<()>>(1);
                 let waits = rt::spawn("waits", async move { receiver.recv().await });
-                rt::sleep(Duration::from_secs(3_600)).await;
+                rt::sleep(secs(3_600)).await;
                 drop((control, sender.send(alive).await, waits.await));
             }));
         }
         engine.run_for(millis(5)).expect("a run");
     }
-    assert_eq!(left.iter().filter(|alive| alive.strong_count() > 0).count(), 0);
+    assert_eq!(Arc::strong_count(&alive), 1);
 }
 
 /// Whether a task overwrites, under a second lock, what another one stores 20 ms after the first.
 fn loses_an_update(seed: u64, stall_max: Duration) -> bool {
-    let options = Options {
-        suspend: 0.5,
-        stall_max,
-        ..Options::default()
-    };
-    let mut engine = Engine::new(seed, options);
+    let mut engine = engine_with(seed, |it| (it.suspend, it.stall_max) = (0.5, stall_max));
     let host = engine.host("n1");
     let number = Arc::new(rt::Mutex::new(0));
     let add_after = |ms| {

@@ -83,23 +83,29 @@ fn acknowledged_records_survive_bit_flips_on_reads() {
             // opened again.
             let chance = if (1..4).contains(&incarnation) { 0.2 } else { 0.0 };
             disk.change(|faults| faults.flip_chance = chance);
-            let found = one_more(disk.clone(), seed * 10 + incarnation);
-            if let Ok(found) = &found {
-                assert!(
-                    *found >= acknowledged,
-                    "seed {seed}, incarnation {incarnation}: {found} of {acknowledged} are left"
-                );
-                acknowledged = found + 1;
+            let told = format!("seed {seed}, incarnation {incarnation}");
+            match one_more(disk.clone(), seed * 10 + incarnation) {
+                Ok(found) => {
+                    assert!(found >= acknowledged, "{told}: {found} of {acknowledged} are left");
+                    acknowledged = found + 1;
+                }
+                Err(error) => assert!(chance > 0.0, "{told}: {error:?}"),
             }
-            assert!(
-                chance > 0.0 || found.is_ok(),
-                "seed {seed}, incarnation {incarnation}: {found:?}"
-            );
             disk.process_crash();
         }
         flipped += disk.flipped();
     }
     assert!(flipped > 100, "only {flipped} bits flipped");
+}
+
+fn entry(group: u32, index: u64, payload: Bytes) -> Record {
+    Record {
+        kind: RecordKind::Entry,
+        group,
+        index,
+        term: 1,
+        payload: vec![payload],
+    }
 }
 
 /// Opens the journal, appends one record, and closes it; returns how many records there were.
@@ -109,17 +115,9 @@ fn one_more(disk: SimulatedDisk, seed: u64) -> Result<u64, JournalError> {
         let mut found = 0;
         let mut visit = |_: RecoveredRecord| found += 1;
         let opened = Journal::open(disk.mount(), "journal", Options::default(), &mut visit).await?;
-        let Opened {
-            journal, commit_loop, ..
-        } = opened;
+        let (journal, commit_loop) = (opened.journal, opened.commit_loop);
         let committing = rt::dedicated("journal", async move { drop(commit_loop.run().await) });
-        let record = Record {
-            kind: RecordKind::Entry,
-            group: 0,
-            index: found + 1,
-            term: 1,
-            payload: vec![Bytes::from(vec![7; 100])],
-        };
+        let record = entry(0, found + 1, Bytes::from(vec![7; 100]));
         journal.append_durable(vec![record]).await?;
         drop(journal);
         committing.await.expect("it is not aborted");
@@ -147,9 +145,8 @@ fn lives(seed: u64, crash: impl Fn(&SimulatedDisk, &mut RngStream)) {
     // At last, on a healthy disk, every acknowledged record is there.
     disk.repair();
     let mut engine = Engine::new(seed, EngineOptions::default());
-    engine
-        .run_until(async { drop(open(&disk, &known, &format!("seed {seed}, the end")).await.unwrap()) })
-        .unwrap();
+    let last = engine.run_until(async { open(&disk, &known, &format!("seed {seed}, the end")).await.map(drop) });
+    last.unwrap().unwrap();
     let stored: u64 = known.lock().unwrap().iter().map(|known| known.acknowledged).sum();
     assert!(stored > 0, "seed {seed}: nothing was stored, so nothing is shown");
 }
@@ -162,64 +159,41 @@ async fn open(
 ) -> Result<Opened, JournalError> {
     let mut found: [Vec<u64>; GROUPS as usize] = Default::default();
     let mut visit = |record: RecoveredRecord| {
-        let group = &mut found[record.group as usize];
+        let (group, index) = (record.group, record.index);
         // An entry replaces those from its index on, and a record of the journal may remove them.
-        group.retain(|index| *index < record.index);
+        found[group as usize].retain(|earlier| *earlier < index);
         if record.kind == RecordKind::Entry {
-            let right = record.payload == body(record.group, record.index);
-            assert!(
-                right,
-                "{told}: group {} index {} was never written",
-                record.group, record.index
-            );
-            group.push(record.index);
+            let is_written = record.payload == body(group, index);
+            assert!(is_written, "{told}: group {group} index {index} was never written");
+            found[group as usize].push(index);
         }
     };
     let options = Options {
         segment_bytes: 16 << 10,
         ..Options::default()
     };
-    let opened = Journal::open(disk.mount(), "journal", options, &mut visit).await;
-    match opened {
-        Ok(opened) => {
-            let mut known = known.lock().unwrap();
-            for (group, found) in found.iter().enumerate() {
-                let last = found.last().copied().unwrap_or(0);
-                let Known { appended, acknowledged } = known[group];
-                assert!(
-                    found.iter().copied().eq(1..=last),
-                    "{told}: group {group} has gaps below {last}"
-                );
-                assert!(
-                    last >= acknowledged,
-                    "{told}: group {group} ends at {last}, acknowledged was {acknowledged}"
-                );
-                assert!(
-                    last <= appended,
-                    "{told}: group {group} ends at {last}, only {appended} were appended"
-                );
-                // Once recovered, a record counts as acknowledged, as the node acts on it.
-                known[group] = Known {
-                    appended: last,
-                    acknowledged: last,
-                };
-            }
-            Ok(opened)
-        }
+    let opened = match Journal::open(disk.mount(), "journal", options, &mut visit).await {
+        Ok(opened) => opened,
         // A failing disk says nothing about the journal; damage by a mere crash would be a bug.
-        Err(error @ JournalError::Io { .. }) => Err(error),
+        Err(error @ JournalError::Io { .. }) => return Err(error),
         Err(error) => panic!("{told}: {error}"),
+    };
+    for (group, (found, known)) in found.iter().zip(&mut *known.lock().unwrap()).enumerate() {
+        let (last, possible) = (found.last().copied().unwrap_or(0), known.acknowledged..=known.appended);
+        assert!(found.iter().copied().eq(1..=last), "{told}: group {group} has gaps");
+        assert!(possible.contains(&last), "{told}: group {group}: {last}, {possible:?}");
+        // Once recovered, a record counts as acknowledged, as the node acts on it.
+        (known.appended, known.acknowledged) = (last, last);
     }
+    Ok(opened)
 }
 
 /// Opens the journal and appends for every group, until a crash or a failure of the disk.
 async fn live(disk: SimulatedDisk, known: Arc<Mutex<[Known; GROUPS as usize]>>, rng: RngSource, told: String) {
-    let Ok(Opened {
-        journal, commit_loop, ..
-    }) = open(&disk, &known, &told).await
-    else {
+    let Ok(opened) = open(&disk, &known, &told).await else {
         return;
     };
+    let (journal, commit_loop) = (opened.journal, opened.commit_loop);
     drop(rt::dedicated("journal", async move { drop(commit_loop.run().await) }));
     let appenders = (0..GROUPS).map(|group| {
         let (journal, known, mut sample) = (journal.clone(), known.clone(), rng.stream(&format!("group {group}")));
@@ -228,19 +202,9 @@ async fn live(disk: SimulatedDisk, known: Arc<Mutex<[Known; GROUPS as usize]>>, 
             loop {
                 let mut records = Vec::new();
                 for _ in 0..sample.random_range(1..4) {
-                    let index = {
-                        let mut known = known.lock().unwrap();
-                        known[group as usize].appended += 1;
-                        known[group as usize].appended
-                    };
-                    let payload = vec![body(group, index)];
-                    records.push(Record {
-                        kind: RecordKind::Entry,
-                        group,
-                        index,
-                        term: 1,
-                        payload,
-                    });
+                    let appended = &mut known.lock().unwrap()[group as usize].appended;
+                    *appended += 1;
+                    records.push(entry(group, *appended, body(group, *appended)));
                 }
                 let last = records.last().map_or(0, |record| record.index);
                 let Ok(placed) = journal.append_durable(records).await else {
@@ -250,10 +214,7 @@ async fn live(disk: SimulatedDisk, known: Arc<Mutex<[Known; GROUPS as usize]>>, 
                 for placed in placed {
                     let path = format!("journal/{:016x}.seg", placed.position.segment);
                     let range = placed.position.offset..placed.position.offset + u64::from(placed.payload_len);
-                    assert!(
-                        disk.is_durable(&path, range),
-                        "acknowledged and not synced: {placed:?} in {path}"
-                    );
+                    assert!(disk.is_durable(&path, range), "acknowledged and not synced: {placed:?}");
                 }
                 rt::sleep(Duration::from_micros(sample.random_range(0..300))).await;
             }

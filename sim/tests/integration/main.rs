@@ -9,5 +9,5 @@ mod engines;
 mod holds;
 mod journal_on_simulated_disk;
 mod network;
-mod readers;
 mod rt_contract;
+mod support;

@@ -15,7 +15,6 @@ use node::identity::UniqueId;
 use node::ids::GroupId;
 use node::replication::GroupView;
 use node::stream::{LOG_FORMAT_ATTEMPTS, Offset, StreamName, StreamRow};
-use rand::RngExt;
 use rand::seq::IteratorRandom;
 use storage::cold::ColdStore;
 
@@ -24,7 +23,6 @@ use crate::cluster::fault::Fault;
 use crate::cluster::operator::restore::{restore_arguments, restore_request};
 use crate::cluster::{Cluster, Exemption};
 use crate::cold::SimulatedColdStore;
-use crate::invariant::Violation;
 use crate::invariant::point_in_time_restore::{GroupState, NAME, Streams, check};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -80,28 +78,29 @@ pub async fn wait_for_restorable_period(cluster: &Cluster) {
 
 /// Asks a node for a backup, and returns whether it succeeded. It must then have all that was applied before.
 pub async fn check_backup_on_request(cluster: &Cluster) -> bool {
-    let id = cluster.rng().random_range(1..=cluster.shape().nodes);
+    let id = cluster.draw(1..=cluster.shape().nodes);
     if cluster.is_restoring() {
         return false;
     }
     let applied = cluster.highest_applied();
-    let request = |node: Node| async move { back_up_now(node.service()).await };
-    let has_succeeded = matches!(cluster.on_node(id, "backup now", request).await, Some(Ok(())));
+    let has_succeeded = backs_up(cluster, id).await;
     if has_succeeded {
         expect_backed_up(cluster, &applied, "a requested backup");
     }
     has_succeeded
 }
 
+pub(crate) async fn backs_up(cluster: &Cluster, id: u32) -> bool {
+    let request = |node: Node| async move { back_up_now(node.service()).await };
+    matches!(cluster.on_node(id, "backup now", request).await, Some(Ok(())))
+}
+
 /// Stops all nodes of a healthy cluster, which must complete its backup.
 pub async fn stop_as_planned(cluster: &Cluster) {
     let (nodes, applied) = (cluster.shape().nodes, cluster.highest_applied());
     let (first, pause_ms) = (draw(cluster, 0, nodes.into()) as u32, draw(cluster, 0, 200));
-    if let Some(node) = cluster
-        .machine(cluster.storage_members()[0])
-        .node()
-        .filter(|_| has_intact_store(cluster))
-    {
+    let node = cluster.machine(cluster.storage_members()[0]).node();
+    if let Some(node) = node.filter(|_| has_intact_store(cluster)) {
         let revoked = Revoked::clone(&node.access().revoked());
         cluster.checks().backups.revoked = revoked;
     }
@@ -125,7 +124,7 @@ fn expect_backed_up(cluster: &Cluster, applied: &BTreeMap<u32, u64>, event: &str
     if let Some(gap) = cluster.backup_gap(applied)
         && has_intact_store(cluster)
     {
-        cluster.record_violation(Violation::new("backup-completeness", format!("after {event}, {gap}")));
+        cluster.report("backup-completeness", format!("after {event}, {gap}"));
     }
 }
 
@@ -136,35 +135,22 @@ fn has_intact_store(cluster: &Cluster) -> bool {
 }
 
 fn has_lost_objects(cluster: &Cluster) -> bool {
-    cluster.state().injected_faults.iter().any(|(_, fault)| {
-        matches!(
-            fault,
-            Fault::LoseObjects | Fault::TruncateObjects | Fault::ArchiveObjects
-        )
-    })
+    use Fault::{ArchiveObjects, LoseObjects, TruncateObjects};
+    cluster.has_had(|fault| matches!(fault, LoseObjects | TruncateObjects | ArchiveObjects))
 }
 
 /// Whether any fault was injected, other than planned moves of replicas and leaders.
 fn has_had_failures(cluster: &Cluster) -> bool {
-    let is_planned = |fault: &Fault| {
-        matches!(
-            fault,
-            Fault::MoveReplica(_) | Fault::AddNode | Fault::SetVoters { .. } | Fault::TransferLeadership(_)
-        ) || fault.is_repair()
-    };
-    cluster
-        .state()
-        .injected_faults
-        .iter()
-        .any(|(_, fault)| !is_planned(fault))
+    cluster.has_had(|fault| match fault {
+        Fault::MoveReplica(_) | Fault::AddNode | Fault::SetVoters { .. } | Fault::TransferLeadership(_) => false,
+        _ => !fault.is_repair(),
+    })
 }
 
 /// Whether the period must have every time since it began, within the retention.
 fn has_full_period(cluster: &Cluster) -> bool {
-    !cluster.exempt_if(
-        !cluster.has_right_clocks() || has_lost_objects(cluster),
-        Exemption::ShortenedPeriod,
-    )
+    let may_be_shorter = !cluster.has_right_clocks() || has_lost_objects(cluster);
+    !cluster.exempt_if(may_be_shorter, Exemption::ShortenedPeriod)
 }
 
 /// A random time of an era, up to `end_ms`, to which a restore must succeed.
@@ -190,14 +176,8 @@ pub async fn backup_since(cluster: &Cluster, since_ms: u64) -> Option<(Config, A
 
 /// The time whose retention ends now.
 fn expired_ms(cluster: &Cluster) -> u64 {
-    cluster.true_time_ms()
-        - cluster
-            .shape()
-            .config
-            .cold
-            .backup_retention
-            .unwrap_or_default()
-            .as_millis() as u64
+    let retention = cluster.settings().cold.backup_retention.unwrap_or_default();
+    cluster.true_time_ms() - retention.as_millis() as u64
 }
 
 async fn deletions_in(cluster: &Cluster, store: &SimulatedColdStore) -> Result<Deletions, RestoreError> {
@@ -222,10 +202,8 @@ pub fn check_restored_to(cluster: &Cluster, at_ms: u64, lost_ms: u64) {
             let states = state.backups.states.get(&(era, group))?;
             states.iter().map(|state| state.time_ms).rfind(|time| *time <= ms)
         };
-        let (expected, restored) = (
-            time_by(era_at(cluster, at_ms), at_ms),
-            time_by(cluster.rollbacks().len(), lost_ms),
-        );
+        let expected = time_by(era_at(cluster, at_ms), at_ms);
+        let restored = time_by(cluster.rollbacks().len(), lost_ms);
         if !(expected..=Some(at_ms)).contains(&restored) {
             let because = format!("restored to {at_ms}, group {group} is as of {restored:?} instead of {expected:?}");
             cluster.report(NAME, because);
@@ -241,15 +219,11 @@ fn era_at(cluster: &Cluster, at_ms: u64) -> usize {
 }
 
 async fn restore_copy(cluster: &Cluster) -> Checked {
-    let (era, is_restoring, now_ms) = (
-        cluster.rollbacks().len(),
-        cluster.is_restoring(),
-        cluster.true_time_ms(),
-    );
+    let (era, is_restoring) = (cluster.rollbacks().len(), cluster.is_restoring());
+    let now_ms = cluster.true_time_ms();
     let began_ms = cluster.checks().backups.began_ms.values().next().copied();
-    let promised_ms = began_ms
-        .filter(|_| has_full_period(cluster))
-        .map(|ms| ms.max(expired_ms(cluster)));
+    let began_ms = began_ms.filter(|_| has_full_period(cluster));
+    let promised_ms = began_ms.map(|ms| ms.max(expired_ms(cluster)));
     let store = cluster.copy_of_store().await;
     let (from_ms, to_ms) = match period_in(cluster, &store).await {
         Err(_) if promised_ms.is_none() => return Ok(()),
@@ -260,14 +234,11 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
     }
     // A random time would rarely fall into a short gap.
     let gaps = deletions_in(cluster, &store).await?.gaps;
-    let has_purged = gaps
-        .iter()
-        .all(|(group, _)| cluster.checks().backups.purged.contains(group));
-    let may_have_gaps = has_purged && has_had_failures(cluster) || has_lost_objects(cluster);
+    let has_purged = |(group, _): &(GroupId, _)| cluster.checks().backups.purged.contains(group);
+    let may_have_gaps = gaps.iter().all(has_purged) && has_had_failures(cluster) || has_lost_objects(cluster);
     if !gaps.is_empty() && !cluster.exempt_if(may_have_gaps, Exemption::ShortenedPeriod) {
-        return Err(
-            format!("the period has gaps, although their logs were not purged during failures: {gaps:?}").into(),
-        );
+        let because = format!("the period has gaps, although their logs were not purged during failures: {gaps:?}");
+        return Err(because.into());
     }
     let at_ms = match draw(cluster, 0, 5) {
         0 => None,
@@ -281,28 +252,14 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
     let files = BackupFiles::among(target.cluster.map_or(0, |id| id.0), store.objects().keys());
     let mut source = store.clone();
     if at_ms.is_none() {
-        let verified = Box::pin(verify(
-            &config,
-            cluster.scratch(),
-            store.mount(),
-            target,
-            false,
-            &mut (),
-        ))
-        .await?;
+        let scratch = cluster.scratch();
+        let verified = Box::pin(verify(&config, scratch, store.mount(), target, false, &mut ())).await?;
         if !verified.problems.is_empty() {
             return Err(format!("the verification of an intact backup finds {:?}", verified.problems).into());
         }
         source = cluster.empty_store();
-        prepare_clone(
-            &config,
-            cluster.scratch().disk,
-            store.mount(),
-            source.mount(),
-            restore_request(cluster, target, to_ms),
-            &mut (),
-        )
-        .await?;
+        let (disk, request) = (cluster.scratch().disk, restore_request(cluster, target, to_ms));
+        prepare_clone(&config, disk, store.mount(), source.mount(), request, &mut ()).await?;
         target = Target::default();
     }
     let is_in_gap = |group| {
@@ -319,27 +276,22 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
         cluster.checks().backups.began_ms.entry(era).or_insert(now_ms);
     }
     // The chain is that of the last era. A gap may begin with entries that have the time of their predecessor.
-    let backed_up = |group| {
-        files
-            .chain(group)
-            .end()
-            .filter(|_| first_era == era && !is_in_gap(group))
-    };
+    let has_chain = |group| first_era == era && !is_in_gap(group);
+    let backed_up = |group| files.chain(group).end().filter(|_| has_chain(group));
     let compared = compare(cluster, &restored, backed_up, first_era..=era).await;
     restored.groups.shutdown().await;
     compared.map_err(|error| format!("restore to {at_ms:?}: {error}").into())
 }
 
 fn draw(cluster: &Cluster, min: u64, max: u64) -> u64 {
-    cluster.rng().random_range(min..=max)
+    cluster.draw(min..=max)
 }
 
 fn commit_time_in(cluster: &Cluster, from_ms: u64, to_ms: u64) -> Option<u64> {
     let state = cluster.checks();
     let times = state.backups.states.values().flatten().map(|state| state.time_ms);
-    times
-        .filter(|time_ms| (from_ms..=to_ms).contains(time_ms))
-        .choose(&mut *cluster.rng())
+    let within = times.filter(|time_ms| (from_ms..=to_ms).contains(time_ms));
+    within.choose(&mut *cluster.rng())
 }
 
 /// The period, as the rejection of a time outside of it names it.
@@ -379,15 +331,8 @@ async fn compare(
 }
 
 async fn replay(cluster: &Cluster, store: &SimulatedColdStore, target: Target) -> Result<Extraction, RestoreError> {
-    let (config, _) = restore_arguments(cluster, None);
-    Box::pin(Extraction::open(
-        &config,
-        cluster.scratch(),
-        store.mount(),
-        target,
-        &mut (),
-    ))
-    .await
+    let (config, scratch) = (restore_arguments(cluster, None).0, cluster.scratch());
+    Box::pin(Extraction::open(&config, scratch, store.mount(), target, &mut ())).await
 }
 
 /// Once the restoring node serves, no TTL counts from before the loss.
@@ -415,16 +360,11 @@ fn check_restarted_ttls(cluster: &Cluster, node: &Node, group: GroupId) {
 fn state_of(view: &GroupView, index: u64) -> Checked<GroupState> {
     let (mut streams, time_ms) = (Streams::new(), view.now_ms());
     view.each_stream(|name, row| {
-        let start = row
-            .base
-            .as_ref()
-            .map_or(row.earliest, |base| base.offset.max(row.earliest));
+        let start = row.base.as_ref().map_or(row.earliest, |it| it.offset.max(row.earliest));
         // Any command removes an expired stream, also one of the reconciliation.
         if !row.is_tombstone && !row.is_expired(time_ms) {
-            streams.insert(
-                name.clone(),
-                (row.incarnation, start.0..row.tail.0, row.closed.is_some()),
-            );
+            let stream = (row.incarnation, start.0..row.tail.0, row.closed.is_some());
+            streams.insert(name.clone(), stream);
         }
         Ok(())
     })?;

@@ -23,10 +23,8 @@ pub(crate) fn unrepaired_on(cluster: &Cluster, machine: &Machine) -> Option<Stri
     let rows = chunks_in(&machine.index.rows());
     let mut referenced = corrupt.iter().filter(|(id, (_, chunk))| rows.get(id) == Some(chunk));
     let (id, (_, Chunk { location, .. })) = referenced.next()?;
-    Some(format!(
-        "chunk {id:?} is still corrupt on n{}, at {location:?}",
-        machine.id
-    ))
+    let node = machine.id;
+    Some(format!("chunk {id:?} is still corrupt on n{node}, at {location:?}"))
 }
 
 /// A corrupt chunk on any running node. The scrubber must repair it, even if no client reads it.
@@ -71,21 +69,17 @@ pub(super) fn check_chunk_rows(cluster: &Cluster) -> Result<(), Violation> {
 
 /// Checks that every running replica can read every chunk in its index. The cluster must have converged, and be free of faults.
 pub async fn check_chunks(cluster: &Cluster) {
-    let machines: Vec<&Machine> = cluster.members().collect();
-    let running = machines
-        .iter()
-        .filter(|machine| machine.node().is_some() && !cluster.exempts_replicas(machine.id));
-    let contents: Vec<_> = running
-        .map(|machine| (machine.id, Contents::of(&machine.index.rows())))
-        .collect();
-    if let Err(violation) = chunks_agree(contents.iter().map(|(id, contents)| (*id, &contents.chunks[..]))) {
-        return cluster.record_violation(violation);
-    }
-    for machine in machines {
-        if let Err(violation) = check_chunks_of(cluster, machine).await {
-            return cluster.record_violation(violation);
+    let checked = async {
+        let machines: Vec<&Machine> = cluster.members().collect();
+        let intact = cluster.running().filter(|(id, _)| !cluster.exempts_replicas(*id));
+        let contents = Vec::from_iter(intact.map(|(id, _)| (id, Contents::of(&cluster.machine(id).index.rows()))));
+        chunks_agree(contents.iter().map(|(id, contents)| (*id, &contents.chunks[..])))?;
+        for machine in machines {
+            check_chunks_of(cluster, machine).await?;
         }
-    }
+        Ok(())
+    };
+    cluster.record(checked.await);
 }
 
 async fn check_chunks_of(cluster: &Cluster, machine: &Machine) -> Result<(), Violation> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use node::Node;
 use node::config::NodeRole;
 use node::ids::GroupId;
 use node::objects::named;
@@ -10,8 +11,10 @@ use node::stream::ObjectId;
 
 use super::leaks::{NO_HOLDER, holders_for};
 use crate::cluster::{Cluster, Exemption};
+use crate::engine::nanos;
 use crate::invariant::{
     OfGroup, Referring, Violation, compression_deferral, incomplete_backup, object_reference_integrity, unowned_object,
+    violated,
 };
 
 /// The names in the cold store at the last check. Most are there at the next one, too, and need not be parsed again.
@@ -40,9 +43,8 @@ impl Names {
 #[must_use]
 pub fn cold_store_problem(cluster: &Cluster) -> Option<String> {
     cluster.machines().iter().find_map(|machine| {
-        let node = machine
-            .node()
-            .filter(|_| cluster.role_of(machine.id) != NodeRole::Edge)?;
+        let is_edge = cluster.role_of(machine.id) == NodeRole::Edge;
+        let node = machine.node().filter(|_| !is_edge)?;
         let mut stored = cluster.objects_within_reach(machine);
         let cluster_id = node.status().membership.cluster?.0;
         let Some(holders) = holders_for(cluster, &node) else {
@@ -56,18 +58,13 @@ pub fn cold_store_problem(cluster: &Cluster) -> Option<String> {
                 Err(error) => return Some(format!("n{}, group {group} cannot be read: {error}", machine.id)),
             }
         }
-        let referred = holders
-            .iter()
-            .map(|(group, holder)| holder.groups().view(*group).objects());
-        let referred: Vec<_> = referred.collect();
+        let referred = Vec::from_iter(holders.iter().map(|(group, it)| it.groups().view(*group).objects()));
         if cluster.retains_backups() && cluster.exempt_if(!cluster.has_right_clocks(), Exemption::RetainedGarbage) {
             stored.retain(|key| named(key).is_none_or(|(_, group, id)| referred[group.index()].contains_key(&id)));
         }
-        let applied = holders
-            .iter()
-            .map(|(group, holder)| holder.groups().applied(*group).map(|id| id.index));
+        let applied = |(group, holder): &(GroupId, Node)| holder.groups().applied(*group).map(|id| id.index);
         let records = cluster.has_backup();
-        let not_backed_up = || incomplete_backup(cluster_id, &applied.collect::<Vec<_>>(), &stored);
+        let not_backed_up = || incomplete_backup(cluster_id, &Vec::from_iter(holders.iter().map(applied)), &stored);
         let wrong = object_reference_integrity(cluster_id, &referred, &stored)
             .or_else(|| records.then(not_backed_up).flatten())?;
         Some(format!("n{}: {wrong}", machine.id))
@@ -93,19 +90,15 @@ pub(super) fn check_cold_store(cluster: &Cluster, every: Duration) -> Result<(),
         let lacks_compression = cluster.shape().earlier_log_format() < node::stream::LOG_FORMAT_STORAGE.into();
         let is_old_member = lacks_compression && machine.state().runs_old_version && leads();
         compression_deferral::check(cluster.cold().compressed_puts(), is_old_member.then_some(machine.id))?;
-        for group in 0..groups.count() {
+        for group in groups.ids() {
             // The applied entry first: references may be newer, never older.
-            let Some(applied) = groups
-                .applied(GroupId(group))
-                .filter(|_| !groups.view(GroupId(group)).is_released())
-            else {
-                continue;
-            };
-            replicas.push(Referring {
-                group,
-                applied: applied.index,
-                objects: groups.view(GroupId(group)).objects().into_keys().collect(),
-            });
+            if let Some(applied) = groups.applied(group).filter(|_| !groups.view(group).is_released()) {
+                replicas.push(Referring {
+                    group: group.0,
+                    applied: applied.index,
+                    objects: groups.view(group).objects().into_keys().collect(),
+                });
+            }
         }
     }
     // No node runs that could delete anything, or name the cluster.
@@ -115,16 +108,11 @@ pub(super) fn check_cold_store(cluster: &Cluster, every: Duration) -> Result<(),
     if cluster.has_backup()
         && let Some(key) = unowned_object(&stored)
     {
-        return Err(Violation::new(
-            "object-store-ownership",
-            format!("{key} exists without an ownership claim"),
-        ));
+        let because = format_args!("{key} exists without an ownership claim");
+        return violated("object-store-ownership", because);
     }
-    let ns = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-    let (at_ns, grace) = (cluster.engine().now_ns(), cluster.shape().config.cold.grace);
-    let mut state = cluster.checks();
+    let (grace_ns, mut state) = (nanos(cluster.settings().cold.grace), cluster.checks());
     let stored = state.names.read(cluster_id, stored);
-    state
-        .grace_period
-        .observe(at_ns, &replicas, &stored, ns(grace), ns(every))
+    let property = &mut state.grace_period;
+    property.observe(cluster.now_ns(), &replicas, &stored, grace_ns, nanos(every))
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::FutureExt;
 use node::Node;
 use node::ids::GroupId;
 use storage::journal::inspect::{Detail, Ends, Segment, inspect};
@@ -11,6 +10,7 @@ use storage::journal::{Journal, RecordKind, Scanned};
 use crate::cluster::Cluster;
 use crate::cluster::chunks::{ChunkId, Contents};
 use crate::cluster::machine::Machine;
+use crate::disk::at_once;
 use crate::invariant::Violation;
 use crate::invariant::compaction_thresholds::{check_copied, is_sparse};
 
@@ -50,8 +50,7 @@ pub fn uncompacted_segment(cluster: &Cluster) -> Option<String> {
     cluster.members().find_map(|machine| {
         let node = machine.node()?;
         let disk = machine.written_disk().mount();
-        let report = inspect(disk, "journal", Detail::Segments).now_or_never();
-        let report = report.expect("a snapshot of a disk has no latency");
+        let report = at_once(inspect(disk, "journal", Detail::Segments));
         let segments = report.expect("a snapshot of a disk has no faults").segments;
         let mut live = BTreeMap::<u64, Vec<u64>>::new();
         for (_, chunk) in Contents::of(&machine.index.rows()).chunks {
@@ -59,9 +58,8 @@ pub fn uncompacted_segment(cluster: &Cluster) -> Option<String> {
                 live.entry(at.segment).or_default().push(chunk.len.into());
             }
         }
-        let mut unpinned = segments
-            .iter()
-            .filter(|it| it.ends == Ends::Sealed && !has_log_entries(&node, it));
+        let is_unpinned = |it: &&Segment| it.ends == Ends::Sealed && !has_log_entries(&node, it);
+        let mut unpinned = segments.iter().filter(is_unpinned);
         unpinned.find_map(|&Segment { id, end, .. }| {
             let chunks = live.remove(&id).unwrap_or_default();
             let live: u64 = chunks.iter().sum();
@@ -87,8 +85,8 @@ fn may_resume_from(cluster: &Cluster, machine: &Machine, segment: u64) -> bool {
     };
     let disk = machine.written_disk().mount();
     let options = cluster.journal_options(machine).expect("a running node has a journal");
-    let replayed = Journal::replay_for_repair(&disk, "journal", &options, &mut visit).now_or_never();
-    replayed.expect("a snapshot of a disk has no latency").is_ok() && !in_segment.is_disjoint(&unfinished)
+    let replayed = at_once(Journal::replay_for_repair(&disk, "journal", &options, &mut visit));
+    replayed.is_ok() && !in_segment.is_disjoint(&unfinished)
 }
 
 /// Whether a segment has entries that are not purged.

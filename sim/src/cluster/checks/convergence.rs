@@ -30,10 +30,9 @@ fn first_misplaced(cluster: &Cluster) -> Option<String> {
             };
             !replicas.contains(&member) || replicas.len() != count
         })?;
-        let (group, voters) = (misplaced.group, misplaced.voters);
+        let (id, group, voters) = (machine.id, misplaced.group, misplaced.voters);
         Some(format!(
-            "group {group} has unexpected members on n{}, which is member {member}; {voters:?} vote",
-            machine.id
+            "group {group} has unexpected members on n{id}, which is member {member}; {voters:?} vote"
         ))
     })
 }
@@ -74,11 +73,9 @@ pub fn pending(cluster: &Cluster) -> Option<String> {
             let (group, at, digest) = (status.group, status.applied.map(place), status.digest);
             let (first, there, theirs) = *applied.entry(group.0).or_insert((machine.id, at, digest));
             if (there, theirs) != (at, digest) {
+                let (there, id, at) = (up_to(there), machine.id, up_to(at));
                 return Some(format!(
-                    "group {group}: n{first} has applied {} and n{} has applied {}",
-                    up_to(there),
-                    machine.id,
-                    up_to(at)
+                    "group {group}: n{first} has applied {there} and n{id} has applied {at}"
                 ));
             }
         }
@@ -113,7 +110,7 @@ fn first_unavailable(cluster: &Cluster) -> Option<String> {
 
 /// The first group on whose members the running nodes differ, or that a node reads in the wrong place.
 pub(crate) fn first_disputed(cluster: &Cluster) -> Option<String> {
-    let nodes: Vec<(u32, Node)> = cluster.members().filter_map(|it| Some((it.id, it.node()?))).collect();
+    let nodes: Vec<(u32, Node)> = cluster.running().collect();
     let (first, reference) = nodes.first()?;
     reference.groups().ids().find_map(|group| {
         let members = reference.groups().applied_members(group);

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use node::Node;
 use node::ids::MemberId;
-use node::keys::Key;
-use node::replication::{GroupStatus, applied_index};
+use node::replication::GroupStatus;
 use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord};
 
 use super::chunks::check_chunk_rows;
@@ -64,16 +63,12 @@ impl Committed {
 
 /// Reads the disks now. Right before a power loss, data that was only written would be missed.
 pub async fn check_durability(cluster: &Cluster) {
-    if let Err(broken) = check_disks(cluster).await {
-        cluster.record_violation(broken);
-    }
+    cluster.record(check_disks(cluster).await);
 }
 
 /// Compares what a node counts as flushed with the rows that every crash keeps.
 pub(super) fn check_flushed(cluster: &Cluster, id: u32, status: &GroupStatus) -> Result<(), Violation> {
-    let group = status.group;
-    let row = cluster.machine(id).index.durable_row(&Key::Applied { group }.encode());
-    let durable = row.and_then(|row| applied_index(&row).ok());
+    let (group, durable) = (status.group, cluster.machine(id).durably_applied(status.group));
     flush_durability(id, group.0, status.flushed.map(|entry| entry.index), durable)
 }
 
@@ -85,8 +80,8 @@ pub(super) async fn check_disks(cluster: &Cluster) -> Result<(), Violation> {
     let machines = cluster.machines();
     for node in machines.iter().filter_map(Machine::node) {
         for status in node.groups().status() {
-            // A precondition, not an exemption: a restore or a forced recovery begins with entries from the backup or from
-            // one node, which no quorum has acknowledged. The first entry that a new leader commits covers them.
+            // A precondition, not an exemption: a restore or a forced recovery begins with entries from the backup
+            // or from one node, which no quorum has acknowledged. The first entry that a leader commits covers them.
             let is_own = |found: &Committed| {
                 let has_quorum = leads(&status) && node.status().membership.bootstrapped;
                 !cluster.is_restoring() || has_quorum && found.entry.1 == status.term
@@ -94,36 +89,26 @@ pub(super) async fn check_disks(cluster: &Cluster) -> Result<(), Violation> {
             let Some(found) = Committed::of(&node, &status).filter(is_own) else {
                 continue;
             };
-            if committed
-                .get(&status.group.0)
-                .is_none_or(|known| known.entry < found.entry)
-            {
+            if Some(found.entry) > committed.get(&status.group.0).map(|known| known.entry) {
                 committed.insert(status.group.0, found);
             }
         }
     }
-    let members = machines.iter().map(|machine| (machine, cluster.member_on(machine)));
-    let members: Vec<_> = members
-        .filter_map(|(machine, member)| Some((machine, member?)))
-        .collect();
+    let members = Vec::from_iter(machines.iter().filter_map(|it| Some((it, cluster.member_on(it)?))));
     // Disks that are yet to be read count as empty.
     let unread = members.iter().map(|(_, member)| (*member, BTreeMap::new()));
     let mut disks: BTreeMap<u64, BTreeMap<u32, Durable>> = unread.collect();
+    let check = |disks: &_| committed.iter().try_for_each(|(group, it)| it.check(*group, disks));
     for (machine, member) in members {
         match durable_on(cluster, machine).await {
             Some(found) if cluster.member_on(machine) == Some(member) => disks.insert(member, found),
             _ => disks.remove(&member),
         };
-        let mut checks = committed
-            .iter()
-            .map(|(group, committed)| committed.check(*group, &disks));
-        if checks.all(|checked| checked.is_ok()) {
+        if check(&disks).is_ok() {
             break;
         }
     }
-    committed
-        .iter()
-        .try_for_each(|(group, committed)| committed.check(*group, &disks))?;
+    check(&disks)?;
     cluster.checks().confirmed_on_disks += committed.len() as u64;
     Ok(())
 }
@@ -153,11 +138,7 @@ fn collect(found: &mut BTreeMap<u32, Durable>, record: &RecoveredRecord) {
     match record.kind {
         RecordKind::Entry => {
             // Mostly it is the next one.
-            if durable
-                .entries
-                .last_key_value()
-                .is_some_and(|(last, _)| *last >= record.index)
-            {
+            if durable.entries.keys().next_back() >= Some(&record.index) {
                 durable.entries.split_off(&record.index);
             }
             durable.entries.insert(record.index, record.term);

@@ -35,11 +35,7 @@ pub(super) enum Work {
 
 /// Checks that stalled duties are reported.
 pub(super) fn check_duties(cluster: &Cluster) -> Result<(), Violation> {
-    let samples = cluster
-        .machines()
-        .iter()
-        .flat_map(|machine| sample_duties(cluster, machine))
-        .collect();
+    let samples = Vec::from_iter(cluster.machines().iter().flat_map(|it| sample_duties(cluster, it)));
     let is_undone = |seen: &Sample, work: &Work| match work {
         Work::BackUp(entry) => cluster.backup_gap(&BTreeMap::from([(seen.group, *entry)])).is_some(),
         Work::Delete(key) => cluster.cold_names().contains(key),
@@ -121,17 +117,12 @@ fn sample_duties(cluster: &Cluster, machine: &Machine) -> Vec<(Sample, Work)> {
     let incarnation = machine.incarnation();
     let is_frozen = machine.state().frozen == Some(incarnation);
     let is_running = !is_frozen && !machine.state().is_stopping;
-    let Some(node) = machine
-        .node()
-        .filter(|node| is_running && node.status().membership.bootstrapped)
-    else {
+    let serves = |node: &Node| is_running && node.status().membership.bootstrapped;
+    let Some(node) = machine.node().filter(serves) else {
         return Vec::new();
     };
-    let (mut now, mut reports) = (Duration::ZERO, Vec::new());
-    cluster.engine().as_host(machine.host, &mut || {
-        now = Duration::from_nanos(Instant::now().as_nanos());
-        reports = node::duty_reports(node.service());
-    });
+    let observe = || (Instant::now().as_nanos(), node::duty_reports(node.service()));
+    let (now_ns, reports) = cluster.engine().run_as(machine.host, observe);
     let config = &node.service().config;
     let sample = |(duty, group, term): (Duty, Option<GroupId>, u64)| {
         let report = reports.iter().find(|it| it.duty == duty && it.group == group);
@@ -152,7 +143,7 @@ fn sample_duties(cluster: &Cluster, machine: &Machine) -> Vec<(Sample, Work)> {
             group: group.map_or(0, |group| group.0),
             duty,
             progress: (incarnation, term, accepted),
-            now,
+            now: Duration::from_nanos(now_ns),
             period,
             is_reported: report.is_some_and(|it| it.overdue),
         };

@@ -16,19 +16,18 @@ pub(super) const NO_HOLDER: &str = "a group has no replica on any running node";
 /// What running nodes keep, though nothing refers to it. It may be about to be deleted, so ask again.
 #[must_use]
 pub fn leftover(cluster: &Cluster) -> Option<String> {
-    cluster.members().find_map(|machine| {
-        let node = machine.node()?;
+    cluster.running().find_map(|(id, node)| {
         let leftover = match node.groups().leftover() {
             Ok(leftover) => leftover.or_else(|| unpurged_log(cluster, &node))?,
             Err(error) => format!("cannot read the index: {error}"),
         };
-        Some(format!("n{}: {leftover}", machine.id))
+        Some(format!("n{id}: {leftover}"))
     })
 }
 
 /// A log with more flushed entries than `raft.keep_entries`. At rest, neither a follower nor the backup needs them.
 fn unpurged_log(cluster: &Cluster, node: &Node) -> Option<String> {
-    let limit = cluster.shape().config.raft.keep_entries;
+    let limit = cluster.settings().raft.keep_entries;
     node.groups().status().into_iter().find_map(|status| {
         let first = status.purged.map_or(0, |purged| purged.index + 1);
         let kept = (status.flushed?.index + 1).saturating_sub(first);
@@ -45,10 +44,7 @@ pub fn leaked_fork_state(cluster: &Cluster) -> Option<String> {
         let Some(holders) = holders_for(cluster, &machine.node()?) else {
             return Some(NO_HOLDER.into());
         };
-        let views: Vec<GroupView> = holders
-            .iter()
-            .map(|(group, holder)| holder.groups().view(*group))
-            .collect();
+        let views = Vec::from_iter(holders.iter().map(|(group, it)| it.groups().view(*group)));
         let left = match GroupView::cross_group_state_of(&views) {
             Ok(cross_group_state) => no_fork_leaks(&cross_group_state)?,
             Err(error) => format!("cannot read the fork state: {error}"),

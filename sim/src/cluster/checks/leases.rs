@@ -9,6 +9,7 @@ use node::ids::GroupId;
 use crate::cluster::Cluster;
 use crate::cluster::machine::Machine;
 use crate::cluster::observation::leads;
+use crate::engine::nanos;
 use crate::invariant::{Confirmed, Violation};
 
 /// By how many of a hundred the clocks of two machines may differ in speed, and a little more.
@@ -29,7 +30,6 @@ pub(super) fn check_leases(cluster: &Cluster, machine: &Machine, node: &Node) ->
             continue;
         };
         let ago = elapsed_on(cluster, machine, asked) * (100 + DRIFT_PERCENT) / 100;
-        let ago_ns = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
         let mut unbound = unbound_for(cluster, status.group.0, ago);
         unbound.retain(|member| *member != node.member_id().0);
         let check = |voters: Vec<u64>| {
@@ -37,7 +37,7 @@ pub(super) fn check_leases(cluster: &Cluster, machine: &Machine, node: &Node) ->
                 group: status.group.0,
                 leader: node.member_id().0,
                 term,
-                asked_ns: cluster.engine().now_ns().saturating_sub(ago_ns),
+                asked_ns: cluster.now_ns().saturating_sub(nanos(ago)),
                 voters: &voters,
                 unbound: &unbound,
             })
@@ -52,25 +52,18 @@ pub(super) fn check_leases(cluster: &Cluster, machine: &Machine, node: &Node) ->
 
 /// Checks that a node keeps the promises of its earlier processes, whether or not a leader relies on them now.
 fn check_promise(cluster: &Cluster, machine: &Machine, node: &Node, group: GroupId) -> Result<(), Violation> {
-    let left = node
-        .groups()
-        .promised_until(group)
-        .saturating_duration_since(now_on(cluster, machine));
+    let until = node.groups().promised_until(group);
+    let left = until.saturating_duration_since(now_on(cluster, machine));
     // After a start, it withholds its vote for longer than it has promised.
     let promised = left.min(node.service().config.raft.election_min) * (100 - 2 * DRIFT_PERCENT) / 100;
-    let [kept_ns, promised_ns] = [left, promised].map(|time| cluster.engine().now_ns() + time.as_nanos() as u64);
-    cluster
-        .checks()
-        .leases
-        .promise(group.0, node.member_id().0, promised_ns, kept_ns)
+    let [kept_ns, promised_ns] = [left, promised].map(|time| cluster.now_ns() + time.as_nanos() as u64);
+    let leases = &mut cluster.checks().leases;
+    leases.promise(group.0, node.member_id().0, promised_ns, kept_ns)
 }
 
 /// The running members whose last promise in a group ended more than this time ago.
 fn unbound_for(cluster: &Cluster, group: u32, time: Duration) -> Vec<u64> {
-    let nodes = cluster
-        .machines()
-        .iter()
-        .filter_map(|machine| Some((machine, machine.node()?)));
+    let nodes = cluster.machines().iter().filter_map(|it| Some((it, it.node()?)));
     let is_unbound = |(machine, node): &(&Machine, Node)| {
         let has_group = group < node.groups().count() && !cluster.is_damaged(machine.id);
         has_group && elapsed_on(cluster, machine, node.groups().promised_until(GroupId(group))) > time
@@ -84,9 +77,5 @@ fn elapsed_on(cluster: &Cluster, machine: &Machine, at: Instant) -> Duration {
 }
 
 fn now_on(cluster: &Cluster, machine: &Machine) -> Instant {
-    let mut now = None;
-    cluster
-        .engine()
-        .as_host(machine.host, &mut || now = Some(Instant::now()));
-    now.expect("the engine has called the closure")
+    cluster.engine().run_as(machine.host, Instant::now)
 }

@@ -45,20 +45,13 @@ pub(crate) fn check_quarantine(cluster: &Cluster, id: u32, mut holders: BTreeSet
     holders.extend(holders_beside(cluster, id));
     let voters = cluster.state().voters.clone();
     let mut groups = voters.iter();
-    if let Err(violation) = groups.try_for_each(|(group, voters)| quarantine_safety(id, *group, voters, &holders)) {
-        cluster.record_violation(violation);
-    }
+    cluster.record(groups.try_for_each(|(group, voters)| quarantine_safety(id, *group, voters, &holders)));
 }
 
 /// Compares what leaders make of other members with the logs of these.
 pub(super) fn check_members_of_leaders(cluster: &Cluster) -> Result<(), Violation> {
-    let intact = cluster
-        .machines()
-        .iter()
-        .filter(|machine| !cluster.is_damaged(machine.id));
-    let running: Vec<(u32, Node)> = intact
-        .filter_map(|machine| Some((machine.id, machine.node()?)))
-        .collect();
+    let intact = cluster.machines().iter().filter(|it| !cluster.is_damaged(it.id));
+    let running: Vec<(u32, Node)> = intact.filter_map(|it| Some((it.id, it.node()?))).collect();
     for (_, leader) in &running {
         for status in leader.groups().status().iter().filter(|status| status.role == "Leader") {
             for (id, other) in &running {
@@ -102,11 +95,8 @@ fn check_member_of(
         return Ok(());
     }
     if seen.voters.contains(&member) {
-        let renewed_at = cluster
-            .state()
-            .replaced_disks
-            .get(&id)
-            .and_then(|marks| marks.get(&group.0).copied());
+        let marks = cluster.state().replaced_disks.get(&id).cloned();
+        let renewed_at = marks.and_then(|marks| marks.get(&group.0).copied());
         let log_end = log.last_log.map_or(0, |last| last.index);
         catch_up_before_promotion(group.0, member.0, log_end, renewed_at.max(absent_at).unwrap_or(0))?;
     }
@@ -114,10 +104,8 @@ fn check_member_of(
     let is_committed =
         |entry: &EntryId| entry.term == seen.term && Some(entry.index) <= seen.committed.map(|it| it.index);
     let acknowledged = leader.groups().acknowledged(group, member);
-    match acknowledged
-        .filter(|entry| !terms_differ || is_committed(entry))
-        .map(place)
-    {
+    let binding = acknowledged.filter(|entry| !terms_differ || is_committed(entry));
+    match binding.map(place) {
         Some((index, term)) if log.purged.is_none_or(|purged| purged.index < index) => {
             let found = other.groups().log_entry(group, index).map(|found| found.term);
             match_index_accuracy(group.0, member.0, (index, term), found)

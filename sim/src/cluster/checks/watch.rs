@@ -16,10 +16,11 @@ use super::duties::check_duties;
 use super::leases::check_leases;
 use super::members::{check_directory, check_members_of_leaders, check_replica};
 use crate::cluster::health::{end_node_states, record_node_state, record_terms};
+use crate::cluster::levels::record_level;
 use crate::cluster::machine::Machine;
 use crate::cluster::observation::{leads, place};
 use crate::cluster::{Cluster, Exemption, SpanKind};
-use crate::invariant::{Ballot, Observation, Violation, garbage_collection_liveness, objects_are_reachable};
+use crate::invariant::{Ballot, Observation, Violation, ensure, garbage_collection_liveness, objects_are_reachable};
 
 /// How often the cold store is checked, in simulated time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -73,17 +74,15 @@ pub fn observations(cluster: &Cluster) -> (u64, u64) {
 }
 
 fn observe_all(cluster: &Cluster) -> Result<(), Violation> {
-    let at_ns = cluster.engine().now_ns();
+    let at_ns = cluster.now_ns();
     for machine in cluster.machines() {
         let Some(node) = machine.node() else {
             record_node_state(cluster, machine, None);
             continue;
         };
         let incarnation = machine.incarnation();
-        cluster
-            .state()
-            .spans
-            .observe(machine.id, SpanKind::Incarnation(incarnation), at_ns);
+        let observe_span = |what| cluster.state().spans.observe(machine.id, what, at_ns);
+        observe_span(SpanKind::Incarnation(incarnation));
         if let Some(first) = node.groups().journal().segments().first() {
             cluster.state().seen.journal((machine.id, incarnation), first.id);
         }
@@ -92,22 +91,16 @@ fn observe_all(cluster: &Cluster) -> Result<(), Violation> {
         let statuses = node.groups().status();
         record_node_state(cluster, machine, Some(&node));
         if !cluster.is_damaged(machine.id) {
-            statuses
-                .iter()
-                .try_for_each(|status| check_flushed(cluster, machine.id, status))?;
+            for status in &statuses {
+                check_flushed(cluster, machine.id, status)?;
+            }
             check_readiness_after_start(cluster, machine, &node, &statuses)?;
         }
         let groups = observe_groups(cluster, machine.id, incarnation, &node, statuses)?;
-        cluster.state().levels.observe(machine.id, at_ns, &groups);
+        record_level(&mut cluster.state().levels, machine.id, at_ns, &groups);
         check_leases(cluster, machine, &node)?;
-        for seen in groups {
-            if seen.leads {
-                let (group, term) = (seen.group, seen.term);
-                cluster
-                    .state()
-                    .spans
-                    .observe(machine.id, SpanKind::Leads { group, term }, at_ns);
-            }
+        for &Observation { group, term, .. } in groups.iter().filter(|seen| seen.leads) {
+            observe_span(SpanKind::Leads { group, term });
         }
     }
     cluster.state().spans.end_observation(at_ns);
@@ -120,9 +113,8 @@ pub(crate) async fn follow(cluster: Cluster, id: u32, incarnation: u64, node: No
     let mut changes = node.groups().changes();
     while cluster.state().violation.is_none() {
         let group = changes.changed().await;
-        if let Err(broken) = observe_groups(&cluster, id, incarnation, &node, vec![node.groups().status_of(group)]) {
-            cluster.record_violation(broken);
-        }
+        let status = node.groups().status_of(group);
+        cluster.record(observe_groups(&cluster, id, incarnation, &node, vec![status]).map(drop));
     }
 }
 
@@ -146,16 +138,15 @@ fn observe_groups(
     if cluster.exempts_replicas(id) {
         return Ok(Vec::new());
     }
-    let at_ns = cluster.engine().now_ns();
+    let at_ns = cluster.now_ns();
     let mut all = Vec::new();
     for status in groups {
         check_replica(cluster, id, node, &status)?;
         record_group_state(cluster, node, status.group);
         let seen = observe(node, &status, at_ns, incarnation);
         let mut state = cluster.state();
-        let snapshots = state
-            .snapshots
-            .insert((id, incarnation, status.group.0), status.snapshots);
+        let replica = (id, incarnation, status.group.0);
+        let snapshots = state.snapshots.insert(replica, status.snapshots);
         let (has_installed, leader_changes) = (snapshots.unwrap_or(0) < status.snapshots, state.leader_changes);
         if seen.leads {
             let term = state.health.term_base + seen.term;
@@ -167,7 +158,7 @@ fn observe_groups(
         }
         if let Some(end) = status.last_log {
             let at = |index| node.groups().log_entry(status.group, index);
-            state.seen.log((id, incarnation, status.group.0), end, at);
+            state.seen.log(replica, end, at);
         }
         cluster.checks().invariants.observe(&seen)?;
         if let Some(vote) = seen.saved {
@@ -193,10 +184,7 @@ fn mark_applied(cluster: &Cluster, groups: &[GroupStatus]) {
             let voters = state.voters.entry(status.group.0).or_default();
             if !voters.iter().eq(status.voters.iter().map(|voter| &voter.0)) {
                 *voters = status.voters.iter().map(|voter| voter.0).collect();
-                state
-                    .health
-                    .voter_changes
-                    .push((cluster.engine().now_ns(), status.group.0));
+                state.health.voter_changes.push((cluster.now_ns(), status.group.0));
                 drop(state);
                 cluster.announce_change(status.group.0, None);
             }
@@ -236,31 +224,16 @@ fn check_readiness_after_start(
         status.is_local && status.applied.map(|entry| entry.index).max(floor) < mark && is_its_own()
     };
     let is_reachable = |group: &GroupId| {
-        let mut is_out_of_reach = false;
-        cluster.engine().as_host(machine.host, &mut || {
-            is_out_of_reach = node.service().leaders.is_out_of_reach(*group)
-        });
-        !is_out_of_reach
+        let is_out_of_reach = || node.service().leaders.is_out_of_reach(*group);
+        !cluster.engine().run_as(machine.host, is_out_of_reach)
     };
-    match groups
-        .iter()
-        .filter(|it| lacks_entries(it))
-        .map(|it| it.group)
-        .find(is_reachable)
-    {
-        Some(group)
-            if cluster
-                .unready_reasons(machine.id)
-                .is_some_and(|reasons| reasons.is_empty()) =>
-        {
-            let because = format!(
-                "n{} is ready, but has not caught up with group {group} since it started",
-                machine.id
-            );
-            Err(Violation::new("readiness-accuracy", because))
-        }
-        _ => Ok(()),
-    }
+    let lagging = groups.iter().filter(|it| lacks_entries(it));
+    let (id, Some(group)) = (machine.id, lagging.map(|it| it.group).find(is_reachable)) else {
+        return Ok(());
+    };
+    let is_ready = cluster.unready_reasons(id).is_some_and(|reasons| reasons.is_empty());
+    let because = format_args!("n{id} is ready, but has not caught up with group {group} since it started");
+    ensure(!is_ready, "readiness-accuracy", because)
 }
 
 /// Whether the disks are read at this check.
@@ -271,6 +244,7 @@ fn is_disk_check(check: u64) -> bool {
 
 /// The state of a replica, as its node reports it.
 fn observe(node: &Node, status: &GroupStatus, at_ns: u64, incarnation: u64) -> Observation {
+    let falls = node.groups().term_regression(status.group, TAIL);
     Observation {
         at_ns,
         // A node that lost its disk comes back as another member.
@@ -285,15 +259,9 @@ fn observe(node: &Node, status: &GroupStatus, at_ns: u64, incarnation: u64) -> O
         }),
         leads: leads(status),
         last_log: status.last_log.map(place),
-        term_regression: term_regression(node, status.group.0),
+        term_regression: falls.map(|(before, after)| (after.index, before.term, after.term)),
         committed: status.committed.map(place),
         applied: status.applied.map(place),
         digest: status.digest,
     }
-}
-
-/// The first decrease of the term among the last entries of a log: index, the term before, the term there.
-fn term_regression(node: &Node, group: u32) -> Option<(u64, u64, u64)> {
-    let falls = node.groups().term_regression(GroupId(group), TAIL);
-    falls.map(|(before, after)| (after.index, before.term, after.term))
 }

@@ -11,9 +11,9 @@ use net::rng::RngStream;
 use net::rt::{self, TcpStream};
 use node::config::Config;
 use rand::RngExt;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 
-use super::is_narrow;
+use super::{CONNECTIONS_MAX, is_narrow, request_head, send};
 use crate::actor::{Actor, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::access::{GREEDY, MODEST};
@@ -28,9 +28,6 @@ const HEAD: &str = "HEAD /v1/stream/tenants/quiet";
 
 /// The length of the stream that is read: more than the buffers of a connection.
 const LONG_BYTES: u64 = 1 << 20;
-
-/// The most connections of the greedy tenant: larger budgets are not exhausted.
-const CONNECTIONS_MAX: u64 = 200;
 
 /// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(150);
@@ -53,11 +50,10 @@ pub(crate) fn start_greedy_tenant(cluster: &Cluster, machine: &Machine) {
     if is_narrow(cluster, machine.host) {
         return;
     }
-    let rng = cluster.random_stream(&format!("greedy tenant at {}", cluster.engine().now_ns()));
+    let rng = cluster.random_stream(&format!("greedy tenant at {}", cluster.now_ns()));
     let (config, node) = (cluster.config(machine.id), machine.authority());
-    cluster
-        .load()
-        .start(cluster, "greedy tenant", Tenants { config, node, rng });
+    let tenants = Tenants { config, node, rng };
+    cluster.load().start(cluster, "greedy tenant", tenants);
 }
 
 #[async_trait(?Send)]
@@ -85,16 +81,9 @@ impl Actor for Tenants {
 impl Tenant<'_> {
     /// Sends a request on a new connection, with `sent` bytes of its body.
     async fn send(&self, line: &str, bytes: u64, sent: u64) -> io::Result<TcpStream> {
-        let Self { node, token } = self;
-        let mut connection = TcpStream::connect(node).await?;
-        let head = format!(
-            "{line} HTTP/1.1\r\nHost: {node}\r\nAuthorization: Bearer {token}\r\n\
-             Content-Type: application/octet-stream\r\nContent-Length: {bytes}\r\n\r\n"
-        );
-        connection
-            .write_all(&[head.into_bytes(), vec![0; sent as usize]].concat())
-            .await?;
-        Ok(connection)
+        let head = request_head(line, self.node, self.token, bytes);
+        let request = [head.into_bytes(), vec![0; sent as usize]].concat();
+        send(self.node, &request).await
     }
 
     async fn call(&self, line: &str, bytes: u64) -> io::Result<String> {
@@ -103,11 +92,8 @@ impl Tenant<'_> {
 
     async fn create_streams(&self, max_body: u64) -> io::Result<()> {
         self.call("PUT /v1/stream/tenants/quiet", 0).await?;
-        if self
-            .call("PUT /v1/stream/tenants/long", 0)
-            .await?
-            .starts_with("HTTP/1.1 201")
-        {
+        let created = self.call("PUT /v1/stream/tenants/long", 0).await?;
+        if created.starts_with("HTTP/1.1 201") {
             for _ in 0..LONG_BYTES.div_ceil(max_body) {
                 self.call(APPEND, max_body.min(LONG_BYTES)).await?;
             }
@@ -122,10 +108,8 @@ impl Tenant<'_> {
                 if line == READ {
                     return pending().await;
                 }
-                if response(&mut connection)
-                    .await
-                    .is_ok_and(|text| text.starts_with("HTTP/1.1 2"))
-                {
+                let head = response(&mut connection).await;
+                if head.is_ok_and(|text| text.starts_with("HTTP/1.1 2")) {
                     let _ended = read_until(&mut connection, |text| text.ends_with("0\r\n\r\n")).await;
                 }
             }

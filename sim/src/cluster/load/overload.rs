@@ -10,7 +10,7 @@ use net::rt::{self, TcpStream};
 use rand::RngExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::is_narrow;
+use super::{CONNECTIONS_MAX, is_narrow, request_head};
 use crate::actor::{Actor, Violation};
 use crate::cluster::Cluster;
 use crate::cluster::access::USER;
@@ -22,10 +22,7 @@ const STREAM: &str = "/v1/stream/overload/news";
 /// How many more of each kind come than there is room for.
 const EXCESS: u64 = 4;
 
-/// The most readers and connections: limits above this are not reached.
-const CONNECTIONS_MAX: u64 = 200;
-
-/// The same for bytes of bodies.
+/// The most bytes of bodies: limits above this are not reached.
 const BODY_BYTES_MAX: u64 = 4 << 20;
 
 /// The bytes at the end of a body that are sent one by one, and the pause before each. The last one never is.
@@ -45,7 +42,7 @@ struct Overload {
 
 /// Overloads a node until the network is healed.
 pub(crate) fn overload(cluster: &Cluster, machine: &Machine) {
-    let mut rng = cluster.random_stream(&format!("overload at {}", cluster.engine().now_ns()));
+    let mut rng = cluster.random_stream(&format!("overload at {}", cluster.now_ns()));
     let clients = Overload {
         cluster: cluster.clone(),
         id: machine.id,
@@ -92,13 +89,8 @@ async fn after(delay: Duration, load: impl Future) {
 
 /// Sends the head of a request.
 async fn send(to: &str, method: &str, query: &str, body_bytes: u64) -> io::Result<TcpStream> {
-    let mut connection = TcpStream::connect(to).await?;
-    let head = format!(
-        "{method} {STREAM}{query} HTTP/1.1\r\nHost: {to}\r\nAuthorization: Bearer {USER}\r\n\
-         Content-Type: application/octet-stream\r\nContent-Length: {body_bytes}\r\n\r\n"
-    );
-    connection.write_all(head.as_bytes()).await?;
-    Ok(connection)
+    let head = request_head(&format!("{method} {STREAM}{query}"), to, USER, body_bytes);
+    super::send(to, head.as_bytes()).await
 }
 
 async fn hold(connecting: impl Future<Output = io::Result<TcpStream>>) {

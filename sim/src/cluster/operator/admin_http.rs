@@ -6,8 +6,6 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{Request, request};
 use net::serve::Client;
-use rand::RngExt;
-use rand::seq::IndexedRandom;
 
 use super::Operator;
 use super::operations::PAUSE;
@@ -26,7 +24,7 @@ pub(super) fn admin_request(cluster: &Cluster, id: u32, line: &str) -> request::
     let (method, path) = line.split_once(' ').expect("a method and a path");
     let uri = format!("http://{}/cluster/{path}", cluster.machine(id).authority());
     let request = Request::builder().method(method).uri(uri);
-    match cluster.shape().config.access.has_rules() {
+    match cluster.settings().access.has_rules() {
         true => request.header(AUTHORIZATION, format!("Bearer {OPERATOR}")),
         false => request,
     }
@@ -62,7 +60,7 @@ pub(super) fn pause_if_planned(operator: &Operator, number: u64) {
     if !std::mem::take(&mut operator.agenda().pauses_next_operation) {
         return;
     }
-    let [delay, lasts] = [0..400, 100..3000].map(|ms| Duration::from_millis(operator.rng().random_range(ms)));
+    let [delay, lasts] = [0..400, 100..3000].map(|ms| operator.draw_ms(ms));
     operator.agenda().restarts += 1;
     operator.spawn(|operator| async move {
         operator.sleep(delay).await;
@@ -78,10 +76,8 @@ pub(super) fn pause_if_planned(operator: &Operator, number: u64) {
 
 /// Pauses or resumes an operation through a random node. Returns whether that succeeded, or the operation has ended or was lost in a restore.
 async fn control_operation(cluster: &Cluster, number: u64, action: &str) -> bool {
-    let deployed = cluster.deployed();
-    let id = deployed.choose(&mut *cluster.rng()).copied().unwrap_or(1);
+    let id = cluster.choose(&cluster.deployed()).unwrap_or(1);
     let reply = admin(cluster, id, &format!("POST operations/{number}/{action}"), "").await;
-    let line = format_args!("{action} of operation {number}: {reply:?}");
-    cluster.engine().tell(HostId::WORLD, 0x0bdd, line);
+    cluster.tell(0x0bdd, format_args!("{action} of operation {number}: {reply:?}"));
     reply.is_some_and(|(status, _)| matches!(status, 200 | 409) || status == 404 && !cluster.rollbacks().is_empty())
 }

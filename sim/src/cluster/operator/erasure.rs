@@ -6,14 +6,12 @@ use node::admin_api::Erasure;
 use node::config::ColdBackend;
 use node::ids::NodeId;
 use node::objects::frame;
-use rand::seq::IndexedRandom;
 use storage::cold::ColdStore;
 
 use super::admin_http::admin;
 use crate::cluster::Cluster;
 use crate::cluster::machine::Machine;
 use crate::cold::SimulatedColdStore;
-use crate::engine::HostId;
 
 const POLL: Duration = Duration::from_millis(300);
 
@@ -43,9 +41,7 @@ async fn await_erasure(cluster: &Cluster, number: u64, mut erasure: Erasure) -> 
         cluster.sleep(POLL).await;
         let previous = std::mem::replace(&mut erasure, erasure_status(cluster).await);
         if previous != erasure {
-            cluster
-                .engine()
-                .tell(HostId::WORLD, 0xe7a5, format_args!("{erasure:?}"));
+            cluster.tell(0xe7a5, format_args!("{erasure:?}"));
         }
     }
     erasure
@@ -53,7 +49,7 @@ async fn await_erasure(cluster: &Cluster, number: u64, mut erasure: Erasure) -> 
 
 async fn erasure(cluster: &Cluster, request: &str) -> Erasure {
     loop {
-        let id = cluster.deployed().choose(&mut *cluster.rng()).copied().unwrap_or(1);
+        let id = cluster.choose(&cluster.deployed()).unwrap_or(1);
         if let Some((200 | 202, body)) = admin(cluster, id, request, "").await {
             return serde_json::from_str(&body).expect("the state of an erasure");
         }
@@ -61,23 +57,15 @@ async fn erasure(cluster: &Cluster, request: &str) -> Erasure {
     }
 }
 
-/// The names and contents of all files, indexes and objects, including what a power loss would bring back.
-/// Compressed frames are expanded.
-pub async fn stored_files(cluster: &Cluster) -> Files {
-    let (covered, others) = files_after(cluster, &Erasure::default()).await;
-    [covered, others].concat()
-}
-
-/// The same in two parts: those that this erasure covers, and those in which deleted data may remain.
+/// The names and contents of all files, indexes and objects, including what a power loss would bring back: those that
+/// this erasure covers, and those in which deleted data may remain. Compressed frames are expanded.
 pub async fn files_after(cluster: &Cluster, erasure: &Erasure) -> (Files, Files) {
     let (backend, remains) = (cluster.deployment().backend, &erasure.remains);
     let (mut covered, mut others) = (Files::new(), Files::new());
     let mut add = |is_covered: bool, files: Files| if is_covered { &mut covered } else { &mut others }.extend(files);
     let has_old_backup = remains.backup_until_ms.is_some() || remains.disabled_backup;
-    add(
-        backend == ColdBackend::S3 && !has_old_backup,
-        objects(cluster.cold()).await,
-    );
+    let covers_store = backend == ColdBackend::S3 && !has_old_backup;
+    add(covers_store, objects(cluster.cold()).await);
     for machine in cluster.machines() {
         let id = NodeId(machine.id.into());
         let has_confirmed = erasure.confirmed.contains(&id);
@@ -88,10 +76,8 @@ pub async fn files_after(cluster: &Cluster, erasure: &Erasure) -> (Files, Files)
         let (reported, used) = files(machine).into_iter().partition(is_reported);
         add(false, reported);
         add(has_confirmed, used);
-        add(
-            has_confirmed && backend == ColdBackend::Local,
-            objects(&machine.local_store()).await,
-        );
+        let covers_store = has_confirmed && backend == ColdBackend::Local;
+        add(covers_store, objects(&machine.local_store()).await);
     }
     (covered, others)
 }
@@ -102,19 +88,16 @@ fn files(machine: &Machine) -> Files {
     let durable = disk.durable_files().into_iter().map(|path| (disk.durable(&path), path));
     let versions = written.chain(durable.filter(|(bytes, path)| *bytes != disk.written(path)));
     let files = versions.map(|(bytes, path)| (format!("{path} on n{id}"), frame::expand(&bytes.unwrap_or_default())));
-    files
-        .chain([(format!("the index of n{id}"), machine.index.stored_bytes())])
-        .collect()
+    let index = (format!("the index of n{id}"), machine.index.stored_bytes());
+    files.chain([index]).collect()
 }
 
 async fn objects(store: &SimulatedColdStore) -> Files {
     let mut files = Files::new();
     for key in store.objects().keys() {
         let bytes = store.objects().get_range(&key, 0..u64::MAX).await;
-        files.push((
-            format!("object {key}"),
-            frame::expand(&bytes.expect("it was just listed")),
-        ));
+        let bytes = bytes.expect("it was just listed");
+        files.push((format!("object {key}"), frame::expand(&bytes)));
     }
     files
 }

@@ -24,7 +24,6 @@ use async_trait::async_trait;
 use futures_util::future::LocalBoxFuture;
 use node::Node;
 use node::ids::{GroupId, MemberId};
-use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use crate::actor::{Actor, Violation};
@@ -173,7 +172,7 @@ impl Operator {
 
     /// Finishes what others have begun, as the manual demands before a procedure. Returns `false` if a node is given up meanwhile.
     async fn take_over(&self) -> bool {
-        self.agenda().waiting_since_ns = self.engine().now_ns();
+        self.agenda().waiting_since_ns = self.now_ns();
         // First, because an earlier version may reject the operations that are pending.
         for id in self.shuffled(1..=self.shape().nodes) {
             if self.runs_earlier_version(id) {
@@ -195,7 +194,7 @@ impl Operator {
         self.settle().await;
         self.resume_faults();
         self.state().lifecycle.is_running = true;
-        self.agenda().waiting_since_ns = self.engine().now_ns();
+        self.agenda().waiting_since_ns = self.now_ns();
         true
     }
 
@@ -230,8 +229,7 @@ impl Operator {
     }
 
     fn note(&self, what: std::fmt::Arguments<'_>) {
-        let line = format_args!("the operator {what}");
-        self.engine().tell(HostId::WORLD, 0x11fe, line);
+        self.tell(0x11fe, format_args!("the operator {what}"));
     }
 
     /// Waits for one poll.
@@ -244,7 +242,7 @@ impl Operator {
     async fn retry_later(&self, what: impl Into<String>) {
         self.agenda().waiting_for = what.into();
         self.sleep(POLL).await;
-        let waited = Duration::from_nanos(self.engine().now_ns() - self.agenda().waiting_since_ns);
+        let waited = self.since(self.agenda().waiting_since_ns);
         if waited > WAIT_MAX && self.state().lifecycle.deferred_repairs.is_none() {
             self.end_faults().await;
         }
@@ -260,10 +258,8 @@ impl Operator {
         };
         let is_pending = |id: &u32| !is_connected_to(self, *id, nodes) || !has_leaders(*id);
         while let Some(id) = nodes.iter().copied().find(is_pending) {
-            self.wait_for(format!(
-                "n{id} lacks a leader, or is not connected to exactly {nodes:?}"
-            ))
-            .await;
+            let pending = format!("n{id} lacks a leader, or is not connected to exactly {nodes:?}");
+            self.wait_for(pending).await;
         }
     }
 
@@ -299,11 +295,8 @@ impl Operator {
             nodes.push((id, node));
         }
         let wanted: BTreeSet<MemberId> = nodes.iter().map(|(_, node)| node.member_id()).collect();
-        let voters_min = if self.storage_nodes().len() >= VOTERS {
-            VOTERS
-        } else {
-            1
-        };
+        let is_redundant = self.storage_nodes().len() >= VOTERS;
+        let voters_min = if is_redundant { VOTERS } else { 1 };
         for (id, node) in &nodes {
             if !node.status().membership.bootstrapped {
                 return Some(format!("n{id} waits for {:?}", node.status().membership.waiting_for));
@@ -314,11 +307,7 @@ impl Operator {
             for status in self.replicas_on(node) {
                 let group = status.group;
                 let (voters, all) = node.groups().applied_members(group);
-                let has_members = if self.is_spread() {
-                    all.is_subset(&wanted)
-                } else {
-                    all == wanted
-                };
+                let has_members = all == wanted || self.is_spread() && all.is_subset(&wanted);
                 if !has_members || !matches!(&voters[..], [voters] if voters.len() >= voters_min) {
                     return Some(format!(
                         "group {group} has voters {voters:?} and members {all:?} on n{id}"
@@ -352,7 +341,7 @@ impl Operator {
         let Some(node) = machine.node() else {
             return machine.state().is_spare;
         };
-        let began_ns = self.engine().now_ns();
+        let began_ns = self.now_ns();
         let scrub = async move { node.groups().scrub().await };
         let scrubbed = self.engine().spawn_on(machine.host, "scrub", scrub).await;
         if !matches!(scrubbed, Ok(Ok(report)) if report.corrupt == 0) {
@@ -386,6 +375,15 @@ impl Operator {
         other.unwrap_or(id)
     }
 
+    /// One of the voters of a random group, preferably the target.
+    fn voter_for(&self, target: &Target) -> u32 {
+        self.one_of(&self.voters_of(self.any_group()), target)
+    }
+
+    fn require_backup(&self) -> Outcome {
+        require(self.has_backup(), "the cluster has no backup")
+    }
+
     /// Skips a procedure unless every group of the settled cluster survives the loss of a node.
     fn require_redundancy(&self) -> Outcome {
         require(self.storage_nodes().len() >= VOTERS, "it would lose quorum")
@@ -399,7 +397,7 @@ impl Operator {
     /// These nodes or groups in a random order. It does not change the targets of later faults.
     pub(super) fn shuffled(&self, ids: impl IntoIterator<Item = u32>) -> Vec<u32> {
         let mut ids = Vec::from_iter(ids);
-        let name = format!("operator at {} of {ids:?}", self.engine().now_ns());
+        let name = format!("operator at {} of {ids:?}", self.now_ns());
         ids.shuffle(&mut self.random_stream(&name));
         ids
     }
@@ -414,7 +412,11 @@ impl Operator {
     }
 
     fn any_group(&self) -> u32 {
-        self.rng().random_range(0..self.shape().groups)
+        self.draw(0..self.shape().groups)
+    }
+
+    fn isolate(&self, id: u32) {
+        self.perform(Fault::Isolate(Target::node(id)));
     }
 
     fn kill_somehow(&self, id: u32) {
@@ -422,8 +424,21 @@ impl Operator {
         self.kill(id, how);
     }
 
-    fn chance(&self, probability: f64) -> bool {
-        self.rng().random_bool(probability)
+    /// Takes a node down at once, and keeps it down until [`Self::release`].
+    fn hold_down(&self, id: u32) {
+        self.machine(id).state().is_held = true;
+        self.kill(id, Down::PowerLoss);
+    }
+
+    /// Whether something is true within this time. It is polled without any other action in between.
+    async fn becomes_true(&self, within: Duration, mut is_true: impl AsyncFnMut() -> bool) -> bool {
+        for _ in 0..within.as_millis() / POLL.as_millis() {
+            if is_true().await {
+                return true;
+            }
+            self.sleep(POLL).await;
+        }
+        false
     }
 
     /// Stops a node, cleanly or not, and keeps it down until [`Self::release`].
@@ -433,7 +448,7 @@ impl Operator {
         if self.chance(0.6) {
             self.stop(id);
             let mut waited = Duration::ZERO;
-            while machine.node().is_some() && waited < self.shape().config.server.drain * 2 {
+            while machine.node().is_some() && waited < self.settings().server.drain * 2 {
                 self.sleep(POLL / 4).await;
                 waited += POLL / 4;
             }
@@ -478,8 +493,8 @@ impl Operator {
         if !self.chance(0.3) {
             return;
         }
-        let operations_max = 1 << self.rng().random_range(4..9);
-        let after = self.rng().random_range(0..operations_max);
+        let operations_max = 1 << self.draw(4..9);
+        let after = self.draw(0..operations_max);
         let disk = self.machine(id).disk.clone();
         disk.change(|faults| faults.hang_after = Some(after));
         self.spawn(|operator| async move {
@@ -524,27 +539,20 @@ impl Operator {
     /// Before some procedures, a node has just returned from a partition or a crash, or has just lost its leadership.
     pub(super) async fn unsettle(&self) {
         let aims = self.state().aim.is_some();
-        if !aims || self.deployed().len() < 3 || self.rng().random_bool(0.4) {
+        if !aims || self.deployed().len() < 3 || self.chance(0.4) {
             return;
         }
-        let group = self.rng().random_range(0..self.shape().groups);
-        let victim = match self.rng().random_bool(0.5) {
-            true => None,
-            false => Some(group as usize),
-        };
-        let victim = victim.and_then(|group| self.leaders()[group]);
-        let Some(victim) = victim.or_else(|| self.least_informed(group)) else {
+        let group = self.any_group();
+        let leader = (!self.chance(0.5)).then(|| self.leaders()[group as usize]).flatten();
+        let Some(victim) = leader.or_else(|| self.least_informed(group)) else {
             return;
         };
-        let (is_partition, lasts_ms) = {
-            let mut rng = self.rng();
-            (rng.random_bool(0.5), rng.random_range(100..2500))
-        };
+        let (is_partition, lasts) = (self.chance(0.5), self.draw_ms(100..2500));
         match is_partition {
-            true => self.perform(Fault::Isolate(Target::node(victim))),
+            true => self.isolate(victim),
             false => self.kill(victim, Down::Crash),
         }
-        self.sleep(Duration::from_millis(lasts_ms)).await;
+        self.sleep(lasts).await;
         match is_partition {
             true => self.repair_network(),
             false => self.boot(victim),

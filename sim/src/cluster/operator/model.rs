@@ -36,6 +36,17 @@ pub(crate) struct RosterNode {
     pub(super) profile: Profile,
 }
 
+impl RosterNode {
+    pub(super) fn active(member: MemberId, data: UniqueId) -> Self {
+        Self {
+            member,
+            data,
+            role: Role::Active,
+            profile: Profile::default(),
+        }
+    }
+}
+
 /// What a node knows about its peers and groups.
 #[derive(Clone, Debug)]
 pub(crate) struct Connectivity {
@@ -89,15 +100,10 @@ impl Model<'_> {
             },
         ];
         infeasible.extend(roster.nodes.keys().copied().map(Infeasible::RestartUnreachable));
-        infeasible.extend(
-            connectivity
-                .voters
-                .iter()
-                .flatten()
-                .filter(|_| roster.placement.is_none())
-                .cloned()
-                .map(Infeasible::NoSuccessor),
-        );
+        if roster.placement.is_none() {
+            let voters = connectivity.voters.iter().flatten();
+            infeasible.extend(voters.cloned().map(Infeasible::NoSuccessor));
+        }
         if let AdminRequest::Transfer { group, .. } = *order {
             infeasible.push(Infeasible::NoSuchGroup { group, groups });
             let voters = connectivity.voters.get(group.index()).cloned().flatten();
@@ -174,10 +180,7 @@ impl Model<'_> {
                 remaining.is_empty()
             }
             (Infeasible::NoSuccessor(voters), _) => {
-                changes_voters
-                    && !voters
-                        .iter()
-                        .any(|node| remaining.contains(node) && self.reaches(*node))
+                changes_voters && !voters.iter().any(|it| remaining.contains(it) && self.reaches(*it))
             }
             (Infeasible::NoQuorumOfVoters(voters), _) => changes_voters && lacks_quorum(voters),
             (Infeasible::NoQuorumOfNodes { .. }, _) => self.0.placement.is_none() && lacks_quorum(&remaining),
@@ -213,10 +216,9 @@ impl Model<'_> {
             AdminRequest::Drain { .. } | AdminRequest::Remove { .. } | AdminRequest::Replace { .. }
         );
         let leaving = order.node().filter(|_| leaves);
+        let stays = |node: &NodeId| self.role(*node) == Some(Role::Active) && Some(*node) != leaving;
         let nodes = self.0.nodes.keys().copied().filter(|node| self.0.is_storage(*node));
-        nodes
-            .filter(|node| self.role(*node) == Some(Role::Active) && Some(*node) != leaving)
-            .collect()
+        nodes.filter(stays).collect()
     }
 }
 
@@ -236,19 +238,7 @@ mod tests {
 
     /// Three active voters, of which the third is unreachable.
     fn degraded() -> (Roster, Connectivity) {
-        let node = |id| {
-            let (member, data, role) = (MemberId(id), UniqueId(id.into()), Role::Active);
-            let profile = Profile::default();
-            (
-                NodeId(id),
-                RosterNode {
-                    member,
-                    data,
-                    role,
-                    profile,
-                },
-            )
-        };
+        let node = |id| (NodeId(id), RosterNode::active(MemberId(id), UniqueId(id.into())));
         let roster = Roster {
             nodes: [1, 2, 3].map(node).into(),
             ..Roster::default()

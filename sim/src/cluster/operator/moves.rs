@@ -2,7 +2,6 @@
 
 use node::admin_api::AdminRequest;
 use node::ids::{GroupId, MemberId, NodeId};
-use rand::seq::IndexedRandom;
 
 use super::Operator;
 use super::operations::{LOOKS_AT_RESTART, rejoin, supervise_operation};
@@ -37,8 +36,7 @@ pub(crate) fn move_replica(operator: &Operator, machine: &Machine) {
     }
     let has_replica = moves.iter().any(|(_, from, _)| *from == machine.id);
     moves.retain(|(_, from, to)| machine.id == if has_replica { *from } else { *to });
-    let chosen = moves.choose(&mut *operator.rng()).copied();
-    let Some((group, from, to)) = chosen else {
+    let Some((group, from, to)) = operator.choose(&moves) else {
         return operator.exempt(Exemption::ProcedureSkipped);
     };
     let [from, to] = [from, to].map(|id| NodeId(id.into()));

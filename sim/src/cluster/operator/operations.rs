@@ -11,7 +11,6 @@ use node::ids::{GroupId, MemberId, NodeId};
 use node::operations::OpenOperation;
 use node::server::request_quarantine;
 use node::{Ending, Node, RestartReason, StartError};
-use rand::RngExt;
 
 use super::Operator;
 use super::moves::{is_active_in_roster, is_inactive_in_roster};
@@ -67,17 +66,13 @@ pub(crate) fn replace_disk(operator: &Operator, machine: &Machine) {
 /// A machine loses power and its data is damaged. Its node finds that out when it starts, and the others fill it again.
 pub(crate) fn refill_after(operator: &Operator, machine: &Machine, damage: impl FnOnce()) {
     let id = machine.id;
-    let has_no_data = operator.state().lost_disks.contains(&id);
-    if has_no_data {
+    if operator.state().lost_disks.contains(&id) {
         return replace_disk(operator, machine);
     }
-    {
-        let mut state = operator.state();
-        if !state.rejoining.insert(id) {
-            return;
-        }
-        state.rebuilding.insert(id);
+    if !operator.state().rejoining.insert(id) {
+        return;
     }
+    operator.state().rebuilding.insert(id);
     operator.kill(id, Down::PowerLoss);
     damage();
     operator.spawn(|operator| async move {
@@ -85,7 +80,7 @@ pub(crate) fn refill_after(operator: &Operator, machine: &Machine, damage: impl 
         // What was set aside is no longer needed.
         let removed = remove_set_aside(&operator, id).await;
         let line = format_args!("n{id}: quarantined data deleted: {}", removed.is_ok());
-        operator.engine().tell(HostId::WORLD, 0x0be0, line);
+        operator.tell(0x0be0, line);
     });
 }
 
@@ -162,16 +157,17 @@ pub(crate) fn leave_and_rejoin(operator: &Operator, machine: &Machine) {
         return;
     }
     operator.spawn(|operator| async move {
-        let leaves = AdminRequest::Remove {
-            node: NodeId(id.into()),
-            lost: false,
-        };
-        carry_out(&operator, id, leaves).await;
+        carry_out(&operator, id, removal(id, false)).await;
         operator.kill(id, Down::Crash);
         operator.renew(operator.machine(id));
         // If its removal was cancelled at the end, its place is not free.
         rejoin(&operator, id, true).await;
     });
+}
+
+pub(super) fn removal(id: u32, lost: bool) -> AdminRequest {
+    let node = NodeId(id.into());
+    AdminRequest::Remove { node, lost }
 }
 
 /// Whether this node may stop voting for a while. It must be intact, and a majority of the others. If so, it counts as rejoining.
@@ -200,19 +196,16 @@ pub(crate) fn drain_and_activate(operator: &Operator, machine: &Machine) {
 /// All nodes or some restart, one after the other, unless another operation is in progress. If one does not return, that is cancelled.
 pub(crate) fn restart_in_turn(operator: &Operator) {
     // An empty list stands for all.
-    let count = [0, 0, 0, 1, 2][operator.rng().random_range(0..5)];
+    let count = [0, 0, 0, 1, 2][operator.draw(0..5)];
     let named = operator.shuffled(operator.deployed()).into_iter().take(count);
     let nodes = named.map(|id| NodeId(id.into())).collect();
-    supervise_operation(
-        operator,
-        AdminRequest::Restart { nodes, version: None },
-        LOOKS_AT_RESTART,
-    );
+    let order = AdminRequest::Restart { nodes, version: None };
+    supervise_operation(operator, order, LOOKS_AT_RESTART);
 }
 
 /// A node becomes the leader of a random group, unless another operation is in progress. If it does not, that is cancelled.
 pub(crate) fn transfer_leadership(operator: &Operator, machine: &Machine) {
-    let group = GroupId(operator.rng().random_range(0..operator.shape().groups));
+    let group = GroupId(operator.any_group());
     let node = NodeId(machine.id.into());
     supervise_operation(operator, AdminRequest::Transfer { group, node }, LOOKS_AT_TRANSFER);
 }
@@ -226,7 +219,7 @@ pub(super) fn supervise_operation(operator: &Operator, order: AdminRequest, look
         let number = place_order(&operator, 0, &order).await;
         let (mut looks, mut looks_without) = (0, 0);
         while looks_without < LOOKS_WITHOUT_OPERATION || !has_no_operation(&operator).await {
-            operator.engine().sleep(PAUSE).await;
+            operator.sleep(PAUSE).await;
             looks += 1;
             let is_open = operator.known_operation().is_some_and(|open| open.order == order);
             let is_unknown = most_others(&operator, 0).is_none();
@@ -245,10 +238,7 @@ pub(super) fn supervise_operation(operator: &Operator, order: AdminRequest, look
 
 /// Checks that a rolling restart that is reported as done has left none of its nodes in the incarnation from before the order.
 async fn check_restart(cluster: &Cluster, number: u64, named: &[NodeId], incarnations: &[(u32, u64)]) {
-    let operation = cluster
-        .roster()
-        .await
-        .and_then(|mut roster| roster.operations.remove(&number));
+    let operation = cluster.roster().await.and_then(|mut it| it.operations.remove(&number));
     let is_done = operation.is_some_and(|operation| operation.state == OperationState::Done);
     for &(id, incarnation) in incarnations {
         // Another operator may have removed it while the order was on its way.
@@ -285,9 +275,8 @@ fn most_others(cluster: &Cluster, id: u32) -> Option<Vec<(HostId, Node)>> {
 /// Starts a node without data, and waits until it is a member with copies of everything. From then on it counts as intact. Unless it is
 /// added by itself, it is ordered to take the place of the lost one.
 pub(super) async fn rejoin(operator: &Operator, id: u32, mut is_ordered: bool) {
-    let replace = AdminRequest::Replace {
-        node: NodeId(id.into()),
-    };
+    let node = NodeId(id.into());
+    let replace = AdminRequest::Replace { node };
     operator.boot(id);
     let mut cancel_at = ATTEMPTS_BEFORE_CANCEL;
     for attempt in 1_u32.. {
@@ -308,7 +297,7 @@ pub(super) async fn rejoin(operator: &Operator, id: u32, mut is_ordered: bool) {
                 cancel_at = 2 * attempt + ATTEMPTS_BEFORE_CANCEL;
             }
         }
-        operator.engine().sleep(PAUSE).await;
+        operator.sleep(PAUSE).await;
         if !operator.is_rejoining(id) {
             // Its damage was not found, or it cannot be filled again.
             return;
@@ -324,10 +313,10 @@ async fn carry_out(operator: &Operator, id: u32, order: AdminRequest) {
     loop {
         while !has_effect(operator, id, &order).await {
             place_order(operator, id, &order).await;
-            operator.engine().sleep(PAUSE).await;
+            operator.sleep(PAUSE).await;
         }
         // One that was cancelled may have changed the groups already, and is taken back only now.
-        operator.engine().sleep(TAKEN_BACK_WITHIN).await;
+        operator.sleep(TAKEN_BACK_WITHIN).await;
         if has_effect(operator, id, &order).await {
             return;
         }
@@ -413,15 +402,11 @@ pub(super) fn unfinished_move(cluster: &Cluster) -> Option<String> {
     let is_redundant = cluster.is_spread() && cluster.storage_nodes().len() > 2;
     let mut nodes = cluster.members().filter_map(Machine::node).filter(|_| is_redundant);
     nodes.find_map(|node| {
-        let mut led = node
-            .groups()
-            .ids()
-            .filter(|group| node.groups().leading_term(*group).is_some());
+        let groups = node.groups();
+        let mut led = groups.ids().filter(|group| groups.leading_term(*group).is_some());
         led.find_map(|group| {
-            let (voters, all) = node.groups().applied_members(group);
-            let mut others = all
-                .iter()
-                .filter(|member| voters.iter().any(|set| !set.contains(member)));
+            let (voters, all) = groups.applied_members(group);
+            let mut others = all.iter().filter(|it| voters.iter().any(|set| !set.contains(it)));
             let moving = others.find(|member| cluster.role_of(machine_of(**member)) == NodeRole::Storage)?;
             Some(format!("group {group}: the replica on n{} is moving", moving.node()))
         })

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future;
+use net::rt::JoinError;
 use node::backup::{BackupFiles, restore};
 use node::config::Config;
 use node::identity::UniqueId;
 use node::ids::GroupId;
 use node::stream::LOG_FORMAT;
-use rand::RngExt;
 use storage::cold::ColdStore;
 
 use crate::cluster::fault::{Fault, Target};
@@ -35,9 +35,7 @@ pub fn lose_all(cluster: &Cluster) {
     cluster.change_deployment(|deployment| deployment.bootstrap_node = first);
     forget_members(cluster);
     cluster.checks().lost_ms = Some(cluster.true_time_ms());
-    cluster
-        .engine()
-        .tell(HostId::WORLD, 0x105, format_args!("all nodes are lost"));
+    cluster.tell(0x105, format_args!("all nodes are lost"));
 }
 
 /// The configuration with which the operator reads the backup, and the backup of this cluster as of a time.
@@ -65,10 +63,8 @@ async fn check_failed_restore(cluster: &Cluster) -> Option<()> {
     })?;
     let bytes = objects.get_range(&key, 0..u64::MAX).await.ok()?;
     objects.delete(&key).await.ok()?;
-    objects
-        .put_if_absent(&key, vec![bytes.slice(..bytes.len() - 1)])
-        .await
-        .ok()?;
+    let truncated = vec![bytes.slice(..bytes.len() - 1)];
+    objects.put_if_absent(&key, truncated).await.ok()?;
     let request = restore_request(cluster, target, cluster.true_time_ms());
     let prepared = restore::prepare(&config, cluster.scratch().disk, store.mount(), request, &mut ()).await;
     let because = format!("the cluster was fenced, although {key} is corrupt");
@@ -79,7 +75,7 @@ async fn check_failed_restore(cluster: &Cluster) -> Option<()> {
 pub(super) fn forget_members(cluster: &Cluster) {
     let mut state = cluster.state();
     state.restoring = true;
-    state.health.end_era(cluster.engine().now_ns());
+    state.health.end_era(cluster.now_ns());
     cluster.checks().end_era();
     state.replaced_disks.clear();
     state.last_leaders.fill(None);
@@ -107,30 +103,27 @@ pub async fn prepare_restore_to(cluster: &Cluster, at_ms: Option<u64>) -> Result
     for attempt in 0..TRIES {
         cluster.engine().boot(first.host);
         let (config, disk, clock) = (cluster.config(first.id), first.disk.mount(), first.clock.mount());
-        let (request, cold) = (
-            restore_request(cluster, target, clock.now_ms()),
-            cluster.mount_cold(clock),
-        );
-        let preparing = cluster.engine().spawn_on(first.host, "restore", async move {
-            restore::prepare(&config, disk, cold, request, &mut ()).await
-        });
+        let request = restore_request(cluster, target, clock.now_ms());
+        let cold = cluster.mount_cold(clock);
+        let preparing = async move { restore::prepare(&config, disk, cold, request, &mut ()).await };
+        let preparing = cluster.engine().spawn_on(first.host, "restore", preparing);
         // Now and then the machine loses power in between.
-        let dies = cluster.rng().random_bool(0.2) && attempt + 5 < TRIES;
+        let dies = cluster.chance(0.2) && attempt + 5 < TRIES;
         if dies {
-            let after = cluster.rng().random_range(0..6000);
+            let after = cluster.draw_ms(0..6000);
             let (engine, cluster, id) = (cluster.engine(), cluster.clone(), first.id);
             drop(engine.spawn_on(HostId::WORLD, "power loss during restore", async move {
-                cluster.engine().sleep(Duration::from_millis(after)).await;
+                cluster.sleep(after).await;
                 // Once the node runs, it is no matter of the restore.
                 if !cluster.machine(id).state().should_run {
                     cluster.kill(id, Down::PowerLoss);
                 }
             }));
         }
-        let ended = preparing.await;
+        let ended = outcome(preparing.await);
         cluster.kill(first.id, Down::Crash);
         match ended {
-            Ok(Ok(found)) => {
+            Ok(found) => {
                 let mut state = cluster.state();
                 for group in found.groups {
                     let shared = cluster.checks().comes_back(group.group.0, group.index, at_ms.is_some());
@@ -138,12 +131,17 @@ pub async fn prepare_restore_to(cluster: &Cluster, at_ms: Option<u64>) -> Result
                 }
                 return Ok(());
             }
-            Ok(Err(failed)) => error = failed.to_string(),
-            Err(_) => error = "the machine crashed".into(),
+            Err(failed) => error = failed,
         }
-        cluster.engine().sleep(Duration::from_millis(500)).await;
+        cluster.sleep(Duration::from_millis(500)).await;
     }
     Err(error)
+}
+
+/// The result of a command whose machine may have gone down.
+pub(super) fn outcome<T>(ended: Result<Result<T, impl ToString>, JoinError>) -> Result<T, String> {
+    let result = ended.map_err(|_| "the machine crashed")?;
+    result.map_err(|error| error.to_string())
 }
 
 /// Tries to restore the cluster on another machine while it runs, as an operator who takes it for lost.
@@ -157,54 +155,40 @@ pub async fn restore_while_running(cluster: &Cluster) -> Result<(), String> {
 /// Two operators restore the cluster at the same time, each on a machine of their own. Returns the generation that
 /// each was given; neither restore continues.
 pub async fn restore_twice_at_once(cluster: &Cluster) -> [Result<u64, String>; 2] {
-    let (one, other) = (
-        prepare_on_client(cluster, "one", 0),
-        prepare_on_client(cluster, "other", 1),
-    );
-    future::join(one, other).await.into()
+    let one = prepare_on_client(cluster, "one", 0);
+    future::join(one, prepare_on_client(cluster, "other", 1)).await.into()
 }
 
 /// Prepares a node with a new disk to restore the cluster, on a client's machine; returns the generation.
 async fn prepare_on_client(cluster: &Cluster, name: &str, client: usize) -> Result<u64, String> {
     let events = EventSink::for_host(cluster.engine(), HostId::WORLD);
-    let disk = SimulatedDisk::new(&cluster.engine().rng().fork(name), events);
+    let disk = SimulatedDisk::new(&cluster.engine().rng().fork(name), events).mount();
     let clock = cluster.machines()[0].clock.mount();
     let (config, now_ms) = (restore_arguments(cluster, None).0, clock.now_ms());
     let cold = cluster.mount_cold(clock);
-    let (disk, request) = (
-        disk.mount(),
-        restore_request(cluster, restore::Target::default(), now_ms),
-    );
+    let request = restore_request(cluster, restore::Target::default(), now_ms);
     let host = cluster.clients()[client % cluster.clients().len()];
-    let preparing = cluster.engine().spawn_on(host, "restore elsewhere", async move {
-        restore::prepare(&config, disk, cold, request, &mut ()).await
-    });
-    match preparing.await {
-        Ok(Ok(found)) => Ok(found.generation),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("the machine crashed".into()),
-    }
+    let preparing = async move { restore::prepare(&config, disk, cold, request, &mut ()).await };
+    let found = outcome(cluster.engine().spawn_on(host, "restore elsewhere", preparing).await)?;
+    Ok(found.generation)
 }
 
 /// Starts the restored cluster, with a few more faults while nodes get the backup.
 pub async fn restart_restored(cluster: &Cluster) {
     cluster.start();
-    let faults = cluster.rng().random_range(0..4);
+    let faults = cluster.draw(0..4);
     for _ in 0..faults {
-        let after = cluster.rng().random_range(50..2500);
-        cluster.sleep(Duration::from_millis(after)).await;
-        let target = if cluster.rng().random_bool(0.7) {
+        let after = cluster.draw_ms(50..2500);
+        cluster.sleep(after).await;
+        let target = if cluster.chance(0.7) {
             Target::node(cluster.deployment().bootstrap_node)
         } else {
             Target::Anyone
         };
-        let how = cluster.rng().random_bool(0.5);
-        let fault = if how {
-            Fault::PowerLoss(target)
-        } else {
-            Fault::Crash(target)
-        };
-        cluster.inject(fault);
+        cluster.inject(match cluster.chance(0.5) {
+            true => Fault::PowerLoss(target),
+            false => Fault::Crash(target),
+        });
         cluster.sleep(Duration::from_millis(300)).await;
         cluster.inject(Fault::Restart(Target::Everyone));
     }
@@ -220,7 +204,7 @@ pub fn finish_restore(cluster: &Cluster) {
 pub fn record_rollback(cluster: &Cluster) {
     let mut state = cluster.state();
     let rollback = Rollback {
-        at_ns: cluster.engine().now_ns(),
+        at_ns: cluster.now_ns(),
         kept: state.applied_marks.clone(),
     };
     state.lifecycle.rollbacks.push(rollback);

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use net::rt::Instant;
 use node::Node;
-use node::admin_api::{AdminRequest, Role};
-use node::identity::Profile;
+use node::admin_api::AdminRequest;
 use node::ids::{GroupId, MemberId, NodeId};
 use node::operations::{AdminRequestError, AdminRequestRefused, Duty, Infeasible};
 use node::peer::PeerState;
@@ -22,7 +21,6 @@ use crate::cluster::fault::Fault;
 use crate::cluster::machine::Machine;
 use crate::cluster::replicas::{known_leader, known_voters};
 use crate::cluster::{Cluster, Exemption};
-use crate::engine::HostId;
 
 /// The property that a node rejects what the rules forbid.
 pub(super) const ADMIN_GUARDS: &str = "admin-guards";
@@ -50,15 +48,12 @@ pub(super) fn connectivity(node: &Node) -> Connectivity {
     let is_known =
         |voter: MemberId| voter == node.member_id() || status.peers.iter().any(|peer| peer.member_id == voter);
     let has_former_voter = |group: &GroupId| !known_voters(node, *group).into_iter().all(is_known);
+    let leaders = status.groups.iter().map(|it| (it.term, known_leader(node, it.group)));
     Connectivity {
         with_former_voters: node.groups().ids().filter(has_former_voter).collect(),
         reachable: connected.map(|peer| peer.member_id).chain([node.member_id()]).collect(),
         voters: voters.collect(),
-        leaders: status
-            .groups
-            .iter()
-            .map(|group| (group.term, known_leader(node, group.group)))
-            .collect(),
+        leaders: leaders.collect(),
         log_format: status.membership.log_format,
     }
 }
@@ -83,35 +78,24 @@ pub(crate) async fn read_roster(node: &Node, local: bool) -> Option<Roster> {
     let stored: Roster = line.map_or_else(Roster::default, |line| {
         serde_json::from_slice(line).expect("the roster has its stored format")
     });
-    let (data, role) = (status.membership.data, Role::Active);
+    let data = status.membership.data;
     if stored.nodes.values().any(|it| it.data == data) || stored.former.contains_key(&data) {
         return Some(stored);
     }
     // Without a roster that lists its directory, a node uses the members of its bootstrap record.
     let members = status.peers.iter().map(|peer| peer.member_id).chain([node.member_id()]);
     let members = members.filter(|member| status.membership.members.contains(&member.node()));
+    let nodes = members.map(|member| (member.node(), RosterNode::active(member, data)));
     Some(Roster {
         version: stored.version,
-        nodes: members
-            .map(|member| {
-                (
-                    member.node(),
-                    RosterNode {
-                        member,
-                        data,
-                        role,
-                        profile: Profile::default(),
-                    },
-                )
-            })
-            .collect(),
+        nodes: nodes.collect(),
         ..Roster::default()
     })
 }
 
 /// Submits an operation to the other nodes, until one accepts it. Returns its number if one did.
 pub(super) async fn place_order(operator: &Operator, id: u32, order: &AdminRequest) -> Option<u64> {
-    for other in operator.shuffled(operator.deployed().into_iter().filter(|other| *other != id)) {
+    for other in operator.shuffled(operator.deployed_except(&[id])) {
         if let Some(number) = submit(operator, other, order).await {
             pause_if_planned(operator, number);
             return Some(number);
@@ -140,8 +124,7 @@ pub(super) async fn submit(cluster: &Cluster, id: u32, order: &AdminRequest) -> 
     match response {
         Ok(accepted) => {
             let number = accepted.operation;
-            let line = format_args!("operation {number} started: {order}");
-            cluster.engine().tell(HostId::WORLD, 0x0bde, line);
+            cluster.tell(0x0bde, format_args!("operation {number} started: {order}"));
             if let Some(reason) = overlooked(order, number, &views) {
                 let because = format!("n{id} accepted `{order}`, although: {reason}");
                 cluster.report(ADMIN_GUARDS, because);
@@ -149,8 +132,7 @@ pub(super) async fn submit(cluster: &Cluster, id: u32, order: &AdminRequest) -> 
             Some(number)
         }
         Err(reason) => {
-            let line = format_args!("{order} rejected: {reason}");
-            cluster.engine().tell(HostId::WORLD, 0x0bdf, line);
+            cluster.tell(0x0bdf, format_args!("{order} rejected: {reason}"));
             let after = undisturbed_incarnations(cluster);
             let is_same = |before| unless(before != after?, Exemption::RequestToImpairedNode);
             if !is_justified(cluster, order, &reason, &views, undisturbed.and_then(is_same)) {
@@ -179,9 +161,8 @@ fn is_justified(
         return is_excused(undisturbed);
     };
     let views = [&before.connectivity, &after.connectivity];
-    let mut models = [old, new]
-        .into_iter()
-        .flat_map(|roster| views.map(|view| Model(roster, view)));
+    let rosters = [old, new].into_iter();
+    let mut models = rosters.flat_map(|roster| views.map(|view| Model(roster, view)));
     match reason {
         AdminRequestRefused::Unavailable(_) => {
             let is_connected = models.all(|model| model.0.nodes.keys().all(|node| model.reaches(*node)));
@@ -225,9 +206,7 @@ fn is_justified(
 
 /// Whether the free space of any disk was reduced in this run.
 pub(super) fn has_filled_disks(cluster: &Cluster) -> bool {
-    let fills =
-        |(_, fault): &(u64, Fault)| matches!(fault, Fault::FullDisk(_) | Fault::FillDisk { .. } | Fault::ImpedeJoin);
-    cluster.state().injected_faults.iter().any(fills)
+    cluster.has_had(|fault| matches!(fault, Fault::FullDisk(_) | Fault::FillDisk { .. } | Fault::ImpedeJoin))
 }
 
 /// The incarnation of each machine, if all nodes are intact and running members, no operation is open, and all faults were healed
@@ -242,10 +221,8 @@ fn undisturbed_incarnations(cluster: &Cluster) -> Result<Vec<u64>, Exemption> {
     unless(cluster.open_operation().is_some(), Exemption::SlowOperation)?;
     let state = cluster.state();
     unless(state.has_forgotten, Exemption::RequestAfterDataLoss)?;
-    unless(
-        !state.damaged.is_subset(&state.rejoining),
-        Exemption::RequestToSpareNode,
-    )?;
+    let has_lost_data = !state.damaged.is_subset(&state.rejoining);
+    unless(has_lost_data, Exemption::RequestToSpareNode)?;
     unless(!state.corruption.machines.is_empty(), Exemption::RequestNeedsRepair)?;
     Ok(cluster.machines().iter().map(Machine::incarnation).collect())
 }

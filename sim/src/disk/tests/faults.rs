@@ -6,9 +6,7 @@ use super::*;
 fn a_failed_sync_loses_what_it_covered_though_a_later_one_succeeds() {
     let (mut still_seen, mut lost) = (false, false);
     for seed in 0..40 {
-        let disk = disk(seed);
-        let mounted = disk.mount();
-        let file = durable_file(&*mounted, "a", b"");
+        let (disk, file) = disk_with_file(seed, b"");
         write(&*file, 0, b"data");
         disk.change(|faults| faults.fail_sync = FailSync::Once);
         now(file.sync()).unwrap_err();
@@ -45,8 +43,7 @@ fn the_durable_snapshot_is_what_the_worst_power_loss_leaves_without_trailing_zer
 
 #[test]
 fn a_failed_sync_of_a_folder_may_lose_names_until_the_next_one() {
-    let (mut kept, mut lost) = (0, 0);
-    for seed in 0..40 {
+    let is_lost = |seed| {
         let disk = disk(seed);
         let mounted = disk.mount();
         now(mounted.create("a")).unwrap();
@@ -54,26 +51,20 @@ fn a_failed_sync_of_a_folder_may_lose_names_until_the_next_one() {
         now(mounted.sync_dir("")).unwrap_err();
         let fork = disk.fork(&RngSource::from_seed(seed));
         fork.power_loss(PowerLoss::LoseAll);
-        if fork.files().is_empty() {
-            lost += 1
-        } else {
-            kept += 1
-        }
         now(mounted.sync_dir("")).unwrap();
         assert_eq!(disk.durable_files(), ["a"]);
-    }
-    assert!(kept > 0 && lost > 0, "{kept} {lost}");
+        fork.files().is_empty()
+    };
+    assert_eq!(BTreeSet::from_iter((0..40).map(is_lost)), [false, true].into());
 }
 
 #[test]
 fn syncs_that_fail_for_good_fail_until_repaired() {
-    let disk = disk(1);
-    let mounted = disk.mount();
-    let file = durable_file(&*mounted, "a", b"");
+    let (disk, file) = disk_with_file(1, b"");
     disk.change(|faults| faults.fail_sync = FailSync::ForGood);
     for _ in 0..5 {
         now(file.sync()).unwrap_err();
-        now(mounted.sync_dir("")).unwrap_err();
+        now(disk.mount().sync_dir("")).unwrap_err();
     }
     disk.repair();
     now(file.sync()).unwrap();
@@ -92,68 +83,48 @@ fn a_full_disk_accepts_a_part_and_overwrites_and_has_space_again() {
     let result = now(file.write_at(50, vec![Bytes::from(vec![2; 5 * PAGE as usize])]));
     assert_eq!(result.unwrap_err().kind(), io::ErrorKind::StorageFull);
     let bytes = read(&disk, "a").unwrap();
-    assert!(
-        bytes[50..3 * PAGE as usize].iter().all(|byte| *byte == 2),
-        "what found room is there"
-    );
+    assert_eq!(bytes[50..3 * PAGE as usize], [2; 3 * PAGE as usize - 50], "what fits");
     assert_eq!(bytes[3 * PAGE as usize], 0);
     write(&*file, 0, &[3; 100]);
     drop(file);
     now(mounted.remove("a")).unwrap();
     let other = now(mounted.create("b")).unwrap();
-    assert!(
-        now(other.write_at(0, vec![Bytes::from_static(b"x")])).is_err(),
-        "until the removal is durable"
-    );
+    now(other.write_at(0, pieces(b"x"))).expect_err("until the removal is durable");
     now(mounted.sync_dir("")).unwrap();
     write(&*other, 0, b"x");
     disk.fill(0);
-    now(other.write_at(PAGE, vec![Bytes::from_static(b"x")])).unwrap_err();
+    now(other.write_at(PAGE, pieces(b"x"))).unwrap_err();
     disk.repair();
     write(&*other, PAGE, b"x");
 }
 
 #[test]
 fn growing_a_file_on_a_full_disk_fails_or_fails_later() {
-    let (mut at_once, mut later) = (0, 0);
-    for seed in 0..20 {
-        let disk = disk(seed);
-        let file = durable_file(&*disk.mount(), "a", b"x");
+    let fails_at_once = |seed| {
+        let (disk, file) = disk_with_file(seed, b"x");
         disk.fill(0);
-        match now(file.set_len(1 << 20)) {
-            Err(error) => {
-                assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-                at_once += 1;
-            }
-            Ok(()) => {
-                now(file.write_at(1 << 19, vec![Bytes::from_static(b"x")])).unwrap_err();
-                later += 1;
-            }
-        }
-    }
-    assert!(at_once > 0 && later > 0, "{at_once} {later}");
+        let grown = now(file.set_len(1 << 20));
+        let fails_at_once = grown.is_err();
+        let written = grown.and_then(|()| now(file.write_at(1 << 19, pieces(b"x"))));
+        assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        fails_at_once
+    };
+    assert_eq!(BTreeSet::from_iter((0..20).map(fails_at_once)), [false, true].into());
 }
 
 #[test]
 fn writes_and_reads_fail_with_a_probability() {
-    let disk = disk(1);
-    let file = durable_file(&*disk.mount(), "a", b"0123456789");
+    let (disk, file) = disk_with_file(1, b"0123456789");
     disk.change(|faults| faults.fail_write_chance = 1.0);
-    now(file.write_at(0, vec![Bytes::from_static(b"x")])).unwrap_err();
-    disk.change(|faults| {
-        *faults = Faults {
-            fail_read_chance: 0.5,
-            ..Faults::default()
-        }
-    });
+    now(file.write_at(0, pieces(b"x"))).unwrap_err();
+    disk.change(|faults| (faults.fail_write_chance, faults.fail_read_chance) = (0.0, 0.5));
     let failed = (0..100).filter(|_| now(file.read_at(0, 10)).is_err()).count();
     assert!((20..80).contains(&failed), "{failed} of 100");
 }
 
 #[test]
 fn a_bit_flips_on_read_and_not_on_the_disk() {
-    let disk = disk(1);
-    let file = durable_file(&*disk.mount(), "a", &[0; 64]);
+    let (disk, file) = disk_with_file(1, &[0; 64]);
     disk.change(|faults| faults.flip_next = true);
     let ones = |bytes: Bytes| bytes.iter().map(|byte| byte.count_ones()).sum::<u32>();
     assert_eq!(ones(now(file.read_at(0, 64)).unwrap()), 1);
@@ -173,10 +144,7 @@ fn bit_rot_is_permanent_and_hits_written_data() {
     durable_file(&*mounted, "other", &[255; 12_000]);
     let (path, offset) = disk.rot_somewhere("j").unwrap();
     assert_eq!(path, "j/1");
-    assert!(
-        offset <= 4096,
-        "{offset}: at the end it looks like a write that was torn"
-    );
+    assert!(offset <= 4096, "{offset}: at the end it looks like a torn write");
     assert_ne!(now(file.read_at(offset, 1)).unwrap()[0], 255);
     disk.power_loss(PowerLoss::LoseNothing);
     assert_ne!(read(&disk, "j/1").unwrap()[offset as usize], 255);
@@ -188,20 +156,14 @@ fn bit_rot_is_permanent_and_hits_written_data() {
 #[test]
 fn a_slow_disk_takes_longer_and_stalls() {
     in_time(async {
-        let disk = disk(1);
-        let file = disk.mount().create("a").await.unwrap();
+        let (disk, file) = slow_disk(1, |_| ()).await;
         disk.change(|faults| faults.slow.by = ms(5));
         let start = rt::Instant::now();
-        file.write_at(0, vec![Bytes::from_static(b"x")]).await.unwrap();
+        file.write_at(0, pieces(b"x")).await.unwrap();
         file.sync().await.unwrap();
         assert!(start.elapsed() >= ms(10));
-        disk.change(|faults| {
-            faults.slow = Slow {
-                by: ms(0),
-                stall_chance: 1.0,
-                stall: ms(30),
-            }
-        });
+        disk.repair();
+        disk.change(|faults| (faults.slow.stall_chance, faults.slow.stall) = (1.0, ms(30)));
         let start = rt::Instant::now();
         file.sync().await.unwrap();
         assert!(start.elapsed() >= ms(30));
@@ -210,8 +172,7 @@ fn a_slow_disk_takes_longer_and_stalls() {
 
 #[test]
 fn a_frozen_disk_hangs_until_thawed_or_crashed() {
-    let disk = disk(1);
-    let file = durable_file(&*disk.mount(), "a", b"");
+    let (disk, file) = disk_with_file(1, b"");
     disk.freeze();
     let mut hanging = file.sync();
     assert!(hanging.as_mut().now_or_never().is_none());
@@ -222,18 +183,6 @@ fn a_frozen_disk_hangs_until_thawed_or_crashed() {
     assert!(hanging.as_mut().now_or_never().is_none());
     disk.process_crash();
     hanging.as_mut().now_or_never().expect("the crash ends it").unwrap_err();
-}
-
-#[test]
-fn a_missing_disk_fails_until_it_is_back() {
-    let disk = disk(1);
-    let file = durable_file(&*disk.mount(), "a", b"x");
-    disk.change(|faults| faults.gone = true);
-    now(file.read_at(0, 1)).unwrap_err();
-    now(file.sync()).unwrap_err();
-    now(disk.mount().list("")).unwrap_err();
-    disk.repair();
-    assert_eq!(now(file.read_at(0, 1)).unwrap(), "x");
 }
 
 #[test]
@@ -264,11 +213,9 @@ fn the_same_seed_gives_the_same_results() {
 
 #[test]
 fn a_lying_sync_makes_nothing_durable_and_the_next_honest_one_everything() {
-    let disk = disk(1);
-    let mounted = disk.mount();
-    let file = durable_file(&*mounted, "a", b"old");
+    let (disk, file) = disk_with_file(1, b"old");
     disk.change(|faults| faults.lying_sync = true);
-    now(file.write_at(0, vec![Bytes::from_static(b"new")])).unwrap();
+    now(file.write_at(0, pieces(b"new"))).unwrap();
     now(file.sync()).unwrap();
     assert_eq!(disk.durable("a").unwrap(), "old");
     disk.repair();
@@ -280,14 +227,9 @@ fn a_lying_sync_makes_nothing_durable_and_the_next_honest_one_everything() {
 fn a_misdirected_write_is_seen_only_after_a_power_loss() {
     for twice in [false, true] {
         let disk = disk(1);
-        let mounted = disk.mount();
-        let file = durable_file(&*mounted, "j/1", &[1; 20_000]);
-        let astray = Some(MisdirectedWrite {
-            folder: "j".into(),
-            twice,
-        });
-        disk.change(|faults| faults.astray = astray);
-        now(file.write_at(20_000, vec![Bytes::from_static(&[2; 10])])).unwrap();
+        let (file, folder) = (durable_file(&*disk.mount(), "j/1", &[1; 20_000]), "j".into());
+        disk.change(|faults| faults.astray = Some(MisdirectedWrite { folder, twice }));
+        now(file.write_at(20_000, pieces(&[2; 10]))).unwrap();
         now(file.sync()).unwrap();
         let expected = [&[1; 20_000][..], &[2; 10]].concat();
         assert_eq!(read(&disk, "j/1").unwrap(), expected, "it is still in memory");

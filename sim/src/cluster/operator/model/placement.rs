@@ -75,20 +75,13 @@ impl Model<'_> {
         }
         match *order {
             AdminRequest::Set { voters } => reasons.push(AdminRequestError::InvalidVoters(voters).into()),
-            AdminRequest::Transfer { group, node } => reasons.extend(
-                [
-                    AdminRequestError::NoReplica { node, group, replicas },
-                    AdminRequestError::NotStorage { node, role },
-                ]
-                .map(Into::into),
-            ),
-            AdminRequest::Move { group, from, to } => {
+            AdminRequest::Transfer { group, node } => {
+                reasons.push(AdminRequestError::NoReplica { node, group, replicas }.into());
+                reasons.push(AdminRequestError::NotStorage { node, role }.into());
+            }
+            AdminRequest::Move { group, from: node, to } => {
                 let invalid = [
-                    AdminRequestError::NoReplica {
-                        node: from,
-                        group,
-                        replicas,
-                    },
+                    AdminRequestError::NoReplica { node, group, replicas },
                     AdminRequestError::HasReplica { node: to, group },
                     AdminRequestError::NotStorage { node: to, role },
                     AdminRequestError::InactiveTarget(to),
@@ -155,10 +148,8 @@ impl Model<'_> {
                 let placed = roster.group(group).map(|group| Vec::from_iter(group.voters.clone()));
                 placed.or_else(present).is_some_and(|voters| {
                     let neighbours = |node| {
-                        let staying = voters.iter().filter(|other| **other != from);
-                        staying
-                            .filter(|other| zone_of(node).is_some() && zone_of(**other) == zone_of(node))
-                            .count()
+                        let is_near = |other| zone_of(node).is_some() && zone_of(other) == zone_of(node);
+                        voters.iter().filter(|it| **it != from && is_near(**it)).count()
                     };
                     neighbours(to) > neighbours(from)
                 })

@@ -7,11 +7,11 @@ use futures_util::future::join_all;
 use node::Node;
 use node::admin_api::{Accepted, AdminRequest, ClusterScrub, Operation, OperationState, Role, ScrubState};
 use node::ids::{GroupId, MemberId, NodeId};
-use rand::seq::{IndexedRandom, SliceRandom};
+use rand::seq::SliceRandom;
 
 use super::availability::SPACE_POLL;
 use crate::cluster::Cluster;
-use crate::cluster::fault::{Fault, Target};
+use crate::cluster::fault::Target;
 use crate::cluster::operator::admin_http::{Reply, admin, admin_request, send_from};
 use crate::cluster::operator::model::{Connectivity, Model, Roster};
 use crate::cluster::operator::operations::OPERATION_CONTROL;
@@ -20,7 +20,7 @@ use crate::cluster::operator::submission::{
 };
 use crate::cluster::operator::{Operator, Outcome, POLL};
 use crate::cluster::replicas::known_voters;
-use crate::invariant::Violation;
+use crate::invariant::{Violation, ensure, violated};
 
 /// How long an operation may take: a node gets no leadership for ten seconds after its disk was full, and balancing has pauses.
 const COMPLETES_WITHIN: Duration = Duration::from_secs(30);
@@ -33,29 +33,19 @@ const UNKNOWN: u32 = 999;
 
 type Checked<T = ()> = Result<T, Violation>;
 
-fn ensure(condition: bool, because: impl FnOnce() -> String) -> Checked {
-    condition
-        .then_some(())
-        .ok_or_else(|| Violation::new(OPERATION_CONTROL, because()))
-}
-
 /// Returns the body of a response that has the expected status.
 fn expect_status(request: &str, reply: Reply, expected: u16) -> Checked<String> {
-    match reply {
-        Some((status, body)) if status == expected => Ok(body),
-        reply => {
-            let property = if expected < 400 {
-                NO_NEEDLESS_REJECTION
-            } else {
-                ADMIN_GUARDS
-            };
-            let found = reply.map_or("no response".to_owned(), |(status, body)| format!("{status} {body}"));
-            Err(Violation::new(
-                property,
-                format!("{request}: expected {expected}, got {found}"),
-            ))
-        }
-    }
+    let property = if expected < 400 {
+        NO_NEEDLESS_REJECTION
+    } else {
+        ADMIN_GUARDS
+    };
+    let found = match reply {
+        Some((status, body)) if status == expected => return Ok(body),
+        Some((status, body)) => format!("{status} {body}"),
+        None => "no response".to_owned(),
+    };
+    violated(property, format_args!("{request}: expected {expected}, got {found}"))
 }
 
 fn parse_scrub(body: &str) -> ClusterScrub {
@@ -74,9 +64,8 @@ pub(crate) async fn admin_drill(operator: Operator, target: Target) -> Outcome {
         operator.sleep(SPACE_POLL + POLL).await;
     }
     operator.wait_for_connections(&operator.deployed()).await;
-    if let Err(violation) = drill(&operator, operator.one_of(&operator.storage_nodes(), &target)).await {
-        operator.record_violation(violation);
-    }
+    let id = operator.one_of(&operator.storage_nodes(), &target);
+    operator.record(drill(&operator, id).await);
     operator.repair_network();
     Ok(())
 }
@@ -97,25 +86,22 @@ async fn drill(operator: &Operator, id: u32) -> Checked {
     } else {
         drill_transfer(operator, id).await?;
     }
-    match may_lose_node {
-        true => drill_outage(operator, id).await,
-        false => Ok(()),
+    if may_lose_node {
+        drill_outage(operator, id).await?;
     }
+    Ok(())
 }
 
 /// A random running node.
 fn any_node(cluster: &Cluster, except: u32) -> u32 {
-    let mut nodes = cluster.deployed();
-    nodes.retain(|id| *id != except && cluster.machine(*id).node().is_some());
-    nodes.choose(&mut *cluster.rng()).copied().unwrap_or(except)
+    let mut nodes = cluster.deployed_except(&[except]);
+    nodes.retain(|id| cluster.machine(*id).node().is_some());
+    cluster.choose(&nodes).unwrap_or(except)
 }
 
 async fn expect(cluster: &Cluster, id: u32, line: &str, body: &str, status: u16) -> Checked<String> {
-    expect_status(
-        &format!("n{id}: {line} {body}"),
-        admin(cluster, id, line, body).await,
-        status,
-    )
+    let reply = admin(cluster, id, line, body).await;
+    expect_status(&format!("n{id}: {line} {body}"), reply, status)
 }
 
 async fn check_malformed_requests(cluster: &Cluster, id: u32) -> Checked {
@@ -140,11 +126,8 @@ async fn check_malformed_requests(cluster: &Cluster, id: u32) -> Checked {
         expect(cluster, id, line, body, status).await?;
     }
     // Without access rules, neither another machine nor a web page may change the cluster.
-    let status = if cluster.shape().config.access.has_rules() {
-        404
-    } else {
-        403
-    };
+    let has_rules = cluster.settings().access.has_rules();
+    let status = if has_rules { 404 } else { 403 };
     let head = || admin_request(cluster, id, "POST operations/999/cancel");
     let remote = send_from(cluster, cluster.clients()[0], head(), "").await;
     expect_status("an admin request from another machine", remote, status)?;
@@ -166,10 +149,8 @@ async fn check_scrub(operator: &Operator, id: u32) -> Checked {
         operator.wait_for("the requested scrub has not finished").await;
         body = expect(operator, any_node(operator, 0), "GET scrub", "", 200).await?;
         let scrub = parse_scrub(&body);
-        let intact = scrub
-            .nodes
-            .iter()
-            .filter(|node| matches!(&node.state, ScrubState::Finished(report) if report.corrupt == 0));
+        let is_intact = |state: &ScrubState| matches!(state, ScrubState::Finished(report) if report.corrupt == 0);
+        let intact = scrub.nodes.iter().filter(|node| is_intact(&node.state));
         if intact.map(|node| node.node.0 as u32).eq(operator.deployed()) {
             return Ok(());
         }
@@ -226,20 +207,18 @@ async fn check_guards(operator: &Operator) -> Checked {
         checks.into_iter().collect::<Checked>()?;
     }
     let (after, _) = state_on(operator, id).await?;
-    ensure(after.operations.keys().eq(roster.operations.keys()), || {
-        "a dry run or a rejected request started an operation".to_owned()
-    })
+    let is_unchanged = after.operations.keys().eq(roster.operations.keys());
+    let because = format_args!("a dry run or a rejected request started an operation");
+    ensure(is_unchanged, OPERATION_CONTROL, because)
 }
 
 async fn check_guard(cluster: &Cluster, id: u32, model: Model<'_>, order: &AdminRequest) -> Checked {
     let (is_forbidden, body) = (!model.rejections(order).is_empty(), to_json(order));
     let status = if is_forbidden { 409 } else { 200 };
     expect(cluster, id, "POST operations/check", &body, status).await?;
-    if is_forbidden && submit(cluster, id, order).await.is_some() {
-        let because = format!("n{id} accepted `{order}`, but rejected its dry run");
-        return Err(Violation::new(ADMIN_GUARDS, because));
-    }
-    Ok(())
+    let is_accepted = is_forbidden && submit(cluster, id, order).await.is_some();
+    let because = format_args!("n{id} accepted `{order}`, but rejected its dry run");
+    ensure(!is_accepted, ADMIN_GUARDS, because)
 }
 
 /// Starts an operation that must be accepted, and returns its number.
@@ -255,9 +234,8 @@ async fn complete(operator: &Operator, number: u64, mut observe: impl FnMut() + 
     for _ in 0..COMPLETES_WITHIN.as_millis() / POLL.as_millis() {
         reply = admin(operator, any_node(operator, 0), &format!("GET operations/{number}"), "").await;
         observe();
-        let operation = reply
-            .as_ref()
-            .and_then(|(_, body)| serde_json::from_str::<Operation>(body).ok());
+        let body = reply.as_ref().map_or("", |(_, body)| body);
+        let operation = serde_json::from_str::<Operation>(body).ok();
         if operation.is_some_and(|operation| operation.state == OperationState::Done) {
             return Ok(());
         }
@@ -275,9 +253,8 @@ fn ensure_voters(cluster: &Cluster, order: &AdminRequest, are_wanted: impl Fn(&[
             let nodes: Vec<NodeId> = voters.iter().flatten().copied().map(MemberId::node).collect();
             voters.len() == 1 && are_wanted(&nodes)
         });
-        ensure(has_them, || {
-            format!("`{order}` is done, but group {group} has other voters")
-        })
+        let because = format_args!("`{order}` is done, but group {group} has other voters");
+        ensure(has_them, OPERATION_CONTROL, because)
     })
 }
 
@@ -298,11 +275,11 @@ async fn drill_drain(operator: &Operator, id: u32) -> Checked {
     // connected for some seconds.
     // With a placement the request asks the node for its free space, so the partition follows it.
     if !operator.is_spread() {
-        operator.perform(Fault::Isolate(Target::node(id)));
-        operator.sleep(operator.shape().config.raft.heartbeat * 3).await;
+        operator.isolate(id);
+        operator.sleep(operator.settings().raft.heartbeat * 3).await;
     }
     let paused = submit(operator, any_node(operator, id), &activate).await;
-    operator.perform(Fault::Isolate(Target::node(id)));
+    operator.isolate(id);
     let number = match paused {
         Some(number) if drill_pause(operator, id, number).await? => number,
         _ => {
@@ -325,10 +302,10 @@ async fn drill_pause(operator: &Operator, id: u32, number: u64) -> Checked<bool>
     let control = |action: &str| format!("POST operations/{number}/{action}");
     let reply = admin(operator, any_node(operator, id), &control("pause"), "").await;
     // A leader acts on the pause in the step after it has applied it.
-    for other in operator.deployed().into_iter().filter(|other| *other != id) {
+    for other in operator.deployed_except(&[id]) {
         state_on(operator, other).await?;
     }
-    let step = operator.shape().config.raft.heartbeat;
+    let step = operator.settings().raft.heartbeat;
     operator.sleep(step * 2).await;
     let without_vote = groups_without_voter(operator, node);
     let marks = operator.highest_applied();
@@ -350,22 +327,22 @@ async fn drill_pause(operator: &Operator, id: u32, number: u64) -> Checked<bool>
         return Ok(true);
     }
     expect_status(&control("pause"), reply, 200)?;
-    ensure(state == OperationState::Paused, || {
-        format!("operation {number} was paused, but is {state}")
-    })?;
+    let because = format_args!("operation {number} was paused, but is {state}");
+    ensure(state == OperationState::Paused, OPERATION_CONTROL, because)?;
     let now = groups_without_voter(operator, node);
-    ensure(without_vote.iter().all(|group| now.contains(group)), || {
-        format!("n{id} was promoted in some of the groups {without_vote:?} while operation {number} was paused")
-    })?;
+    let because =
+        format_args!("n{id} was promoted in some of the groups {without_vote:?} while operation {number} was paused");
+    let has_stayed = without_vote.iter().all(|group| now.contains(group));
+    ensure(has_stayed, OPERATION_CONTROL, because)?;
     check_guards(operator).await?;
     let resumes = operator.chance(0.5);
     let action = if resumes { "resume" } else { "cancel" };
     expect(operator, any_node(operator, 0), &control(action), "", 200).await?;
     let (roster, _) = state_on(operator, any_node(operator, 0)).await?;
     let role = roster.nodes.get(&node).map(|node| node.role);
-    ensure(role == Some(if resumes { Role::Active } else { Role::Drained }), || {
-        format!("after the {action} of its activation, n{id} has the role {role:?}")
-    })?;
+    let expected = if resumes { Role::Active } else { Role::Drained };
+    let because = format_args!("after the {action} of its activation, n{id} has the role {role:?}");
+    ensure(role == Some(expected), OPERATION_CONTROL, because)?;
     Ok(resumes)
 }
 
@@ -389,9 +366,8 @@ async fn drill_transfer(operator: &Operator, id: u32) -> Checked {
     let mut has_led = leads();
     let number = start_operation(operator, &AdminRequest::Transfer { group, node }).await?;
     complete(operator, number, || has_led |= leads()).await?;
-    ensure(has_led, || {
-        format!("operation {number} is done, but n{id} has not led group {group}")
-    })?;
+    let because = format_args!("operation {number} is done, but n{id} has not led group {group}");
+    ensure(has_led, OPERATION_CONTROL, because)?;
     expect(operator, id, "POST transfer-leader", "", 200).await.map(drop)
 }
 
@@ -399,8 +375,7 @@ async fn drill_transfer(operator: &Operator, id: u32) -> Checked {
 async fn drill_outage(operator: &Operator, id: u32) -> Checked {
     operator.machine(id).state().is_held = true;
     operator.kill_somehow(id);
-    let others: Vec<u32> = operator.deployed().into_iter().filter(|other| *other != id).collect();
-    operator.wait_for_connections(&others).await;
+    operator.wait_for_connections(&operator.deployed_except(&[id])).await;
     let checked = check_guards(operator).await;
     operator.release(id);
     checked

@@ -5,8 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node::Node;
 use node::config::WriteRouting;
-use node::ids::{GroupId, NodeId};
-use node::operations::AdminRequest;
+use node::ids::GroupId;
 use rand::seq::SliceRandom;
 
 use super::membership::remove;
@@ -14,6 +13,7 @@ use super::probe::{Probe, WRITE_TIMEOUT};
 use crate::cluster::Cluster;
 use crate::cluster::fault::Target;
 use crate::cluster::observation::leads;
+use crate::cluster::operator::operations::removal;
 use crate::cluster::operator::submission::place_order;
 use crate::cluster::operator::{Operator, Outcome, POLL, Skipped, VOTERS, require};
 use crate::engine::Down;
@@ -63,8 +63,7 @@ pub(crate) async fn kill_if_healthy(operator: &Operator) {
         operator.agenda().kill_when_healthy = None;
         let victim = operator.or_deployed(victim);
         operator.note(format_args!("kills n{victim}, since the status is healthy"));
-        operator.machine(victim).state().is_held = true;
-        operator.kill(victim, Down::PowerLoss);
+        operator.hold_down(victim);
         let failure = format!("the status was healthy, and n{victim} was killed");
         expect_writes(operator, HEALTH_STATUS_ACCURACY, &failure, &operator.deployed()).await;
         operator.release(victim);
@@ -120,7 +119,7 @@ pub(crate) async fn strand_leader(operator: Operator) -> Outcome {
     stopped.iter().for_each(|id| operator.kill(*id, Down::PowerLoss));
     cut_except(&operator, leader, quorum[0]);
     // Until then the leader may not have noticed.
-    operator.sleep(operator.shape().config.raft.election_min).await;
+    operator.sleep(operator.settings().raft.election_min).await;
     let failure = format!("the leader n{leader} reaches only n{}", quorum[0]);
     expect_writes(&operator, QUORUM_LIVENESS, &failure, &quorum).await;
     operator.repair_all();
@@ -134,14 +133,15 @@ pub(crate) async fn stall_leader(operator: Operator) -> Outcome {
     operator.wait_for_connections(&operator.deployed()).await;
     require(is_reported_healthy(&operator).await, "the status is not healthy")?;
     let leader = leader_of(&operator, operator.any_group())?;
-    let others: Vec<u32> = operator.deployed().into_iter().filter(|id| *id != leader).collect();
+    let others = operator.deployed_except(&[leader]);
     operator.machine(leader).disk.freeze();
     let failure = format!("the disk of the leader n{leader} has stalled");
     expect_writes(&operator, QUORUM_LIVENESS, &failure, &others).await;
     operator.machine(leader).disk.thaw();
-    let within = operator.shape().config.raft.election_max * STALL_ELECTIONS;
+    let within = operator.settings().raft.election_max * STALL_ELECTIONS;
     operator.sleep(within / 3).await;
-    if !becomes_healthy(&operator, within).await {
+    let is_healthy = async || is_reported_healthy(&operator).await;
+    if !operator.becomes_true(within, is_healthy).await {
         let because = format!("the status is not healthy {within:?} after the disk of n{leader} has recovered");
         operator.report(HEALTH_STATUS_ACCURACY, because);
     }
@@ -151,16 +151,6 @@ pub(crate) async fn stall_leader(operator: Operator) -> Outcome {
     Ok(())
 }
 
-async fn becomes_healthy(cluster: &Cluster, within: Duration) -> bool {
-    for _ in 0..within.as_millis() / POLL.as_millis() {
-        if is_reported_healthy(cluster).await {
-            return true;
-        }
-        cluster.sleep(POLL).await;
-    }
-    false
-}
-
 /// A voter is removed. A leader fails when only that voter has received the entry that ends the joint configuration.
 pub(crate) async fn interrupt_removal(operator: Operator, target: Target) -> Outcome {
     require(operator.storage_nodes().len() > VOTERS, "it would lose quorum")?;
@@ -168,16 +158,12 @@ pub(crate) async fn interrupt_removal(operator: Operator, target: Target) -> Out
     // A learner that has just restarted is not connected yet. It would not be promoted, and two voters tolerate no failure.
     operator.sleep(RECONNECTS_WITHIN).await;
     require(is_reported_healthy(&operator).await, "the status is not healthy")?;
-    let leaving = operator.one_of(&operator.voters_of(operator.any_group()), &target);
+    let leaving = operator.voter_for(&target);
     operator.state().lifecycle.may_exit.insert(leaving);
-    let order = AdminRequest::Remove {
-        node: NodeId(leaving.into()),
-        lost: false,
-    };
-    place_order(&operator, leaving, &order).await;
+    place_order(&operator, leaving, &removal(leaving, false)).await;
     if let Some(leader) = leader_of_joint_configuration(&operator, leaving).await {
         cut_except(&operator, leader, leaving);
-        operator.sleep(operator.shape().config.raft.heartbeat * 2).await;
+        operator.sleep(operator.settings().raft.heartbeat * 2).await;
         operator.kill(leader, Down::PowerLoss);
         let failure = format!("the leader n{leader} failed during the removal of n{leaving}");
         expect_writes(&operator, QUORUM_LIVENESS, &failure, &operator.deployed()).await;
@@ -195,7 +181,7 @@ async fn leader_of_joint_configuration(cluster: &Cluster, leaving: u32) -> Optio
         led.any(|status| node.groups().applied_members(status.group).0.len() > 1)
     };
     for _ in 0..JOINT_WITHIN.as_millis() / JOINT_POLL.as_millis() {
-        let mut staying = cluster.deployed().into_iter().filter(|id| *id != leaving);
+        let mut staying = cluster.deployed_except(&[leaving]).into_iter();
         if let Some(leader) = staying.find(|id| cluster.machine(*id).node().is_some_and(leads_joint)) {
             return Some(leader);
         }
@@ -207,17 +193,14 @@ async fn leader_of_joint_configuration(cluster: &Cluster, leaving: u32) -> Optio
 /// Cuts the links of a node to all others but one.
 fn cut_except(operator: &Operator, id: u32, kept: u32) {
     operator.note(format_args!("partitions n{id} from all nodes except n{kept}"));
-    let others = operator
-        .deployed()
-        .into_iter()
-        .filter(|other| ![id, kept].contains(other));
-    others.for_each(|other| operator.cut_link(id, other));
+    let others = operator.deployed_except(&[id, kept]);
+    others.into_iter().for_each(|other| operator.cut_link(id, other));
 }
 
 /// Records a violation unless every group accepts a write through one of these nodes.
 pub(super) async fn expect_writes(operator: &Operator, invariant: &'static str, failure: &str, nodes: &[u32]) {
     operator.agenda().waiting_for = format!("{failure}, and writes have not resumed");
-    let within = operator.shape().config.raft.election_max * OUTAGE_ELECTIONS;
+    let within = operator.settings().raft.election_max * OUTAGE_ELECTIONS;
     let groups = (0..operator.shape().groups).map(|group| accepts_write(operator, group, nodes, within));
     if let Some(group) = join_all(groups).await.iter().position(|accepts| !accepts) {
         let because = format!("{failure}; group {group} accepted no write for {within:?}");
@@ -236,12 +219,12 @@ pub(super) fn after_redirect(cluster: &Cluster, id: u32, group: u32) -> u32 {
 }
 
 async fn accepts_write(operator: &Operator, group: u32, nodes: &[u32], within: Duration) -> bool {
-    let began_ns = operator.engine().now_ns();
+    let began_ns = operator.now_ns();
     for id in operator.shuffled(nodes.to_vec()).iter().cycle() {
         if operator.since(began_ns) > within {
             break;
         }
-        let write = |node| Probe::new("probe", group, operator.shape().groups).write(node, 1, WRITE_TIMEOUT);
+        let write = |node| Probe::new(operator, "probe", group).write(node, 1, WRITE_TIMEOUT);
         let receiver = after_redirect(operator, *id, group);
         if matches!(operator.on_node(receiver, "probe", write).await, Some(Ok(_))) {
             return true;

@@ -17,10 +17,7 @@ pub(crate) async fn reconfigure(operator: Operator) -> Outcome {
 pub(crate) async fn add_bucket(operator: Operator) -> Outcome {
     let backend = operator.deployment().backend;
     require(backend != ColdBackend::S3, "the cluster already has an S3 bucket")?;
-    require(
-        operator.shape().config.s3.bucket.is_some(),
-        "no S3 bucket is configured",
-    )?;
+    require(operator.settings().s3.bucket.is_some(), "no S3 bucket is configured")?;
     if backend == ColdBackend::Local {
         operator.change_deployment(|deployment| deployment.backend = ColdBackend::None);
         restart_each(&operator, 0.0).await;

@@ -1,7 +1,6 @@
 //! A row of the index becomes unreadable while its node runs.
 
 use node::Node;
-use rand::RngExt;
 use storage::error::media_error;
 
 use super::membership::{delete_quarantine, expect_corrupt_data};
@@ -56,20 +55,19 @@ async fn corrupt_rows(operator: &Operator, rows: &[(u32, Symptom)], is_only_faul
     for (id, _) in rows {
         delete_quarantine(operator, *id).await;
     }
+    let bad_sector = || media_error("a sector of the index is unreadable");
     let mut before = Vec::new();
     for &(id, symptom) in rows {
         let machine = operator.machine(id);
         before.push((id, machine.incarnation(), machine.state().member));
         match symptom {
             Symptom::Checksum => machine.index.corrupt_row(),
-            Symptom::ReadError => machine
-                .index
-                .corrupt_row_with(|| media_error("a sector of the index is unreadable")),
+            Symptom::ReadError => machine.index.corrupt_row_with(bad_sector),
         }
         expect_corrupt_data(operator, id);
     }
     operator.agenda().waiting_for = format!("these indexes are corrupt: {rows:?}");
-    let polls = operator.rng().random_range(0..15);
+    let polls = operator.draw(0..15);
     operator.sleep(POLL * polls).await;
     for &(id, incarnation, _) in &before {
         await_index_repair(operator, id, is_only_fault.then_some(incarnation)).await;
@@ -77,9 +75,7 @@ async fn corrupt_rows(operator: &Operator, rows: &[(u32, Symptom)], is_only_faul
     operator.settle().await;
     for (id, _, member) in before {
         let after = operator.machine(id).state().member;
-        if let Err(violation) = index_replacement(id, member.filter(|_| is_only_fault), after) {
-            operator.record_violation(violation);
-        }
+        operator.record(index_replacement(id, member.filter(|_| is_only_fault), after));
         delete_quarantine(operator, id).await;
     }
 }
@@ -93,12 +89,9 @@ async fn await_index_repair(operator: &Operator, id: u32, first_incarnation: Opt
             return;
         }
         seen.starts = first_incarnation.map_or(0, |first| machine.incarnation() - first);
-        if let Err(violation) = index_repair(id, seen) {
-            operator.record_violation(violation);
-        }
-        operator
-            .retry_later(format!("no scrub has found the corrupt row of n{id}"))
-            .await;
+        operator.record(index_repair(id, seen));
+        let pending = format!("no scrub has found the corrupt row of n{id}");
+        operator.retry_later(pending).await;
     }
 }
 

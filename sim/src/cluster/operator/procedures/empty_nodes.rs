@@ -41,10 +41,7 @@ pub(crate) async fn restart_empty_nodes(operator: Operator) -> Outcome {
     }
     // The nodes that have kept running need not catch up with the lost entries.
     for machine in operator.machines() {
-        machine
-            .state()
-            .applied_at_start
-            .clone_from(&operator.state().applied_marks);
+        machine.state().applied_at_start = operator.state().applied_marks.clone();
     }
     start_restored(&operator).await;
     operator.change_deployment(|deployment| deployment.existing_backup = ExistingBackup::Wait);
@@ -60,10 +57,7 @@ async fn deliver_late_heartbeat(cluster: &Cluster, id: u128) {
     let heartbeat = store.get_range(&last, 0..u64::MAX).await.expect("it was listed");
     let every = heartbeat_every(cluster.config(1).cold.record_every);
     cluster.sleep(every).await;
-    let late = format!("{last}0");
-    store
-        .put_if_absent(&late, vec![heartbeat])
-        .await
-        .expect("the name is new");
+    let put = store.put_if_absent(&format!("{last}0"), vec![heartbeat]);
+    put.await.expect("the name is new");
     cluster.sleep(every * HEARTBEATS_MISSED).await;
 }

@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-use rand::RngExt;
-use rand::seq::IndexedRandom;
-
 use super::availability::{QUORUM_LIVENESS, expect_writes};
 use crate::cluster::fault::{Fault, Target};
 use crate::cluster::operator::{Operator, Outcome, POLL, Skipped, require};
@@ -30,24 +27,21 @@ pub(crate) async fn impair_leader(operator: Operator) -> Outcome {
         operator.quiesce().await;
     }
     // After a restart, a node pauses twice, and each pause has a jitter of up to 40 %.
-    let pause = operator.shape().config.raft.election_max + BALANCE_PAUSE;
+    let pause = operator.settings().raft.election_max + BALANCE_PAUSE;
     operator.sleep(pause * 3).await;
     let (nodes, before) = (operator.deployed(), operator.leaders());
-    let victim = before.choose(&mut *operator.rng()).copied().flatten();
+    let victim = operator.choose(&before).flatten();
     let victim = victim.ok_or(Skipped("a group has no leader"))?;
-    let lacks_store = operator.has_backup() && operator.rng().random_bool(0.5);
-    let only_writes = operator.rng().random_bool(0.5);
-    let delay = Duration::from_millis(operator.rng().random_range(60..120));
+    let lacks_store = operator.has_backup() && operator.chance(0.5);
+    let only_writes = operator.chance(0.5);
+    let delay = operator.draw_ms(60..120);
     // A vote waits for the batch before it, and is then written and synced, on the candidate and on a voter.
-    let can_elect = delay * 8 <= operator.shape().config.raft.election_min;
-    require(
-        lacks_store || can_elect,
-        "a slow disk would outlast the election timeout",
-    )?;
-    let fault = if lacks_store {
-        "no access to the object store"
-    } else {
-        "a slow disk"
+    let can_elect = delay * 8 <= operator.settings().raft.election_min;
+    let is_possible = lacks_store || can_elect;
+    require(is_possible, "a slow disk would outlast the election timeout")?;
+    let fault = match lacks_store {
+        true => "no access to the object store",
+        false => "a slow disk",
     };
     let whom = Target::Nodes(nodes.clone());
     operator.perform(match lacks_store {
@@ -86,18 +80,17 @@ pub(crate) async fn impair_leader(operator: Operator) -> Outcome {
 
     operator.repair_all();
     while operator.leaders() != before || !unready().is_empty() {
-        operator
-            .wait_for(format!("n{victim} has recovered, but is not ready or lacks its groups"))
-            .await;
+        let pending = format!("n{victim} has recovered, but is not ready or lacks its groups");
+        operator.wait_for(pending).await;
     }
     Ok(())
 }
 
 async fn keep_writing(operator: &Operator, failure: &str) {
     operator.note(format_args!("writes while {failure}"));
-    let lasts = OBSERVED_FOR + operator.shape().config.cold.patience * 2;
-    let until_ns = operator.engine().now_ns() + lasts.as_nanos() as u64;
-    while operator.engine().now_ns() < until_ns {
+    let lasts = OBSERVED_FOR + operator.settings().cold.patience * 2;
+    let until_ns = operator.now_ns() + lasts.as_nanos() as u64;
+    while operator.now_ns() < until_ns {
         expect_writes(operator, QUORUM_LIVENESS, failure, &operator.deployed()).await;
         operator.sleep(POLL * 5).await;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::FutureExt;
+use futures_util::TryFutureExt;
 use storage::journal::inspect::{Detail, Report, inspect};
 use storage::journal::{Journal, Options, RecordKind, RecoveredRecord};
 
@@ -10,7 +10,7 @@ use crate::cluster::fault::Target;
 use crate::cluster::machine::Machine;
 use crate::cluster::operator::{Operator, Outcome, POLL, Skipped};
 use crate::cluster::{Cluster, Exemption};
-use crate::disk::SimulatedDisk;
+use crate::disk::{SimulatedDisk, at_once};
 
 /// The property that a clean shutdown seals the journal, and that an inspection reports what recovery finds.
 const JOURNAL_INSPECTION: &str = "journal-inspection";
@@ -32,11 +32,8 @@ pub(crate) fn check_seal(cluster: &Cluster, machine: &Machine) {
     let Some(options) = options.filter(|_| !cluster.exempt_if(is_faulty, Exemption::SealAfterDiskFault)) else {
         return;
     };
-    let disk = machine
-        .disk
-        .durable_snapshot(&cluster.engine().rng().fork("inspection"));
-    let checked = check(&disk, &options, true).now_or_never();
-    if let Err(because) = checked.expect("a snapshot of a disk has no latency") {
+    let rng = cluster.engine().rng().fork("inspection");
+    if let Err(because) = at_once(check(&machine.disk.durable_snapshot(&rng), &options, true)) {
         cluster.report(JOURNAL_INSPECTION, format!("the journal of n{id}: {because}"));
     }
 }
@@ -46,9 +43,8 @@ pub(crate) async fn inspect_journal(operator: Operator, target: Target) -> Outco
     let id = operator.member_for(&target);
     operator.quiesce().await;
     let machine = operator.machine(id);
-    let options = operator
-        .journal_options(machine)
-        .ok_or(Skipped("the node has no journal"))?;
+    let options = operator.journal_options(machine);
+    let options = options.ok_or(Skipped("the node has no journal"))?;
     operator.stop(id);
     while machine.node().is_some() {
         operator.agenda().waiting_for = format!("n{id} has not shut down");
@@ -58,8 +54,7 @@ pub(crate) async fn inspect_journal(operator: Operator, target: Target) -> Outco
         let rng = operator.engine().rng().fork(&format!("inspection {copy}"));
         let disk = machine.disk.durable_snapshot(&rng);
         let flipped = disk.rot_somewhere(FOLDER);
-        let checked = check(&disk, &options, false).now_or_never();
-        if let Err(because) = checked.expect("a snapshot of a disk has no latency") {
+        if let Err(because) = at_once(check(&disk, &options, false)) {
             let flipped = flipped.map_or(String::new(), |(path, at)| {
                 format!(" with a bit flipped at {at} of `{path}`")
             });
@@ -76,19 +71,14 @@ async fn check(disk: &SimulatedDisk, options: &Options, is_sealed: bool) -> Resu
     let mut recovered = Totals::new();
     let mut visit = |record: RecoveredRecord| {
         if !record.repeated {
-            let (records, bytes) = recovered
-                .entry((record.location.position.segment, record.group))
-                .or_default();
+            let key = (record.location.position.segment, record.group);
+            let (records, bytes) = recovered.entry(key).or_default();
             *records += 1;
             *bytes += record.payload.len() as u64;
         }
     };
     let replayed = Journal::replay(&disk, FOLDER, options, &mut visit).await;
-    let inspect = async |detail| {
-        inspect(disk.clone(), FOLDER, detail)
-            .await
-            .map_err(|error| error.to_string())
-    };
+    let inspect = |detail| inspect(disk.clone(), FOLDER, detail).map_err(|error| error.to_string());
     let report = inspect(Detail::Segments).await?;
     match (replayed, &report.damage) {
         (Ok(()), None) => {}
@@ -109,10 +99,8 @@ async fn check(disk: &SimulatedDisk, options: &Options, is_sealed: bool) -> Resu
     let last = report.segments.iter().rfind(|segment| segment.batches > 0);
     let segment = last.ok_or("no segment has records")?.id;
     let detailed = inspect(Detail::Records { segment }).await?;
-    let mut listed = detailed.segments.into_iter();
-    let listed = listed
-        .find(|it| it.id == segment)
-        .ok_or("the last segment is not listed")?;
+    let listed = detailed.segments.into_iter().find(|it| it.id == segment);
+    let listed = listed.ok_or("the last segment is not listed")?;
     let records = listed.records.unwrap_or_default();
     let repeated = records.iter().filter(|record| record.repeated).count() as u64;
     let others: u64 = listed.kinds.values().sum();

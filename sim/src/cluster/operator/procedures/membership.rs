@@ -9,7 +9,7 @@ use super::mistakes::{
 };
 use crate::cluster::Cluster;
 use crate::cluster::fault::Target;
-use crate::cluster::operator::operations::{has_joined, remove_set_aside};
+use crate::cluster::operator::operations::{has_joined, removal, remove_set_aside};
 use crate::cluster::operator::submission::place_order;
 use crate::cluster::operator::{Operator, Outcome, VOTERS, require};
 use crate::engine::Down;
@@ -64,15 +64,12 @@ pub(crate) async fn shrink(operator: Operator, target: Target, is_lost: bool) ->
 /// Orders the removal of a node until it is done, and wipes its machine.
 pub(super) async fn remove(operator: &Operator, id: u32, lost: bool) {
     operator.state().lifecycle.may_exit.insert(id);
-    let order = AdminRequest::Remove {
-        node: NodeId(id.into()),
-        lost,
-    };
+    let order = removal(id, lost);
     let has_forgotten = |other: u32| {
         let node = operator.machine(other).node();
         node.is_some_and(|node| !node.status().membership.members.contains(&NodeId(id.into())))
     };
-    while !operator.deployed().into_iter().all(|it| it == id || has_forgotten(it)) {
+    while !operator.deployed_except(&[id]).into_iter().all(has_forgotten) {
         if operator.open_operation().is_none() {
             place_order(operator, id, &order).await;
         }
@@ -115,14 +112,8 @@ async fn replace_directory(operator: &Operator, id: u32) {
     while !has_joined(operator, id) {
         operator.wait_for(format!("n{id} has not rejoined")).await;
         if operator.open_operation().is_none() {
-            place_order(
-                operator,
-                id,
-                &AdminRequest::Replace {
-                    node: NodeId(id.into()),
-                },
-            )
-            .await;
+            let node = NodeId(id.into());
+            place_order(operator, id, &AdminRequest::Replace { node }).await;
         }
     }
 }
@@ -161,9 +152,8 @@ async fn await_rebuild(operator: &Operator, id: u32) -> Outcome {
 
 pub(super) async fn delete_quarantine(operator: &Operator, id: u32) {
     while let Err(error) = remove_set_aside(operator, id).await {
-        operator
-            .wait_for(format!("the quarantined data of n{id} cannot be deleted: {error}"))
-            .await;
+        let pending = format!("the quarantined data of n{id} cannot be deleted: {error}");
+        operator.wait_for(pending).await;
     }
 }
 

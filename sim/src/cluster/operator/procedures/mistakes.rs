@@ -6,11 +6,10 @@ use net::rt;
 use node::config::{Cluster as ClusterSection, Config};
 use node::ids::NodeId;
 use node::{Ending, Node};
-use rand::RngExt;
 
 use super::membership::lose_directory;
 use crate::cluster::Cluster;
-use crate::cluster::fault::{Fault, Target};
+use crate::cluster::fault::Target;
 use crate::cluster::machine::Machine;
 use crate::cluster::operator::operations::has_joined;
 use crate::cluster::operator::{Operator, Outcome, Skipped, require};
@@ -57,7 +56,7 @@ pub(crate) async fn misconfigure(operator: Operator, target: Target) -> Outcome 
         bootstrap_node_id: NodeId(id.into()),
         ..ClusterSection::default()
     });
-    let mistake = operator.rng().random_range(0..3);
+    let mistake = operator.draw(0..3);
     match mistake {
         0 => config.server.node_id.0 += 10,
         1 if operator.deployed().len() > 1 => {
@@ -71,7 +70,7 @@ pub(crate) async fn misconfigure(operator: Operator, target: Target) -> Outcome 
     }
     let machine = operator.machine(id);
     let before = machine.disk.copy();
-    if run_unobserved(&operator, machine, config, EXITS_WITHIN).await.is_none() {
+    if !exits(&operator, machine, config).await {
         let because = format!("n{id} started with a configuration that contradicts its data directory");
         operator.report("misconfiguration-rejected", because);
     } else if let Some(path) = machine.disk.first_change_since(&before) {
@@ -100,7 +99,7 @@ pub(super) async fn expose_admission_without_routes(operator: &Operator, id: u32
     operator.sleep(MISTAKE_LASTS).await;
     if joining.iter().any(|other| has_joined(operator, *other)) {
         operator.quiesce().await;
-        operator.perform(Fault::Isolate(Target::node(id)));
+        operator.isolate(id);
         lose_directory(operator, id);
         operator.boot(id);
         operator.sleep(MISTAKE_LASTS).await;
@@ -139,9 +138,7 @@ pub(crate) async fn start_former_member(operator: Operator) -> Outcome {
 }
 
 async fn copy_exits(operator: &Operator, copy: DirectoryCopy) -> bool {
-    let config = install_on_outsider(operator, &copy);
-    let ending = run_unobserved(operator, operator.outsider(), config, EXITS_WITHIN).await;
-    ending.is_some()
+    exits(operator, operator.outsider(), install_on_outsider(operator, &copy)).await
 }
 
 /// Puts a copy on the machine outside of the cluster, and returns the configuration to start it with.
@@ -149,8 +146,7 @@ pub(super) fn install_on_outsider(cluster: &Cluster, copy: &DirectoryCopy) -> Co
     let (machine, mut config) = (cluster.outsider(), copy.config.clone());
     machine.disk.restore_copy(&copy.disk);
     machine.index.restore_copy(&copy.index);
-    config.server.listen = machine.authority();
-    config.server.advertise = Some(machine.authority());
+    machine.give_address(&mut config);
     config
 }
 
@@ -180,12 +176,16 @@ pub(super) async fn run_unobserved(
     Some(ending)
 }
 
+/// The same for a node that must exit. Returns whether it did.
+pub(super) async fn exits(operator: &Operator, machine: &Machine, config: Config) -> bool {
+    run_unobserved(operator, machine, config, EXITS_WITHIN).await.is_some()
+}
+
 /// Empties the machine outside of the cluster, and returns the configuration of a new node on it.
 pub(super) fn renew_outsider(operator: &Operator) -> (&Machine, Config) {
     let (machine, mut config) = (operator.outsider(), operator.config(operator.any_storage_node()));
     machine.replace();
     config.server.node_id = NodeId(machine.id.into());
-    config.server.listen = machine.authority();
-    config.server.advertise = Some(machine.authority());
+    machine.give_address(&mut config);
     (machine, config)
 }

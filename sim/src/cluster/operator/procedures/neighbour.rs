@@ -10,7 +10,7 @@ use super::mistakes::{renew_outsider, run_unobserved};
 use super::recovery::wait_for_backup;
 use super::second_history::gets_a_cluster;
 use crate::cluster::Cluster;
-use crate::cluster::operator::{Operator, Outcome, require};
+use crate::cluster::operator::{Operator, Outcome};
 
 /// Two heartbeats at the longest interval, after a check that has failed.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ const RUNS_FOR: Duration = Duration::from_secs(3);
 
 /// The invariants of the cluster notice if it is fenced, or loses an object.
 pub(crate) async fn start_neighbour(operator: Operator) -> Outcome {
-    require(operator.has_backup(), "the cluster has no backup")?;
+    operator.require_backup()?;
     operator.quiesce().await;
     wait_for_backup(&operator).await;
     let (machine, mut config) = renew_outsider(&operator);
@@ -31,7 +31,7 @@ pub(crate) async fn start_neighbour(operator: Operator) -> Outcome {
     machine.state().incarnation += 1;
     if !gets_a_cluster(&operator, machine, config.clone(), STARTS_WITHIN).await {
         let because = "a single node does not start beside the backup of a running cluster";
-        operator.report("shared-bucket-liveness", because.into());
+        operator.report("shared-bucket-liveness", because);
     } else if let Some(ending) = run_unobserved(&operator, machine, config, RUNS_FOR).await {
         operator.report("shared-bucket-liveness", format!("the second node exits: {ending}"));
     }
@@ -47,12 +47,8 @@ async fn remove_other_clusters(cluster: &Cluster) {
     let own = format!("{cluster_id:032x}/");
     for key in cluster.cold_names() {
         if !key.starts_with(&own) && !key.starts_with(MARK_PREFIX) {
-            cluster
-                .cold()
-                .objects()
-                .delete(&key)
-                .await
-                .expect("memory does not fail");
+            let deleted = cluster.cold().objects().delete(&key).await;
+            deleted.expect("memory does not fail");
         }
     }
 }

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use node::cluster::Excluded;
 use node::{Ending, FatalError};
-use rand::RngExt;
 
 use super::mistakes::{DirectoryCopy, EXITS_WITHIN, copy_directory, install_on_outsider, run_unobserved};
-use crate::cluster::fault::{Fault, Target};
+use crate::cluster::fault::Target;
 use crate::cluster::operator::submission::is_connected_to;
 use crate::cluster::operator::{Operator, Outcome, require};
 use crate::engine::Down;
@@ -29,7 +28,7 @@ pub(crate) async fn start_older_copy(operator: Operator, target: Target) -> Outc
         operator.kill_somehow(id);
     }
     let copy = copy_directory(&operator, id);
-    let restarts = [1, 1, 1, 2, 3][operator.rng().random_range(0..5)];
+    let restarts = [1, 1, 1, 2, 3][operator.draw(0..5)];
     for restart in 1..=restarts {
         // Peers may miss any start but the last.
         let is_missed = restart < restarts && operator.chance(0.5);
@@ -39,7 +38,7 @@ pub(crate) async fn start_older_copy(operator: Operator, target: Target) -> Outc
     operator.kill_somehow(id);
     if operator.chance(0.3) {
         // They must remember the last start.
-        let peers: Vec<u32> = operator.deployed().into_iter().filter(|peer| *peer != id).collect();
+        let peers = operator.deployed_except(&[id]);
         peers.iter().for_each(|peer| operator.kill(*peer, Down::PowerLoss));
         peers.iter().for_each(|peer| operator.boot(*peer));
     }
@@ -54,13 +53,12 @@ pub(crate) async fn start_older_copy(operator: Operator, target: Target) -> Outc
 async fn restart_now(operator: &Operator, id: u32, is_missed: bool) {
     operator.kill_somehow(id);
     if is_missed {
-        operator.perform(Fault::Isolate(Target::node(id)));
+        operator.isolate(id);
     }
     operator.boot(id);
     while operator.machine(id).node().is_none() || !is_missed && !is_connected_to(operator, id, &operator.deployed()) {
-        operator
-            .wait_for(format!("n{id} has not reconnected after a restart"))
-            .await;
+        let pending = format!("n{id} has not reconnected after a restart");
+        operator.wait_for(pending).await;
     }
     if is_missed {
         operator.kill_somehow(id);

@@ -8,13 +8,12 @@ use node::Node;
 use node::config::ColdBackend;
 use node::objects::MARK_PREFIX;
 use node::operations::ClusterHealth;
-use rand::RngExt;
 
 use super::mistakes::{renew_outsider, run_unobserved};
 use super::probe::{Probe, WRITE_TIMEOUT};
 use super::recovery::wait_for_backup;
 use crate::cluster::fault::Target;
-use crate::cluster::operator::{Operator, Outcome, POLL, require};
+use crate::cluster::operator::{Operator, Outcome, POLL};
 use crate::cold::SimulatedColdStore;
 
 /// How long the status may take to name a node: members may have to verify their own store first.
@@ -37,7 +36,7 @@ fn objects_in(store: &SimulatedColdStore) -> BTreeSet<String> {
 /// A member restarts with another store, and is made the leader of its groups. Then its configuration is corrected.
 pub(crate) async fn restart_with_other_store(operator: Operator, target: Target) -> Outcome {
     prepare_other_store(&operator).await?;
-    let id = operator.one_of(&operator.voters_of(operator.any_group()), &target);
+    let id = operator.voter_for(&target);
     operator.shut_down(id).await;
     let store = other_store(&operator).await;
     let before = objects_in(&store);
@@ -62,7 +61,7 @@ pub(crate) async fn restart_with_other_store(operator: Operator, target: Target)
 pub(crate) async fn join_with_other_store(operator: Operator) -> Outcome {
     prepare_other_store(&operator).await?;
     let (machine, mut config) = renew_outsider(&operator);
-    let mistake = operator.rng().random_range(0..4);
+    let mistake = operator.draw(0..4);
     match mistake {
         0 => config.cold.backend = ColdBackend::None,
         1 => config.cold.record_every = Duration::ZERO,
@@ -86,7 +85,7 @@ pub(crate) async fn join_with_other_store(operator: Operator) -> Outcome {
 }
 
 async fn prepare_other_store(operator: &Operator) -> Outcome {
-    require(operator.has_backup(), "the cluster has no backup")?;
+    operator.require_backup()?;
     operator.require_redundancy()?;
     operator.quiesce().await;
     wait_for_backup(operator).await;
@@ -112,18 +111,16 @@ pub(super) async fn status(operator: &Operator) -> Option<ClusterHealth> {
 
 /// Checks that a restore would have all writes that are older than a backup may be, if the status is healthy.
 async fn check_backup_completeness(operator: &Operator) {
-    let groups = operator.shape().groups;
     let machine = operator.machine(operator.any_storage_node());
-    let writes = (0..groups).filter_map(|group| {
-        let write = Probe::new("probe", group, groups).write(machine.node()?, 1, WRITE_TIMEOUT);
+    let writes = (0..operator.shape().groups).filter_map(|group| {
+        let write = Probe::new(operator, "probe", group).write(machine.node()?, 1, WRITE_TIMEOUT);
         Some(operator.engine().spawn_on(machine.host, "probe", write))
     });
     join_all(writes).await;
     operator.sleep(POLL).await;
     let marks = operator.state().applied_marks.clone();
-    operator
-        .sleep(operator.shape().config.cold.record_every * BACKUP_ROUNDS + BACKUP_SLACK)
-        .await;
+    let age = operator.settings().cold.record_every * BACKUP_ROUNDS + BACKUP_SLACK;
+    operator.sleep(age).await;
     let is_healthy = status(operator).await.is_some_and(|status| status.is_healthy);
     if is_healthy && let Some(incomplete) = operator.backup_gap(&marks) {
         let because = format!("the status is healthy, but {incomplete}");
@@ -133,12 +130,10 @@ async fn check_backup_completeness(operator: &Operator) {
 
 /// Checks that the status soon has a problem with the configuration of a node.
 async fn expect_named(operator: &Operator, id: u32) {
-    let began_ns = operator.engine().now_ns();
+    let began_ns = operator.now_ns();
     let is_named = |problem: &String| problem.starts_with(&format!("node {id} ")) && problem.contains("correct");
-    while !status(operator)
-        .await
-        .is_some_and(|it| it.problems.iter().any(is_named))
-    {
+    let names_it = |status: ClusterHealth| status.problems.iter().any(is_named);
+    while !status(operator).await.is_some_and(names_it) {
         if operator.since(began_ns) > NAMED_WITHIN {
             let because = format!("the status does not name the misconfigured node {id}");
             return operator.report(REJECTED, because);

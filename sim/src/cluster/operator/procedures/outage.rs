@@ -26,17 +26,14 @@ pub(crate) async fn stop_majority(operator: Operator) -> Outcome {
     let mut stopped = operator.shuffled(operator.voters_of(group));
     stopped.truncate(stopped.len().div_ceil(2));
     stopped.iter().for_each(|id| operator.kill_somehow(*id));
-    let election = operator.shape().config.raft.election_max;
+    let election = operator.settings().raft.election_max;
     // Until then the nodes may not have noticed.
     operator.sleep(election * 2).await;
     let limit = RESPONDS_WITHIN.max(election * 3) + SLACK;
-    let mut running = operator.deployed();
-    running.retain(|id| !stopped.contains(id));
+    let running = operator.deployed_except(&stopped);
     for is_known in [false, true] {
-        let checks = running
-            .iter()
-            .map(|id| check_rejection(&operator, *id, group, limit, is_known));
-        if let Some(failure) = join_all(checks).await.into_iter().flatten().next() {
+        let check = |id: &u32| check_rejection(&operator, *id, group, limit, is_known);
+        if let Some(failure) = join_all(running.iter().map(check)).await.into_iter().flatten().next() {
             let because = format!("while the voters {stopped:?} were down, {failure}");
             operator.report(OUTAGE_REJECTION, because);
         }
@@ -47,8 +44,8 @@ pub(crate) async fn stop_majority(operator: Operator) -> Outcome {
 
 /// Describes what is wrong with the response of a node to a write. `is_known`: an earlier write has met the outage.
 async fn check_rejection(cluster: &Cluster, id: u32, group: u32, limit: Duration, is_known: bool) -> Option<String> {
-    let began_ns = cluster.engine().now_ns();
-    let write = |node| Probe::new("probe", group, cluster.shape().groups).write(node, 1, limit * 2);
+    let began_ns = cluster.now_ns();
+    let write = |node| Probe::new(cluster, "probe", group).write(node, 1, limit * 2);
     let written = cluster.on_node(id, "probe", write).await;
     let took = cluster.since(began_ns);
     match written {

@@ -9,6 +9,8 @@ use node::ids::GroupId;
 use node::service::WriteError;
 use node::stream::{Append, Command, Create, Lifetime, Op, Outcome, Retention, StreamName, StreamPosition, group_of};
 
+use crate::cluster::Cluster;
+
 /// How long one attempt to write to an available group may take.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -32,9 +34,9 @@ pub(super) struct Probe(StreamName);
 
 impl Probe {
     /// A stream of this group whose name begins with `prefix`.
-    pub(super) fn new(prefix: &str, group: u32, groups: u32) -> Self {
+    pub(super) fn new(cluster: &Cluster, prefix: &str, group: u32) -> Self {
         let mut names = (0_u32..).filter_map(|number| StreamName::flat(&format!("{prefix}-{number}")).ok());
-        let name = names.find(|name| group_of(name, groups) == GroupId(group));
+        let name = names.find(|name| group_of(name, cluster.shape().groups) == GroupId(group));
         Self(name.expect("names are spread over all groups"))
     }
 

@@ -38,11 +38,8 @@ async fn expect_denial(cluster: &Cluster, id: u32, config: Config) {
         let requested = request_quarantine(&config, disk.clone(), None, &rng).await;
         (requested, quarantine::is_ordered(&*disk).await)
     };
-    let ended = rt::timeout(
-        EXITS_WITHIN,
-        cluster.engine().spawn_on(machine.host, "quarantine", request),
-    )
-    .await;
+    let request = cluster.engine().spawn_on(machine.host, "quarantine", request);
+    let ended = rt::timeout(EXITS_WITHIN, request).await;
     cluster.kill_machine(machine, Down::Crash);
     let is_denied = match &ended {
         Ok(Ok((Err(QuarantineError::Denied(reason)), Ok(false)))) => match reason {

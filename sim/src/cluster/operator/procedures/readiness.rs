@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use rand::RngExt;
-use rand::seq::{IndexedRandom, SliceRandom};
+use rand::seq::SliceRandom;
 
 use super::availability::{OUTAGE_ELECTIONS, QUORUM_LIVENESS, expect_writes};
 use super::membership::replace_node;
@@ -40,19 +39,14 @@ pub(crate) async fn route_by_readiness(operator: Operator) -> Outcome {
     require(operator.deployed().len() > 1, "the cluster has only one node")?;
     operator.quiesce().await;
     // This creates the streams that the clients read.
-    expect_writes(
-        &operator,
-        QUORUM_LIVENESS,
-        "all faults were healed",
-        &operator.deployed(),
-    )
-    .await;
+    let nodes = operator.deployed();
+    expect_writes(&operator, QUORUM_LIVENESS, "all faults were healed", &nodes).await;
     let cuts = fail_nodes_or_links(&operator).await?;
-    let election = operator.shape().config.raft.election_max;
+    let election = operator.settings().raft.election_max;
     operator.sleep(DETECTION + UNREACHABLE_MIN.max(election * 3)).await;
     operator.agenda().waiting_for = "the load balancer loses requests".into();
     // Readiness follows a change of leaders with a delay, so only a lasting error counts.
-    let began_ns = operator.engine().now_ns();
+    let began_ns = operator.now_ns();
     while let Some(because) = readiness_accuracy(&backends(&operator, &cuts).await) {
         if operator.since(began_ns) > election * OUTAGE_ELECTIONS {
             operator.report(READINESS_ACCURACY, because);
@@ -67,8 +61,8 @@ pub(crate) async fn route_by_readiness(operator: Operator) -> Outcome {
 async fn fail_nodes_or_links(operator: &Operator) -> Result<Cuts, Skipped> {
     let mut nodes = operator.deployed();
     nodes.shuffle(&mut *operator.rng());
-    let (some, others) = nodes.split_at(operator.rng().random_range(1..=nodes.len().div_ceil(2)));
-    let kind = operator.rng().random_range(0..5);
+    let (some, others) = nodes.split_at(operator.draw(1..=nodes.len().div_ceil(2)));
+    let kind = operator.draw(0..5);
     let cuts: Cuts = match kind {
         0 | 1 => {
             operator.note(format_args!("stops the nodes {some:?}"));
@@ -84,7 +78,7 @@ async fn fail_nodes_or_links(operator: &Operator) -> Result<Cuts, Skipped> {
             let leaders: Vec<u32> = operator.leaders().into_iter().flatten().collect();
             let cut = |id: &u32| {
                 let remote: Vec<u32> = leaders.iter().copied().filter(|leader| leader != id).collect();
-                Some((*id, *remote.choose(&mut *operator.rng())?))
+                Some((*id, operator.choose(&remote)?))
             };
             let cuts: Cuts = nodes.iter().filter_map(cut).take(some.len()).collect();
             require(!cuts.is_empty(), "no group has a leader")?;
@@ -118,7 +112,7 @@ async fn backends(cluster: &Cluster, cuts: &[(u32, u32)]) -> Vec<Backend> {
 }
 
 async fn serves(cluster: &Cluster, id: u32, group: u32) -> bool {
-    let read = |node| Probe::new("probe", group, cluster.shape().groups).can_read(node);
+    let read = |node| Probe::new(cluster, "probe", group).can_read(node);
     cluster.on_node(id, "probe", read).await == Some(true)
 }
 
@@ -129,10 +123,10 @@ pub(crate) async fn evict_within_budget(operator: Operator, target: Target) -> O
     let storage = operator.storage_nodes();
     let replaced = operator.one_of(&storage, &target);
     let evictor = async {
-        let slowdown = Duration::from_millis(operator.rng().random_range(0..60));
+        let slowdown = operator.draw_ms(0..60);
         let slow_down = |by| operator.machine(replaced).disk.change(|faults| faults.slow.by = by);
         slow_down(slowdown);
-        let began_ns = operator.engine().now_ns();
+        let began_ns = operator.now_ns();
         let mut victims = storage.clone();
         victims.retain(|id| *id != replaced);
         victims.shuffle(&mut *operator.rng());
@@ -149,9 +143,8 @@ pub(crate) async fn evict_within_budget(operator: Operator, target: Target) -> O
         }
     };
     // The replacement is polled first, and takes its node down at once.
-    join(replace_node(operator.clone(), Target::node(replaced), false), evictor)
-        .await
-        .0
+    let replacement = replace_node(operator.clone(), Target::node(replaced), false);
+    join(replacement, evictor).await.0
 }
 
 /// Why a budget of one unavailable node allows no eviction now.

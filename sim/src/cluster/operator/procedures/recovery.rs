@@ -7,18 +7,17 @@ use node::config::{ColdBackend, Config, NodeRole};
 use node::ids::GroupId;
 use node::keys::Key;
 use node::recovery::{self, Directory, Request, Site};
-use node::replication::applied_index;
-use rand::RngExt;
-use rand::seq::IndexedRandom;
 
 use super::membership::{lose_index, retire};
-use super::mistakes::{EXITS_WITHIN, install_on_outsider, keep_former_member, run_unobserved};
+use super::mistakes::{exits, install_on_outsider, keep_former_member};
 use crate::cluster::Cluster;
 use crate::cluster::checks::durability::durable_on;
 use crate::cluster::chunks::corrupt_one_of;
-use crate::cluster::fault::{Fault, Target};
+use crate::cluster::fault::Target;
 use crate::cluster::machine::Machine;
-use crate::cluster::operator::restore::{finish_restore, forget_members, lose_all, prepare_restore, record_rollback};
+use crate::cluster::operator::restore::{
+    finish_restore, forget_members, lose_all, outcome, prepare_restore, record_rollback,
+};
 use crate::cluster::operator::{Operator, Outcome, VOTERS, require};
 use crate::engine::Down;
 
@@ -47,10 +46,9 @@ pub(crate) async fn restore(operator: Operator, nodes: u32) -> Outcome {
 
 /// All nodes are lost under load. So many empty machines are deployed, but not started.
 pub(super) async fn lose_cluster(operator: &Operator, nodes: u32) -> Outcome {
-    require(operator.has_backup(), "the cluster has no backup")?;
+    operator.require_backup()?;
     wait_for_backup(operator).await;
-    let unsaved = Duration::from_millis(operator.rng().random_range(0..1500));
-    operator.sleep(unsaved).await;
+    operator.sleep(operator.draw_ms(0..1500)).await;
     operator.agenda().former_member = None;
     // One that has a quorum by itself would go on for a while.
     if let [first, ..] = operator.voters()[..]
@@ -97,11 +95,9 @@ async fn recover_superseded_member(operator: &Operator) {
     let Some(former) = former else { return };
     wait_for_backup(operator).await;
     let config = install_on_outsider(operator, &former);
-    if recover_on(operator, operator.outsider(), &config, &Arguments::default())
-        .await
-        .is_ok()
-    {
-        let because = "a directory from before the restore was recovered".into();
+    let recovered = recover_on(operator, operator.outsider(), &config, &Arguments::default()).await;
+    if recovered.is_ok() {
+        let because = "a directory from before the restore was recovered";
         operator.report("single-active-cluster", because);
     }
     operator.agenda().former_member = Some(former);
@@ -196,8 +192,7 @@ fn other_survivors(operator: &Operator, survivor: u32) -> BTreeSet<u32> {
             let voters = operator.voters_of(group);
             let is_covered = voters.iter().any(|id| survivors.contains(id));
             if operator.chance(if is_covered { 0.2 } else { 0.8 }) {
-                let chosen = voters.choose(&mut *operator.rng()).copied();
-                survivors.extend(chosen);
+                survivors.extend(operator.choose(&voters));
             }
         }
     }
@@ -231,11 +226,7 @@ async fn start_during_import(operator: &Operator, id: u32, config: &Config) {
     let machine = operator.machine(id);
     let identity = machine.disk.durable("identity").unwrap_or_default();
     let is_importing = String::from_utf8_lossy(&identity).contains("importing");
-    if is_importing
-        && run_unobserved(operator, machine, config.clone(), EXITS_WITHIN)
-            .await
-            .is_none()
-    {
+    if is_importing && !exits(operator, machine, config.clone()).await {
         let because = format!("n{id} runs although its recovery is unfinished");
         operator.report("restore-completion", because);
     }
@@ -276,9 +267,8 @@ pub(super) async fn expect_rejected_recovery(operator: &Operator, id: u32, confi
 /// All nodes but the survivors are lost. The first may have fallen behind before, and the lost ones may have run with corrupt data.
 async fn lose_quorum(operator: &Operator, survivor: u32, other_survivors: &BTreeSet<u32>) {
     if operator.chance(0.5) {
-        operator.perform(Fault::Isolate(Target::node(survivor)));
-        let lag = Duration::from_millis(operator.rng().random_range(0..3000));
-        operator.sleep(lag).await;
+        operator.isolate(survivor);
+        operator.sleep(operator.draw_ms(0..3000)).await;
         operator.repair_network();
     }
     let mut others = operator.deployed();
@@ -301,8 +291,7 @@ async fn committed_on(cluster: &Cluster, id: u32) -> BTreeMap<u32, u64> {
         if machine.index.rows().contains_key(&Key::Released { group }.encode()) {
             return None;
         }
-        let row = machine.index.durable_row(&Key::Applied { group }.encode());
-        let applied = row.and_then(|row| applied_index(&row).ok());
+        let applied = machine.durably_applied(group);
         let log = logs.as_ref().and_then(|logs| logs.get(&group.0));
         let entries = log.into_iter().flat_map(|log| &log.entries);
         let committed = entries.filter(|(index, term)| state.applied_terms.get(&(group.0, **index)) == Some(term));
@@ -310,9 +299,8 @@ async fn committed_on(cluster: &Cluster, id: u32) -> BTreeMap<u32, u64> {
         let last = committed.map(|(index, _)| *index).chain(applied).max();
         last.or(may_have_copy.then_some(0))
     };
-    (0..cluster.shape().groups)
-        .filter_map(|group| Some((group, last(GroupId(group))?)))
-        .collect()
+    let groups = GroupId::all(cluster.shape().groups);
+    groups.filter_map(|group| Some((group.0, last(group)?))).collect()
 }
 
 /// Runs `holdfast recover` on a stopped node.
@@ -352,10 +340,7 @@ async fn recover_on(
     let prepare = async move { recovery::prepare(&config, site, request, &mut ()).await };
     let prepared = cluster.engine().spawn_on(machine.host, "recover", prepare).await;
     cluster.kill_machine(machine, Down::PowerLoss);
-    match prepared {
-        Ok(prepared) => prepared.map(drop).map_err(|error| error.to_string()),
-        Err(_) => Err("the machine crashed".into()),
-    }
+    outcome(prepared).map(drop)
 }
 
 /// Waits until the backup of every group has what is applied now.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use node::config::{Access, ColdBackend, Config};
 use node::{Node, StartError};
-use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::mistakes::EXITS_WITHIN;
@@ -37,11 +36,8 @@ pub(crate) async fn start_renamed_node(operator: Operator, target: Target) -> Ou
     };
     let stopped = operator.chance(0.3).then(|| operator.member_for(&target));
     let members = stopped.map_or_else(|| operator.deployed(), |id| vec![id]);
-    let hosts = members
-        .iter()
-        .map(|id| operator.machine(*id).host)
-        .chain([machine.host]);
-    let mut listed: Vec<String> = hosts.map(ip_of).collect();
+    let hosts = members.iter().map(|id| operator.machine(*id).host);
+    let mut listed: Vec<String> = hosts.chain([machine.host]).map(ip_of).collect();
     listed.shuffle(&mut *operator.rng());
     let service = if operator.chance(0.15) {
         "unknown".into()
@@ -53,7 +49,7 @@ pub(crate) async fn start_renamed_node(operator: Operator, target: Target) -> Ou
         operator.shut_down(id).await;
     }
     // It must not be admitted: it lacks the required access control, or else has another number of groups.
-    let is_protected = operator.shape().config.access.required == Some(true);
+    let is_protected = operator.settings().access.required == Some(true);
     let renamed = behind(service, name, operator.shape().groups + u32::from(!is_protected));
     machine.state().incarnation += 1;
     let is_member = gets_a_cluster(&operator, machine, renamed, RUN_FOR).await;
@@ -62,14 +58,14 @@ pub(crate) async fn start_renamed_node(operator: Operator, target: Target) -> Ou
     }
     if is_member {
         let because = "a renamed node has bootstrapped a second cluster, or was admitted despite its settings";
-        operator.report("at-most-one-cluster", because.into());
+        operator.report("at-most-one-cluster", because);
         return Ok(());
     }
     let corrected = behind(ip_of(machine.host), "new", 1);
     machine.state().incarnation += 1;
     if !gets_a_cluster(&operator, machine, corrected, EXITS_WITHIN).await {
         let because = "a node that is alone behind its Service does not bootstrap after its settings were corrected";
-        operator.report("misconfiguration-rejected", because.into());
+        operator.report("misconfiguration-rejected", because);
     }
     operator.resume_faults();
     operator.sleep(REQUEST_EXPIRES).await;
@@ -83,19 +79,12 @@ pub(crate) async fn drop_access_rules(operator: Operator) -> Outcome {
     config.cold.backend = ColdBackend::None;
     let mut is_required = false;
     for _ in 0..8 {
-        let required = [Some(true), Some(false), None, None][operator.rng().random_range(0..4)];
+        let required = [Some(true), Some(false), None, None][operator.draw(0..4)];
         let has_rules = required == Some(true) || operator.chance(0.3);
-        let access = Access {
-            rules: has_rules.then(access::rules),
-            required,
-            ..Access::default()
-        };
-        let config = Config {
-            access,
-            ..config.clone()
-        };
+        config.access = Access::default();
+        (config.access.rules, config.access.required) = (has_rules.then(access::rules), required);
         is_required = required.unwrap_or(is_required);
-        let ending = start_and_lose_power(&operator, config).await;
+        let ending = start_and_lose_power(&operator, config.clone()).await;
         let is_expected = match &ending {
             Some(StartError::AccessRequired) => is_required && !has_rules,
             Some(_) => false,

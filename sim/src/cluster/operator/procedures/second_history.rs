@@ -32,11 +32,8 @@ pub(crate) async fn wipe_first_nodes(operator: Operator) -> Outcome {
     operator.shut_down(second).await;
     operator.sleep(BACKOFF).await;
     if operator.chance(0.5) {
-        let others = operator
-            .deployed()
-            .into_iter()
-            .filter(|id| ![first, second].contains(id));
-        others.for_each(|other| operator.cut_link(first, other));
+        let others = operator.deployed_except(&[first, second]);
+        others.into_iter().for_each(|other| operator.cut_link(first, other));
     }
     let run = async |id: u32, route: u32| {
         let mut config = operator.config(id);
@@ -64,9 +61,8 @@ pub(super) async fn gets_a_cluster(cluster: &Cluster, machine: &Machine, config:
     cluster.engine().boot(machine.host);
     let environment = cluster.environment(machine, &config);
     let run = async move {
-        let node = Node::start(config, environment)
-            .await
-            .expect("an empty directory can be used");
+        let started = Node::start(config, environment).await;
+        let node = started.expect("an empty directory can be used");
         while node.status().membership.cluster.is_none() {
             rt::sleep(POLL).await;
         }
@@ -81,7 +77,7 @@ pub(super) async fn gets_a_cluster(cluster: &Cluster, machine: &Machine, config:
 pub(crate) async fn recover_stale_node(operator: Operator, target: Target) -> Outcome {
     operator.require_redundancy()?;
     operator.quiesce().await;
-    let stale = operator.one_of(&operator.voters_of(operator.any_group()), &target);
+    let stale = operator.voter_for(&target);
     operator.shut_down(stale).await;
     let config = operator.config(stale);
     // It would not find the nodes that move.

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use rand::seq::IndexedRandom;
-
 use super::availability::{QUORUM_LIVENESS, expect_writes};
 use crate::cluster::checks::convergence::{can_replace, wanted_voters};
 use crate::cluster::fault::Target;
@@ -27,16 +25,13 @@ pub(crate) async fn await_repair(operator: Operator, target: Target) -> Outcome 
     let id = operator.one_of(&operator.storage_nodes(), &target);
     let mut others = operator.storage_nodes();
     others.retain(|other| *other != id);
-    require(
-        can_replace(&operator, id, &others),
-        "no other node can take the replicas",
-    )?;
-    operator.machine(id).state().is_held = true;
-    operator.kill(id, Down::PowerLoss);
+    let is_replaceable = can_replace(&operator, id, &others);
+    require(is_replaceable, "no other node can take the replicas")?;
+    operator.hold_down(id);
     if let Err(because) = watch_repair(&operator, id, repair_after).await {
         operator.report(SELF_REPAIR, because);
     }
-    let second = others.choose(&mut *operator.rng()).copied().unwrap_or(id);
+    let second = operator.choose(&others).unwrap_or(id);
     operator.kill(second, Down::PowerLoss);
     let failure = format!("n{second} failed after the repair of the replicas of n{id}");
     expect_writes(&operator, QUORUM_LIVENESS, &failure, &others).await;
@@ -47,7 +42,7 @@ pub(crate) async fn await_repair(operator: Operator, target: Target) -> Outcome 
 
 async fn watch_repair(operator: &Operator, id: u32, repair_after: Duration) -> Result<(), String> {
     let groups = || (0..operator.shape().groups).filter(|group| operator.voters_of(*group).contains(&id));
-    let (before, began_ns) = (groups().count(), operator.engine().now_ns());
+    let (before, began_ns) = (groups().count(), operator.now_ns());
     loop {
         let elapsed = operator.since(began_ns);
         // The last response of the node is up to a second older than its failure.

@@ -24,24 +24,21 @@ const SLACK_ELECTIONS: u32 = 4;
 pub(crate) async fn slow_catch_up(operator: Operator, target: Target, per_second: u64) -> Outcome {
     operator.require_redundancy()?;
     require(!operator.repairs_itself(), "the node would lose its replicas")?;
-    require(
-        operator.shape().config.http.max_body >= APPEND_BYTES,
-        "appends are too small",
-    )?;
+    let max_body = operator.settings().http.max_body;
+    require(max_body >= APPEND_BYTES, "appends are too small")?;
     operator.quiesce().await;
     let id = operator.one_of(&operator.storage_nodes(), &target);
     // Clients share the link, and a Raft snapshot also carries what they wrote before.
     let traffic = operator.links().traffic().map_or(0, |(_, bytes)| bytes);
-    let per_second_of_others =
-        traffic / operator.engine().now_ns().div_ceil(1_000_000_000) + traffic / BACKLOG_SECONDS / 4;
+    let per_second_of_others = traffic / operator.now_ns().div_ceil(1_000_000_000) + traffic / BACKLOG_SECONDS / 4;
     operator.shut_down(id).await;
-    let others = operator.shuffled(operator.deployed().into_iter().filter(|other| *other != id));
+    let others = operator.shuffled(operator.deployed_except(&[id]));
     expect_writes(&operator, QUORUM_LIVENESS, &format!("n{id} is down"), &others).await;
     let groups = operator.shape().groups;
     let appends = per_second * BACKLOG_SECONDS / APPEND_BYTES / u64::from(groups);
     join_all((0..groups).map(|group| write_backlog(&operator, others[0], group, appends))).await;
     // For the log to be purged, if the settings allow that.
-    operator.sleep(operator.shape().config.index.flush_interval * 2).await;
+    operator.sleep(operator.settings().index.flush_interval * 2).await;
 
     let marks = operator.state().applied_marks.clone();
     let whom = Target::node(id);
@@ -49,7 +46,7 @@ pub(crate) async fn slow_catch_up(operator: Operator, target: Target, per_second
     operator.perform(Fault::Bottleneck { whom, per_second });
     operator.machine(id).state().is_held = false;
     operator.boot(id);
-    let within = Duration::from_secs(2 * BACKLOG_SECONDS) + operator.shape().config.raft.election_max * SLACK_ELECTIONS;
+    let within = Duration::from_secs(2 * BACKLOG_SECONDS) + operator.settings().raft.election_max * SLACK_ELECTIONS;
     let mut waited = Duration::ZERO;
     while let Some(reason) = operator.first_unsettled(&marks) {
         if waited > within {
@@ -68,7 +65,7 @@ pub(crate) async fn slow_catch_up(operator: Operator, target: Target, per_second
 /// A write that fails only shortens the backlog.
 async fn write_backlog(cluster: &Cluster, through: u32, group: u32, appends: u64) {
     for _ in 0..appends {
-        let probe = Probe::new("backlog", group, cluster.shape().groups);
+        let probe = Probe::new(cluster, "backlog", group);
         let write = |node| probe.write(node, APPEND_BYTES as usize, WRITE_TIMEOUT);
         let receiver = after_redirect(cluster, through, group);
         cluster.on_node(receiver, "backlog", write).await;

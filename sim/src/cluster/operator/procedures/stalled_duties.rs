@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use node::replication::Duty;
-use rand::RngExt;
 
 use super::other_store::status;
 use crate::cluster::checks::duties::reported_stalls;
@@ -19,10 +18,10 @@ const MARGIN: Duration = Duration::from_secs(12);
 
 /// Afterwards every duty must recover.
 pub(crate) async fn stall_duties(operator: Operator) -> Outcome {
-    require(operator.has_backup(), "the cluster has no backup")?;
+    operator.require_backup()?;
     let duties = [Duty::Backup, Duty::Collection, Duty::Audit];
-    let duty = duties[operator.rng().random_range(0..duties.len())];
-    let period = duty.period(&operator.shape().config);
+    let duty = duties[operator.draw(0..duties.len())];
+    let period = duty.period(operator.settings());
     require(period <= PERIOD_MAX, "the period of the duty is too long")?;
     operator.quiesce().await;
     operator.perform(Fault::DenyStore {

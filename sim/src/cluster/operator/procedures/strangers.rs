@@ -5,7 +5,7 @@ use std::time::Duration;
 use node::backup::restore;
 use node::config::{ColdBackend, Config};
 
-use super::mistakes::{EXITS_WITHIN, renew_outsider, run_unobserved};
+use super::mistakes::{exits, renew_outsider, run_unobserved};
 use super::recovery::wait_for_backup;
 use crate::cluster::operator::restore::restore_request;
 use crate::cluster::operator::{Operator, Outcome, Skipped, require};
@@ -27,10 +27,8 @@ async fn take_name(operator: &Operator) -> Outcome {
     config.cold.backend = ColdBackend::None;
     // A single node has the default number.
     config.cluster.iter_mut().for_each(|section| section.groups = None);
-    let alone = Config {
-        cluster: None,
-        ..config.clone()
-    };
+    let mut alone = config.clone();
+    alone.cluster = None;
     run_unobserved(operator, machine, alone, RUNS_ALONE).await;
     expect_exit(operator, config, "a single node has taken the name of the cluster").await;
     Ok(())
@@ -39,7 +37,7 @@ async fn take_name(operator: &Operator) -> Outcome {
 /// The backup is copied to another S3 bucket, and restored by a node that has routes to the running cluster: from
 /// the start, or only after it has completed the restore alone.
 pub(crate) async fn restore_beside_cluster(operator: Operator, begins_alone: bool) -> Outcome {
-    require(operator.has_backup(), "the cluster has no backup")?;
+    operator.require_backup()?;
     let (machine, config) = (operator.outsider(), config_of_stranger(&operator).await?);
     wait_for_backup(&operator).await;
     let store = operator.copy_of_store().await;
@@ -52,20 +50,18 @@ pub(crate) async fn restore_beside_cluster(operator: Operator, begins_alone: boo
         restore::prepare(&restoring, environment.disk, cold, request, &mut ()).await
     };
     let prepared = operator.engine().spawn_on(machine.host, "restore", prepare).await;
+    let is_prepared = matches!(prepared, Ok(Ok(_)));
     operator.kill_machine(machine, Down::Crash);
-    if matches!(prepared, Ok(Ok(_))) && begins_alone {
+    if is_prepared && begins_alone {
         let mut alone = config.clone();
         alone.cluster.iter_mut().for_each(|section| section.routes.clear());
         run_unobserved(&operator, machine, alone, RUNS_ALONE).await;
         run_unobserved(&operator, machine, config, RUNS_ALONE).await;
-    } else if matches!(prepared, Ok(Ok(_))) {
+    } else if is_prepared {
         expect_exit(&operator, config, "a restored node runs beside the cluster").await;
     }
     machine.state().other_store = None;
-    require(
-        matches!(prepared, Ok(Ok(_))),
-        "the copy of the backup cannot be restored",
-    )
+    require(is_prepared, "the copy of the backup cannot be restored")
 }
 
 /// Empties the machine outside of the cluster, and returns its configuration as a bootstrap node.
@@ -75,19 +71,12 @@ pub(super) async fn config_of_stranger(operator: &Operator) -> Result<Config, Sk
     let (_, mut config) = renew_outsider(operator);
     let section = config.cluster.as_mut().ok_or(Skipped("there is no cluster"))?;
     section.bootstrap_node_id = config.server.node_id;
-    section.routes = operator
-        .voters()
-        .into_iter()
-        .map(|id| operator.machine(id).authority())
-        .collect();
+    section.routes = Vec::from_iter(operator.voters().iter().map(|id| operator.machine(*id).authority()));
     Ok(config)
 }
 
 async fn expect_exit(operator: &Operator, config: Config, otherwise: &str) {
-    if run_unobserved(operator, operator.outsider(), config, EXITS_WITHIN)
-        .await
-        .is_none()
-    {
-        operator.report("misconfiguration-rejected", otherwise.into());
+    if !exits(operator, operator.outsider(), config).await {
+        operator.report("misconfiguration-rejected", otherwise);
     }
 }

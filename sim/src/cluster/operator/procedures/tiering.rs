@@ -29,7 +29,7 @@ type Byte = (GroupId, u64, Offset);
 
 /// Writes to one group until it exceeds each limit in turn.
 pub(crate) async fn exceed_tiering_limits(operator: Operator) -> Outcome {
-    let cold = &operator.shape().config.cold;
+    let cold = &operator.settings().cold;
     require(operator.has_backup(), "the cluster has no S3 bucket")?;
     let moves_within = MOVES_WITHIN + cold.every * 2;
     require(cold.hot_age >= moves_within * 2, "age would hide the other limits")?;
@@ -65,7 +65,7 @@ pub(crate) async fn exceed_tiering_limits(operator: Operator) -> Outcome {
 
 /// Appends so many bytes to a stream of a group. Returns the first of them.
 async fn fill(cluster: &Cluster, group: u32, prefix: &str, len: u64) -> Result<Byte, Skipped> {
-    let probe = Probe::new(prefix, group, cluster.shape().groups);
+    let probe = Probe::new(cluster, prefix, group);
     let mut first = None;
     for written in (0..len).step_by(APPEND as usize) {
         let leader = cluster.leaders()[group as usize].ok_or(Skipped("the group has no leader"))?;
@@ -90,13 +90,9 @@ fn journal_limits(cluster: &Cluster) -> BTreeMap<HostId, u64> {
     let limit = |node: &Node| {
         let journal = node.groups().journal();
         let size: u64 = journal.segments().iter().map(|segment| segment.bytes).sum();
-        journal.totals().bytes + cluster.shape().config.cold.hot_group.saturating_sub(size)
+        journal.totals().bytes + cluster.settings().cold.hot_group.saturating_sub(size)
     };
-    cluster
-        .others(0)
-        .iter()
-        .map(|(host, node)| (*host, limit(node)))
-        .collect()
+    BTreeMap::from_iter(cluster.others(0).iter().map(|(host, node)| (*host, limit(node))))
 }
 
 /// Whether a journal may have reached its limit. That of a node which has started since then may have any size.

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use futures_util::future::join;
-use rand::RngExt;
 
 use super::probe::Probe;
 use crate::cluster::Cluster;
 use crate::cluster::deployment::LONG_ELECTION;
-use crate::cluster::fault::{Fault, Target};
+use crate::cluster::fault::Target;
 use crate::cluster::operator::{Operator, Outcome, POLL};
 
 /// A little longer than the long lease.
@@ -26,14 +25,14 @@ pub(crate) async fn change_timeouts(operator: Operator, target: Target) -> Outco
     restart_with_timeouts(&operator, &[first], true).await;
     operator.reach_placement().await;
     if operator.make_leader(group, first).await {
-        let share = [0.0, 0.0, 0.5, 1.0, 1.0][operator.rng().random_range(0..5)];
+        let share = [0.0, 0.0, 0.5, 1.0, 1.0][operator.draw(0..5)];
         let followers: Vec<u32> = others.iter().copied().filter(|_| operator.chance(share)).collect();
         if !followers.is_empty() {
             restart_with_timeouts(&operator, &followers, true).await;
             // Until then the leader has no responses with the long promise.
             operator.sleep(READ_FOR).await;
         }
-        operator.perform(Fault::Isolate(Target::node(first)));
+        operator.isolate(first);
         let restarts = async {
             restart_with_timeouts(&operator, &followers, false).await;
             // A promise must outlast any number of restarts.
@@ -63,7 +62,7 @@ async fn read_on(cluster: &Cluster, id: u32, group: u32) {
     let machine = cluster.machine(id);
     for _ in 0..READ_FOR.as_millis() / POLL.as_millis() {
         if let Some(node) = machine.node() {
-            let look = Probe::new("probe", group, cluster.shape().groups).can_read(node);
+            let look = Probe::new(cluster, "probe", group).can_read(node);
             drop(cluster.engine().spawn_on(machine.host, "probe", look));
         }
         cluster.sleep(POLL).await;

@@ -5,16 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use node::Node;
-use node::backup::{BackupFiles, back_up_now};
+use node::backup::BackupFiles;
 use node::ids::GroupId;
 use node::objects::{Defect, named};
-use rand::RngExt;
 use storage::cold::ColdStore;
 
 use super::other_store::status;
 use super::recovery::wait_for_backup;
 use crate::cluster::Cluster;
+use crate::cluster::checks::backup_history::backs_up;
 use crate::cluster::fault::Fault;
 use crate::cluster::operator::{Operator, Outcome, require};
 
@@ -32,14 +31,14 @@ const CUT_BYTES_MAX: usize = 4000;
 
 /// The cluster must rewrite its backup. The operator returns the cold data from a copy.
 pub(crate) async fn lose_objects(operator: Operator, defect: Defect) -> Outcome {
-    let cold = &operator.shape().config.cold;
-    require(operator.has_backup(), "the cluster has no backup")?;
+    let cold = &operator.settings().cold;
+    operator.require_backup()?;
     require(cold.sweep_every + cold.every <= PERIOD_MAX, "audits are too rare")?;
     operator.quiesce().await;
     let marks = operator.state().applied_marks.clone();
     wait_for_backup(&operator).await;
     let owner = last_owner(&operator);
-    let kinds = operator.rng().random_range(1..1_u32 << KINDS.len());
+    let kinds = operator.draw(1..1_u32 << KINDS.len());
     let share = if operator.chance(0.5) { 1.0 } else { 0.3 };
     let (store, mut copies) = (operator.cold().objects(), BTreeMap::new());
     for key in operator.cold_names() {
@@ -58,7 +57,7 @@ pub(crate) async fn lose_objects(operator: Operator, defect: Defect) -> Outcome 
     // For clients and for the backlog of the backup, this is a fault of the store.
     operator.record_action(Fault::ColdOut);
     if operator.chance(0.3)
-        && is_backed_up_on_request(&operator).await
+        && backs_up(&operator, operator.shuffled(operator.storage_nodes())[0]).await
         && let Some(defect) = restore_defect(&operator, owner.as_deref(), &marks, &unreadable)
     {
         let because = format!("a requested backup has succeeded, but {defect}");
@@ -66,9 +65,8 @@ pub(crate) async fn lose_objects(operator: Operator, defect: Defect) -> Outcome 
     }
     operator.sleep(cold.sweep_every + cold.every + AUDIT_TAKES).await;
     // The status warns of a leader that is too new to have audited its group.
-    let is_healthy = status(&operator)
-        .await
-        .is_some_and(|it| it.is_healthy && !it.warnings.concat().contains("audited"));
+    let status = status(&operator).await;
+    let is_healthy = status.is_some_and(|it| it.is_healthy && !it.warnings.concat().contains("audited"));
     if is_healthy && let Some(defect) = restore_defect(&operator, owner.as_deref(), &marks, &unreadable) {
         operator.report("backup-restorability", format!("the status is healthy, but {defect}"));
     }
@@ -96,7 +94,7 @@ async fn damage(cluster: &Cluster, key: &str, bytes: &Bytes, defect: Defect) {
     store.delete(key).await.expect("memory does not fail");
     if defect == Defect::Truncated {
         // Cold data is emptied: a new leader needs reads to know its length, and other faults may prevent them.
-        let cut = cluster.rng().random_range(1..=CUT_BYTES_MAX);
+        let cut = cluster.draw(1..=CUT_BYTES_MAX);
         let len = named(key).map_or(bytes.len().saturating_sub(cut), |_| 0);
         let put = store.put_if_absent(key, vec![bytes.slice(..len)]);
         put.await.expect("it was deleted");
@@ -114,12 +112,6 @@ async fn repair(cluster: &Cluster, key: &str, bytes: Bytes, defect: Defect) {
         // A retried upload may have returned it.
         let _put = store.put_if_absent(key, vec![bytes]).await;
     }
-}
-
-async fn is_backed_up_on_request(operator: &Operator) -> bool {
-    let id = operator.shuffled(operator.storage_nodes())[0];
-    let request = |node: Node| async move { back_up_now(node.service()).await };
-    matches!(operator.on_node(id, "backup now", request).await, Some(Ok(())))
 }
 
 fn last_owner(cluster: &Cluster) -> Option<String> {
