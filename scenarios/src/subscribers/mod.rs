@@ -46,7 +46,7 @@ const NEED_PROGRESS: [&str; 5] = [
 ];
 
 /// Any fault, election or operation may delay a webhook or a notification, or break a connection.
-const ANY_FAULT: Excuse = Excuse::UnlessDue(Needs::UNDISTURBED.without_operations().without_corruption());
+const ANY_FAULT: Excuse = Excuse::UnlessDue(Needs::UNDISTURBED.without_operations());
 
 /// How often the cluster is polled for a rollback. No restored cluster serves a request so soon.
 const ROLLBACK_POLL: Duration = Duration::from_millis(10);
