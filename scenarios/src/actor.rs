@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use http::Request;
+use http::{HeaderMap, Request};
+use node::access::{NewToken, Right};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use sim::cluster::Cluster;
 use toml::{Table, Value};
 
 /// Defines [`Actor`].
@@ -61,14 +63,48 @@ pub(crate) use list;
 
 list!(define);
 
-/// A request of an actor. `line` is the method and the target.
-pub(crate) fn request(line: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Request<Bytes> {
+/// A request of an actor or a test. `line` is the method and the target.
+///
+/// # Panics
+/// When it is malformed.
+pub fn request(line: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Request<Bytes> {
     let (method, target) = line.split_once(' ').expect("a method and a target");
     let mut request = Request::builder().method(method).uri(target);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
     request.body(body.into()).expect("a valid request")
+}
+
+/// The body of a request, which is empty for null.
+pub(crate) fn json_body(body: &serde_json::Value) -> String {
+    if body.is_null() {
+        String::new()
+    } else {
+        body.to_string()
+    }
+}
+
+/// The value of a header, if it is text.
+pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// The entry of a token in the access rules.
+pub(crate) fn token_rule(name: &str, token: &str, rights: &[Right], on: &[String], expires_ms: Option<u64>) -> String {
+    NewToken {
+        name,
+        token,
+        rights,
+        on,
+        expires_ms,
+    }
+    .to_toml()
+}
+
+/// The nodes that run, each with its position.
+pub(crate) fn running(cluster: &Cluster) -> impl Iterator<Item = (usize, node::Node)> {
+    (0..cluster.shape().nodes as usize).filter_map(|at| Some((at, cluster.node(at)?)))
 }
 
 /// Writes each actor as `key = true`.

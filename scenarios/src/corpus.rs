@@ -62,22 +62,25 @@ pub struct TimedFault {
     pub fault: Fault,
 }
 
+impl From<(Duration, Fault)> for TimedFault {
+    fn from((at, fault): (Duration, Fault)) -> Self {
+        let at_ms = at.as_millis() as u64;
+        Self { at_ms, fault }
+    }
+}
+
 impl Failure {
     /// What to record of a run. `None` if it passed.
     #[must_use]
     pub fn of(run: &Run, commit: String) -> Option<Self> {
         let violated = PROPERTY_NAMES.current(&run.first_failure()?.law).to_owned();
-        let faults = run.faults.iter().map(|(at, fault)| TimedFault {
-            at_ms: u64::try_from(at.as_millis()).unwrap_or(u64::MAX),
-            fault: fault.clone(),
-        });
         Some(Self {
             scenario: run.name.into(),
             seed: run.seed,
             commit,
             violated,
             parameters: Some(run.parameters.clone()),
-            faults: faults.collect(),
+            faults: run.faults.iter().cloned().map(TimedFault::from).collect(),
             ..Self::default()
         })
     }
@@ -166,15 +169,19 @@ impl Failure {
     /// # Errors
     /// When the folder or a file in it cannot be read.
     pub fn all() -> io::Result<Vec<Self>> {
-        let mut paths = Vec::new();
-        for entry in std::fs::read_dir(corpus())? {
-            let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == "toml") {
-                paths.push(path);
-            }
-        }
+        Self::files_in(&corpus())?.iter().map(|path| Self::read(path)).collect()
+    }
+
+    /// The corpus files in a directory, in the order of their names.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+        let paths = std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
+        let mut paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
+        paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
         paths.sort();
-        paths.iter().map(|path| Self::read(path)).collect()
+        Ok(paths)
     }
 }
 

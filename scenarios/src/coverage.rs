@@ -104,10 +104,7 @@ pub(crate) fn check(run: &Run) -> Option<CheckResult> {
         true => Verdict::Holds,
         false => Verdict::unknown(format!("the run lacks {}", unmet.join(", "))),
     };
-    Some(CheckResult {
-        law: PROPERTY.into(),
-        verdict,
-    })
+    Some(crate::finding::result(PROPERTY, verdict))
 }
 
 #[cfg(test)]

@@ -1,28 +1,27 @@
 //! Directed tests: one bug or guarantee each, step by step, so that they don't depend on what a seed means.
 
-use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http::{Request, Response};
 use jepsen::client::Client;
 use jepsen::format::Format;
 use jepsen::history::{Answer, Append, Create, Ending, Producer, Recorder};
 use jepsen::record::{LEN_MIN, Tag};
 use jepsen::transport::Transport;
-use net::rt;
+use net::rt::{self, TcpStream};
 use node::decision_row::DecisionRow;
+use node::replication::{GroupStatus, IntegrityStatus};
 use sim::cluster::{Cluster, Exemption, Shape, WebhookEndpoint};
 use sim::disk::SimulatedDisk;
 use sim::engine::{Control, Engine, Options};
 use sim::fault::{Fault, Target};
 use sim::net::NetOptions;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::transport::SimTransport;
-
-/// How long a client waits for an answer.
-const DEADLINE: Duration = Duration::from_secs(4);
+use crate::transport::{DEADLINE, SimTransport};
 
 /// The most runs of [`DirectedTest::reach`].
 pub const SEEDS_MAX: u64 = 200;
@@ -43,6 +42,12 @@ impl DirectedTest {
         Self { seed, shape }
     }
 
+    /// With this shape instead.
+    #[must_use]
+    pub fn shaped(self, shape: Shape) -> Self {
+        Self { shape, ..self }
+    }
+
     /// With other settings.
     #[must_use]
     pub fn set(mut self, change: impl FnOnce(&mut Shape)) -> Self {
@@ -50,11 +55,11 @@ impl DirectedTest {
         self
     }
 
-    /// Runs it on a cluster that has converged.
+    /// Runs it on a cluster that has converged, and returns its result.
     ///
     /// # Panics
     /// When a step of the test, or an invariant, does not hold.
-    pub fn run<F: Future<Output = ()> + Send + 'static>(self, test: impl FnOnce(TestCluster) -> F) {
+    pub fn run<F: Future<Output: Send> + Send + 'static>(self, test: impl FnOnce(TestCluster) -> F) -> F::Output {
         let mut engine = Engine::new(self.seed, Options::default());
         let control = engine.control();
         let cluster = Cluster::new(&control, self.shape, NetOptions::default());
@@ -75,13 +80,12 @@ impl DirectedTest {
             let watch = rt::spawn("watch", async move { watched.watch().await });
             starting.converge().await;
             let done = control.spawn_on(host, "story", test).await;
-            done.expect("a test is not aborted");
             watch.abort();
+            done.expect("a test is not aborted")
         });
-        if let Err(halt) = ended {
-            panic!("{halt}; node exits: {:?}", cluster.exit_reasons());
-        }
+        let result = ended.unwrap_or_else(|halt| panic!("{halt}; node exits: {:?}", cluster.exit_reasons()));
         assert_eq!(cluster.broken(), None, "an invariant is violated");
+        result
     }
 
     /// Runs it with successive seeds until each of these rows of the decision tables has applied. Procedures take random variants.
@@ -89,22 +93,16 @@ impl DirectedTest {
     /// # Panics
     /// When a run fails, or [`SEEDS_MAX`] of them do not reach a row.
     pub fn reach<F: Future<Output = ()> + Send + 'static>(self, rows: &[DecisionRow], test: impl Fn(TestCluster) -> F) {
-        let unreached = Arc::new(Mutex::new(rows.to_vec()));
-        let left = || unreached.lock().expect("a failed run ends the test").clone();
-        for seed in (self.seed..self.seed + SEEDS_MAX).take_while(|_| !left().is_empty()) {
-            let (shape, unreached) = (self.shape.clone(), unreached.clone());
-            Self { seed, shape }.run(|t| {
-                let steps = test(t.clone());
-                async move {
-                    steps.await;
-                    unreached
-                        .lock()
-                        .expect("a failed run ends the test")
-                        .retain(|row| !t.has_reached(*row));
-                }
-            });
+        let mut unreached = rows.to_vec();
+        for seed in self.seed..self.seed + SEEDS_MAX {
+            let shape = self.shape.clone();
+            let notes = Self { seed, shape }.run(|t| test(t.clone()).map(move |()| t.control.notes()));
+            unreached.retain(|row| notes.iter().all(|(name, _)| *name != row.name()));
+            if unreached.is_empty() {
+                return;
+            }
         }
-        assert_eq!(left(), [], "these rows were not reached");
+        panic!("these rows were not reached: {unreached:?}");
     }
 }
 
@@ -127,6 +125,14 @@ impl TestCluster {
     /// Injects a fault.
     pub fn inject(&self, fault: Fault) {
         self.cluster.inject(fault);
+    }
+
+    /// Injects a fault in its written form.
+    ///
+    /// # Panics
+    /// When there is no such fault.
+    pub fn inject_written(&self, fault: &str) {
+        self.inject(fault.parse().expect("it is a fault"));
     }
 
     /// From now on faults may damage the disks of any number of nodes.
@@ -193,7 +199,7 @@ impl TestCluster {
     pub async fn carry_out(&self, procedure: &str) {
         let completed = || self.cluster.completed_procedures().values().sum::<u64>();
         let before = completed();
-        self.inject(procedure.parse().expect("it is a fault"));
+        self.inject_written(procedure);
         self.converge().await;
         assert_eq!(completed(), before + 1, "`{procedure}` was skipped");
         self.transport.reconnect();
@@ -265,16 +271,26 @@ impl TestCluster {
     /// How many snapshots a node has installed since it was started.
     #[must_use]
     pub fn snapshots(&self, node: usize) -> u64 {
-        let groups = self.cluster.node(node).map(|node| node.groups().status());
-        groups.unwrap_or_default().iter().map(|group| group.snapshots).sum()
+        self.groups(node).iter().map(|group| group.snapshots).sum()
     }
 
     /// How many bytes of streams a node has received in snapshots since it was started.
     #[must_use]
     pub fn snapshot_bytes(&self, node: usize) -> u64 {
-        let groups = self.cluster.node(node).map(|node| node.groups().status());
-        let groups = groups.unwrap_or_default();
-        groups.iter().map(|group| group.snapshot_bytes).sum()
+        self.groups(node).iter().map(|group| group.snapshot_bytes).sum()
+    }
+
+    fn groups(&self, node: usize) -> Vec<GroupStatus> {
+        self.node(node).map_or(Vec::new(), |node| node.groups().status())
+    }
+
+    /// The corruption that a node has found and repaired.
+    ///
+    /// # Panics
+    /// When it does not run.
+    #[must_use]
+    pub fn integrity(&self, node: usize) -> IntegrityStatus {
+        self.node(node).expect("it runs").groups().integrity()
     }
 
     /// How many nodes there are.
@@ -325,20 +341,18 @@ impl TestCluster {
     /// What a node that has no cluster yet waits for.
     #[must_use]
     pub fn waits_for(&self, node: usize) -> Vec<String> {
-        let node = self.cluster.node(node);
-        node.map(|node| node.status().membership.waiting_for)
-            .unwrap_or_default()
+        self.node(node)
+            .map_or(Vec::new(), |node| node.status().membership.waiting_for)
     }
 
     /// The nodes whose replicas a node has found to differ from its own.
     #[must_use]
     pub fn differing(&self, node: usize) -> Vec<usize> {
-        let node = self.cluster.node(node);
-        let differ = node.map(|node| node.groups().diverged_replicas()).unwrap_or_default();
-        differ
+        let diverged = self
+            .node(node)
             .into_iter()
-            .map(|differs| differs.node.node().0 as usize - 1)
-            .collect()
+            .flat_map(|it| it.groups().diverged_replicas());
+        diverged.map(|replica| replica.node.node().0 as usize - 1).collect()
     }
 
     /// Why nodes ended by themselves or refused to start.
@@ -368,6 +382,20 @@ impl TestCluster {
     pub async fn status(&self, node: usize, request: Request<Bytes>) -> Option<u16> {
         let response = self.transport.call(node, request, DEADLINE).await;
         response.ok().map(|response| response.status().as_u16())
+    }
+
+    /// Sends a `GET` on a connection of its own, and reads no more of the response than its status.
+    ///
+    /// # Panics
+    /// When that is not 200.
+    pub async fn begin_read(&self, node: usize, target: &str) -> TcpStream {
+        let mut client = TcpStream::connect(&self.authority(node)).await.expect("it listens");
+        let request = format!("GET {target} HTTP/1.1\r\nHost: sim\r\n\r\n");
+        client.write_all(request.as_bytes()).await.expect("it is open");
+        let mut status = [0; 12];
+        client.read_exact(&mut status).await.expect("the response begins");
+        assert_eq!(&status, b"HTTP/1.1 200");
+        client
     }
 
     /// Waits until everything is backed up, loses all nodes, and restores the cluster.
@@ -418,14 +446,9 @@ impl TestCluster {
     /// An append of a new record by a producer.
     #[must_use]
     pub fn produced(&self, id: &str, epoch: u64, seq: u64) -> Append {
-        Append {
-            producer: Some(Producer {
-                id: id.into(),
-                epoch,
-                seq,
-            }),
-            ..self.record()
-        }
+        let (mut append, id) = (self.record(), id.into());
+        append.producer = Some(Producer { id, epoch, seq });
+        append
     }
 
     /// Appends through a node.
@@ -438,10 +461,31 @@ impl TestCluster {
     /// # Panics
     /// When that does not succeed.
     pub async fn stores(&self, node: usize, stream: &Arc<str>) -> Tag {
-        let append = self.record();
+        self.stores_long(node, stream, LEN_MIN).await
+    }
+
+    /// The same for a record of this length.
+    pub async fn stores_long(&self, node: usize, stream: &Arc<str>, len: u32) -> Tag {
+        let append = Append { len, ..self.record() };
         let ending = self.append(node, stream, &append).await;
         assert!(matches!(ending, Ending::Done(_)), "{ending:?}");
         append.tag.expect("it is a record")
+    }
+
+    /// The same for so many short records, one after the other.
+    pub async fn stores_many(&self, node: usize, stream: &Arc<str>, count: usize) -> Vec<Tag> {
+        let mut acked = Vec::new();
+        for _ in 0..count {
+            acked.push(self.stores(node, stream).await);
+        }
+        acked
+    }
+
+    /// Asserts that every node serves exactly these records.
+    pub async fn assert_all_read(&self, stream: &Arc<str>, acked: &[Tag]) {
+        for node in 0..self.nodes() {
+            assert_eq!(self.read(node, stream).await.as_deref(), Ok(acked), "on n{}", node + 1);
+        }
     }
 
     /// The whole stream, by linearizable reads on a node.

@@ -17,7 +17,7 @@ use http::{Response, StatusCode};
 use jepsen::transport::Transport;
 use net::rng::RngStream;
 use net::rt;
-use node::admin_api::{Erasure, Remains};
+use node::admin_api::Erasure;
 use node::config::OnSnapshot;
 use node::ids::NodeId;
 use node::stream::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_STORAGE};
@@ -27,7 +27,7 @@ use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 use sim::invariant::erasure_completeness::{self, Found, NAME as COMPLETENESS};
 
-use crate::actor::request;
+use crate::actor::{header, request};
 use crate::execution::{Context, DEADLINE, Feature};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
@@ -160,6 +160,10 @@ async fn run_rounds(context: &Context, transport: &Arc<SimTransport>) -> Result<
     }
 }
 
+fn incomplete(because: String) -> Violation {
+    Violation::new(COMPLETENESS, because)
+}
+
 /// Whether references are narrowed to what their forks inherit.
 fn knows_inherited_ranges(cluster: &Cluster) -> bool {
     cluster.log_format() >= LOG_FORMAT_ATTEMPTS
@@ -183,15 +187,10 @@ async fn erase(cluster: &Cluster, is_periodic: bool) -> Result<Erasure, Violatio
         }
     };
     let report: Erasure = rt::race(watch, erasure).await.into_inner();
-    match members
-        .iter()
-        .all(|id| report.confirmed.contains(&NodeId((*id).into())))
-    {
+    let has_confirmed = |id: &u32| report.confirmed.contains(&NodeId((*id).into()));
+    match members.iter().all(has_confirmed) {
         true => Ok(report),
-        false => Err(Violation::new(
-            COMPLETENESS,
-            format!("not all nodes have confirmed {report:?}"),
-        )),
+        false => Err(incomplete(format!("not all nodes have confirmed {report:?}"))),
     }
 }
 
@@ -203,12 +202,7 @@ async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &
     anywhere.extend(&covered);
     let mut is_conclusive = true;
     for subject in subjects {
-        let violation = |because: String| {
-            Violation::new(
-                COMPLETENESS,
-                format!("{} after {:?}: {because}", subject.name, subject.steps),
-            )
-        };
+        let violation = |because: String| incomplete(format!("{} after {:?}: {because}", subject.name, subject.steps));
         // A late write can only add data.
         let live = [subject.live.clone(), subject.inherited()].concat();
         erasure_completeness::check(&anywhere, &[], &live).map_err(|found| violation(found.because))?;
@@ -238,12 +232,7 @@ async fn outlast_backups(
     loop {
         match search(cluster, &report, is_exact, subjects).await {
             Err(_) if began.elapsed() < SWEPT_WITHIN => cluster.sleep(DEADLINE).await,
-            Err(found) => {
-                return Err(Violation::new(
-                    COMPLETENESS,
-                    format!("after the backup retention, {}", found.because),
-                ));
-            }
+            Err(found) => return Err(incomplete(format!("after the backup retention, {}", found.because))),
             Ok(_) => return Ok(()),
         }
     }
@@ -289,11 +278,7 @@ impl Subject {
         erasure_completeness::check(covered, &erased, &[]).map_err(|found| found.because)?;
 
         // A long list is cut off.
-        let Remains {
-            fork_sources: sources,
-            forks: named,
-            ..
-        } = &report.remains;
+        let (sources, named) = (&report.remains.fork_sources, &report.remains.forks);
         if named.count > named.names.len() {
             return Ok(());
         }
@@ -342,13 +327,8 @@ impl Subject {
         }
         if self.rng.random_bool(0.15) {
             let ttl_s: u64 = self.rng.random_range(1..=3);
-            self.send(
-                "PUT",
-                &stream,
-                &[("Stream-TTL", &ttl_s.to_string())],
-                self.live.concat(),
-            )
-            .await;
+            let ttl = [("Stream-TTL", &*ttl_s.to_string())];
+            self.send("PUT", &stream, &ttl, self.live.concat()).await;
             self.cluster.sleep(Duration::from_secs(ttl_s)).await;
             // After a clock was ahead, nothing expires until that time has come.
             while self.cluster.has_right_clocks() {
@@ -414,13 +394,10 @@ impl Subject {
         // Before log format 12, an erasure does not wait for the releases of a long chain.
         let may_nest = knows_inherited_ranges(&self.cluster) && self.rng.random_bool(0.6);
         let source = self.forks.iter().rposition(|fork| may_nest && fork.exists);
-        let (path, start, markers) = match source {
-            Some(number) => (
-                self.fork_stream(number),
-                self.forks[number].start,
-                &self.forks[number].inherited,
-            ),
-            None => (self.stream(), self.trimmed, &self.live),
+        let path = source.map_or(self.stream(), |number| self.fork_stream(number));
+        let (start, markers) = match source {
+            Some(number) => (self.forks[number].start, &self.forks[number].inherited),
+            None => (self.trimmed, &self.live),
         };
         let inherited = markers[..self.rng.random_range(0..=markers.len())].to_vec();
         let offset = format!("{:020}", (start + inherited.len()) * self.name.len());
@@ -517,23 +494,17 @@ impl Subject {
     async fn expect_data(&mut self, stream: String, expected: String) -> Result<(), Violation> {
         let (mut read, mut offset) = (Vec::new(), "-1".to_owned());
         loop {
-            let response = self
-                .send("GET", &format!("{stream}?offset={offset}"), &[], String::new())
-                .await;
+            let target = format!("{stream}?offset={offset}");
+            let response = self.send("GET", &target, &[], String::new()).await;
             read.extend_from_slice(response.body());
-            let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
+            let header = |name| header(response.headers(), name);
             match (header("Stream-Next-Offset"), header("Stream-Up-To-Date")) {
                 (Some(next), None) if response.status().is_success() => offset = next.to_owned(),
                 _ if read == expected.as_bytes() => return Ok(()),
                 _ => {
-                    return Err(Violation::new(
-                        SAFETY,
-                        format!(
-                            "{stream} after {:?} is {:?}, not {expected:?}",
-                            self.steps,
-                            Bytes::from(read)
-                        ),
-                    ));
+                    let (steps, read) = (&self.steps, Bytes::from(read));
+                    let because = format!("{stream} after {steps:?} is {read:?}, not {expected:?}");
+                    return Err(Violation::new(SAFETY, because));
                 }
             }
         }

@@ -83,12 +83,8 @@ mod tests {
                 let times = (run < affected).then(|| (Exemption::DiskRollback.name().to_owned(), 1));
                 Rate::add_run(&mut rates, &BTreeMap::from_iter(times));
             }
-            Vec::from_iter(
-                rates
-                    .into_iter()
-                    .filter(|(_, rate)| rate.is_exceeded())
-                    .map(|(name, _)| name),
-            )
+            rates.retain(|_, rate| rate.is_exceeded());
+            Vec::from_iter(rates.into_keys())
         };
         assert_eq!(Exemption::DiskRollback.max_rate(), (5, 0));
         for (runs, affected) in [(3, 3), (100, 0), (100, 12), (1000, 70)] {

@@ -19,8 +19,6 @@ pub struct Entry {
     pub name: &'static str,
     /// What it tests, in one sentence.
     pub about: &'static str,
-    /// Builds it with the random numbers of a seed.
-    pub scenario: fn(&RngSource) -> Scenario,
     /// Its name with RocksDB beside the index of each node, see [`BESIDE_ROCKS`].
     pub beside_rocks: &'static str,
 }
@@ -34,7 +32,6 @@ macro_rules! scenarios {
             Entry {
                 name: $name,
                 about: $about,
-                scenario: |source| table::build($name, source),
                 beside_rocks: concat!($name, "-rocks"),
             },
         )*];
@@ -164,13 +161,13 @@ pub fn by_name(name: &str, seed: u64) -> Option<Scenario> {
     let rng = RngSource::from_seed(seed).fork("scenario");
     #[cfg(feature = "rocks")]
     if let Some(entry) = ALL.iter().find(|entry| entry.beside_rocks == name) {
-        let mut scenario = (entry.scenario)(&rng);
+        let mut scenario = table::build(entry.name, &rng);
         scenario.name = entry.beside_rocks;
         scenario.shape.index = sim::cluster::IndexLevel::ComparedWithRocksDb;
         return Some(scenario);
     }
     let entry = ALL.iter().find(|entry| entry.name == name)?;
-    Some((entry.scenario)(&rng))
+    Some(table::build(entry.name, &rng))
 }
 
 #[cfg(test)]
@@ -183,12 +180,8 @@ mod tests {
     fn every_recovery_phase_is_long_enough_to_check_that_clients_are_answered() {
         for entry in ALL {
             for seed in 0..5 {
-                let lasts = by_name(entry.name, seed).map(|scenario| scenario.recovery_phase.as_nanos());
-                assert!(
-                    lasts > Some(GRACE_NS.into()),
-                    "{} seed {seed}: {lasts:?} ns",
-                    entry.name
-                );
+                let (name, scenario) = (entry.name, by_name(entry.name, seed).expect("it is in the list"));
+                assert!(scenario.recovery_phase.as_nanos() > GRACE_NS.into(), "{name} {seed}");
             }
         }
     }

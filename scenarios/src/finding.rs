@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use jepsen::verdict::{CheckResult, Verdict};
+
 use crate::needs::Needs;
 
 /// An observation that violates a property unless a fault explains it, which is known only after the run.
@@ -21,6 +23,21 @@ pub(crate) enum Excuse {
     Never,
     /// Any obstacle to what has these needs.
     UnlessDue(Needs),
+}
+
+/// The result of a property.
+pub(crate) fn result(property: &str, verdict: Verdict) -> CheckResult {
+    let law = property.into();
+    CheckResult { law, verdict }
+}
+
+/// The result of a property that is violated for this reason, and holds without one.
+pub(crate) fn holds_unless(property: &str, because: Option<String>) -> CheckResult {
+    because.map_or_else(|| result(property, Verdict::Holds), |it| violated(property, it))
+}
+
+pub(crate) fn violated(property: &str, because: impl Into<String>) -> CheckResult {
+    result(property, Verdict::broken(property, because, []))
 }
 
 /// A duration in the unit of periods.

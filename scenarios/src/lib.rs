@@ -7,7 +7,7 @@
 //! | [`scenario`], [`parameters`], [`client_group`] | a scenario, and its written form, which doesn't depend on the seed |
 //! | [`runner`], `execution` | a run: fault phase, recovery phase, checks |
 //! | [`run`], [`page`] | the result of a run, as text and as a page for a browser |
-//! | [`coverage`], `rare_events` | what a run must have met to prove anything; rare events by name |
+//! | [`coverage`], `counts`, `rare_events` | what a run must have met to prove anything; counts; rare events by name |
 //! | [`actor`] | the list of the actors, each of which is one module |
 //! | `liveness` | when progress is due, and how soon a failed leader is replaced |
 //! | `finding` | observations that are violations unless a fault explains them |
@@ -27,6 +27,7 @@ mod audit;
 pub mod client_group;
 pub mod corpus;
 mod costs;
+mod counts;
 pub mod coverage;
 pub mod directed;
 pub mod engine;
@@ -61,6 +62,11 @@ mod transfers;
 pub mod transport;
 
 pub use rare_events::names as rare_event_names;
+
+/// A panic ends the run, so a poisoned lock needs no handling.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
 
 /// `1 node`, `2 nodes`.
 #[must_use]

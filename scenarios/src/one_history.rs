@@ -11,11 +11,12 @@ use std::time::Duration;
 use jepsen::client::Client;
 use jepsen::history::{Answer, Ending, Recorder};
 use jepsen::record::Tag;
-use jepsen::verdict::{CheckResult, Verdict};
+use jepsen::verdict::CheckResult;
 use jepsen::workload::RunState;
 use sim::cluster::Cluster;
 use sim::environment::EngineHandle;
 
+use crate::finding::holds_unless;
 use crate::transport::SimTransport;
 
 const PROPERTY: &str = "one-history";
@@ -61,10 +62,7 @@ impl OneHistory {
             }
             return;
         };
-        let returned = served
-            .replaced
-            .iter()
-            .any(|before| before.get(..=at) == tags.get(..=at));
+        let returned = served.replaced.iter().any(|it| it.get(..=at) == tags.get(..=at));
         if returned && self.violation.is_none() {
             self.violation = Some(format!(
                 "record {at} of {stream}: n{} serves {:?}, although another node has served {:?} at that position",
@@ -78,15 +76,7 @@ impl OneHistory {
 
     /// The result; `None` without any read.
     pub(crate) fn check(&self) -> Option<CheckResult> {
-        let verdict = match (&self.violation, self.reads) {
-            (Some(because), _) => Verdict::broken(PROPERTY, because.clone(), []),
-            (None, 0) => return None,
-            (None, _) => Verdict::Holds,
-        };
-        Some(CheckResult {
-            law: PROPERTY.into(),
-            verdict,
-        })
+        (self.reads > 0).then(|| holds_unless(PROPERTY, self.violation.clone()))
     }
 }
 
@@ -104,10 +94,8 @@ pub(crate) async fn watch(
     while cluster.rollbacks().is_empty() {
         for stream in state.logs() {
             for node in 0..state.nodes {
-                if cluster.node(node).is_none() {
-                    continue;
-                }
-                if let Some(read) = read_all(&mut client, node, &stream).await
+                if cluster.node(node).is_some()
+                    && let Some(read) = read_all(&mut client, node, &stream).await
                     && cluster.rollbacks().is_empty()
                 {
                     add(&stream, node, read);
@@ -142,10 +130,7 @@ mod tests {
     fn holds(reads: &[(usize, &[u32])]) -> Option<bool> {
         let mut history = OneHistory::default();
         for (node, numbers) in reads {
-            let tags = numbers.iter().map(|number| Tag {
-                client: 1,
-                number: *number,
-            });
+            let tags = numbers.iter().map(|&number| Tag { client: 1, number });
             history.add(&"log".into(), *node, Ok(tags.collect()));
         }
         history.check().map(|result| result.verdict.passes())
@@ -153,19 +138,15 @@ mod tests {
 
     #[test]
     fn nodes_may_be_behind_each_other() {
-        assert_eq!(
-            holds(&[(0, &[1, 2]), (1, &[1]), (2, &[1, 2, 3]), (0, &[1, 2, 3])]),
-            Some(true)
-        );
+        let reads = holds(&[(0, &[1, 2]), (1, &[1]), (2, &[1, 2, 3]), (0, &[1, 2, 3])]);
+        assert_eq!(reads, Some(true));
         assert_eq!(holds(&[]), None, "there was no read");
     }
 
     #[test]
     fn data_that_a_majority_lost_may_be_replaced_once() {
-        assert_eq!(
-            holds(&[(0, &[1, 2, 3]), (1, &[1]), (1, &[1, 7]), (2, &[1, 7, 8])]),
-            Some(true)
-        );
+        let reads = holds(&[(0, &[1, 2, 3]), (1, &[1]), (1, &[1, 7]), (2, &[1, 7, 8])]);
+        assert_eq!(reads, Some(true));
     }
 
     #[test]

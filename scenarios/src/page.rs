@@ -13,6 +13,7 @@ use jepsen::timeline::{Bar, Line, Mark, Timeline};
 use sim::cluster::{Level, Span, SpanKind};
 use sim::fault::Fault;
 
+use crate::finding::nanos;
 use crate::names::PROPERTY_NAMES;
 use crate::parameters::Parameters;
 use crate::run::Run;
@@ -21,12 +22,10 @@ use crate::run::Run;
 #[must_use]
 pub fn report(run: &Run) -> String {
     let text = run.report();
-    let page = match run.passes() {
-        true => String::new(),
-        false => match write(run, None) {
-            Ok(path) => format!("  report  {}\n", path.display()),
-            Err(error) => format!("  cannot write the report page: {error}\n"),
-        },
+    let page = match (!run.passes()).then(|| write(run, None)) {
+        None => String::new(),
+        Some(Ok(path)) => format!("  report  {}\n", path.display()),
+        Some(Err(error)) => format!("  cannot write the report page: {error}\n"),
     };
     format!("{}\n{text}{page}", run.describe_scenario())
 }
@@ -40,7 +39,7 @@ pub fn render(run: &Run) -> String {
     spans.sort_by_key(|span| (span.node, span.what, span.from_ns));
     timeline.bars = spans.iter().map(bar).collect();
     timeline.marks = (0..run.faults.len()).map(|nth| mark(run, nth)).collect();
-    timeline.wrong_ns = run.failed_at.map(ns);
+    timeline.wrong_ns = run.failed_at.map(nanos);
     timeline.lines = lines(&run.levels);
     timeline.clients = clients(&run.parameters);
     timeline.notes = run.describe_scenario();
@@ -86,17 +85,15 @@ fn mark(run: &Run, nth: usize) -> Mark {
     let (after, fault) = &run.faults[nth];
     // The others that heal it follow at once.
     let healing = fault.healed_by().first().map(Fault::kind);
-    let healed_at = || {
-        let mut later = run.faults[nth + 1..].iter();
-        let healed = later.find(|(_, fault)| Some(fault.kind()) == healing || *fault == Fault::Mend);
-        healed.map_or(Duration::from_millis(run.parameters.fault_phase_ms), |(after, _)| {
-            *after
-        })
-    };
+    let mut later = run.faults[nth + 1..].iter();
+    let healed = later.find(|(_, fault)| Some(fault.kind()) == healing || *fault == Fault::Mend);
+    let healed_at = healed.map_or(Duration::from_millis(run.parameters.fault_phase_ms), |(at, _)| *at);
     let words = fault.to_string();
     Mark {
-        at_ns: ns(run.faults_from + *after),
-        until_ns: healing.is_some().then(|| ns(run.faults_from + healed_at().max(*after))),
+        at_ns: nanos(run.faults_from + *after),
+        until_ns: healing
+            .is_some()
+            .then(|| nanos(run.faults_from + healed_at.max(*after))),
         mends: fault.is_repair(),
         lanes: nodes_named(&words),
         words,
@@ -106,21 +103,17 @@ fn mark(run: &Run, nth: usize) -> Mark {
 /// Two lines for each node: the entries in its logs, and those applied.
 fn lines(levels: &[Level]) -> Vec<Line> {
     let nodes: BTreeSet<u32> = levels.iter().map(|level| level.node).collect();
-    let both = |node: &u32| {
-        let of = |words: &str, height: fn(&Level) -> u64| {
-            let levels = levels.iter().filter(|level| level.node == *node);
-            Line {
-                lane: format!("n{node}"),
-                words: format!("n{node} {words}"),
-                points: levels.map(|level| (level.at_ns, height(level))).collect(),
-            }
-        };
-        [
-            of("log entries", |level| level.logged),
-            of("entries applied", |level| level.applied),
-        ]
+    let line = |node: &u32, words: &str, height: fn(&Level) -> u64| {
+        let levels = levels.iter().filter(|level| level.node == *node);
+        Line {
+            lane: format!("n{node}"),
+            words: format!("n{node} {words}"),
+            points: levels.map(|level| (level.at_ns, height(level))).collect(),
+        }
     };
-    nodes.iter().flat_map(both).collect()
+    let logged = |node| line(node, "log entries", |level| level.logged);
+    let applied = |node| line(node, "entries applied", |level| level.applied);
+    nodes.iter().flat_map(|node| [logged(node), applied(node)]).collect()
 }
 
 fn bar(span: &Span) -> Bar {
@@ -153,10 +146,6 @@ fn nodes_named(words: &str) -> Vec<String> {
     };
     let nodes: BTreeSet<&str> = names.filter(is_node).collect();
     nodes.into_iter().map(str::to_owned).collect()
-}
-
-fn ns(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

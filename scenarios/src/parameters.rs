@@ -247,12 +247,8 @@ impl Parameters {
 
     /// The configuration of the nodes.
     fn config(&self) -> Result<Config, SettingsError> {
-        let mut table: Table = self
-            .default_shape()
-            .config
-            .to_toml()
-            .parse()
-            .expect("a configuration is printed as TOML");
+        let defaults = self.default_shape().config.to_toml();
+        let mut table: Table = defaults.parse().expect("a configuration is printed as TOML");
         for (key, value) in &self.settings {
             let no_setting = || SettingsError::Unknown(key.clone());
             let (section, name) = key.split_once('.').ok_or_else(no_setting)?;
@@ -293,34 +289,25 @@ impl fmt::Display for Parameters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (nodes, groups) = (count_of(self.nodes, "node"), count_of(self.groups, "group"));
         let streams = count_of(self.streams, "stream");
-        write!(
-            f,
-            "  cluster    {nodes}, {groups}, {streams}, {} ms of faults",
-            self.fault_phase_ms
-        )?;
+        let phase_ms = self.fault_phase_ms;
+        write!(f, "  cluster    {nodes}, {groups}, {streams}, {phase_ms} ms of faults")?;
         if self.calls > 0 {
             write!(f, ", {} per client", count_of(self.calls, "request"))?;
         }
-        if self.tiering {
-            f.write_str(", tiering")?;
-        }
-        if self.earlier_version {
-            f.write_str(", starts as an earlier version")?;
-        }
-        if self.begins_alone {
-            f.write_str(", starts as a single node")?;
-        }
-        if self.mixes_settings {
-            f.write_str(", settings differ between nodes")?;
+        for (applies, words) in [
+            (self.tiering, ", tiering"),
+            (self.earlier_version, ", starts as an earlier version"),
+            (self.begins_alone, ", starts as a single node"),
+            (self.mixes_settings, ", settings differ between nodes"),
+        ] {
+            f.write_str(if applies { words } else { "" })?;
         }
         let placement = Some(self.placement).filter(|placement| !is_default(placement));
         f.write_str(&titled("placement", placement.iter().map(ToString::to_string)))?;
         f.write_str(&titled("loss", self.loss.map(|loss| format!("{loss:?}"))))?;
         let options = self.actors.iter().map(|actor| actor.words().to_owned());
-        f.write_str(&titled(
-            "clients",
-            self.clients.iter().map(ToString::to_string).chain(options),
-        ))?;
+        let clients = self.clients.iter().map(ToString::to_string);
+        f.write_str(&titled("clients", clients.chain(options)))?;
         let turns = self.turns.chunk_by(|one, next| one.0 == next.0);
         let turns = turns.map(|turns| format!("client {}: {}", turns[0].0, describe_turns(turns)));
         f.write_str(&titled("turns", turns))?;
@@ -332,22 +319,20 @@ impl fmt::Display for Parameters {
 
 impl fmt::Display for SimulationSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            latency_us,
-            jitter_us,
-            defer_max_us,
-            ..
-        } = self;
-        let (partial, deferred) = (self.partial * 100.0, self.defer * 100.0);
+        let (latency_us, jitter_us, defer_max_us) = (self.latency_us, self.jitter_us, self.defer_max_us);
+        let shares = [
+            self.partial,
+            self.defer,
+            self.suspend,
+            self.small_quanta,
+            self.small_windows,
+        ];
+        let [partial, deferred, suspend, quanta, windows] = shares.map(|share| share * 100.0);
         write!(f, "latency {latency_us} us, jitter {jitter_us} us, ")?;
         write!(f, "{partial:.1} % of socket reads and writes are partial, ")?;
         write!(f, "{deferred:.1} % of tasks are deferred by up to {defer_max_us} us")?;
         if self.suspend > 0.0 {
-            write!(
-                f,
-                ", {:.1} % of lock acquisitions suspend the task",
-                self.suspend * 100.0
-            )?;
+            write!(f, ", {suspend:.1} % of lock acquisitions suspend the task")?;
             if self.stall_max_us > 0 {
                 write!(f, " and some stall it for up to {} us", self.stall_max_us)?;
             }
@@ -356,14 +341,10 @@ impl fmt::Display for SimulationSettings {
             }
         }
         if self.small_quanta > 0.0 {
-            write!(f, ", {:.0} % of quanta are small", self.small_quanta * 100.0)?;
+            write!(f, ", {quanta:.0} % of quanta are small")?;
         }
         if self.small_windows > 0.0 {
-            write!(
-                f,
-                ", {:.0} % of socket writes fill the window",
-                self.small_windows * 100.0
-            )?;
+            write!(f, ", {windows:.0} % of socket writes fill the window")?;
         }
         match self.tick_us {
             0 => Ok(()),
@@ -392,13 +373,11 @@ mod tests {
     fn parameters_hold_all_that_the_seed_decided() {
         let swarm = (0..40).map(|seed| ("swarm", seed));
         for (name, seed) in ALL.iter().map(|entry| (entry.name, 1)).chain(swarm) {
-            let parameters = Parameters::of(&by_name(name, seed).expect("it is in the list"));
+            let [scenario, other] = [seed, seed + 1].map(|seed| by_name(name, seed).expect("it is in the list"));
+            let parameters = Parameters::of(&scenario);
             // Onto the scenario of another seed.
-            let other = by_name(name, seed + 1).expect("it is in the list");
-            let again = parameters
-                .onto(other)
-                .unwrap_or_else(|why| panic!("{name} {seed}: {why}"));
-            let scenario = by_name(name, seed).expect("it is in the list");
+            let again = parameters.onto(other);
+            let again = again.unwrap_or_else(|why| panic!("{name} {seed}: {why}"));
             assert_eq!(again.shape.config, scenario.shape.config, "{name} {seed}");
             assert_eq!(again.shape.begins_old, scenario.shape.begins_old, "{name} {seed}");
             assert_eq!(again.clients, scenario.clients, "{name} {seed}");
@@ -452,12 +431,8 @@ mod tests {
             turns: vec![(1, 3), (1, 9), (3, 1)],
             ..Parameters::of(&scenario())
         };
-        assert!(
-            parameters
-                .to_string()
-                .contains("turns      client 1: 3 9\n             client 3: 1"),
-            "{parameters}"
-        );
+        let turns = "turns      client 1: 3 9\n             client 3: 1";
+        assert!(parameters.to_string().contains(turns), "{parameters}");
         let run = run(parameters.onto(scenario()).expect("nodes accept it"), 1, None);
         let calls = |client| run.history.events.iter().filter(|event| event.client == client).count();
         assert_eq!([1, 2, 3].map(calls), [2, 0, 1]);
@@ -473,9 +448,7 @@ mod tests {
     fn a_setting_that_nodes_refuse_is_refused_with_the_reason() {
         let scenario = || by_name("no-faults", 1).expect("it is in the list");
         let mut parameters = Parameters::of(&scenario());
-        parameters
-            .settings
-            .insert("raft.lease".into(), Value::String("1h".into()));
+        parameters.settings.insert("raft.lease".into(), "1h".into());
         let why = parameters.onto(scenario()).err().expect("no lease is so long");
         assert!(why.to_string().contains("raft.lease"), "{why}");
     }

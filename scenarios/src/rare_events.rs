@@ -192,31 +192,24 @@ mod tests {
     use super::*;
     use jepsen::history::{Append, Timestamp};
 
-    /// An append that was in flight between two times.
-    fn append(id: u32, from: u64, to: u64, ending: Ending) -> Event {
+    /// An append that is in flight from time 10 to 20.
+    fn appends() -> Vec<Event> {
         let moment = |ns| Timestamp { ns, order: ns };
-        let append = Append {
-            tag: Some(Tag { client: 1, number: id }),
-            ..Append::default()
-        };
-        Event {
-            id,
+        vec![Event {
+            id: 0,
             client: 1,
             node: 0,
             stream: "log-0".into(),
-            invoked: moment(from),
-            returned: Some(moment(to)),
-            op: Op::Append(append),
-            ending,
-        }
+            invoked: moment(10),
+            returned: Some(moment(20)),
+            op: Op::Append(Append::default()),
+            ending: Ending::Open,
+        }]
     }
 
     fn leads(node: u32, from_ns: u64) -> Span {
-        let what = SpanKind::Leads {
-            group: 0,
-            term: from_ns,
-        };
-        let to_ns = from_ns + 1;
+        let (term, to_ns) = (from_ns, from_ns + 1);
+        let what = SpanKind::Leads { group: 0, term };
         Span {
             node,
             what,
@@ -239,17 +232,12 @@ mod tests {
             compressed_puts: 0,
             of_actors: &BTreeMap::new(),
         });
-        assert_eq!(
-            counted.len(),
-            names().count(),
-            "events that never happened are named, too"
-        );
+        assert_eq!(counted.len(), names().count(), "all events are named");
         counted.into_iter().filter(|(_, times)| *times > 0).collect()
     }
 
     #[test]
     fn a_new_leader_counts_while_an_append_is_in_flight() {
-        let appends = || vec![append(0, 10, 20, Ending::Open)];
         // The same node in another term is no new leader.
         assert_eq!(counted(&[], &[leads(1, 5), leads(1, 15)], appends()), []);
         assert_eq!(counted(&[], &[leads(1, 5), leads(2, 25)], appends()), []);
@@ -274,7 +262,6 @@ mod tests {
             let name = SNAPSHOT.to_owned();
             [LogEvent { at_ns, name }]
         };
-        let appends = || vec![append(0, 10, 20, Ending::Open)];
         assert_eq!(counted(&logged(30), &[], appends()).len(), 1);
         assert_eq!(counted(&logged(12), &[], appends()).len(), 2);
     }

@@ -3,8 +3,6 @@
 //! A replay uses the same runner as a scenario. Once the failure is understood, a [`DirectedTest`](crate::directed::DirectedTest) may
 //! show it better, step by step.
 
-use std::fmt::Write;
-
 use jepsen::checker::minimum_activity;
 use jepsen::verdict::Verdict;
 use sim::cluster::Placement;
@@ -277,101 +275,54 @@ impl Replay {
 #[must_use]
 pub fn source(failure: &Failure) -> Option<String> {
     let parameters = failure.parameters.as_ref()?;
-    let Failure {
-        scenario,
-        seed,
-        violated,
-        ..
-    } = failure;
-    let Parameters {
-        nodes, groups, streams, ..
-    } = parameters;
-    let name = format!("{scenario}_{seed}_satisfies_{violated}").replace('-', "_");
-    let mut source =
-        format!("/// Minimised from `{scenario}` {seed}, which violated {violated}.\n#[test]\nfn {name}() {{\n");
-    source += &format!(
-        "    Replay::like(\"{scenario}\", {}, [{nodes}, {groups}, {streams}])\n",
-        failure.rng()
-    );
-    let mut call = |call: std::fmt::Arguments<'_>| writeln!(source, "        .{call}").expect("a String takes it all");
-    if parameters.tiering {
-        call(format_args!("with_tiering()"));
-    }
-    if parameters.earlier_version {
-        call(format_args!("from_earlier_version()"));
-    }
-    if parameters.placement != Placement::default() {
-        call(format_args!("placed(sim::cluster::{:?})", parameters.placement));
-    }
-    if parameters.begins_alone {
-        call(format_args!("beginning_alone()"));
-    }
-    if parameters.mixes_settings {
-        call(format_args!("mixing_settings()"));
-    }
+    let (scenario, seed, violated) = (&failure.scenario, failure.seed, &failure.violated);
+    let (rng, size) = (failure.rng(), [parameters.nodes, parameters.groups, parameters.streams]);
+    let mut calls = vec![format!("Replay::like(\"{scenario}\", {rng}, {size:?})")];
+    let mut call_if = |applies: bool, call: &str| calls.extend(applies.then(|| call.to_owned()));
+    call_if(parameters.tiering, "with_tiering()");
+    call_if(parameters.earlier_version, "from_earlier_version()");
+    let placed = format!("placed(sim::cluster::{:?})", parameters.placement);
+    call_if(parameters.placement != Placement::default(), &placed);
+    call_if(parameters.begins_alone, "beginning_alone()");
+    call_if(parameters.mixes_settings, "mixing_settings()");
     if let Some(loss) = parameters.loss {
-        call(format_args!("losing(scenarios::scenario::Loss::{loss:?})"));
+        calls.push(format!("losing(scenarios::scenario::Loss::{loss:?})"));
     }
     for actor in &parameters.actors {
-        call(format_args!("with(scenarios::actor::Actor::{actor:?})"));
+        calls.push(format!("with(scenarios::actor::Actor::{actor:?})"));
     }
-    for (key, value) in &parameters.settings {
-        match value {
-            Value::String(_) => call(format_args!("set(r#\"{key} = {value}\"#)")),
-            _ => call(format_args!("set(\"{key} = {value}\")")),
-        }
+    calls.extend(parameters.settings.iter().map(|(key, value)| match value {
+        Value::String(_) => format!("set(r#\"{key} = {value}\"#)"),
+        _ => format!("set(\"{key} = {value}\")"),
+    }));
+    if let Some(it) = &parameters.simulation {
+        let required = ([it.latency_us, it.jitter_us], it.partial, it.defer, it.defer_max_us);
+        calls.push(format!("simulation{required:?}"));
+        calls.extend(unless_zero("tick", it.tick_us));
+        calls.extend(unless_zero("suspending", it.suspend));
+        calls.extend(unless_zero("stalling", it.stall_max_us));
+        calls.extend(unless_zero("holding", it.hold_max_us));
+        calls.extend(unless_zero("with_small_windows", it.small_windows));
+        calls.extend(unless_zero("with_small_quanta", it.small_quanta));
     }
-    if let Some(simulation) = &parameters.simulation {
-        let SimulationSettings {
-            latency_us,
-            jitter_us,
-            partial,
-            defer,
-            defer_max_us,
-            tick_us,
-            suspend,
-            stall_max_us,
-            hold_max_us,
-            small_quanta,
-            small_windows,
-        } = simulation;
-        call(format_args!(
-            "simulation([{latency_us}, {jitter_us}], {partial:?}, {defer:?}, {defer_max_us})"
-        ));
-        if *tick_us > 0 {
-            call(format_args!("tick({tick_us})"));
-        }
-        if *suspend > 0.0 {
-            call(format_args!("suspending({suspend:?})"));
-        }
-        if *stall_max_us > 0 {
-            call(format_args!("stalling({stall_max_us})"));
-        }
-        if *hold_max_us > 0 {
-            call(format_args!("holding({hold_max_us})"));
-        }
-        if *small_windows > 0.0 {
-            call(format_args!("with_small_windows({small_windows:?})"));
-        }
-        if *small_quanta > 0.0 {
-            call(format_args!("with_small_quanta({small_quanta:?})"));
-        }
-    }
-    for group in &parameters.clients {
-        call(format_args!("clients(\"{group}\")"));
-    }
-    if parameters.calls > 0 {
-        call(format_args!("calls({})", parameters.calls));
-    }
+    calls.extend(parameters.clients.iter().map(|group| format!("clients(\"{group}\")")));
+    calls.extend(unless_zero("calls", parameters.calls));
     if !parameters.turns.is_empty() {
-        call(format_args!("turns(&{:?})", parameters.turns));
+        calls.push(format!("turns(&{:?})", parameters.turns));
     }
     for TimedFault { at_ms, fault } in &failure.faults {
-        call(format_args!("fault({at_ms}, \"{fault}\")"));
+        calls.push(format!("fault({at_ms}, \"{fault}\")"));
     }
-    call(format_args!("fault_phase({})", parameters.fault_phase_ms));
-    call(format_args!("holds();"));
-    Some(source + "}\n")
+    calls.extend([format!("fault_phase({})", parameters.fault_phase_ms), "holds()".into()]);
+    let name = format!("{scenario}_{seed}_satisfies_{violated}").replace('-', "_");
+    let comment = format!("/// Minimised from `{scenario}` {seed}, which violated {violated}.");
+    let body = calls.join("\n        .");
+    Some(format!("{comment}\n#[test]\nfn {name}() {{\n    {body};\n}}\n"))
+}
+
+/// The call of a method with a number.
+fn unless_zero<T: Default + PartialEq + std::fmt::Debug>(method: &str, number: T) -> Option<String> {
+    (number != T::default()).then(|| format!("{method}({number:?})"))
 }
 
 #[cfg(test)]

@@ -5,8 +5,9 @@
 //! node has not, a linearizable read also fails there from its next start on. In the end all nodes reject the token.
 //! A rollback may lose only revocations that were not backed up. All nodes enforce the others from their start on.
 
+use std::cell::{RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use futures_util::future::{try_join_all, try_join3};
 use http::{Response, StatusCode};
 use jepsen::transport::Transport;
-use node::access::{Digest, NewToken, Right};
+use node::access::{Digest, Right};
 use node::admin_api::TokenRevoked;
 use node::config::Config;
 use node::stream::LOG_FORMAT_STORAGE;
@@ -23,9 +24,10 @@ use serde_json::json;
 use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, access};
 
-use crate::actor::request;
+use crate::actor::{request, running, token_rule};
 use crate::execution::{Context, DEADLINE, Feature};
 use crate::liveness::Needs;
+use crate::nemesis::millis;
 use crate::transport::SimTransport;
 
 /// How many tokens can be revoked.
@@ -44,36 +46,18 @@ fn token(number: usize) -> String {
     format!("revocable-{number}")
 }
 
-/// The entries of its tokens in the rules.
-fn tokens() -> String {
-    let entry = |name: String| {
-        NewToken {
-            name: &name,
-            token: &name,
-            rights: &[Right::Read],
-            on: &[],
-            expires_ms: None,
-        }
-        .to_toml()
-    };
-    (0..TOKENS).map(token).map(entry).collect()
-}
-
 /// Adds the tokens of this client to the rules.
 pub(crate) fn configure(config: &mut Config) {
     if !are_configured(config) {
         let rules = config.access.rules.get_or_insert_with(access::rules);
-        rules.push_str(&tokens());
+        let entry = |name: String| token_rule(&name, &name, &[Right::Read], &[], None);
+        rules.extend((0..TOKENS).map(token).map(entry));
     }
 }
 
 /// Whether nodes have these rules.
 pub(crate) fn are_configured(config: &Config) -> bool {
-    config
-        .access
-        .rules
-        .as_ref()
-        .is_some_and(|rules| rules.contains(&token(0)))
+    config.access.rules.iter().any(|rules| rules.contains(&token(0)))
 }
 
 fn violation(node: usize, reason: &str) -> Violation {
@@ -105,7 +89,7 @@ struct Revocations {
     cluster: Cluster,
     transport: Arc<SimTransport>,
     context: Context,
-    progress: Mutex<Progress>,
+    progress: RefCell<Progress>,
 }
 
 #[async_trait(?Send)]
@@ -118,22 +102,16 @@ impl Actor for Revocations {
 
     /// Every running node must reject every revoked token.
     async fn finish(&mut self) -> Result<(), Violation> {
-        let running: Vec<usize> = (0..self.nodes())
-            .filter(|node| self.incarnation(*node).is_some())
-            .collect();
-        let (mut attempts, needs) = (
-            self.context.attempts(),
-            Needs::SERVICE.with_log_format(LOG_FORMAT_STORAGE),
-        );
+        let running = Vec::from_iter(running(&self.cluster).map(|(at, _)| at));
+        let mut attempts = self.context.attempts();
+        let needs = Needs::SERVICE.with_log_format(LOG_FORMAT_STORAGE);
         for &node in running.iter().cycle() {
             if self.progress().acknowledged.is_empty() {
                 self.revoke(node, Some(0), &token(0)).await?;
             }
-            let (is_done, failure) = (
-                !self.progress().acknowledged.is_empty(),
-                "no revocation was acknowledged",
-            );
-            if is_done || !attempts.retry(needs, violation(node, failure)).await? {
+            let is_done = !self.progress().acknowledged.is_empty();
+            let failure = violation(node, "no revocation was acknowledged");
+            if is_done || !attempts.retry(needs, failure).await? {
                 break;
             }
         }
@@ -151,7 +129,7 @@ impl Revocations {
             transport: context.plain_transport(std::convert::identity),
             cluster: context.cluster.clone(),
             context,
-            progress: Mutex::default(),
+            progress: RefCell::default(),
         }
     }
 
@@ -172,9 +150,7 @@ impl Revocations {
                 (false, false) => Digest::of(&token(number)).to_string(),
             };
             self.revoke(node, (!is_admin).then_some(number), &name).await?;
-            self.cluster
-                .sleep(Duration::from_millis(rng.random_range(0..4000)))
-                .await;
+            self.cluster.sleep(millis(rng.random_range(0..4000))).await;
         }
         Ok(())
     }
@@ -203,26 +179,19 @@ impl Revocations {
         if had_operation || self.cluster.unfinished_operation().is_some() {
             // The response names only members, which a node that is joining or leaving need not be.
             let digest = Digest::of(&token(number));
-            let lacks_it = |at: &usize| {
+            let has_it = |at: usize| {
                 self.cluster
-                    .node(*at)
-                    .is_none_or(|node| !node.access().revoked().contains(&digest))
+                    .node(at)
+                    .is_some_and(|it| it.access().revoked().contains(&digest))
             };
-            nodes.extend(
-                self.cluster
-                    .deployed()
-                    .into_iter()
-                    .map(|id| id as usize - 1)
-                    .filter(lacks_it),
-            );
+            let deployed = self.cluster.deployed().into_iter().map(|id| id as usize - 1);
+            nodes.extend(deployed.filter(|at| !has_it(*at)));
         }
-        let pending = nodes
-            .into_iter()
-            .map(|node| Pending {
-                node,
-                incarnation: self.incarnation(node),
-            })
-            .collect();
+        let pending = |node| Pending {
+            node,
+            incarnation: self.incarnation(node),
+        };
+        let pending = nodes.into_iter().map(pending).collect();
         let mut progress = self.progress();
         progress.acknowledged.insert(number, pending);
         progress.latest = number;
@@ -232,9 +201,7 @@ impl Revocations {
         let mut rng = self.cluster.random_stream(&format!("revoked tokens at {node}"));
         let (mut seen, mut burst) = ((0, None), 0);
         while !self.context.state.is_stopped() {
-            self.cluster
-                .sleep(Duration::from_millis(rng.random_range(10..100)))
-                .await;
+            self.cluster.sleep(millis(rng.random_range(10..100))).await;
             let latest = self.progress().latest;
             let (era, process) = (self.progress().era, self.incarnation(node));
             burst = if seen == (latest, process) { burst + 1 } else { 0 };
@@ -249,21 +216,14 @@ impl Revocations {
             };
             let local = rng.random_bool(0.5);
             let must_reject = self.must_reject(node, number, local);
-            match self.is_rejected(node, number, local).await {
+            let problem = match self.is_rejected(node, number, local).await {
                 Some(false) if must_reject && self.progress().era == era => {
-                    return Err(violation(
-                        node,
-                        &format!("{} is revoked, but was accepted (local: {local})", token(number)),
-                    ));
+                    &format!("is revoked, but was accepted (local: {local})")
                 }
-                Some(true) if !self.progress().requested.contains(&number) => {
-                    return Err(violation(
-                        node,
-                        &format!("{} is valid, but was rejected", token(number)),
-                    ));
-                }
-                _ => {}
-            }
+                Some(true) if !self.progress().requested.contains(&number) => "is valid, but was rejected",
+                _ => continue,
+            };
+            return Err(violation(node, &format!("{} {problem}", token(number))));
         }
         Ok(())
     }
@@ -315,14 +275,13 @@ impl Revocations {
         self.cluster.shape().nodes as usize
     }
 
-    fn progress(&self) -> MutexGuard<'_, Progress> {
-        let mut progress = self.progress.lock().expect("a panic ends the run");
+    fn progress(&self) -> RefMut<'_, Progress> {
+        let mut progress = self.progress.borrow_mut();
         let era = self.cluster.rollbacks().len();
         if std::mem::replace(&mut progress.era, era) != era {
             let kept = self.cluster.backed_up_revocations();
-            progress
-                .acknowledged
-                .retain(|number, _| kept.contains(&Digest::of(&token(*number))));
+            let is_kept = |number: usize| kept.contains(&Digest::of(&token(number)));
+            progress.acknowledged.retain(|number, _| is_kept(*number));
             progress.acknowledged.values_mut().for_each(Vec::clear);
         }
         progress

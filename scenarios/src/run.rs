@@ -6,12 +6,12 @@ use std::time::Duration;
 use jepsen::history::History;
 use jepsen::report::{RunInfo, to_text_with};
 use jepsen::verdict::{CheckResult, Verdict};
-use serde::{Deserialize, Serialize};
 use sim::cluster::{Level, Span};
 use sim::engine::HoldCoverage;
 use sim::fault::Fault;
 use sim::log_capture::LogEvent;
 
+pub use crate::counts::Coverage;
 use crate::engine::{EngineKind, ONLY_AS_A_TEST};
 use crate::names::PROPERTY_NAMES;
 use crate::parameters::{Parameters, titled};
@@ -128,12 +128,8 @@ impl Run {
         let (mut shrink, mut keep) = (String::new(), String::new());
         if !self.passes() {
             // The corpus holds what a seed does under the default engine, which replays it.
-            let out = if is_default && self.replay.is_none() {
-                ""
-            } else {
-                " --out FILE"
-            };
-            shrink = replay.replacen(" run ", " shrink ", 1) + out;
+            let is_for_corpus = is_default && self.replay.is_none();
+            shrink = replay.replacen(" run ", " shrink ", 1) + if is_for_corpus { "" } else { " --out FILE" };
             if self.replay.is_none() && self.without.is_empty() {
                 keep = match is_default {
                     true => format!("{command} add-to-corpus {name} --seed {seed}"),
@@ -192,100 +188,6 @@ pub(crate) fn deduplicate(reasons: Vec<String>) -> Vec<String> {
         times => format!("{} ({times} times)", run[0]),
     });
     words.collect()
-}
-
-/// How often a run met what it can't force. The names are keys in the JSON output of a sweep.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Coverage {
-    /// Snapshots that nodes installed.
-    pub snapshots: u64,
-    /// Reads of disks and of the object store with a flipped bit.
-    pub flipped: u64,
-    /// Failed syncs.
-    pub failed_syncs: u64,
-    /// How often a group got another leader.
-    pub leader_changes: u64,
-    /// Reads of forks that begin within a record.
-    pub cuts: u64,
-    /// Committed entries that were found on the synced disks of a majority.
-    pub on_disks: u64,
-    /// Objects that were uploaded.
-    pub moved: u64,
-    /// Indexes of an earlier version that nodes migrated.
-    pub taken_over: u64,
-    /// Nodes that did not return from damage beyond repair.
-    pub stayed_down: u64,
-    /// Procedures that the operator completed.
-    #[serde(default)]
-    pub procedures: u64,
-    /// Faults that were injected or skipped.
-    #[serde(default)]
-    pub planned_faults: u64,
-    /// Requests between the first fault and the end of the fault phase.
-    #[serde(default)]
-    pub requests_during_faults: u64,
-    /// Those of them that had to succeed.
-    #[serde(default)]
-    pub guaranteed_during_faults: u64,
-    /// Those that could fail, but had to get a response in time.
-    #[serde(default)]
-    pub timed_during_faults: u64,
-    /// Failovers that had a time limit.
-    #[serde(default)]
-    pub timed_failovers: u64,
-    /// Nodes that were upgraded from a version whose index needs no migration.
-    #[serde(default)]
-    pub upgraded_in_place: u64,
-    /// Resumptions that got 412, because their stream was recreated or rolled back.
-    #[serde(default)]
-    pub rejected_resumptions: u64,
-    /// Pages that were read with `tail`.
-    #[serde(default)]
-    pub pages: u64,
-    /// Records whose commit time was read.
-    #[serde(default)]
-    pub timed_records: u64,
-    /// Records that `/v1/follow` delivered.
-    #[serde(default)]
-    pub followed_records: u64,
-    /// Wakes of subscriptions that workers completed.
-    #[serde(default)]
-    pub completed_wakes: u64,
-    /// Webhooks that arrived.
-    #[serde(default)]
-    pub webhooks: u64,
-    /// Replicas that nodes released.
-    #[serde(default)]
-    pub released: u64,
-}
-
-impl std::fmt::Display for Coverage {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let counts = [
-            (self.snapshots, "Raft snapshots installed"),
-            (self.flipped, "bits flipped on reads"),
-            (self.failed_syncs, "failed syncs"),
-            (self.leader_changes, "leader changes"),
-            (self.on_disks, "commits verified as durable"),
-            (self.cuts, "reads of forks that begin within a record"),
-            (self.moved, "objects uploaded"),
-            (self.procedures, "procedures completed"),
-            (self.requests_during_faults, "requests during faults"),
-            (self.guaranteed_during_faults, "of them required to succeed"),
-            (self.timed_during_faults, "others required to get a response"),
-            (self.timed_failovers, "failovers timed"),
-            (self.rejected_resumptions, "resumptions rejected"),
-            (self.pages, "backward pages"),
-            (self.timed_records, "commit times"),
-            (self.followed_records, "records followed"),
-            (self.completed_wakes, "wakes completed"),
-            (self.webhooks, "webhooks received"),
-            (self.released, "replicas released"),
-        ];
-        let counts = counts.iter().filter(|(count, _)| *count > 0);
-        let words: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();
-        f.write_str(&words.join(", "))
-    }
 }
 
 #[cfg(test)]

@@ -23,8 +23,10 @@ use sim::log_capture::{LogCapture, LogEvent, capture_logs};
 use crate::actor::Actor;
 use crate::coverage;
 use crate::engine::{EngineKind, Simulation};
-use crate::execution::{Execution, Record, SharedRecord, lock};
+use crate::execution::{Execution, Record, SharedRecord};
+use crate::finding::{result, violated};
 use crate::liveness::{Liveness, Timing, false_corruption_report, has_timed_out};
+use crate::lock;
 use crate::parameters::Parameters;
 use crate::rare_events::{self, Evidence};
 use crate::run::{Coverage, Run, deduplicate, describe_nemeses};
@@ -74,7 +76,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     let execution = execution.run(scenario.nemeses, scenario.fault_phase, scenario.recovery_phase);
     let ended = capture_logs(&control, &logs, || simulation.run_until(execution));
 
-    let record = std::mem::take(&mut *lock(&record));
+    let mut record = std::mem::take(&mut *lock(&record));
     let faults_ns = fault_phase_ns(&record);
     let faults = injected_faults(&cluster, &faults_ns);
     parameters.fault_phase_ms += record.extension.as_millis() as u64;
@@ -86,7 +88,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     let until_ns = ends_ns.fold(control.now_ns(), u64::min);
     let liveness = Liveness::of(&cluster, timing, record.transitions.clone(), until_ns);
     let during_faults = record.first_fault_ns.unwrap_or(u64::MAX)..faults_ns.end;
-    let guarantees = count_guarantees(&cluster, &history, &liveness, during_faults);
+    count_guarantees(&cluster, &history, &liveness, during_faults, &mut record.coverage);
     let spans = cluster.spans();
     let (rare, object_reads) = cluster.rare();
     let rare_events = rare_events::count(&Evidence {
@@ -98,13 +100,21 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         compressed_puts: cluster.compressed_puts(),
         of_actors: &record.rare_events,
     });
-    let coverage = coverage_of(&cluster, &history, &record, &rare_events, guarantees);
+    let coverage = coverage_of(&cluster, &history, &record, &rare_events);
     // Calls show when they failed. All other failures have a time of their own.
     let failed_at_ns = cluster
         .broken_at_ns()
         .or(record.failure.as_ref().map(|(at_ns, _)| *at_ns))
         .or(ended.is_err().then(|| control.now_ns()));
     let context = context_of(&cluster, &record, &history, &liveness);
+    let results = check(
+        &cluster,
+        scenario.properties,
+        (&history, &context, &liveness),
+        &record,
+        ended,
+    );
+    let exemptions = cluster.exemptions().into_iter();
     let mut run = Run {
         name: scenario.name,
         seed,
@@ -113,13 +123,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         nemeses,
         without: scenario.without,
         replay: None,
-        results: check(
-            &cluster,
-            scenario.properties,
-            (&history, &context, &liveness),
-            &record,
-            ended,
-        ),
+        results,
         history,
         faults,
         unsupported: cluster.left_out(),
@@ -134,11 +138,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         coverage,
         rare_events,
         procedures: cluster.completed_procedures().into_keys().collect(),
-        exemptions: cluster
-            .exemptions()
-            .into_iter()
-            .map(|(exemption, times)| (exemption.name(), times))
-            .collect(),
+        exemptions: exemptions.map(|(exemption, times)| (exemption.name(), times)).collect(),
         logged: logs.all(),
         decision_rows: simulation.notes(),
         holds: simulation.hold_coverage(),
@@ -190,15 +190,17 @@ fn histories(cluster: &Cluster, record: &Record) -> (History, Option<History>) {
 }
 
 /// Counts the requests that overlap this time, those of them that had to succeed, and why the others could fail if they did.
-fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, faults_ns: Range<u64>) -> Coverage {
-    let mut coverage = Coverage {
-        timed_failovers: liveness.failovers(),
-        ..Coverage::default()
-    };
+fn count_guarantees(
+    cluster: &Cluster,
+    history: &History,
+    liveness: &Liveness,
+    faults_ns: Range<u64>,
+    coverage: &mut Coverage,
+) {
+    coverage.timed_failovers = liveness.failovers();
     let overlaps =
         |event: &&Event| event.invoked.ns < faults_ns.end && event.returned.is_some_and(|at| at.ns >= faults_ns.start);
-    let requests = history.events.iter().chain(&history.forks);
-    for event in requests.clone().filter(overlaps) {
+    for event in history.events.iter().chain(&history.forks).filter(overlaps) {
         let has_failed = matches!(
             event.ending,
             Ending::Unknown(_) | Ending::Refused(Refusal::Unavailable { .. } | Refusal::NotSent)
@@ -215,7 +217,6 @@ fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, f
             }
         }
     }
-    coverage
 }
 
 /// The time of the first fault or procedure, or else the end of the fault phase.
@@ -251,13 +252,7 @@ fn injected_faults(cluster: &Cluster, phase_ns: &Range<u64>) -> Vec<(Duration, F
         .collect()
 }
 
-fn coverage_of(
-    cluster: &Cluster,
-    history: &History,
-    record: &Record,
-    rare_events: &BTreeMap<String, u64>,
-    guarantees: Coverage,
-) -> Coverage {
+fn coverage_of(cluster: &Cluster, history: &History, record: &Record, rare_events: &BTreeMap<String, u64>) -> Coverage {
     let (moved, flipped_in_objects) = cluster.cold_traffic();
     let fork_reads = history.forks.iter().filter_map(Event::seen);
     Coverage {
@@ -270,17 +265,11 @@ fn coverage_of(
         moved,
         taken_over: rare_events[rare_events::INDEX_MIGRATED],
         upgraded_in_place: cluster.upgraded_in_place(),
-        rejected_resumptions: record.coverage.rejected_resumptions,
-        pages: record.coverage.pages,
-        timed_records: record.coverage.timed_records,
-        followed_records: record.coverage.followed_records,
-        completed_wakes: record.coverage.completed_wakes,
-        webhooks: record.coverage.webhooks,
         released: rare_events[rare_events::REPLICA_RELEASED],
         stayed_down: record.stayed_down,
         planned_faults: cluster.planned_faults(),
         procedures: cluster.completed_procedures().values().sum(),
-        ..guarantees
+        ..record.coverage
     }
 }
 
@@ -302,24 +291,21 @@ fn check(
     results.extend(record.one_history.check());
     results.extend(record.results.iter().cloned());
 
-    results.push(CheckResult {
-        law: availability_without_faults::NAME.into(),
-        verdict: availability_without_faults::check_in(history, healthy_until_ns(record), context),
-    });
+    let available = availability_without_faults::check_in(history, healthy_until_ns(record), context);
+    results.push(result(availability_without_faults::NAME, available));
     results.extend(checker::check_in(&properties, history, context));
-    results.extend((properties.len() >= PROPERTIES.len()).then(|| CheckResult {
-        law: no_needless_rejection::NAME.into(),
-        verdict: no_needless_rejection::check(history),
-    }));
+    if properties.len() >= PROPERTIES.len() {
+        results.push(result(
+            no_needless_rejection::NAME,
+            no_needless_rejection::check(history),
+        ));
+    }
     for earlier in record.recorders.iter().rev().skip(1) {
         for _ in results.extract_if(.., has_unread_appends) {
             cluster.exempt(Exemption::UnreadAppendsBeforeRollback);
         }
-        results.extend(checker::check_in(
-            &[fork_prefix_integrity::PROPERTY],
-            &earlier.history(),
-            context,
-        ));
+        let properties = [fork_prefix_integrity::PROPERTY];
+        results.extend(checker::check_in(&properties, &earlier.history(), context));
     }
     results.dedup();
     results.extend(liveness.check(history, healthy_until_ns(record), context));
@@ -347,10 +333,8 @@ fn check_findings(cluster: &Cluster, record: &Record, liveness: &Liveness) -> Op
     let findings = record.transports.iter().flat_map(|transport| transport.take_findings());
     let unexplained = findings.filter(|it| liveness.explain(it).map(|obstacle| cluster.exempt(obstacle)).is_none());
     let first = unexplained.min_by_key(|it| it.period.end)?;
-    Some(violated(
-        first.property,
-        format!("at {} ms, {}", first.period.end / 1_000_000, first.because),
-    ))
+    let because = format!("at {} ms, {}", first.period.end / 1_000_000, first.because);
+    Some(violated(first.property, because))
 }
 
 /// The failures in a history that includes the reads after a loss at the end of the run.
@@ -391,10 +375,7 @@ fn check_invariants(cluster: &Cluster) -> CheckResult {
         (_, 0) => Verdict::unknown("no committed entry was checked for durability"),
         _ => Verdict::Holds,
     };
-    CheckResult {
-        law: "invariants".into(),
-        verdict,
-    }
+    result("invariants", verdict)
 }
 
 /// Whether the simulation ran to its end, and the cluster as a whole did what it must.
@@ -403,10 +384,7 @@ fn check_cluster(cluster: &Cluster, record: &Record, ended: Result<(), Halt>) ->
         return violated("run-completion", halt.to_string());
     }
     let Some((_, failure)) = &record.failure else {
-        return CheckResult {
-            law: "convergence".into(),
-            verdict: Verdict::Holds,
-        };
+        return result("convergence", Verdict::Holds);
     };
     // The report has the reasons in full; the first sentence of each is enough here.
     let reasons = deduplicate(cluster.exit_reasons());
@@ -417,11 +395,4 @@ fn check_cluster(cluster: &Cluster, record: &Record, ended: Result<(), Halt>) ->
         false => format!("{}; node exits: {}", failure.because, first.join("; ")),
     };
     violated(failure.name(), because)
-}
-
-fn violated(property: &str, because: impl Into<String>) -> CheckResult {
-    CheckResult {
-        law: property.into(),
-        verdict: Verdict::broken(property, because, []),
-    }
 }

@@ -20,12 +20,12 @@ mod without_right;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use http::header::{AUTHORIZATION, LOCATION};
+use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use http_body::{Body, Frame, SizeHint};
 use jepsen::checker::availability_during_faults;
@@ -39,9 +39,11 @@ use sim::environment::EngineHandle;
 
 pub(crate) use self::batches::{Batches, LINGER_MAX};
 use self::format::RESPONSE_FORMAT;
+pub(crate) use self::variants::compress;
 use self::variants::{Framing, Variant};
 use crate::finding::{Excuse, Finding, nanos};
 use crate::needs::Needs;
+use crate::{actor, lock};
 
 /// How long a client waits for an answer: a little more than an election and a retry take.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(4);
@@ -80,12 +82,8 @@ pub struct SimTransport {
 struct Findings(Arc<Mutex<Vec<Finding>>>);
 
 impl Findings {
-    fn lock(&self) -> MutexGuard<'_, Vec<Finding>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn report_format(&self, now_ns: u64, request: &Request<Bytes>, what: &str) {
-        self.lock().push(Finding {
+        lock(&self.0).push(Finding {
             property: RESPONSE_FORMAT,
             because: format!("{} returned {what}", describe(request)),
             period: now_ns..now_ns,
@@ -120,8 +118,9 @@ impl SimTransport {
         }
     }
 
-    /// The same with random numbers of its own, which varies the form of requests if asked to, and gives these cues.
-    pub(crate) fn varied(self, number: usize, varies: bool, cues: Option<Cues>) -> Self {
+    /// The same with random numbers of its own, which varies the form of requests if asked to, gives these cues,
+    /// and adds its writes to these batches.
+    pub(crate) fn varied(self, number: usize, varies: bool, cues: Option<Cues>, batches: Option<Batches>) -> Self {
         let mut rng = self.cluster.random_stream(&format!("transport-{number}"));
         Self {
             // It selects the calls that are half-closed, or first sent without permission.
@@ -129,59 +128,44 @@ impl SimTransport {
             rng: Mutex::new(rng),
             varies,
             cues,
+            batches,
             ..self
         }
-    }
-
-    /// The same, whose writes join these batches.
-    pub(crate) fn batching(self, batches: Option<Batches>) -> Self {
-        Self { batches, ..self }
     }
 
     /// The same for a client whose requests are in no history: a server error that no fault explains is a violation.
-    pub(crate) fn reporting_errors(self) -> Self {
-        Self {
-            reports_errors: true,
-            ..self
-        }
+    pub(crate) fn reporting_errors(mut self) -> Self {
+        self.reports_errors = true;
+        self
     }
 
     /// Records what may be a violation.
     pub(crate) fn report(&self, finding: Finding) {
-        self.findings.lock().push(finding);
+        lock(&self.findings.0).push(finding);
     }
 
     /// Removes the findings so far.
     pub(crate) fn take_findings(&self) -> Vec<Finding> {
-        std::mem::take(&mut self.findings.lock())
+        std::mem::take(&mut lock(&self.findings.0))
     }
 
     /// The same for a client that stops after so many calls.
     #[must_use]
-    pub fn for_calls(self, calls: u32, state: &RunState) -> Self {
-        Self {
-            calls_left: Some((AtomicU32::new(calls), state.clone())),
-            ..self
-        }
+    pub fn for_calls(mut self, calls: u32, state: &RunState) -> Self {
+        self.calls_left = Some((AtomicU32::new(calls), state.clone()));
+        self
     }
 
     /// Drops idle connections. One that was idle since before its node crashed breaks at its next use, however late; in the recovery
     /// phase that would be an unanswered call without a fault.
     pub fn reconnect(&self) {
-        *self.http() = Client::default();
+        *lock(&self.http) = Client::default();
     }
 
     /// The first request that was granted without the right to it.
     #[must_use]
     pub fn granted(&self) -> Option<String> {
-        self.granted.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn granted_without_right(&self, request: String) {
-        self.granted
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get_or_insert(request);
+        lock(&self.granted).clone()
     }
 
     fn addressed(&self, node: usize, mut request: Request<Bytes>) -> Result<Request<Bytes>, TransportError> {
@@ -194,10 +178,7 @@ impl SimTransport {
         }
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
         let uri: Result<Uri, _> = format!("http://{}{path}", self.cluster.authority(node)).parse();
-        *request.uri_mut() = uri.map_err(|error| TransportError {
-            sent: false,
-            why: error.to_string(),
-        })?;
+        *request.uri_mut() = uri.map_err(unsent)?;
         Ok(match self.adds_token(&request) {
             true => with_token(request, USER),
             false => request,
@@ -212,7 +193,7 @@ impl SimTransport {
         deadline: Duration,
     ) -> Result<Response<Bytes>, TransportError> {
         let mut variant = match self.varies {
-            true => Variant::apply(&mut request, &mut *self.rng()),
+            true => Variant::apply(&mut request, &mut *lock(&self.rng)),
             false => Variant::default(),
         };
         if self.calls.fetch_add(1, Ordering::Relaxed) % HALF_CLOSED_EVERY == HALF_CLOSED_EVERY - 1 {
@@ -261,7 +242,7 @@ impl SimTransport {
             let inspect = |error: &hyper::Error| self.findings.check_framing(self.now_ns(), request, error);
             return own_connection::call(request.clone(), framing == Framing::Http2, deadline, &inspect).await;
         }
-        let http = self.http().clone();
+        let http = lock(&self.http).clone();
         let framed = request.clone().map(|rest| RequestBody {
             first: (!pause.is_zero()).then(|| (rest.len() / 2, self.world.sleep(pause))),
             has_length: framing != Framing::Chunked,
@@ -283,51 +264,35 @@ impl SimTransport {
         let is_old = shape.begins_old || shape.config.raft.log_format_max() < node::stream::LOG_FORMAT;
         let is_upgrade = is_old && (code.is_empty() || code == "not_implemented");
         if !is_upgrade && !WITHOUT_FAULT.contains(&code.as_str()) {
-            let body = String::from_utf8_lossy(response.body());
-            self.report(Finding {
-                property: availability_during_faults::NAME,
-                because: format!(
-                    "{} failed without a fault: {} {}",
-                    describe(request),
-                    response.status(),
-                    body.trim_end()
-                ),
-                period: began_ns..self.now_ns(),
-                excuse: Excuse::UnlessDue(Needs::node(node as u32 + 1)),
-            });
+            let (status, body) = (response.status(), String::from_utf8_lossy(response.body()));
+            let what = format!("failed without a fault: {status} {}", body.trim_end());
+            self.report_unavailable(node, request, began_ns, &what);
         }
     }
 
     /// Reports a request that has had no response for longer than `http.request_deadline` permits, if this transport does that.
     fn check_timeout(&self, node: usize, request: &Request<Bytes>, began_ns: u64) {
-        let (uri, period) = (request.uri(), began_ns..self.now_ns());
+        let uri = request.uri();
         let has_deadline = !uri.path().starts_with("/cluster") && !uri.query().is_some_and(|it| it.contains("live="));
-        let is_late = period.end - period.start >= nanos(DEADLINE);
-        if self.reports_errors
-            && has_deadline
-            && is_late
-            && self.cluster.shape().config.http.request_deadline < DEADLINE
-        {
-            self.report(Finding {
-                property: availability_during_faults::NAME,
-                because: format!("{} timed out without a fault", describe(request)),
-                period,
-                excuse: Excuse::UnlessDue(Needs::node(node as u32 + 1)),
-            });
+        let is_late = self.now_ns() - began_ns >= nanos(DEADLINE);
+        let is_bound = has_deadline && self.cluster.shape().config.http.request_deadline < DEADLINE;
+        if self.reports_errors && is_bound && is_late {
+            self.report_unavailable(node, request, began_ns, "timed out without a fault");
         }
     }
 
-    fn rng(&self) -> MutexGuard<'_, RngStream> {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner)
+    fn report_unavailable(&self, node: usize, request: &Request<Bytes>, began_ns: u64, what: &str) {
+        self.report(Finding {
+            property: availability_during_faults::NAME,
+            because: format!("{} {what}", describe(request)),
+            period: began_ns..self.now_ns(),
+            excuse: Excuse::UnlessDue(Needs::node(node as u32 + 1)),
+        });
     }
 
     /// Whether a request is sent with the token of all clients: there are access rules, and it has no token of its own.
     fn adds_token(&self, request: &Request<Bytes>) -> bool {
         self.cluster.shape().config.access.has_rules() && !request.headers().contains_key(AUTHORIZATION)
-    }
-
-    fn http(&self) -> MutexGuard<'_, Client<RequestBody>> {
-        self.http.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -350,7 +315,7 @@ impl Transport for SimTransport {
     ) -> Fut<'_, Result<Response<Bytes>, TransportError>> {
         Box::pin(async move {
             let began_ns = self.now_ns();
-            let until_ns = began_ns + u64::try_from(deadline.as_nanos()).unwrap_or(u64::MAX);
+            let until_ns = began_ns + nanos(deadline);
             let adds_token = self.adds_token(&request);
             let batches = self.batches.as_ref().filter(|_| pause.is_zero());
             let mut item = batches.and_then(|batches| batches.item(node, &request));
@@ -377,8 +342,7 @@ impl Transport for SimTransport {
                     sent: error.sent || hop > 0,
                     ..error
                 })?;
-                let location = response.headers().get(LOCATION).and_then(|uri| uri.to_str().ok());
-                match location.and_then(|uri| uri.parse().ok()) {
+                match actor::header(response.headers(), "location").and_then(|uri| uri.parse().ok()) {
                     Some(leader) if response.status() == StatusCode::TEMPORARY_REDIRECT => {
                         *request.uri_mut() = leader;
                     }
@@ -391,10 +355,7 @@ impl Transport for SimTransport {
                     }
                 }
             }
-            Err(TransportError {
-                sent: true,
-                why: "too many redirects".into(),
-            })
+            Err(sent("too many redirects"))
         })
     }
 
@@ -406,8 +367,13 @@ impl Transport for SimTransport {
     ) -> Fut<'_, Result<Response<Box<dyn Pieces>>, TransportError>> {
         Box::pin(async move {
             let request = self.addressed(node, request)?;
-            let http = self.http().clone();
-            let answer = http.open(request.clone().map(RequestBody::whole), deadline).await;
+            let http = lock(&self.http).clone();
+            let whole = |rest| RequestBody {
+                rest,
+                first: None,
+                has_length: true,
+            };
+            let answer = http.open(request.clone().map(whole), deadline).await;
             let answer = answer.map_err(|error| self.failure(&request, &error))?;
             digest::record_head(&self.world, answer.status(), answer.headers());
             let (head, pieces) = answer.into_parts();
@@ -444,9 +410,19 @@ impl Transport for SimTransport {
 
 /// The latest time on the wall clock of a running node, in milliseconds of the run.
 pub(crate) fn wall_clock_ms(cluster: &Cluster) -> Option<u64> {
-    let nodes = (0..cluster.shape().nodes as usize).filter_map(|at| cluster.node(at));
-    let latest_ms = nodes.map(|node| node.groups().wall_clock_ms()).max()?;
+    let nodes = actor::running(cluster);
+    let latest_ms = nodes.map(|(_, node)| node.groups().wall_clock_ms()).max()?;
     Some(latest_ms.saturating_sub(sim::clock::EPOCH_MS))
+}
+
+fn unsent(error: impl ToString) -> TransportError {
+    let why = error.to_string();
+    TransportError { sent: false, why }
+}
+
+fn sent(error: impl ToString) -> TransportError {
+    let why = error.to_string();
+    TransportError { sent: true, why }
 }
 
 fn describe(request: &Request<Bytes>) -> String {
@@ -500,16 +476,6 @@ struct RequestBody {
 }
 
 type Pause = Pin<Box<dyn Future<Output = ()> + Send>>;
-
-impl RequestBody {
-    fn whole(rest: Bytes) -> Self {
-        Self {
-            rest,
-            first: None,
-            has_length: true,
-        }
-    }
-}
 
 impl Body for RequestBody {
     type Data = Bytes;

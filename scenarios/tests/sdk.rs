@@ -7,9 +7,9 @@ mod every;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jepsen::history::{Append, Ending};
 use jepsen::record::Tag;
 use scenarios::directed::{DirectedTest, TestCluster};
+use scenarios::engine::EngineKind;
 use scenarios::exploratory::by_name;
 use scenarios::runner::run;
 use sim::cluster::ColdLevel;
@@ -20,12 +20,16 @@ const NAMES: [&str; 3] = ["tiering-sdk", "cluster-restore-sdk", "cluster-loss-un
 
 #[test]
 fn every_property_holds_in_a_few_seeds_of_each_scenario() {
-    every::holds(&NAMES, 3);
+    for name in NAMES {
+        for seed in 100..103 {
+            every::holds(EngineKind::Default, name, seed);
+        }
+    }
 }
 
 #[test]
 fn a_seed_gives_one_trace_in_two_processes() {
-    every::is_deterministic(&NAMES, &["1", "2"]);
+    every::is_deterministic(EngineKind::Default, &NAMES, &["1", "2"]);
 }
 
 #[test]
@@ -47,13 +51,7 @@ fn cluster(seed: u64) -> DirectedTest {
 /// Appends records of two kilobytes, one after the other.
 async fn write(t: &TestCluster, log: &Arc<str>, records: usize, stored: &mut Vec<Tag>) {
     for _ in 0..records {
-        let append = Append {
-            len: 2048,
-            ..t.record()
-        };
-        let ending = t.append(t.leader(), log, &append).await;
-        assert!(matches!(ending, Ending::Done(_)), "{ending:?}");
-        stored.extend(append.tag);
+        stored.push(t.stores_long(t.leader(), log, 2048).await);
     }
 }
 
@@ -61,10 +59,7 @@ async fn write(t: &TestCluster, log: &Arc<str>, records: usize, stored: &mut Vec
 async fn check_all(t: &TestCluster, log: &Arc<str>, stored: &[Tag]) {
     t.heal().await;
     t.object_store_in_order().await;
-    for node in 0..t.nodes() {
-        let seen = t.read(node, log).await;
-        assert_eq!(seen.as_deref(), Ok(stored), "on n{}", node + 1);
-    }
+    t.assert_all_read(log, stored).await;
 }
 
 /// A fault of single requests, and how it is injected.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, ExitCode};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use scenarios::coverage;
@@ -63,20 +63,27 @@ fn violation(name: &str, seed: u64, run: &Run) -> Option<String> {
     (!run.passes()).then(|| format!("{name} {seed}:\n{}", page::report(run)))
 }
 
-/// What fails in a scenario. Counts rare events.
-fn failures_of(name: &str, rare: &mut BTreeMap<String, u64>) -> Vec<String> {
-    let (mut failures, mut met) = (Vec::new(), BTreeSet::new());
+/// The result of a scenario's seeds.
+#[derive(Default)]
+struct Outcome {
+    failures: Vec<String>,
+    rare: BTreeMap<String, u64>,
+}
+
+fn run_seeds(name: &str) -> Outcome {
+    let (mut outcome, mut met) = (Outcome::default(), BTreeSet::new());
     for seed in FIRST_SEED..FIRST_SEED + COVERAGE_SEEDS {
         let run = run_seed(name, seed);
-        add(rare, &run.rare_events);
+        add(&mut outcome.rare, &run.rare_events);
         met.extend(coverage::observations(&run));
-        failures.extend(violation(name, seed, &run));
+        outcome.failures.extend(violation(name, seed, &run));
         if !SLOW_TESTS || coverage::missing(name, &met).is_empty() {
-            return failures;
+            return outcome;
         }
     }
-    failures.push(format!("{name}: in no seed: {:?}", coverage::missing(name, &met)));
-    failures
+    let missing = coverage::missing(name, &met);
+    outcome.failures.push(format!("{name}: in no seed: {missing:?}"));
+    outcome
 }
 
 fn the_second_seed_holds_in_two_processes(name: &str) -> Result<(), Failed> {
@@ -119,40 +126,19 @@ fn missed(mut rare: BTreeMap<String, u64>) -> Vec<String> {
     never.map(|(what, _)| what).collect()
 }
 
-/// The result of a scenario's seeds.
-#[derive(Clone, Default)]
-struct Outcome {
-    failures: Vec<String>,
-    rare: BTreeMap<String, u64>,
-}
-
-/// A scenario whose seeds run once, for its own test or for that of the rare events.
-struct Seeds {
-    name: &'static str,
-    outcome: Mutex<Option<Outcome>>,
-}
-
-impl Seeds {
-    fn outcome(&self) -> Outcome {
-        let mut outcome = self.outcome.lock().expect("its seeds did not panic");
-        let run_seeds = || {
-            let mut rare = BTreeMap::new();
-            let failures = failures_of(self.name, &mut rare);
-            Outcome { failures, rare }
-        };
-        outcome.get_or_insert_with(run_seeds).clone()
-    }
-}
+/// The seeds of a scenario run once, for its own test or for that of the rare events.
+#[expect(clippy::disallowed_types, reason = "the tests share it, and no simulation does")]
+type Seeds = std::sync::LazyLock<Outcome, Box<dyn FnOnce() -> Outcome + Send>>;
 
 fn every_property_holds(seeds: &Seeds) -> Result<(), Failed> {
-    let failures = seeds.outcome().failures;
+    let failures = &seeds.failures;
     failures.is_empty().then_some(()).ok_or(failures.join("\n").into())
 }
 
 fn every_rare_event_happens(scenarios: &[Arc<Seeds>]) -> Result<(), Failed> {
     let mut rare = BTreeMap::new();
     for seeds in scenarios {
-        add(&mut rare, &seeds.outcome().rare);
+        add(&mut rare, &seeds.rare);
     }
     let missed = missed(rare);
     let failure = format!("never happened: {missed:?}; find a seed with `cargo sim sweep` for `SEEN` here");
@@ -163,10 +149,7 @@ fn main() -> ExitCode {
     let mut scenarios = Vec::new();
     let mut trials = Vec::new();
     for entry in ALL {
-        let seeds = Arc::new(Seeds {
-            name: entry.name,
-            outcome: Mutex::default(),
-        });
+        let seeds = Arc::new(Seeds::new(Box::new(move || run_seeds(entry.name))));
         scenarios.push(seeds.clone());
         trials.push(Trial::test(entry.name, move || every_property_holds(&seeds)));
     }

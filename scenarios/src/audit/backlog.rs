@@ -36,7 +36,7 @@ pub(super) struct Backlog {
 }
 
 fn replicas(cluster: &Cluster, group: GroupId) -> impl Iterator<Item = Node> {
-    let nodes = (0..cluster.shape().nodes as usize).filter_map(|at| cluster.node(at));
+    let nodes = crate::actor::running(cluster).map(|(_, node)| node);
     nodes.filter(move |node| group.0 < node.groups().count() && node.groups().is_local(group))
 }
 
@@ -52,10 +52,8 @@ impl Backlog {
 
     pub(super) fn check(&mut self, auditor: &Auditor) {
         let (cluster, now_ns) = (&auditor.cluster, auditor.transport.now_ns());
-        let is_stale = cluster
-            .rollbacks()
-            .last()
-            .is_some_and(|it| it.at_ns >= self.entries.0.min(self.bytes.0));
+        let since_ns = self.entries.0.min(self.bytes.0);
+        let is_stale = cluster.rollbacks().last().is_some_and(|it| it.at_ns >= since_ns);
         if !cluster.has_backup() || cluster.is_restoring() || is_stale {
             // A rollback may lose the entries and bytes that were due.
             (self.entries, self.bytes) = ((now_ns, BTreeMap::new()), (now_ns, Vec::new()));
@@ -64,12 +62,8 @@ impl Backlog {
         let cold = &cluster.shape().config.cold;
         let report_if_late = |property, since_ns: u64, limit: Duration, what: String| {
             if now_ns - since_ns > nanos(limit) {
-                auditor.report(
-                    property,
-                    format!("after {limit:?} without faults, {what}"),
-                    limit,
-                    Excuse::UnlessDue(INTACT),
-                );
+                let because = format!("after {limit:?} without faults, {what}");
+                auditor.report(property, because, limit, Excuse::UnlessDue(INTACT));
             }
         };
         let limit = cold.record_every * BACKUP_ROUNDS + UPLOADS_WITHIN;
@@ -127,12 +121,8 @@ impl Backlog {
 impl LastByte {
     fn of(cluster: &Cluster, stream: &StreamName) -> Option<Self> {
         let group = group_of(stream, cluster.shape().groups);
-        let row = replicas(cluster, group)
-            .next()?
-            .groups()
-            .view(group)
-            .row(stream)
-            .ok()??;
+        let node = replicas(cluster, group).next()?;
+        let row = node.groups().view(group).row(stream).ok()??;
         Some(Self {
             group,
             incarnation: row.incarnation,
@@ -142,14 +132,16 @@ impl LastByte {
 
     /// Asks the replica that [`LastByte::of`] has asked: another one may have a longer stream.
     fn is_start_tiered(&self, cluster: &Cluster) -> bool {
-        let view = replicas(cluster, self.group)
-            .next()
-            .map(|node| node.groups().view(self.group));
-        view.is_some_and(|view| view.is_cold(self.incarnation, Offset(0)).unwrap_or(false))
+        let first = replicas(cluster, self.group).next();
+        first.is_some_and(|node| self.is_cold(&node, Offset(0)))
     }
 
     fn is_tiered(&self, cluster: &Cluster) -> bool {
-        let mut views = replicas(cluster, self.group).map(|node| node.groups().view(self.group));
-        views.any(|view| view.is_cold(self.incarnation, self.offset).unwrap_or(false))
+        replicas(cluster, self.group).any(|node| self.is_cold(&node, self.offset))
+    }
+
+    fn is_cold(&self, node: &Node, offset: Offset) -> bool {
+        let view = node.groups().view(self.group);
+        view.is_cold(self.incarnation, offset).unwrap_or(false)
     }
 }

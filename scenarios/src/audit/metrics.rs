@@ -25,10 +25,8 @@ fn parse(page: &str) -> Result<Samples, &str> {
     let mut samples = Samples::new();
     for line in page.lines().filter(|line| !line.starts_with('#')) {
         let (series, value) = line.rsplit_once(' ').ok_or(line)?;
-        if samples
-            .insert(series.to_owned(), value.parse().map_err(|_| line)?)
-            .is_some()
-        {
+        let value = value.parse().map_err(|_| line)?;
+        if samples.insert(series.to_owned(), value).is_some() {
             return Err(line);
         }
     }
@@ -38,22 +36,19 @@ fn parse(page: &str) -> Result<Samples, &str> {
 /// What a node must report of its replicas, by series. None of these values decreases within a local epoch of its group.
 fn positions(node: &Node) -> BTreeMap<String, (Option<LocalEpoch>, f64)> {
     let count = |entry: Option<EntryId>| entry.map_or(0, |entry| entry.index + 1);
-    let replicas = node.groups().status().into_iter().filter(|status| status.is_local);
-    let samples = replicas.flat_map(|status| {
-        [
+    let mut positions = BTreeMap::new();
+    for status in node.groups().status().into_iter().filter(|status| status.is_local) {
+        for (name, value) in [
             ("term", status.term),
             ("applied_entries", count(status.applied)),
             ("flushed_entries", count(status.flushed)),
             ("snapshots_installed_total", status.snapshots),
-        ]
-        .map(|(name, value)| {
-            (
-                format!("holdfast_raft_{name}{{group=\"{}\"}}", status.group),
-                (node.groups().local_epoch(status.group), value as f64),
-            )
-        })
-    });
-    samples.collect()
+        ] {
+            let series = format!("holdfast_raft_{name}{{group=\"{}\"}}", status.group);
+            positions.insert(series, (node.groups().local_epoch(status.group), value as f64));
+        }
+    }
+    positions
 }
 
 impl Scrapes {
@@ -64,9 +59,9 @@ impl Scrapes {
         let after = positions(&cluster.node(at).filter(|_| cluster.incarnation(id) == incarnation)?);
         let report =
             |property, what: String| auditor.report(property, format!("n{id}: {what}"), Duration::ZERO, Excuse::Never);
-        let samples = parse(&reply.text)
-            .map_err(|line| report(METRICS_ACCURACY, format!("invalid line `{line}`")))
-            .ok()?;
+        let inaccurate = |what| report(METRICS_ACCURACY, what);
+        let invalid = |line| inaccurate(format!("invalid line `{line}`"));
+        let samples = parse(&reply.text).map_err(invalid).ok()?;
 
         for (series, (epoch, least)) in &before {
             let value = samples.get(series);
@@ -78,23 +73,15 @@ impl Scrapes {
                 Some(_) => (true, 0.0..=f64::INFINITY),
             };
             if value.map_or(!is_optional, |value| !range.contains(value)) {
-                report(
-                    METRICS_ACCURACY,
-                    format!("{series} is {value:?}, but was within {range:?}"),
-                );
+                inaccurate(format!("{series} is {value:?}, but was within {range:?}"));
             }
         }
         let earlier = self.0.get(&id).filter(|(earlier, _)| *earlier == incarnation);
         for (series, earlier) in earlier.iter().flat_map(|(_, samples)| samples) {
             let name = series.split('{').next().unwrap_or_default();
-            let is_counter = ["_total", "_count", "_bucket"]
-                .iter()
-                .any(|suffix| name.ends_with(suffix));
+            let is_counter = matches!(name.rsplit_once('_'), Some((_, "total" | "count" | "bucket")));
             if let Some(value) = samples.get(series).filter(|value| is_counter && *value < earlier) {
-                report(
-                    METRICS_ACCURACY,
-                    format!("{series} has decreased from {earlier} to {value}"),
-                );
+                inaccurate(format!("{series} has decreased from {earlier} to {value}"));
             }
         }
         let config = &cluster.shape().config;
@@ -107,10 +94,8 @@ impl Scrapes {
         ] {
             let value = samples.get(series);
             if value.is_none_or(|value| *value > limit as f64) {
-                report(
-                    LIMITS_RESPECTED,
-                    format!("{series} is {value:?}, but its limit is {limit}"),
-                );
+                let what = format!("{series} is {value:?}, but its limit is {limit}");
+                report(LIMITS_RESPECTED, what);
             }
         }
         self.0.insert(id, (incarnation, samples));

@@ -11,13 +11,10 @@ mod backlog;
 mod metrics;
 mod probes;
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
-use http::Request;
 use jepsen::transport::Transport;
 use rand::RngExt;
 use sim::actor::{Actor, Violation};
@@ -26,6 +23,7 @@ use sim::cluster::{Cluster, access::WATCHER};
 use self::backlog::Backlog;
 use self::metrics::Scrapes;
 use self::probes::NOTICES_WITHIN;
+use crate::actor::request;
 use crate::execution::{Context, Feature};
 use crate::finding::{Excuse, Finding, nanos};
 use crate::liveness::Needs;
@@ -58,8 +56,8 @@ struct Auditor {
 struct Reply {
     is_ok: bool,
     text: String,
-    /// From the request to the response, in nanoseconds.
-    period: Range<u64>,
+    /// From the request to the response.
+    took: Duration,
 }
 
 #[async_trait(?Send)]
@@ -76,13 +74,12 @@ impl Actor for Auditor {
             let nodes = self.cluster.deployed();
             let id = nodes[rng.random_range(0..nodes.len())];
             let has_settled = self.transport.now_ns() >= settled_ns;
-            match rng.random_range(0..if has_settled { 6 } else { 2 }) {
+            match rng.random_range(0_usize..if has_settled { 6 } else { 2 }) {
                 0 | 1 => scrapes.check(self, id).await,
                 2 => self.check_status(id).await,
-                route => {
-                    self.check_readiness(id, ["serving", "cluster", "local"][route - 3])
-                        .await
-                }
+                3 => self.check_readiness(id, "serving").await,
+                4 => self.check_readiness(id, "cluster").await,
+                _ => self.check_readiness(id, "local").await,
             };
             self.cluster.sleep(PAUSE).await;
         }
@@ -93,14 +90,14 @@ impl Actor for Auditor {
 impl Auditor {
     /// `None` if there is no response; other checks judge that.
     async fn get(&self, id: u32, path: &str) -> Option<Reply> {
-        let request = Request::get(path).header("Authorization", format!("Bearer {WATCHER}"));
-        let request = request.body(Bytes::new()).expect("a valid request");
+        let bearer = format!("Bearer {WATCHER}");
+        let request = request(&format!("GET {path}"), &[("Authorization", &bearer)], "");
         let began_ns = self.transport.now_ns();
         let response = self.transport.call(id as usize - 1, request, TIMEOUT).await.ok()?;
         Some(Reply {
             is_ok: response.status().is_success(),
             text: String::from_utf8_lossy(response.body()).into_owned(),
-            period: began_ns..self.transport.now_ns(),
+            took: Duration::from_nanos(self.transport.now_ns() - began_ns),
         })
     }
 

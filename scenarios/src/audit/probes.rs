@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Auditor, INTACT, Reply};
+use super::{Auditor, INTACT};
 use crate::finding::Excuse;
 use crate::liveness::Needs;
 
@@ -17,10 +17,6 @@ pub(super) const NOTICES_WITHIN: Duration = Duration::from_secs(3);
 /// How long the status may report a disk that has recovered, or a node that has stopped asking to join.
 const REPORTS_FOR: Duration = Duration::from_secs(10);
 
-fn lasted(reply: &Reply) -> Duration {
-    Duration::from_nanos(reply.period.end - reply.period.start)
-}
-
 impl Auditor {
     pub(super) async fn check_readiness(&self, id: u32, route: &str) -> Option<()> {
         let reply = self.get(id, &format!("/readyz/{route}")).await?;
@@ -30,7 +26,7 @@ impl Auditor {
                 "cluster" => Needs::node(id).without_elections(),
                 _ => Needs::node(id),
             });
-            self.report(READINESS_ACCURACY, because, lasted(&reply) + NOTICES_WITHIN, excuse);
+            self.report(READINESS_ACCURACY, because, reply.took + NOTICES_WITHIN, excuse);
         }
         Some(())
     }
@@ -38,22 +34,15 @@ impl Auditor {
     pub(super) async fn check_status(&self, id: u32) -> Option<()> {
         let cluster = &self.cluster;
         let was_changing = cluster.unfinished_operation().is_some();
-        let down: Vec<_> = cluster
-            .down()
-            .iter()
-            .map(|(id, _)| (*id, cluster.incarnation(*id)))
-            .collect();
+        let down = Vec::from_iter(cluster.down().iter().map(|(id, _)| (*id, cluster.incarnation(*id))));
         let reply = self.get(id, "/cluster/nodes").await.filter(|reply| reply.is_ok)?;
         let status: Value = serde_json::from_str(&reply.text).unwrap_or_default();
         let problems = &status["problems"];
+        let report =
+            |because, before, excuse| self.report(HEALTH_STATUS_ACCURACY, because, reply.took + before, excuse);
         if status["writes_available"] != true {
             let because = format!("n{id} reports an outage without a fault: {problems}");
-            self.report(
-                HEALTH_STATUS_ACCURACY,
-                because,
-                lasted(&reply) + NOTICES_WITHIN,
-                Excuse::UnlessDue(INTACT),
-            );
+            report(because, NOTICES_WITHIN, Excuse::UnlessDue(INTACT));
         }
         if was_changing || cluster.unfinished_operation().is_some() {
             return None;
@@ -64,15 +53,10 @@ impl Auditor {
         };
         if status["healthy"] != true {
             let because = format!("n{id} reports problems without a fault: {problems}");
-            self.report(
-                HEALTH_STATUS_ACCURACY,
-                because,
-                lasted(&reply) + REPORTS_FOR,
-                Excuse::UnlessDue(INTACT.without_operations()),
-            );
+            report(because, REPORTS_FOR, Excuse::UnlessDue(INTACT.without_operations()));
         } else if let Some((down, _)) = down.iter().find(has_stayed_down) {
             let because = format!("n{id} reports a healthy cluster while n{down} is down");
-            self.report(HEALTH_STATUS_ACCURACY, because, lasted(&reply), Excuse::Never);
+            report(because, Duration::ZERO, Excuse::Never);
         }
         Some(())
     }

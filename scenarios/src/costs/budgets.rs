@@ -273,11 +273,8 @@ impl Kind {
         let quorum_rounds = self.entries + self.barriers * u64::from(!route.has_lease);
         let calls = forwards * (self.entries + self.barriers) + u64::from(route.is_remote) * self.queries;
         // Each call and each round is a request and a response.
-        let commits = if self.withholds_commit && !route.has_readers {
-            0
-        } else {
-            self.entries
-        };
+        let is_announced = !self.withholds_commit || route.has_readers;
+        let commits = self.entries * u64::from(is_announced);
         // Each line of a batch is sent when its result is known.
         let items = self.items.len() as u64;
         let messages = 2 * (1 + calls + followers * (quorum_rounds + commits)) + items;
@@ -293,12 +290,7 @@ impl Kind {
                 syncs,
                 written_bytes: route.replicas * body + syncs * RECORD_BYTES,
                 read_bytes: 0,
-                index_reads: self.index_reads
-                    + if self.withholds_commit {
-                        0
-                    } else {
-                        syncs * ENTRY_INDEX_READS
-                    },
+                index_reads: self.index_reads + u64::from(!self.withholds_commit) * syncs * ENTRY_INDEX_READS,
                 steps: REQUEST_STEPS * (1 + self.entries) + messages * MESSAGE_STEPS + syncs * ENTRY_STEPS,
             },
         }

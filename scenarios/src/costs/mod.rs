@@ -103,25 +103,28 @@ fn has_succeeded(response: &Response<Bytes>) -> bool {
     response.status().is_success() && items.all(|(_, item)| item.status().is_success())
 }
 
-/// The parts of a budget that no attempt has met.
-struct Excess(Vec<(usize, u64)>);
-
-impl Excess {
-    fn new() -> Self {
-        Self((0..PARTS).map(|part| (part, u64::MAX)).collect())
-    }
-
-    /// Takes an attempt, and describes what is still exceeded.
-    fn after(&mut self, cost: Cost, budget: Cost) -> Option<String> {
+/// Makes attempts, each of which returns its cost, its budget and its circumstances, until every part of the budget
+/// was met in some attempt.
+async fn check_budget(
+    what: &str,
+    attempts: u32,
+    mut attempt: impl AsyncFnMut() -> Result<(Cost, Cost, String), Violation>,
+) -> Result<(), Violation> {
+    let (mut unmet, mut excess) = (Vec::from_iter((0..PARTS).map(|part| (part, u64::MAX))), String::new());
+    for _ in 0..attempts {
+        let (cost, budget, circumstances) = attempt().await?;
         let (cost, budget) = (cost.parts(), budget.parts());
-        self.0.retain_mut(|(part, least)| {
+        unmet.retain_mut(|(part, least)| {
             *least = cost[*part].0.min(*least);
             cost[*part].0 > budget[*part].0
         });
-        let (part, least) = self.0.first()?;
+        let Some((part, least)) = unmet.first() else {
+            return Ok(());
+        };
         let (limit, unit) = budget[*part];
-        Some(format!("at least {least} {unit}, but the budget is {limit}"))
+        excess = format!("{what} takes at least {least} {unit}, but the budget is {limit}{circumstances}");
     }
+    Err(Violation::new(REQUEST_COST, excess))
 }
 
 impl Meter<'_> {
@@ -182,43 +185,26 @@ impl Meter<'_> {
         let shape = self.cluster.shape();
         let time = shape.config.raft.heartbeat * IDLE_HEARTBEATS;
         let budget = idle_budget(shape.nodes.into(), shape.groups.into(), IDLE_HEARTBEATS.into(), time);
-        let (mut excess, mut exceeded) = (Excess::new(), String::new());
-        for _ in 0..2 * ATTEMPTS {
+        let attempt = async || {
             let cost = self.cost_of(self.cluster.sleep(time).map(Ok)).await?;
-            match excess.after(cost, budget) {
-                Some(what) => exceeded = what,
-                None => return Ok(()),
-            }
-        }
-        Err(Violation::new(
-            REQUEST_COST,
-            format!("in {time:?}, an idle cluster takes {exceeded}"),
-        ))
+            Ok((cost, budget, String::new()))
+        };
+        check_budget(&format!("in {time:?}, an idle cluster"), 2 * ATTEMPTS, attempt).await
     }
 
     async fn measure(&mut self, kind: &Kind, id: u32) -> Result<(), Violation> {
-        let (mut excess, mut exceeded) = (Excess::new(), String::new());
-        for _ in 0..ATTEMPTS {
+        let (line, headers, body) = (kind.line, kind.headers, kind.body);
+        let what = format!("`{line}` on n{id}, with {headers:?} and {body} bytes,");
+        let attempt = async || {
             self.count += 1;
             // This also opens the connection.
             self.send(id, kind.after.unwrap_or("GET /healthz"), &[], 0).await?;
             self.cluster.sleep(PAUSE).await;
             let route = self.route(kind, id);
-            let cost = self
-                .cost_of(self.send_body(id, kind.line, kind.headers, body_of(kind)))
-                .await?;
-            match excess.after(cost, kind.budget(route)) {
-                Some(what) => exceeded = format!("{what}; {route:?}"),
-                None => return Ok(()),
-            }
-        }
-        let Kind {
-            line, headers, body, ..
-        } = kind;
-        Err(Violation::new(
-            REQUEST_COST,
-            format!("`{line}` on n{id}, with {headers:?} and {body} bytes, takes {exceeded}"),
-        ))
+            let cost = self.cost_of(self.send_body(id, line, headers, body_of(kind))).await?;
+            Ok((cost, kind.budget(route), format!("; {route:?}")))
+        };
+        check_budget(&what, ATTEMPTS, attempt).await
     }
 
     fn route(&self, kind: &Kind, id: u32) -> Route {

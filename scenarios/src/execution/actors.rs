@@ -12,6 +12,7 @@ use sim::cluster::Cluster;
 
 use super::{DEADLINE, Execution, SETTLES_WITHIN, STOPS_WITHIN, Task, lock};
 use crate::actor::Actor;
+use crate::counts::Coverage;
 use crate::transport::SimTransport;
 
 /// When an actor begins.
@@ -59,17 +60,6 @@ impl Feature {
             rare_events: &[],
         }
     }
-}
-
-/// The counts of actors that are part of the coverage of a run.
-#[derive(Default)]
-pub(crate) struct Checked {
-    pub(crate) rejected_resumptions: u64,
-    pub(crate) pages: u64,
-    pub(crate) timed_records: u64,
-    pub(crate) followed_records: u64,
-    pub(crate) completed_wakes: u64,
-    pub(crate) webhooks: u64,
 }
 
 /// What an actor knows of its run.
@@ -120,7 +110,7 @@ impl Context {
     }
 
     /// Adds to the coverage of the run.
-    pub(crate) fn cover(&self, add: impl FnOnce(&mut Checked)) {
+    pub(crate) fn cover(&self, add: impl FnOnce(&mut Coverage)) {
         add(&mut lock(&self.execution.record).coverage);
     }
 

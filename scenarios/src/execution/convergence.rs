@@ -91,10 +91,8 @@ impl Execution {
                 _ => look += 1,
             }
         }
-        self.fail(
-            property,
-            format!("after {CONVERGES_WITHIN:?}: {}", pending.unwrap_or_default()),
-        )
+        let pending = pending.unwrap_or_default();
+        self.fail(property, format!("after {CONVERGES_WITHIN:?}: {pending}"))
     }
 
     /// Waits until the replicas are where they belong; whether they were in time.
@@ -102,10 +100,8 @@ impl Execution {
         let began_ns = self.control.now_ns();
         while let Some(problem) = self.cluster.placement_problem().await {
             if Duration::from_nanos(self.control.now_ns() - began_ns) > OPERATIONS_WITHIN {
-                return self.fail(
-                    "placement-is-reached",
-                    format!("after {OPERATIONS_WITHIN:?}: {problem}"),
-                );
+                let because = format!("after {OPERATIONS_WITHIN:?}: {problem}");
+                return self.fail("placement-is-reached", because);
             }
             self.cluster.sleep(LOOK * 5).await;
         }
@@ -168,14 +164,10 @@ impl Execution {
         let cluster = &self.cluster;
         // Age is measured by the time of a group, which does not go back with its leader's clock.
         let ages = cluster.has_right_clocks() && cluster.shape().config.cold.hot_age < DUTY_TIMEOUT / 4;
-        let repairs = !cluster.exempts_repair().await;
+        let (repairs, tiers) = (!cluster.exempts_repair().await, cluster.has_backup() && ages);
         let duties: [(_, Pending, _); 3] = [
             ("self-repair", Cluster::unreplaced_voter, repairs),
-            (
-                "tiering-thresholds",
-                Cluster::untiered_chunk,
-                cluster.has_backup() && ages,
-            ),
+            ("tiering-thresholds", Cluster::untiered_chunk, tiers),
             (compaction_thresholds::NAME, Cluster::uncompacted_segment, true),
         ];
         for (property, pending, is_due) in duties {
@@ -221,11 +213,8 @@ impl Execution {
 
     /// Nothing may be read or written without the right to it.
     pub(super) fn check_rights(&self) {
-        let granted = lock(&self.record)
-            .transports
-            .iter()
-            .find_map(|transport| transport.granted());
-        if let Some(request) = granted {
+        let transports = lock(&self.record).transports.clone();
+        if let Some(request) = transports.iter().find_map(|transport| transport.granted()) {
             self.fail("no-unauthorized-access", request);
         }
     }
@@ -234,10 +223,8 @@ impl Execution {
     /// no client shows it.
     pub(super) fn check_exits(&self) {
         if let Some(id) = self.cluster.gave_up() {
-            self.fail(
-                "no-unexpected-exit",
-                format!("n{id} exited or failed to start, although its disk had not failed"),
-            );
+            let because = format!("n{id} exited or failed to start, although its disk had not failed");
+            self.fail("no-unexpected-exit", because);
         }
     }
 }

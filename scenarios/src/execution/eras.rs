@@ -55,10 +55,8 @@ impl Execution {
             };
             let client = Client::new(id, self.register(transport), self.recorder(), DEADLINE);
             let rng = Box::new(self.control.rng().stream(&format!("client-{id}")));
-            let (hosts, run) = (
-                self.cluster.clients(),
-                async move { workload.run(client, state, rng).await },
-            );
+            let hosts = self.cluster.clients();
+            let run = async move { workload.run(client, state, rng).await };
             let task = self.control.spawn_on(hosts[id as usize % hosts.len()], "client", run);
             lock(&self.record).clients.push(task);
         }
@@ -69,11 +67,8 @@ impl Execution {
     /// reveal less.
     pub(super) fn thin_out_clients(&self) {
         let (record, mut rng) = (lock(&self.record), self.cluster.random_stream("recovery"));
-        let further = record
-            .states
-            .iter()
-            .filter(|state| !state.is_stopped())
-            .skip(CLIENTS_MIN);
+        let running = record.states.iter().filter(|state| !state.is_stopped());
+        let further = running.skip(CLIENTS_MIN);
         further.filter(|_| rng.random_bool(0.5)).for_each(RunState::stop);
     }
 

@@ -30,11 +30,7 @@ impl Execution {
         let groups = (0..self.cluster.shape().groups).map(|group| (group, 0)).collect();
         let unsaved = |cluster: &Cluster| cluster.backup_gap(&groups);
         // An operator would go on with the members of the lost cluster, and a group without a backup cannot be restored.
-        let is_ready = self
-            .cluster
-            .unfinished_operation()
-            .or_else(|| unsaved(&self.cluster))
-            .is_none();
+        let is_ready = self.cluster.unfinished_operation().is_none() && unsaved(&self.cluster).is_none();
         if (loss == Loss::WrongTime || !is_ready) && self.heal().await.is_none()
             || !self
                 .completes("backup-completeness", unsaved, CONVERGES_WITHIN * 3, LOOK)
@@ -67,10 +63,8 @@ impl Execution {
     async fn damage_majority(&self, manager: &mut Client) -> bool {
         let cluster = &self.cluster;
         cluster.allow_majority_damage();
-        let (rng, nodes) = (
-            &mut self.control.rng().stream("beyond repair"),
-            cluster.storage_members(),
-        );
+        let rng = &mut self.control.rng().stream("beyond repair");
+        let nodes = cluster.storage_members();
         let faults = damage(rng, &nodes);
         let keeps_disk = |id: &u32| !faults.contains(&Fault::LoseDisk(Target::node(*id)));
         let with_data: Vec<u32> = nodes.iter().copied().filter(keeps_disk).collect();
@@ -93,11 +87,8 @@ impl Execution {
         down.retain(|(id, _)| nodes.contains(id));
         lock(&self.record).stayed_down = down.len() as u64;
         let silent: Vec<u32> = down.into_iter().filter(|(_, told)| !told).map(|(id, _)| id).collect();
-        silent.is_empty()
-            || self.fail(
-                "data-loss-reported",
-                format!("the nodes {silent:?} are down without having reported an error"),
-            )
+        let because = format!("the nodes {silent:?} are down without having reported an error");
+        silent.is_empty() || self.fail("data-loss-reported", because)
     }
 
     /// A running cluster must not be restored. Then all nodes are lost, and everything must be restored; whether it was.
@@ -125,10 +116,8 @@ impl Execution {
             && let [Ok(one), Ok(other)] = cluster.restore_twice_at_once().await
             && one == other
         {
-            return self.fail(
-                ONE_OWNER,
-                format!("two concurrent restores both obtained generation {one}"),
-            );
+            let because = format!("two concurrent restores both obtained generation {one}");
+            return self.fail(ONE_OWNER, because);
         }
         if let Err(because) = cluster.prepare_restore_to(at_ms).await {
             return self.fail("restore-completion", format!("the restore failed: {because}"));

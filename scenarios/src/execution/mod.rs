@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{self, Either};
@@ -18,7 +18,9 @@ use sim::environment::EngineHandle;
 use sim::fault::{Fault, Target};
 
 use crate::actor::Actor;
+use crate::counts::Coverage;
 use crate::liveness::{Timing, Transitions};
+use crate::lock;
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
 use crate::scenario::Loss;
@@ -75,7 +77,7 @@ pub(crate) struct Record {
     /// The transfers of snapshots up to then.
     transfers: Transfers,
     /// How much the actors have checked.
-    pub(crate) coverage: actors::Checked,
+    pub(crate) coverage: Coverage,
     pub(crate) rare_events: BTreeMap<&'static str, u64>,
     /// What the checkers of the actors' own histories have found.
     pub(crate) results: Vec<CheckResult>,
@@ -101,10 +103,6 @@ impl Record {
 type Task = (JoinHandle<()>, Duration);
 
 pub(crate) type SharedRecord = Arc<Mutex<Record>>;
-
-pub(crate) fn lock(record: &SharedRecord) -> MutexGuard<'_, Record> {
-    record.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// What the parts of a run share.
 #[derive(Clone)]
@@ -203,13 +201,9 @@ impl Execution {
     /// A transport with the variations of the scenario.
     fn varied_transport(&self) -> SimTransport {
         let record = lock(&self.record);
-        self.plain_transport()
-            .varied(
-                record.transports.len(),
-                self.has(Actor::RequestForms),
-                self.cues.clone(),
-            )
-            .batching(record.batches.clone())
+        let (number, varies) = (record.transports.len(), self.has(Actor::RequestForms));
+        let transport = self.plain_transport();
+        transport.varied(number, varies, self.cues.clone(), record.batches.clone())
     }
 
     /// The transport of a client that checks its own responses.

@@ -7,7 +7,6 @@ use net::rng::RngStream;
 use rand::Rng;
 
 use super::SCENARIO;
-use super::features::millis;
 use crate::corpus::{Failure, TimedFault};
 use crate::parameters::Parameters;
 
@@ -26,10 +25,7 @@ pub(super) fn draw(rng: &mut RngStream) -> Failure {
         scenario.fault_phase += PROCEDURES;
     }
     let parameters = Some(Parameters::of(&scenario));
-    let faults = scenario.planned_faults(seed).into_iter().map(|(at, fault)| TimedFault {
-        at_ms: millis(at),
-        fault,
-    });
+    let faults = scenario.planned_faults(seed).into_iter().map(TimedFault::from);
     Failure {
         scenario: SCENARIO.into(),
         seed,
@@ -73,11 +69,8 @@ impl OptionPairs {
             *self.numbers.entry(option).or_insert(next)
         };
         let options: Vec<usize> = options(run).into_iter().map(number).collect();
-        let with_later = |(at, one): (usize, &usize)| {
-            let one = *one;
-            options[at..].iter().map(move |other| (one, *other))
-        };
-        options.iter().enumerate().flat_map(with_later).collect()
+        let with_later = |at: usize| std::iter::repeat(options[at]).zip(options[at..].iter().copied());
+        (0..options.len()).flat_map(with_later).collect()
     }
 }
 
@@ -95,18 +88,10 @@ fn options(run: &Failure) -> BTreeSet<String> {
     let settings = parameters.settings.keys().filter(|key| !key.starts_with("cold."));
     options.extend(settings.cloned());
     let simulation = parameters.simulation.clone().unwrap_or_default();
-    let switches = [
-        ("several nodes", parameters.nodes > 1),
-        ("tiering", parameters.tiering),
-        ("suspensions", simulation.suspend > 0.0),
-        ("coarse timers", simulation.tick_us > 0),
-    ];
-    options.extend(
-        switches
-            .iter()
-            .filter(|(_, is_on)| *is_on)
-            .map(|(name, _)| (*name).to_owned()),
-    );
+    options.extend((parameters.nodes > 1).then(|| "several nodes".into()));
+    options.extend(parameters.tiering.then(|| "tiering".into()));
+    options.extend((simulation.suspend > 0.0).then(|| "suspensions".into()));
+    options.extend((simulation.tick_us > 0).then(|| "coarse timers".into()));
     options
 }
 

@@ -116,7 +116,7 @@ impl Reached {
     }
 }
 
-pub(super) fn millis(time: Duration) -> u64 {
+fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -148,12 +148,10 @@ fn name_of(call: &Event) -> String {
 /// The role of the node that a fault hit.
 fn role(run: &Run, at: Duration, fault: &Fault) -> Role {
     let mut fault = fault.clone();
-    let nodes: Vec<u32> = fault
-        .targets_mut()
-        .first()
-        .map_or_else(Vec::new, |target| target.ids().to_vec());
-    let [node] = nodes[..] else { return Role::Other };
-    let at_ns = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX);
+    let Some(&[node]) = fault.targets_mut().first().map(|target| target.ids()) else {
+        return Role::Other;
+    };
+    let at_ns = crate::finding::nanos(at);
     let leads = run.spans.iter().any(|span| {
         span.node == node && matches!(span.what, SpanKind::Leads { .. }) && (span.from_ns..=span.to_ns).contains(&at_ns)
     });

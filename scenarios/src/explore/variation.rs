@@ -59,13 +59,10 @@ pub(super) fn vary(run: &Failure, other: &Failure, rng: &mut RngStream) -> Failu
 
 /// Adds a fault with its repair.
 fn add(run: &mut Failure, timed: TimedFault, rng: &mut RngStream) {
-    let healed_ms = timed.at_ms + log_uniform(rng, 50, 5000);
-    let repairs = timed.fault.healed_by().to_vec().into_iter();
+    let at_ms = timed.at_ms + log_uniform(rng, 50, 5000);
+    let repairs = timed.fault.healed_by().iter().cloned();
     run.faults.push(timed);
-    run.faults.extend(repairs.map(|fault| TimedFault {
-        at_ms: healed_ms,
-        fault,
-    }));
+    run.faults.extend(repairs.map(|fault| TimedFault { at_ms, fault }));
 }
 
 fn change(run: &mut Failure, other: &Failure, rng: &mut RngStream) {
@@ -102,9 +99,6 @@ fn change(run: &mut Failure, other: &Failure, rng: &mut RngStream) {
 /// Whether a fault may be added to any run of so many nodes. Damage can only be told from a torn write where clients write short records.
 fn fits(fault: &Fault, nodes: u32) -> bool {
     let mut copy = fault.clone();
-    let has_its_nodes = copy
-        .targets_mut()
-        .iter()
-        .all(|target| target.ids().iter().all(|id| *id <= nodes));
+    let has_its_nodes = copy.targets_mut().iter().flat_map(|it| it.ids()).all(|id| *id <= nodes);
     has_its_nodes && !fault.damages() && !fault.is_procedure() && !OF_OPERATORS.contains(&fault.kind().as_str())
 }

@@ -33,35 +33,19 @@ impl Client {
     pub(super) async fn race_attempts(&mut self) -> CheckResult {
         let (stream, epoch) = (&format!("attempts/{}", self.observations().next_number()), self.epoch());
         let ids = 0..self.rng.random_range(2..=3);
-        let attempts: Vec<_> = ids
-            .map(|id| Attempt {
-                id,
-                rank: self.rng.random_range(1..=3),
-            })
-            .collect();
-        let mut parts: Vec<_> = attempts.iter().copied().map(Part::Attempt).collect();
-        parts.extend(
-            [Part::Stop, Part::Fork]
-                .into_iter()
-                .filter(|_| self.rng.random_bool(0.4)),
-        );
-        let mut running = Vec::new();
-        for (number, part) in parts.into_iter().enumerate() {
-            let client = self.companion(&format!("{stream}: {number}"));
-            running.push(
-                Participant {
-                    client,
-                    stream,
-                    facts: Vec::new(),
-                }
-                .play(part),
-            );
-        }
+        let ranks = ids.map(|id| (id, self.rng.random_range(1..=3)));
+        let attempts = Vec::from_iter(ranks.map(|(id, rank)| Attempt { id, rank }));
+        let users = [Part::Stop, Part::Fork]
+            .into_iter()
+            .filter(|_| self.rng.random_bool(0.4));
+        let parts = Vec::from_iter(attempts.iter().copied().map(Part::Attempt).chain(users));
+        let running = parts.into_iter().enumerate().map(|(number, part)| {
+            let (client, facts) = (self.companion(&format!("{stream}: {number}")), Vec::new());
+            Participant { client, stream, facts }.play(part)
+        });
         let (facts, mut results): (Vec<_>, Vec<_>) = join_all(running).await.into_iter().unzip();
         results.push(self.check_answer(stream, &attempts, &facts.concat()).await);
-        if self.epoch() != epoch {
-            return Err(CheckError::Interrupted("the cluster was rolled back".to_owned()));
-        }
+        self.stay_in(epoch)?;
         // An interruption of one participant must not hide a violation.
         results.sort_by_key(|result| !matches!(result, Err(CheckError::Violation(_))));
         results.into_iter().collect()
@@ -82,7 +66,7 @@ impl Client {
             |(token, fact): &(String, Fact)| fact.is_final() && read.header("Stream-Incarnation") != Some(token);
         match (is_of_one || read.status == 404) && !facts.iter().any(is_lost) {
             true => Ok(()),
-            false => Err(read.violation(format!("{} after {facts:?}", read.describe())).into()),
+            false => read.fail(format!("{} after {facts:?}", read.describe())),
         }
     }
 }
@@ -111,18 +95,12 @@ impl Participant<'_> {
             }
             let token = &created.about(self.stream)?.token;
             let post = self.call("POST").header("Stream-Incarnation", token);
-            let post = post.header("Producer-Transient", "true").header("Producer-Epoch", "0");
-            let write = |producer: &str, seq: usize| {
-                let call = post.clone().header("Producer-Id", format!("{producer}-{}", attempt.id));
-                call.header("Producer-Seq", seq.to_string())
-            };
-            let close = write("close", 0)
-                .header("Stream-Closed", "true")
-                .header("Stream-Seq", rank("-"));
-            let claim = write("claim", 0)
-                .header("Stream-Claim", "true")
-                .header("Stream-Seq", rank(""));
-            let claimed = self.send(claim).await?;
+            let post = post.header("Producer-Transient", "true");
+            let write = |producer: &str, seq: usize| post.clone().producer(format!("{producer}-{}", attempt.id), seq);
+            let close = write("close", 0).header("Stream-Closed", "true");
+            let close = close.header("Stream-Seq", rank("-"));
+            let claim = write("claim", 0).header("Stream-Claim", "true");
+            let claimed = self.send(claim.header("Stream-Seq", rank(""))).await?;
             let tail = match claimed.status.as_u16() {
                 409 => break,
                 404 | 412 => continue,
@@ -130,25 +108,18 @@ impl Participant<'_> {
             };
             self.facts.push((token.clone(), Fact::Claimed(attempt, tail)));
             if tail > 0 {
-                let discard = self
-                    .call("DELETE")
-                    .header("Stream-Incarnation", token)
-                    .header("Stream-Discard", "true");
+                let discard = self.call("DELETE").header("Stream-Incarnation", token);
+                let discard = discard.header("Stream-Discard", "true");
                 if self.record(discard, token, Fact::Discarded).await?.code() == "stream_has_forks" {
-                    self.record(
-                        close.header("Stream-Close-Reason", "failed"),
-                        token,
-                        Fact::Closed(attempt),
-                    )
-                    .await?;
+                    let close = close.header("Stream-Close-Reason", "failed");
+                    self.record(close, token, Fact::Closed(attempt)).await?;
                 }
                 continue;
             }
             for (seq, piece) in attempt.pieces().into_iter().enumerate() {
                 let append = write("data", seq).header_if("Stream-Seq", (seq == 0).then(|| rank("+")));
-                let appended = self
-                    .record(append.body("text/plain", piece), token, Fact::Appended(attempt))
-                    .await?;
+                let append = append.body("text/plain", piece);
+                let appended = self.record(append, token, Fact::Appended(attempt)).await?;
                 // An attempt that crashes leaves its stream open.
                 if !appended.status.is_success() || self.client.rng.random_bool(0.3) {
                     return Ok(());
@@ -205,9 +176,7 @@ impl Participant<'_> {
             Err(CheckError::Interrupted(_)) => self.client.call_any(call).await?,
             result => result?,
         };
-        match reply.status.as_u16() {
-            200 | 201 | 204 | 404 | 409 | 412 => Ok(reply),
-            _ => Err(reply.unexpected()),
-        }
+        reply.require(matches!(reply.status.as_u16(), 200 | 201 | 204 | 404 | 409 | 412))?;
+        Ok(reply)
     }
 }

@@ -6,7 +6,7 @@ use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::client::{Call, Client};
-use super::violation::{BATCH_ORDER, CheckError, CheckResult};
+use super::violation::{BATCH_ORDER, CheckResult};
 
 impl Client {
     /// `may_cut_short`: whether `wait_ms` may end the request before its items.
@@ -24,11 +24,8 @@ impl Client {
             });
             exists = method == "PUT" || exists && method == "POST";
         }
-        let wait_ms = if may_cut_short {
-            self.one_of(&[1, 4, 500, 60_000])
-        } else {
-            60_000
-        };
+        let short_wait_ms = may_cut_short.then(|| self.one_of(&[1, 4, 500, 60_000]));
+        let wait_ms = short_wait_ms.unwrap_or(60_000);
         let body = json!({ "headers": { "content-type": "text/plain" }, "items": items });
         let call = Call::new(BATCH_ORDER, "POST", format!("/v1/append?wait_ms={wait_ms}"));
         let reply = self.call_any(call.body("application/json", body.to_string())).await?;
@@ -37,14 +34,12 @@ impl Client {
         for (index, response) in results.ok_or_else(|| reply.unexpected())? {
             let status = response.status();
             if status != expected[index] {
-                let failure = reply.violation(format!("item {index} of {body} has {status}"));
+                let reason = format!("item {index} of {body} has {status}");
                 // After an unknown outcome, the later items may find the stream in any state.
-                let is_fault = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-                return Err(if is_fault {
-                    CheckError::Interrupted(failure.because)
-                } else {
-                    failure.into()
-                });
+                return match status.as_u16() {
+                    429 | 500..600 => reply.interrupt(reason),
+                    _ => reply.fail(reason),
+                };
             }
         }
         Ok(())

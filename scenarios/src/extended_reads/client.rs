@@ -1,11 +1,14 @@
 //! Requests and responses of one of these clients.
 
+use std::cell::{RefCell, RefMut};
+use std::fmt::Display;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, StatusCode};
+use http::{HeaderMap, Request, StatusCode, response::Parts};
 use jepsen::client::sse::{Block, Blocks};
 use jepsen::transport::{Piece, Pieces, Transport};
 use net::rng::RngStream;
@@ -18,44 +21,34 @@ use sim::cluster::Cluster;
 use super::observations::{Observations, Source};
 use super::records::parse_offset;
 use super::violation::{CheckError, CheckResult};
-use crate::transport::SimTransport;
-
-pub(super) const DEADLINE: Duration = Duration::from_secs(4);
-
-/// The observations of all clients. The lock is none of the simulation: no task is suspended at it.
-#[derive(Clone, Default)]
-pub(super) struct SharedObservations(Arc<Mutex<Observations>>);
-
-impl SharedObservations {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Observations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+use crate::actor;
+use crate::execution::Context;
+use crate::finding::nanos;
+use crate::transport::{DEADLINE, SimTransport};
 
 /// A request.
 #[derive(Clone)]
 pub(super) struct Call {
     /// What an invalid response violates.
     property: &'static str,
-    method: &'static str,
-    target: String,
+    /// The method and the target.
+    line: String,
     headers: Vec<(&'static str, String)>,
     body: String,
 }
 
 impl Call {
-    pub(super) fn new(property: &'static str, method: &'static str, target: String) -> Self {
+    pub(super) fn new(property: &'static str, method: &str, target: String) -> Self {
         Self {
             property,
-            method,
-            target,
+            line: format!("{method} {target}"),
             headers: Vec::new(),
             body: String::new(),
         }
     }
 
     /// A request for a stream, whose name may be followed by a query.
-    pub(super) fn to(property: &'static str, method: &'static str, stream: &str) -> Self {
+    pub(super) fn to(property: &'static str, method: &str, stream: &str) -> Self {
         Self::new(property, method, format!("/v1/stream/{stream}"))
     }
 
@@ -71,16 +64,19 @@ impl Call {
         }
     }
 
+    /// A write of a producer in its first epoch.
+    pub(super) fn producer(self, id: impl Into<String>, seq: impl ToString) -> Self {
+        let call = self.header("Producer-Id", id).header("Producer-Epoch", "0");
+        call.header("Producer-Seq", seq.to_string())
+    }
+
     pub(super) fn body(self, content_type: &str, body: String) -> Self {
         Self { body, ..self }.header("content-type", content_type)
     }
 
     fn request(&self) -> Request<Bytes> {
-        let mut request = Request::builder().method(self.method).uri(&self.target);
-        for (name, value) in &self.headers {
-            request = request.header(*name, value);
-        }
-        request.body(self.body.clone().into()).expect("a valid request")
+        let headers = Vec::from_iter(self.headers.iter().map(|(name, value)| (*name, value.as_str())));
+        actor::request(&self.line, &headers, self.body.clone())
     }
 }
 
@@ -95,10 +91,10 @@ pub(super) struct Reply {
 
 impl Reply {
     pub(super) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name)?.to_str().ok()
+        actor::header(&self.headers, name)
     }
 
-    pub(super) fn violation(&self, reason: impl std::fmt::Display) -> Violation {
+    pub(super) fn violation(&self, reason: impl Display) -> Violation {
         Violation::new(self.source.property, format!("{}: {reason}", self.source.request))
     }
 
@@ -110,18 +106,28 @@ impl Reply {
         self.violation(format!("unexpected {}", self.describe())).into()
     }
 
-    /// Interrupts the check unless the request has succeeded. For requests whose failure other properties judge.
-    pub(super) fn successful(self) -> CheckResult<Self> {
-        match self.status.is_success() {
-            true => Ok(self),
-            false => Err(interrupted(&self.source, self.describe())),
-        }
+    pub(super) fn fail<T>(&self, reason: impl Display) -> CheckResult<T> {
+        Err(self.violation(reason).into())
+    }
+
+    /// A violation unless the response is as expected.
+    pub(super) fn require(&self, is_expected: bool) -> CheckResult {
+        if is_expected { Ok(()) } else { Err(self.unexpected()) }
+    }
+
+    /// Ends the check without a result.
+    pub(super) fn interrupt<T>(&self, reason: impl Display) -> CheckResult<T> {
+        Err(interrupted(&self.source, reason))
+    }
+
+    /// Null if the body is no JSON.
+    pub(super) fn json(&self) -> Value {
+        serde_json::from_str(&self.body).unwrap_or_default()
     }
 
     /// The `code` of an error response.
     pub(super) fn code(&self) -> String {
-        let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
-        body["error"]["code"].as_str().unwrap_or_default().to_owned()
+        self.json()["error"]["code"].as_str().unwrap_or_default().to_owned()
     }
 
     /// Whether it says that there is no such stream. The response to `HEAD` has no code.
@@ -143,11 +149,7 @@ impl Reply {
     }
 
     pub(super) fn about_incarnation(&self, stream: &str, token: &str) -> Source {
-        Source {
-            stream: stream.to_owned(),
-            token: token.to_owned(),
-            ..self.source.clone()
-        }
+        self.source.about(stream, token)
     }
 }
 
@@ -162,38 +164,34 @@ pub(super) struct EventStream {
 pub(super) struct Client {
     pub(super) cluster: Cluster,
     transport: Arc<SimTransport>,
-    observations: SharedObservations,
+    /// Those of all clients.
+    observations: Rc<RefCell<Observations>>,
     pub(super) rng: RngStream,
 }
 
 impl Client {
-    pub(super) fn new(
-        cluster: Cluster,
-        transport: Arc<SimTransport>,
-        observations: SharedObservations,
-        rng: RngStream,
-    ) -> Self {
+    /// The first client. All others are its companions.
+    pub(super) fn new(context: &Context) -> Self {
         Self {
-            cluster,
-            transport,
-            observations,
-            rng,
+            cluster: context.cluster.clone(),
+            transport: context.transport(),
+            observations: Rc::default(),
+            rng: context.cluster.random_stream("extended reads: observer"),
         }
     }
 
-    /// Another client, for a concurrent part of a check. Its name selects its random numbers.
+    /// Another client, which runs concurrently. Its name selects its random numbers.
     pub(super) fn companion(&self, name: &str) -> Self {
-        let rng = self.cluster.random_stream(name);
-        Self::new(
-            self.cluster.clone(),
-            self.transport.clone(),
-            self.observations.clone(),
-            rng,
-        )
+        Self {
+            cluster: self.cluster.clone(),
+            transport: self.transport.clone(),
+            observations: self.observations.clone(),
+            rng: self.cluster.random_stream(name),
+        }
     }
 
-    pub(super) fn observations(&self) -> MutexGuard<'_, Observations> {
-        self.observations.lock()
+    pub(super) fn observations(&self) -> RefMut<'_, Observations> {
+        self.observations.borrow_mut()
     }
 
     pub(super) fn now_ns(&self) -> u64 {
@@ -203,6 +201,17 @@ impl Client {
     /// How many restores and forced recoveries there were.
     pub(super) fn epoch(&self) -> usize {
         self.cluster.rollbacks().len()
+    }
+
+    /// Interrupts the check if there was a rollback since this epoch: the streams may have lost what it has seen.
+    pub(super) fn stay_in(&self, epoch: usize) -> CheckResult {
+        let rolled_back = || CheckError::Interrupted("the cluster was rolled back".into());
+        (self.epoch() == epoch).then_some(()).ok_or_else(rolled_back)
+    }
+
+    /// The time at which a request that is sent now times out.
+    pub(super) fn deadline_ns(&self) -> u64 {
+        self.now_ns() + nanos(DEADLINE)
     }
 
     /// Whether the cluster begins without commit times, and without incarnation tokens in its log and peer messages.
@@ -217,8 +226,7 @@ impl Client {
 
     /// A node that runs, if there is one.
     pub(super) fn any_node(&mut self) -> usize {
-        let nodes = 0..self.cluster.shape().nodes as usize;
-        let running: Vec<usize> = nodes.filter(|at| self.cluster.node(*at).is_some()).collect();
+        let running = Vec::from_iter(actor::running(&self.cluster).map(|(at, _)| at));
         if running.is_empty() { 0 } else { self.one_of(&running) }
     }
 
@@ -237,12 +245,7 @@ impl Client {
         let source = self.begin(node, &call);
         let response = self.transport.call(node, call.request(), DEADLINE).await;
         let (head, body) = response.map_err(|error| interrupted(&source, error))?.into_parts();
-        self.accept(Reply {
-            source,
-            status: head.status,
-            headers: head.headers,
-            body: String::from_utf8_lossy(&body).into_owned(),
-        })
+        self.accept(source, head, String::from_utf8_lossy(&body).into_owned())
     }
 
     /// The same for SSE. The head of any response but 200 has the whole body.
@@ -260,12 +263,7 @@ impl Client {
                 }
             }
         }
-        let head = self.accept(Reply {
-            source,
-            status: head.status,
-            headers: head.headers,
-            body,
-        })?;
+        let head = self.accept(source, head, body)?;
         let blocks = Blocks::default();
         Ok(EventStream { head, pieces, blocks })
     }
@@ -289,50 +287,61 @@ impl Client {
         }
     }
 
+    /// Opens an SSE response, which must succeed. Returns its head, and the first block that `parse` accepts.
+    pub(super) async fn first_block<T>(
+        &self,
+        node: usize,
+        call: Call,
+        parse: impl Fn(Block) -> Option<T>,
+    ) -> CheckResult<(Reply, T)> {
+        let mut events = self.open(node, call).await?;
+        events.head.require(events.head.status == StatusCode::OK)?;
+        let until_ns = self.deadline_ns();
+        while let Some(block) = self.next_block(&mut events, until_ns).await? {
+            if let Some(parsed) = parse(block) {
+                return Ok((events.head, parsed));
+            }
+        }
+        events.head.interrupt("no event arrived")
+    }
+
     fn begin(&self, node: usize, call: &Call) -> Source {
-        let Call { method, target, .. } = call;
-        let now_ns = self.now_ns();
+        let Call { line, headers, .. } = call;
+        let (now_ns, is_local) = (self.now_ns(), line.contains("consistency=local"));
         Source {
             property: call.property,
-            request: format!(
-                "n{} at {} ms: {method} {target} {:?}",
-                node + 1,
-                now_ns / 1_000_000,
-                call.headers
-            ),
-            stream: String::new(),
-            token: String::new(),
+            request: format!("n{} at {} ms: {line} {headers:?}", node + 1, now_ns / 1_000_000),
             epoch: self.epoch(),
-            sent_ns: if target.contains("consistency=local") {
-                0
-            } else {
-                now_ns
-            },
+            sent_ns: if is_local { 0 } else { now_ns },
             received_ns: now_ns,
+            ..Source::default()
         }
     }
 
     /// Dates a response. If a rollback has come since its request, it may be from either side of that.
     fn date(&self, source: &mut Source) -> CheckResult {
         source.received_ns = self.now_ns();
-        match self.epoch() == source.epoch {
-            true => Ok(()),
-            false => Err(interrupted(source, "the cluster was rolled back")),
-        }
+        self.stay_in(source.epoch)
     }
 
-    fn accept(&self, mut reply: Reply) -> CheckResult<Reply> {
-        self.date(&mut reply.source)?;
+    fn accept(&self, mut source: Source, head: Parts, body: String) -> CheckResult<Reply> {
+        self.date(&mut source)?;
+        let reply = Reply {
+            source,
+            status: head.status,
+            headers: head.headers,
+            body,
+        };
         match reply.status.as_u16() {
             503 if reply.code() == "upgrade_unfinished" => {
                 Err(CheckError::UpgradeUnfinished(reply.violation(reply.describe()).because))
             }
-            408 | 429 | 500.. => Err(interrupted(&reply.source, reply.describe())),
+            408 | 429 | 500.. => reply.interrupt(reply.describe()),
             _ => Ok(reply),
         }
     }
 }
 
-fn interrupted(source: &Source, reason: impl std::fmt::Display) -> CheckError {
+fn interrupted(source: &Source, reason: impl Display) -> CheckError {
     CheckError::Interrupted(format!("{}: {reason}", source.request))
 }

@@ -62,9 +62,7 @@ impl Client {
             return Err(failure.into());
         }
         let reply = self.call_any(Call::to(CREATION, "GET", &stream)).await?;
-        if self.epoch() != epoch {
-            return Err(CheckError::Interrupted("the cluster was rolled back".into()));
-        }
+        self.stay_in(epoch)?;
         let body = match reply.status {
             StatusCode::OK => reply.body.as_str(),
             StatusCode::NOT_FOUND => "",
@@ -73,7 +71,7 @@ impl Client {
         if !is_stored_once(body, &producers, &acknowledged) {
             let reason =
                 format!("the producers {producers:?} had {acknowledged:?} appends acknowledged, but got {body:?}");
-            return Err(reply.violation(reason).into());
+            return reply.fail(reason);
         }
         gravest.map_or(Ok(()), Err)
     }
@@ -92,9 +90,7 @@ impl Client {
         while seq < APPENDS && self.epoch() == epoch {
             let call = Call::to(CREATION, "POST", stream)
                 .header("Stream-Create", "true")
-                .header("Producer-Id", producer.to_string())
-                .header("Producer-Epoch", "0")
-                .header("Producer-Seq", seq.to_string())
+                .producer(producer.to_string(), seq)
                 .body("text/plain", line(producer, seq));
             match self.call(nodes[attempt], call).await {
                 Ok(reply) if reply.status.is_success() => seq += 1,

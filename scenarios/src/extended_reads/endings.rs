@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use jepsen::client::sse::Block;
 use jepsen::workload::RunState;
 use rand::RngExt;
 use serde_json::Value;
 use sim::cluster::Exemption;
 
-use super::client::{Call, Client, DEADLINE, Reply};
+use super::client::{Call, Client, Reply};
 use super::clocks::Clocks;
 use super::ending_model::EndingModel;
 use super::violation::{CheckError, CheckResult, ENDING};
@@ -91,11 +92,10 @@ impl Client {
     /// Tells the models when no node runs, until the run is stopped.
     pub(super) async fn watch_outages(&self, state: &RunState) {
         while !state.is_stopped() {
-            if (0..self.cluster.shape().nodes as usize).all(|at| self.cluster.node(at).is_none()) {
-                self.observations()
-                    .endings
-                    .values_mut()
-                    .for_each(|model| model.outage(self.now_ns(), Clocks::of(&self.cluster).spread_ns()));
+            if crate::actor::running(&self.cluster).next().is_none() {
+                let (now_ns, spread_ns) = (self.now_ns(), Clocks::of(&self.cluster).spread_ns());
+                let endings = &mut self.observations().endings;
+                endings.values_mut().for_each(|model| model.outage(now_ns, spread_ns));
             }
             self.cluster.sleep(OUTAGE_POLL).await;
         }
@@ -113,18 +113,14 @@ impl Client {
     }
 
     fn update<T>(&self, number: usize, change: impl FnOnce(&mut EndingModel) -> T) -> T {
-        change(
-            self.observations()
-                .endings
-                .get_mut(&number)
-                .expect("only this client removes models"),
-        )
+        let endings = &mut self.observations().endings;
+        change(endings.get_mut(&number).expect("only this client removes models"))
     }
 
     fn observe_ending(&self, number: usize, reply: &Reply, reason: Option<&str>) -> CheckResult {
         let now_ns = self.now_ns().saturating_add(Clocks::of(&self.cluster).spread_ns());
         let checked = self.update(number, |model| model.observe(reason, now_ns));
-        checked.map_err(|because| reply.violation(because).into())
+        checked.or_else(|because| reply.fail(because))
     }
 
     async fn begin_response(&mut self, timeout_s: u64) -> CheckResult<Responder> {
@@ -138,9 +134,7 @@ impl Client {
         model.written(self.now_ns());
         let call = Call::to(ENDING, "PUT", &model.stream).header("Stream-Idle-Timeout", model.timeout_s.to_string());
         let reply = self.call_any(call.body("text/plain", String::new())).await?;
-        if reply.status != StatusCode::CREATED {
-            return Err(reply.unexpected());
-        }
+        reply.require(reply.status == StatusCode::CREATED)?;
         self.observations().endings.insert(number, model);
         Ok(Responder {
             number,
@@ -154,23 +148,15 @@ impl Client {
         let number = writer.number;
         let sent_ns = (seq == writer.acknowledged).then(|| *writer.pending_ns.get_or_insert(self.now_ns()));
         let call = Call::to(ENDING, "POST", &self.model(number).stream)
-            .header("Producer-Id", "writer")
-            .header("Producer-Epoch", "0")
-            .header("Producer-Seq", seq.to_string())
+            .producer("writer", seq)
             .header("Producer-Transient", "true");
         let reply = self.call_any(call.body("text/plain", RECORD.into())).await?;
         let is_stored = reply.status.is_success();
-        if !is_stored && (sent_ns.is_none() || reply.code() != "stream_closed") {
-            return Err(reply.unexpected());
-        }
-        let (found, expected) = (
-            reply.offset("Stream-Next-Offset")?,
-            (seq + u64::from(is_stored)) * RECORD.len() as u64,
-        );
+        reply.require(is_stored || sent_ns.is_some() && reply.code() == "stream_closed")?;
+        let found = reply.offset("Stream-Next-Offset")?;
+        let expected = (seq + u64::from(is_stored)) * RECORD.len() as u64;
         if found != expected {
-            return Err(reply
-                .violation(format!("{} at offset {found} instead of {expected}", reply.status))
-                .into());
+            return reply.fail(format!("{} at offset {found} instead of {expected}", reply.status));
         }
         if let Some(sent_ns) = sent_ns {
             if is_stored {
@@ -217,8 +203,7 @@ impl Client {
             2 => {
                 let target = format!("/answers/streams?prefix={number}&limit=1&consistency=linearizable");
                 let reply = self.call_any(Call::new(ENDING, "GET", target)).await?;
-                let page: Value = serde_json::from_str(&reply.body).unwrap_or_default();
-                let entry = &page["streams"][0];
+                let entry = &reply.json()["streams"][0];
                 let reason = entry["close_reason"].as_str().unwrap_or("complete");
                 (reply, (entry["status"] != "open").then(|| reason.to_owned()))
             }
@@ -229,9 +214,7 @@ impl Client {
                 (reply, reason)
             }
         };
-        if reply.status != StatusCode::OK {
-            return Err(reply.unexpected());
-        }
+        reply.require(reply.status == StatusCode::OK)?;
         self.observe_ending(number, &reply, reason.as_deref())?;
         if reason.is_some() {
             self.observations().endings.remove(&number);
@@ -241,20 +224,14 @@ impl Client {
 
     /// The reason in the first control event, or in the first item of `/v1/follow`.
     async fn first_event(&mut self, target: String) -> CheckResult<(Reply, Option<String>)> {
-        let node = self.any_node();
-        let mut events = self.open(node, Call::new(ENDING, "GET", target)).await?;
-        if events.head.status != StatusCode::OK {
-            return Err(events.head.unexpected());
-        }
-        let until_ns = self.now_ns() + nanos(DEADLINE);
-        while let Some(block) = self.next_block(&mut events, until_ns).await? {
-            let data: Value = serde_json::from_str(&block.data.unwrap_or_default()).unwrap_or_default();
+        let parse = |block: Block| {
+            let data: Value = serde_json::from_str(&block.data?).ok()?;
             let state = data.get(0).unwrap_or(&data);
-            if state.is_object() {
-                let reason = state["closeReason"].as_str().unwrap_or("complete");
-                return Ok((events.head, (state["streamClosed"] == true).then(|| reason.to_owned())));
-            }
-        }
-        Err(CheckError::Interrupted("the response had no event".into()))
+            let reason = state["closeReason"].as_str().unwrap_or("complete");
+            let reason = (state["streamClosed"] == true).then(|| reason.to_owned());
+            state.is_object().then_some(reason)
+        };
+        let node = self.any_node();
+        self.first_block(node, Call::new(ENDING, "GET", target), parse).await
     }
 }

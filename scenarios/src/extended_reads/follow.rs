@@ -9,7 +9,7 @@ use rand::RngExt;
 use serde_json::Value;
 use sim::cluster::Exemption;
 
-use super::client::{Call, Client, DEADLINE, EventStream};
+use super::client::{Call, Client, EventStream};
 use super::records::{FORKS, LEN_MIN, PERMANENT, RECREATED, ROOMS};
 use super::subscription::{Selection, Start, Subscription};
 use super::violation::{CheckError, CheckResult, FOLLOW};
@@ -58,11 +58,7 @@ impl Client {
         events: &mut EventStream,
     ) -> CheckResult {
         let recreated = self.recreate(room).await;
-        self.observations()
-            .streams
-            .entry(room.to_owned())
-            .or_default()
-            .was_deleted = false;
+        self.observations().stream(room).was_deleted = false;
         recreated?;
         let until_ns = self.now_ns() + 500_000_000;
         while self.receive(subscription, events, until_ns).await? {}
@@ -74,27 +70,25 @@ impl Client {
         let outside = serde_json::json!({ "prefix": "reads/r", "streams": { PERMANENT[0]: "-1" } });
         let call = Call::new(FOLLOW, "POST", "/v1/follow".to_owned()).body("application/json", outside.to_string());
         let rejection = self.call_any(call).await?;
-        if rejection.code() != "bad_follow" {
-            return Err(rejection.unexpected());
-        }
+        rejection.require(rejection.code() == "bad_follow")?;
         let groups = self.cluster.shape().groups;
         let mut subscription = Subscription::new(Selection::Prefix("reads/"), Start::Tail(2), true, groups);
         subscription.tracks_positions = self.rng.random();
         for _ in 0..2 {
             let room = self.new_room();
             let mut events = self.connect_and_create(&mut subscription, &room).await?;
-            let until_ns = self.now_ns() + DEADLINE.as_nanos() as u64;
+            let until_ns = self.deadline_ns();
             loop {
                 let undelivered = subscription.undelivered(&self.observations(), self.epoch());
                 if undelivered.is_empty() {
                     break;
                 }
                 if !self.receive(&mut subscription, &mut events, until_ns).await? {
-                    let violation = events.head.violation(format!("{undelivered:?} not delivered"));
-                    return Err(match self.now_ns() < until_ns {
-                        true => CheckError::Interrupted(violation.because),
-                        false => violation.into(),
-                    });
+                    let reason = format!("{undelivered:?} not delivered");
+                    return match self.now_ns() < until_ns {
+                        true => events.head.interrupt(reason),
+                        false => events.head.fail(reason),
+                    };
                 }
             }
         }
@@ -172,7 +166,7 @@ impl Client {
         };
         let items = serde_json::from_str::<Vec<Value>>(data);
         let ("data", Ok(items)) = (block.event.as_str(), items) else {
-            return Err(events.head.violation(format!("unexpected {block:?}")).into());
+            return events.head.fail(format!("unexpected {block:?}"));
         };
         let response = events.head.about_incarnation("", "");
         let cluster = &self.cluster;
@@ -180,15 +174,12 @@ impl Client {
             let faults = cluster.injected_faults();
             !cluster.is_healed() && faults.iter().any(|(_, fault)| may_delay_reads(fault))
         };
+        // In the first two cases, tiered data cannot be read at all.
+        let is_delayed = || cluster.has_node_with_other_store() || cluster.has_vanished_cold_data() || has_slow_reads();
         let may_lag = || {
-            cluster.exempt_if(
-                cluster.shape().is_spread() && !cluster.is_healed(),
-                Exemption::MirrorDelay,
-            ) || cluster.exempt_if(
-                // In the first two cases, tiered data cannot be read at all.
-                cluster.has_node_with_other_store() || cluster.has_vanished_cold_data() || has_slow_reads(),
-                Exemption::FollowedReadDelay,
-            )
+            let is_mirrored = cluster.shape().is_spread() && !cluster.is_healed();
+            cluster.exempt_if(is_mirrored, Exemption::MirrorDelay)
+                || cluster.exempt_if(is_delayed(), Exemption::FollowedReadDelay)
         };
         subscription.receive(&mut self.observations(), &response, block.id, &items, may_lag)?;
         Ok(true)

@@ -52,10 +52,8 @@ impl Client {
                 last.clone()
             }
             _ => {
-                let (link, inherited) = (
-                    self.one_of(&["glob", "named"]),
-                    self.rng.random_range(1..=length_in(source)),
-                );
+                let link = self.one_of(&["glob", "named"]);
+                let inherited = self.rng.random_range(1..=length_in(source));
                 format!("branches/{link}/{}-{inherited}", self.observations().next_number())
             }
         };
@@ -85,8 +83,13 @@ impl Client {
         self.unsubscribe().await
     }
 
+    /// Interrupts the check unless the request succeeds. Other properties judge its failure.
     async fn require(&mut self, call: Call) -> CheckResult<Reply> {
-        self.call_any(call).await?.successful()
+        let reply = self.call_any(call).await?;
+        match reply.status.is_success() {
+            true => Ok(reply),
+            false => reply.interrupt(reply.describe()),
+        }
     }
 
     async fn subscribe(&mut self, fork: &str, has_existing_data: bool) -> CheckResult {
@@ -105,9 +108,8 @@ impl Client {
     }
 
     async fn unsubscribe(&mut self) -> CheckResult {
-        self.require(Call::to(FORK_START, "DELETE", SUBSCRIPTION))
-            .await
-            .map(drop)
+        self.require(Call::to(FORK_START, "DELETE", SUBSCRIPTION)).await?;
+        Ok(())
     }
 
     /// Its own data is the body of its creation, or an append.
@@ -128,9 +130,8 @@ impl Client {
 
     /// Claims, checks and acknowledges a wake. Returns its pending streams.
     async fn work(&mut self, brancher: &mut Brancher) -> CheckResult<Vec<String>> {
-        let reply = self
-            .require(to_subscription("POST", "/claim", &json!({ "worker": "brancher" })))
-            .await?;
+        let claim = to_subscription("POST", "/claim", &json!({ "worker": "brancher" }));
+        let reply = self.require(claim).await?;
         let wake: Value = serde_json::from_str(&reply.body).map_err(|_| reply.unexpected())?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let previous = std::mem::replace(&mut brancher.fence, text(&wake["fence"]));
@@ -151,9 +152,7 @@ impl Client {
             }
             // After a rollback, a fork may be older than the subscription.
             if from < inherited || from > *acked && !is_rolled_back {
-                return Err(reply
-                    .violation(format!("{entry} must start between {inherited} and {acked}"))
-                    .into());
+                return reply.fail(format!("{entry} must start between {inherited} and {acked}"));
             }
             *acked = tail.max(*acked);
             acks.push(json!({ "stream": stream, "offset": entry["tail_offset"] }));

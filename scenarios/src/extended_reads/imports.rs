@@ -4,10 +4,9 @@
 
 use http::StatusCode;
 use rand::RngExt;
-use serde_json::Value;
 
-use super::client::{Call, Client, Reply};
-use super::violation::{CheckError, CheckResult, IMPORT};
+use super::client::{Call, Client};
+use super::violation::{CheckResult, IMPORT};
 
 /// It is also a route of the server.
 const BUCKET: &str = "metrics";
@@ -51,10 +50,6 @@ impl Import {
     }
 }
 
-fn expect(reply: &Reply, is_expected: bool) -> CheckResult {
-    if is_expected { Ok(()) } else { Err(reply.unexpected()) }
-}
-
 impl Client {
     /// Creates a stream, or sends a random request to one.
     pub(super) async fn import_any(&mut self, imports: &mut Vec<Import>) -> CheckResult {
@@ -68,15 +63,12 @@ impl Client {
         let result = match self.rng.random_range(0..16) {
             0..13 => self.read_import(import).await,
             13..15 => self.list_import(import).await,
-            _ => self
-                .call_any(Call::to(IMPORT, "DELETE", &imports.swap_remove(at).stream))
-                .await
-                .map(drop),
+            _ => {
+                let delete = Call::to(IMPORT, "DELETE", &imports.swap_remove(at).stream);
+                self.call_any(delete).await.map(drop)
+            }
         };
-        match result {
-            Err(CheckError::Violation(found)) if self.epoch() != epoch => Err(CheckError::Interrupted(found.because)),
-            result => result,
-        }
+        self.stay_in(epoch).and(result)
     }
 
     pub(super) async fn import_conclusively(&mut self) -> CheckResult {
@@ -99,19 +91,18 @@ impl Client {
             .header(START, start.to_string())
             .header(LOST, self.rng.random::<bool>().to_string());
         let reply = self.call_any(put).await?;
-        expect(&reply, reply.status == StatusCode::CREATED)?;
-        expect(&reply, reply.offset("Stream-Next-Offset")? == import.tail)?;
+        reply.require(reply.status == StatusCode::CREATED)?;
+        reply.require(reply.offset("Stream-Next-Offset")? == import.tail)?;
         Ok(import)
     }
 
     async fn read_import(&mut self, import: &Import) -> CheckResult {
         let stream = &import.stream;
-        let from = self
-            .one_of(&["offset=-1", "tail=10000", &format!("offset={}", import.start)])
-            .to_owned();
+        let at_start = format!("offset={}", import.start);
+        let from = self.one_of(&["offset=-1", "tail=10000", &at_start]);
         let target = format!("{stream}?{from}&state_offsets=false&consistency=linearizable");
         let reply = self.call_any(Call::to(IMPORT, "GET", &target)).await?;
-        expect(&reply, reply.status == StatusCode::OK)?;
+        reply.require(reply.status == StatusCode::OK)?;
         let earliest = reply.offset("Stream-Earliest-Offset")?;
         let (start, end) = (reply.offset("Stream-Offset")?, reply.offset("Stream-Next-Offset")?);
         // `http.max_read` may shorten a response: a page at its start, and any other at its end.
@@ -121,26 +112,17 @@ impl Client {
             && (end == import.tail) == reply.header("Stream-Up-To-Date").is_some();
         if !is_placed {
             let expected = import.start..import.tail;
-            return Err(reply
-                .violation(format!("{start}..{end} from {earliest}, expected {expected:?}"))
-                .into());
+            return reply.fail(format!("{start}..{end} from {earliest}, expected {expected:?}"));
         }
         let len = end - start + u64::from(import.is_json);
-        expect(
-            &reply,
-            reply.body.len() as u64 >= len && import.content(start, end).starts_with(&reply.body),
-        )
+        reply.require(reply.body.len() as u64 >= len && import.content(start, end).starts_with(&reply.body))
     }
 
     async fn list_import(&mut self, import: &Import) -> CheckResult {
         let name = &import.stream[BUCKET.len() + 1..];
         let target = format!("/{BUCKET}/streams?prefix={name}&limit=1&consistency=linearizable");
         let reply = self.call_any(Call::new(IMPORT, "GET", target)).await?;
-        let page: Value = serde_json::from_str(&reply.body).unwrap_or_default();
-        let entry = &page["streams"][0];
-        expect(
-            &reply,
-            entry["earliest_offset"] == import.start && entry["tail_offset"] == import.tail,
-        )
+        let entry = &reply.json()["streams"][0];
+        reply.require(entry["earliest_offset"] == import.start && entry["tail_offset"] == import.tail)
     }
 }

@@ -43,16 +43,14 @@ mod violation;
 mod writer;
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures_util::future::{BoxFuture, FutureExt, try_join, try_join_all};
-use jepsen::workload::RunState;
+use futures_util::future::{FutureExt, LocalBoxFuture, try_join, try_join_all};
 use node::stream::LOG_FORMAT;
 use sim::actor::{Actor, Violation};
-use sim::cluster::Cluster;
 
-use self::client::{Client, SharedObservations};
+use self::client::Client;
+use self::fork_start::Brancher;
 use self::records::{PERMANENT, is_json};
 use self::violation::{
     BATCH_ORDER, CREATION, CheckError, CheckResult, ENDING, FOLLOW, FORK_START, IMPORT, ONE_ANSWER, PAGES, RESUMPTION,
@@ -60,102 +58,80 @@ use self::violation::{
 };
 use crate::execution::{Context, Feature};
 use crate::liveness::Needs;
-use crate::transport::SimTransport;
 
 pub(crate) static FEATURE: Feature = Feature {
     waiters: 50,
     connections: 90,
     forks: true,
     ..Feature::new("extended readers", |context| {
-        Box::new(ExtendedReaders {
-            cluster: context.cluster.clone(),
-            transport: context.transport(),
-            observations: SharedObservations::default(),
-            context,
-        })
+        let observer = Client::new(&context);
+        Box::new(ExtendedReaders { context, observer })
     })
 };
 
-/// What a client does in each of its turns.
-enum Role {
-    Writer,
-    Pager,
-    Resumer(Option<resumption::Reader>),
-    Follower(Option<subscription::Subscription>),
-    Creators,
-    StateEvents,
-    Responder(Option<endings::Responder>),
-    Importer(Vec<imports::Import>),
-    Attempts,
-    Brancher(fork_start::Brancher),
-    Batcher,
-    /// With its rival.
-    Repeater(Box<Client>),
-}
-
-type Check = fn(&mut Client) -> BoxFuture<'_, CheckResult>;
+type Check = fn(&mut Client) -> LocalBoxFuture<'_, CheckResult>;
 
 /// The checks that must be conclusive after the run, with their properties.
 const FINAL_CHECKS: [(&str, Check); 10] = [
-    (SINCE, |client| client.check_new_time().boxed()),
-    (RESUMPTION, |client| client.check_every_protection().boxed()),
-    (FOLLOW, |client| client.follow_conclusively().boxed()),
-    (CREATION, |client| client.race_to_create().boxed()),
-    (STATE_OFFSETS, |client| client.check_state_events().boxed()),
-    (ENDING, |client| client.check_all_end().boxed()),
-    (IMPORT, |client| client.import_conclusively().boxed()),
-    (ONE_ANSWER, |client| client.race_attempts().boxed()),
-    (FORK_START, |client| client.branch_conclusively().boxed()),
-    (BATCH_ORDER, |client| client.check_batch_order(false).boxed()),
+    (SINCE, |client| client.check_new_time().boxed_local()),
+    (RESUMPTION, |client| client.check_every_protection().boxed_local()),
+    (FOLLOW, |client| client.follow_conclusively().boxed_local()),
+    (CREATION, |client| client.race_to_create().boxed_local()),
+    (STATE_OFFSETS, |client| client.check_state_events().boxed_local()),
+    (ENDING, |client| client.check_all_end().boxed_local()),
+    (IMPORT, |client| client.import_conclusively().boxed_local()),
+    (ONE_ANSWER, |client| client.race_attempts().boxed_local()),
+    (FORK_START, |client| client.branch_conclusively().boxed_local()),
+    (BATCH_ORDER, |client| client.check_batch_order(false).boxed_local()),
 ];
 
 /// See the [module](self).
 struct ExtendedReaders {
     context: Context,
-    cluster: Cluster,
-    transport: Arc<SimTransport>,
-    observations: SharedObservations,
+    observer: Client,
 }
 
 #[async_trait(?Send)]
 impl Actor for ExtendedReaders {
     /// Runs all clients until the run is stopped.
     async fn run(&mut self) -> Result<(), Violation> {
-        let state = &self.context.state;
-        let roles = [
-            (Role::Writer, 20..300),
-            (Role::Writer, 20..300),
-            (Role::Pager, 100..900),
-            (Role::Resumer(None), 20..700),
-            (Role::Resumer(None), 20..700),
-            (Role::Follower(None), 0..400),
-            (Role::Creators, 500..4000),
-            (Role::StateEvents, 200..1500),
-            (Role::Responder(None), 50..500),
-            (Role::Repeater(Box::new(self.client("rival"))), 20..400),
-            (Role::Importer(Vec::new()), 100..900),
-            (Role::Attempts, 500..3000),
-            (Role::Brancher(fork_start::Brancher::default()), 500..3000),
-            (Role::Batcher, 1000..5000),
+        // The corruption of a record that spans several sectors could look like a torn write.
+        let has_long_records = self.context.has_long_records();
+        // What clients keep between their turns.
+        let (mut reader, mut other_reader, mut subscription, mut responder) = (None, None, None, None);
+        let (mut rival, mut imports, mut brancher) = (self.client("rival"), Vec::new(), Brancher::default());
+        let clients = [
+            self.take_turns(0, 20..300, async |it| it.write(has_long_records).await),
+            self.take_turns(1, 20..300, async |it| it.write(has_long_records).await),
+            self.take_turns(2, 100..900, Client::read_pages_and_since),
+            self.take_turns(3, 20..700, async |it| it.resume_any(&mut reader).await),
+            self.take_turns(4, 20..700, async |it| it.resume_any(&mut other_reader).await),
+            self.take_turns(5, 0..400, async |it| it.follow_any(&mut subscription).await),
+            self.take_turns(6, 500..4000, Client::race_to_create),
+            self.take_turns(7, 200..1500, Client::check_state_events),
+            self.take_turns(8, 50..500, async |it| it.respond(&mut responder).await),
+            self.take_turns(9, 20..400, async |it| it.race_with_repeats(&mut rival).await),
+            self.take_turns(10, 100..900, async |it| it.import_any(&mut imports).await),
+            self.take_turns(11, 500..3000, Client::race_attempts),
+            self.take_turns(12, 500..3000, async |it| it.branch(&mut brancher).await),
+            self.take_turns(13, 1000..5000, async |it| it.check_batch_order(true).await),
         ];
-        let clients = roles.into_iter().enumerate();
-        let turns = clients.map(|(number, (role, pause_ms))| self.take_turns(number, role, pause_ms, state));
-        let observer = self.client("observer");
-        try_join(try_join_all(turns), observer.watch_outages(state).map(Ok)).await?;
+        let outages = self.observer.watch_outages(&self.context.state);
+        try_join(try_join_all(clients), outages.map(Ok)).await?;
         Ok(())
     }
 
     /// Each check must be conclusive.
     async fn finish(&mut self) -> Result<(), Violation> {
         // First, because it creates the streams that the other checks read.
-        self.conclude(PAGES, |client| read_all_pages(client).boxed()).await?;
+        self.conclude(PAGES, read_all_pages).await?;
         let checks = FINAL_CHECKS.map(|(property, check)| self.conclude(property, check));
         let nodes = self.context.state.present_nodes().into_iter();
-        let running = nodes.filter(|node| self.cluster.node(*node).is_some());
-        let times = running.map(|node| self.conclude(TIMES, move |client| read_all_times(client, node).boxed()));
+        let running = nodes.filter(|node| self.context.cluster.node(*node).is_some());
+        let times = running.map(|node| self.conclude(TIMES, async move |client| read_all_times(client, node).await));
         try_join(try_join_all(checks), try_join_all(times)).await?;
-        let observations = self.observations.lock();
-        observations.check_times(&clocks::Clocks::of(&self.cluster))?;
+        let observations = self.observer.observations();
+        observations.check_times(&clocks::Clocks::of(&self.context.cluster))?;
         self.context.cover(|coverage| {
             coverage.rejected_resumptions = observations.counts.rejected_resumptions;
             coverage.pages = observations.counts.pages;
@@ -168,52 +144,33 @@ impl Actor for ExtendedReaders {
 
 impl ExtendedReaders {
     fn client(&self, name: &str) -> Client {
-        let rng = self.cluster.random_stream(&format!("extended reads: {name}"));
-        Client::new(
-            self.cluster.clone(),
-            self.transport.clone(),
-            self.observations.clone(),
-            rng,
-        )
+        self.observer.companion(&format!("extended reads: {name}"))
     }
 
-    async fn take_turns(
-        &self,
+    /// A client that does the same in each of its turns, until the run is stopped.
+    fn take_turns<'a>(
+        &'a self,
         number: usize,
-        mut role: Role,
         pause_ms: Range<u64>,
-        state: &RunState,
-    ) -> Result<(), Violation> {
+        mut turn: impl AsyncFnMut(&mut Client) -> CheckResult + 'a,
+    ) -> LocalBoxFuture<'a, Result<(), Violation>> {
         let mut client = self.client(&number.to_string());
-        while !state.is_stopped() {
-            let turn: BoxFuture<'_, CheckResult> = match &mut role {
-                // The corruption of a record that spans several sectors could look like a torn write.
-                Role::Writer => client.write(self.context.has_long_records()).boxed(),
-                Role::Pager => client.read_pages_and_since().boxed(),
-                Role::Resumer(reader) => client.resume_any(reader).boxed(),
-                Role::Follower(subscription) => client.follow_any(subscription).boxed(),
-                Role::Creators => client.race_to_create().boxed(),
-                Role::StateEvents => client.check_state_events().boxed(),
-                Role::Responder(responder) => client.respond(responder).boxed(),
-                Role::Importer(imports) => client.import_any(imports).boxed(),
-                Role::Attempts => client.race_attempts().boxed(),
-                Role::Brancher(brancher) => client.branch(brancher).boxed(),
-                Role::Batcher => client.check_batch_order(true).boxed(),
-                Role::Repeater(rival) => client.race_with_repeats(rival).boxed(),
-            };
-            // The transport judges whether a request that has interrupted the turn was allowed to fail.
-            if let Err(CheckError::Violation(violation)) = turn.await {
-                return Err(violation);
+        Box::pin(async move {
+            while !self.context.state.is_stopped() {
+                // The transport judges whether a request that has interrupted the turn was allowed to fail.
+                if let Err(CheckError::Violation(violation)) = turn(&mut client).await {
+                    return Err(violation);
+                }
+                client.pause(pause_ms.clone()).await;
             }
-            client.pause(pause_ms.clone()).await;
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     async fn conclude(
         &self,
         property: &'static str,
-        check: impl Fn(&mut Client) -> BoxFuture<'_, CheckResult>,
+        check: impl AsyncFn(&mut Client) -> CheckResult,
     ) -> Result<(), Violation> {
         let (mut client, mut attempts) = (self.client(property), self.context.attempts());
         loop {

@@ -11,22 +11,10 @@ use super::clocks::Clocks;
 use super::ending_model::EndingModel;
 use super::records::{self, FORKS, Message, Time, format_time};
 use super::violation::{RESUMPTION, SINCE, TIMES};
-
-/// How much was checked.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
-    /// Resumptions that got 412.
-    pub(crate) rejected_resumptions: u64,
-    /// Backward pages.
-    pub(crate) pages: u64,
-    /// Records whose commit time was read.
-    pub(crate) timed_records: u64,
-    /// Records that `/v1/follow` delivered.
-    pub(crate) followed_records: u64,
-}
+use crate::counts::Coverage;
 
 /// The response that an observation is from.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Source {
     /// What is violated if it contradicts an earlier one.
     pub(super) property: &'static str,
@@ -42,6 +30,15 @@ pub(super) struct Source {
 }
 
 impl Source {
+    /// The same response, as far as it concerns one incarnation.
+    pub(super) fn about(&self, stream: &str, token: &str) -> Self {
+        Self {
+            stream: stream.to_owned(),
+            token: token.to_owned(),
+            ..self.clone()
+        }
+    }
+
     pub(super) fn violation(&self, reason: impl std::fmt::Display) -> Violation {
         self.violation_of(self.property, reason)
     }
@@ -79,10 +76,8 @@ impl Watermark {
 
     /// The value that it had reached before the request was sent, and the property of the response that showed it.
     fn before(&self, source: &Source) -> (u64, &'static str) {
-        let mut earlier = self.0.iter().rev().filter(|(_, at_ns, _)| *at_ns < source.sent_ns);
-        earlier
-            .next()
-            .map_or((0, source.property), |(value, _, property)| (*value, *property))
+        let earlier = self.0.iter().rfind(|(_, at_ns, _)| *at_ns < source.sent_ns);
+        earlier.map_or((0, source.property), |(value, _, property)| (*value, *property))
     }
 }
 
@@ -131,7 +126,8 @@ pub(super) struct Observations {
     pub(super) seeks: Vec<Seek>,
     /// By the number in the name of their stream.
     pub(super) endings: BTreeMap<usize, EndingModel>,
-    pub(super) counts: Counts,
+    /// How much was checked.
+    pub(super) counts: Coverage,
     numbers: usize,
 }
 
@@ -163,6 +159,11 @@ impl Observations {
         records::content(stream, self.records.len() - 1, len)
     }
 
+    /// What is known of a name, which is in use from now on.
+    pub(super) fn stream(&mut self, name: &str) -> &mut Stream {
+        self.streams.entry(name.to_owned()).or_default()
+    }
+
     /// The numbered streams with this prefix that may exist, oldest first.
     pub(super) fn existing(&self, prefix: &str) -> Vec<String> {
         let streams = self.streams.iter();
@@ -178,11 +179,8 @@ impl Observations {
 
     /// The known records of an incarnation, with their offsets.
     pub(super) fn records(&self, token: &str) -> impl DoubleEndedIterator<Item = (u64, &Record)> {
-        let ids = self
-            .incarnations
-            .get(token)
-            .into_iter()
-            .flat_map(|known| &known.records);
+        let known = self.incarnations.get(token);
+        let ids = known.into_iter().flat_map(|known| &known.records);
         ids.map(|(offset, id)| (*offset, &self.records[*id]))
     }
 
@@ -362,10 +360,8 @@ impl Observations {
                     }
                     _ => continue,
                 };
-                return Err(Violation::new(
-                    TIMES,
-                    format!("{stream} ({token}): the record at {offset} {problem}"),
-                ));
+                let because = format!("{stream} ({token}): the record at {offset} {problem}");
+                return Err(Violation::new(TIMES, because));
             }
         }
         let mut seeks = self.seeks.iter();
@@ -464,7 +460,7 @@ mod tests {
         assert_eq!(violated(observed().see_end(&source("a", 0, 5))), Some(PAGES));
         assert_eq!(violated(observed().see_end(&source("a", 1, 5))), None);
         let mut observations = observed();
-        observations.streams.entry(JSON.into()).or_default().may_be_deleted = true;
+        observations.stream(JSON).may_be_deleted = true;
         assert_eq!(violated(observations.see_end(&source("a", 0, 5))), None);
         assert_eq!(violated(observations.see_incarnation(&source("a", 0, 5))), None);
         assert_eq!(violated(observations.see_incarnation(&source("a", 0, 6))), Some(PAGES));
@@ -483,10 +479,7 @@ mod tests {
     #[test]
     fn omitted_data_must_be_trimmed() {
         assert_eq!(violated(observed().see_trim(&source("a", 0, 5), 16)), Some(PAGES));
-        let trimmed = |at_s| Source {
-            stream: TRIMMED.into(),
-            ..source("t", 0, at_s)
-        };
+        let trimmed = |at_s| source("t", 0, at_s).about(TRIMMED, "t");
         let mut observations = observed();
         assert_eq!(violated(observations.see_trim(&trimmed(5), 16)), None);
         assert_eq!(violated(observations.see_earliest(&trimmed(5), 0)), None);

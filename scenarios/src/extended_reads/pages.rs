@@ -64,15 +64,12 @@ impl Client {
 
     /// The page before `newer`, or the last one; `None` if it is gone.
     async fn read_page(&mut self, stream: &str, paging: &Paging, newer: Option<&Page>) -> CheckResult<Option<Page>> {
-        let query = [
-            Some(format!("tail={}", paging.count)),
-            newer.map(|newer| format!("before={:020}", newer.start)),
-            paging.max_bytes.map(|limit| format!("max_bytes={limit}")),
-            paging.envelope.then(|| "envelope=true".into()),
-        ];
-        let query: Vec<String> = query.into_iter().flatten().collect();
+        let mut target = format!("{stream}?tail={}", paging.count);
+        target.extend(newer.map(|newer| format!("&before={:020}", newer.start)));
+        target.extend(paging.max_bytes.map(|limit| format!("&max_bytes={limit}")));
+        target.extend(paging.envelope.then_some("&envelope=true"));
         let token = newer.map(|newer| newer.source.token.as_str());
-        let call = Call::to(PAGES, "GET", &format!("{stream}?{}", query.join("&")));
+        let call = Call::to(PAGES, "GET", &target);
         let reply = self.call_any(call.header_if("Stream-Incarnation", token)).await?;
         if self.is_gone(&reply, stream, token, newer.map(|newer| newer.start))? {
             return Ok(None);

@@ -108,10 +108,7 @@ impl Position {
     /// The same for a JSON array, or a string of text.
     pub(super) fn consume_value(&mut self, stream: &str, data: &Value, envelope: bool) -> Result<Vec<Message>, String> {
         match (data, is_json(stream)) {
-            (Value::Array(values), true) => values
-                .iter()
-                .map(|value| self.message(stream, value, envelope))
-                .collect(),
+            (Value::Array(values), true) => values.iter().map(|it| self.message(stream, it, envelope)).collect(),
             (Value::String(text), false) => Ok(self.lines(text)),
             _ => Err("the data does not have the format of the stream".into()),
         }
@@ -158,11 +155,8 @@ impl Position {
 
 /// The envelopes that a compact item of `/v1/follow` stands for; `None` if it is malformed.
 pub(super) fn envelopes(item: &Value, mut next: u64) -> Option<Value> {
-    let (values, sizes, times) = (
-        item["data"].as_array()?,
-        item["sizes"].as_array()?,
-        item["times"].as_array()?,
-    );
+    let [values, sizes, times] = ["data", "sizes", "times"].map(|key| item[key].as_array());
+    let (values, sizes, times) = (values?, sizes?, times?);
     let (mut envelopes, mut unix_ms) = (Vec::new(), 0_u64);
     for ((value, size), delta) in values.iter().zip(sizes).zip(times) {
         let offset = next;
@@ -194,10 +188,9 @@ mod tests {
             let messages = position.consume(CAPPED, text, false).expect("any text is valid");
             messages.iter().map(|message| message.offset).collect::<Vec<_>>()
         };
-        assert_eq!(
-            [offsets("ab\nc"), offsets("d"), offsets("\ne\n")],
-            [vec![10], vec![], vec![13, 16]]
-        );
+        assert_eq!(offsets("ab\nc"), [10]);
+        assert!(offsets("d").is_empty());
+        assert_eq!(offsets("\ne\n"), [13, 16]);
     }
 
     #[test]

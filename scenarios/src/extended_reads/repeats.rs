@@ -1,15 +1,16 @@
 //! `create-close-at-most-once`: a create, a close or a delete is sent once. When its effect appears, a rival changes the
 //! stream at random. If the effect appears again, or the response is another, the server has repeated the request.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::cell::Cell;
 
 use futures_util::future::join;
 use http::StatusCode;
 use rand::RngExt;
 use sim::actor::Violation;
 
+use self::Write::{Append, Close, Create, CreateOther, Delete};
 use super::client::{Call, Client};
-use super::violation::{AT_MOST_ONCE, CheckError, CheckResult};
+use super::violation::{AT_MOST_ONCE, CheckResult};
 
 /// The content type of the stream that a [`Write::Create`] creates.
 const ORIGINAL: &str = "application/octet-stream";
@@ -35,13 +36,35 @@ impl Write {
             Self::Delete => call("DELETE"),
         }
     }
+
+    /// What a rival may do once it sees the effect of this write. None of that has the same effect.
+    fn reactions(self) -> &'static [&'static [Self]] {
+        match self {
+            Close => &[
+                &[],
+                &[Delete],
+                &[Delete, Create],
+                &[Delete, Create, Append],
+                &[Delete, CreateOther],
+            ],
+            Delete => &[&[], &[Create], &[Create, Close], &[CreateOther]],
+            _ => &[
+                &[],
+                &[Append],
+                &[Close],
+                &[Delete],
+                &[Append, Delete],
+                &[Delete, CreateOther],
+            ],
+        }
+    }
 }
 
 impl Client {
     pub(super) async fn race_with_repeats(&mut self, rival: &mut Self) -> CheckResult {
         let (number, epoch) = (self.observations().next_number(), self.epoch());
         let stream = format!("repeats/{number}");
-        let write = self.one_of(&[Write::Create, Write::Create, Write::Close, Write::Close, Write::Delete]);
+        let write = self.one_of(&[Create, Create, Close, Close, Delete]);
         let expected = if write == Write::Create {
             StatusCode::CREATED
         } else {
@@ -49,16 +72,14 @@ impl Client {
             StatusCode::NO_CONTENT
         };
         let request = write.call(&stream, self.one_of(&["", "data"]));
-        let has_ended = AtomicBool::new(false);
+        let has_ended = Cell::new(false);
         let sending = async {
             let reply = self.call_any(request).await;
-            has_ended.store(true, Ordering::Relaxed);
+            has_ended.set(true);
             reply
         };
         let (reply, effects) = join(sending, rival.interfere(&has_ended, &stream, write)).await;
-        if self.epoch() != epoch {
-            return Err(CheckError::Interrupted("the cluster was rolled back".into()));
-        }
+        self.stay_in(epoch)?;
         let effects = effects?;
         if effects > 1 {
             let because = format!("{stream}: one {write:?} took effect {effects} times");
@@ -66,18 +87,17 @@ impl Client {
         }
         match reply? {
             reply if reply.status != expected => Err(reply.unexpected()),
-            reply if effects == 0 => Err(reply.violation("it was acknowledged, but had no effect").into()),
+            reply if effects == 0 => reply.fail("it was acknowledged, but had no effect"),
             _ => Ok(()),
         }
     }
 
     /// Reacts to the effects of a write until it has ended, and counts them.
-    async fn interfere(&mut self, has_ended: &AtomicBool, stream: &str, write: Write) -> CheckResult<u32> {
-        use Write::{Append, Close, Create, CreateOther, Delete};
+    async fn interfere(&mut self, has_ended: &Cell<bool>, stream: &str, write: Write) -> CheckResult<u32> {
         let (mut effects, mut is_undone, mut node) = (0, true, self.any_node());
         loop {
             self.pause(20..200).await;
-            let is_last = has_ended.load(Ordering::Relaxed);
+            let is_last = has_ended.get();
             let head = Call::to(AT_MOST_ONCE, "HEAD", &format!("{stream}?consistency=linearizable"));
             let head = match self.call(node, head).await {
                 // Repeats follow failovers, so the rival must outlast one.
@@ -87,40 +107,18 @@ impl Client {
                 }
                 head => head?,
             };
-            // No reaction has the effect of the write itself.
-            let (has_effect, reactions): (_, &[&[Write]]) = match write {
-                Close => (
-                    head.header("Stream-Closed").is_some(),
-                    &[
-                        &[],
-                        &[Delete],
-                        &[Delete, Create],
-                        &[Delete, Create, Append],
-                        &[Delete, CreateOther],
-                    ],
-                ),
-                Delete => (head.is_missing(), &[&[], &[Create], &[Create, Close], &[CreateOther]]),
-                _ => (
-                    head.header("Content-Type") == Some(ORIGINAL),
-                    &[
-                        &[],
-                        &[Append],
-                        &[Close],
-                        &[Delete],
-                        &[Append, Delete],
-                        &[Delete, CreateOther],
-                    ],
-                ),
+            let has_effect = match write {
+                Close => head.header("Stream-Closed").is_some(),
+                Delete => head.is_missing(),
+                _ => head.header("Content-Type") == Some(ORIGINAL),
             };
             effects += u32::from(has_effect && is_undone);
             if is_last {
                 return Ok(effects);
             }
             if has_effect {
-                let reaction = self.one_of(reactions);
-                is_undone = reaction
-                    .iter()
-                    .any(|step| matches!(step, Create | CreateOther | Delete));
+                let reaction = self.one_of(write.reactions());
+                is_undone = reaction.iter().any(|it| matches!(it, Create | CreateOther | Delete));
                 // It mostly stays with the node that has just responded.
                 if self.rng.random_bool(0.2) {
                     node = self.any_node();

@@ -4,7 +4,7 @@ use http::StatusCode;
 use rand::RngExt;
 use serde_json::Value;
 
-use super::client::{Call, Client, DEADLINE, EventStream, Reply};
+use super::client::{Call, Client, EventStream, Reply};
 use super::records::{JSON, Position, RECREATED, parse_offset};
 use super::violation::{CheckError, CheckResult, RESUMPTION};
 
@@ -97,14 +97,11 @@ impl Reader {
 impl Client {
     /// One request of a reader, which is sometimes replaced by a new one.
     pub(super) async fn resume_any(&mut self, reader: &mut Option<Reader>) -> CheckResult {
-        let is_idle = reader.as_ref().is_none_or(|reader| reader.proof.is_none());
-        if is_idle || self.rng.random_bool(0.05) {
+        reader.take_if(|reader| reader.proof.is_none() || self.rng.random_bool(0.05));
+        let reader = reader.get_or_insert_with(|| {
             let stream = self.one_of(&[RECREATED[0], RECREATED[1], RECREATED[0], RECREATED[1], JSON]);
-            *reader = Some(Reader::new(stream, self.one_of(&PROTECTIONS)));
-        }
-        let Some(reader) = reader else {
-            return Ok(());
-        };
+            Reader::new(stream, self.one_of(&PROTECTIONS))
+        });
         let sse = Mode::Sse(self.rng.random_range(0..800));
         let mode = match reader.protection {
             Protection::LastEventId => sse,
@@ -179,7 +176,7 @@ impl Client {
 
     async fn receive_events(&self, reader: &mut Reader, events: &mut EventStream, span_ms: u64) -> CheckResult {
         let (stream, began_ns) = (reader.stream, self.now_ns());
-        let mut until_ns = began_ns + DEADLINE.as_nanos() as u64;
+        let mut until_ns = self.deadline_ns();
         let token = events.head.about(stream)?.token;
         while let Some(block) = self.next_block(events, until_ns).await? {
             let source = events.head.about_incarnation(stream, &token);

@@ -4,12 +4,13 @@
 //! follows from a response alone, whatever the outcome of a write was. Requests use every root of `http.stream_roots`.
 
 use http::StatusCode;
+use jepsen::client::sse::Block;
 use rand::RngExt;
 use serde_json::{Value, json};
 
-use super::client::{Call, Client, DEADLINE, Reply};
+use super::client::{Call, Client, Reply};
 use super::records::parse_offset;
-use super::violation::{CheckError, CheckResult, STATE_OFFSETS};
+use super::violation::{CheckResult, STATE_OFFSETS};
 
 const SOURCE: &str = "state/events";
 
@@ -71,11 +72,8 @@ impl Client {
     /// Appends to the stream, sometimes forks it, and reads one of them.
     pub(super) async fn check_state_events(&mut self) -> CheckResult {
         let epoch = self.epoch();
-        match self.append_and_read_events().await {
-            // The stream may have lost what the earlier requests saw.
-            Err(CheckError::Violation(found)) if self.epoch() != epoch => Err(CheckError::Interrupted(found.because)),
-            result => result,
-        }
+        let result = self.append_and_read_events().await;
+        self.stay_in(epoch).and(result)
     }
 
     async fn append_and_read_events(&mut self) -> CheckResult {
@@ -122,10 +120,8 @@ impl Client {
         if reply.status == StatusCode::NOT_FOUND && stream == SOURCE {
             reply = self.call_any(call("PUT")).await?;
         }
-        match reply.status.is_success() {
-            true => Ok(reply.offset("Stream-Next-Offset")?),
-            false => Err(reply.unexpected()),
-        }
+        reply.require(reply.status.is_success())?;
+        Ok(reply.offset("Stream-Next-Offset")?)
     }
 
     /// Forks after the message that starts at `offset`, which may be inside an append.
@@ -137,10 +133,8 @@ impl Client {
             .header("Stream-Fork-Offset", offset.to_string())
             .header("Stream-Fork-Sub-Offset", "1");
         let reply = self.call_any(call).await?;
-        match reply.status.is_success() {
-            true => Ok(Target { stream, cut }),
-            false => Err(reply.unexpected()),
-        }
+        reply.require(reply.status.is_success())?;
+        Ok(Target { stream, cut })
     }
 
     /// One response or event of a random kind of read: its start, and its messages.
@@ -154,16 +148,14 @@ impl Client {
             3 => format!("tail=3&before={}", from + LEN),
             4 => {
                 let target = format!("{path}?offset={from}&live=sse&envelope={envelope}");
-                return self
-                    .read_state_event(node, Call::new(STATE_OFFSETS, "GET", target), from)
-                    .await;
+                let call = Call::new(STATE_OFFSETS, "GET", target);
+                return self.read_state_event(node, call, from).await;
             }
             5 => {
                 let body = json!({ "streams": { stream: from.to_string() } }).to_string();
                 let call = Call::new(STATE_OFFSETS, "POST", format!("/v1/follow?envelope={envelope}"));
-                return self
-                    .read_state_event(node, call.body("application/json", body), from)
-                    .await;
+                let call = call.body("application/json", body);
+                return self.read_state_event(node, call, from).await;
             }
             _ => "offset=-1&max_bytes=5000".to_owned(),
         };
@@ -180,25 +172,13 @@ impl Client {
 
     /// The first event with messages, of a stream or of `/v1/follow`.
     async fn read_state_event(&self, node: usize, call: Call, from: u64) -> CheckResult<(Reply, u64, Vec<Value>)> {
-        let mut events = self.open(node, call).await?;
-        if events.head.status != StatusCode::OK {
-            return Err(events.head.unexpected());
-        }
-        let until_ns = self.now_ns() + DEADLINE.as_nanos() as u64;
-        while let Some(block) = self.next_block(&mut events, until_ns).await? {
-            let Some(data) = block.data.filter(|_| block.event == "data") else {
-                continue;
-            };
-            let values: Vec<Value> = serde_json::from_str(&data).map_err(|error| events.head.violation(error))?;
-            let item = values
-                .first()
-                .and_then(|item| Some((parse_offset(item["offset"].as_str()?)?, item["data"].as_array()?)));
-            let (start, messages) = item.unwrap_or((from, &values));
-            return Ok((events.head, start, messages.clone()));
-        }
-        Err(CheckError::Interrupted(
-            events.head.violation("no event arrived").because,
-        ))
+        let data = |block: Block| block.data.filter(|_| block.event == "data");
+        let (head, data) = self.first_block(node, call, data).await?;
+        let values: Vec<Value> = serde_json::from_str(&data).map_err(|error| head.violation(error))?;
+        let first = values.first();
+        let item = first.and_then(|item| Some((parse_offset(item["offset"].as_str()?)?, item["data"].as_array()?)));
+        let (start, messages) = item.unwrap_or((from, &values));
+        Ok((head, start, messages.clone()))
     }
 }
 

@@ -192,11 +192,7 @@ impl Subscription {
         for item in items {
             let token = item["incarnation"].as_str().unwrap_or_default();
             let announced = self.followed.get(token).map(|known| known.stream.as_str());
-            let source = Source {
-                stream: item["stream"].as_str().or(announced).unwrap_or_default().to_owned(),
-                token: token.to_owned(),
-                ..response.clone()
-            };
+            let source = response.about(item["stream"].as_str().or(announced).unwrap_or_default(), token);
             self.backlogs.remove(&source.stream);
             if item["error"] == "stream_unavailable" && self.has_inline_errors {
                 self.unavailable.insert(source.stream);
@@ -216,12 +212,8 @@ impl Subscription {
                 *sent_ns = record.sent_ns.max(*sent_ns);
             }
         }
-        self.added = self
-            .unavailable
-            .iter()
-            .filter(|stream| self.is_new(stream))
-            .cloned()
-            .collect();
+        let added = self.unavailable.iter().filter(|stream| self.is_new(stream));
+        self.added = added.cloned().collect();
         (self.last_id, self.has_started) = (id, true);
         self.check_backlogs(observations, response, &newest, may_lag)
     }
@@ -325,11 +317,7 @@ impl Subscription {
                     continue;
                 }
                 let token = observations.token(&stream, response.epoch).unwrap_or_default();
-                let source = Source {
-                    token: token.to_owned(),
-                    stream,
-                    ..response.clone()
-                };
+                let source = response.about(&stream, token);
                 return Err(source.violation("not delivered, although later records of its group are"));
             }
         }
@@ -358,11 +346,7 @@ mod tests {
     impl Fixture {
         fn new() -> Self {
             let mut observations = Observations::default();
-            observations
-                .streams
-                .entry(RECREATED[0].into())
-                .or_default()
-                .may_be_deleted = true;
+            observations.stream(RECREATED[0]).may_be_deleted = true;
             Self {
                 subscription: Subscription::new(Selection::Prefix("reads/"), Start::Beginning, false, 1),
                 observations,
@@ -374,12 +358,8 @@ mod tests {
             self.now_ns += 1;
             Source {
                 property: FOLLOW,
-                request: "GET".into(),
-                stream: String::new(),
-                token: String::new(),
-                epoch: 0,
-                sent_ns: 0,
                 received_ns: self.now_ns,
+                ..Source::default()
             }
         }
 
@@ -395,10 +375,8 @@ mod tests {
 
         fn accepts(&mut self, item: Value) -> bool {
             let response = self.response();
-            let observations = &mut self.observations;
-            let received = self
-                .subscription
-                .receive(observations, &response, Some("id".into()), &[item], || false);
+            let (subscription, observations) = (&mut self.subscription, &mut self.observations);
+            let received = subscription.receive(observations, &response, Some("id".into()), &[item], || false);
             received.is_ok()
         }
 
@@ -412,11 +390,8 @@ mod tests {
     fn items_leave_no_gap_and_repeat_nothing() {
         for (offsets, is_valid) in [([0, 16], true), ([0, 0], false), ([0, 32], false), ([16, 32], false)] {
             let mut fixture = Fixture::new();
-            let mut offsets = offsets.into_iter();
-            assert_eq!(
-                offsets.all(|offset| fixture.accepts_record(JSON, "a", offset)),
-                is_valid
-            );
+            let is_accepted = |offset| fixture.accepts_record(JSON, "a", offset);
+            assert_eq!(offsets.into_iter().all(is_accepted), is_valid);
         }
     }
 
@@ -440,11 +415,7 @@ mod tests {
             content: fixture.observations.new_record(TRIMMED, LEN_MIN, 0),
             time: Time::Unknown,
         };
-        let source = Source {
-            stream: TRIMMED.into(),
-            token: "t".into(),
-            ..fixture.response()
-        };
+        let source = fixture.response().about(TRIMMED, "t");
         assert_eq!(fixture.observations.see_messages(&source, &[acknowledged]), Ok(()));
         let accepted = (0..10).take_while(|number| fixture.accepts_record(JSON, "a", number * LEN_MIN));
         assert_eq!(accepted.count(), OVERTAKEN_MAX as usize + 1);

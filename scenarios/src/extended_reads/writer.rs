@@ -38,8 +38,8 @@ impl Client {
             false => 120,
         };
         match self.rng.random_range(0..100) {
-            0..30 => self.append(recreated, LEN_MIN).await.map(drop),
-            30..36 => self.recreate(recreated).await.map(drop),
+            0..30 => self.append(recreated, LEN_MIN).await,
+            30..36 => self.recreate(recreated).await,
             36..40 => self.fork(&forks).await,
             40..46 => {
                 let stream = self.one_of(&[&forks[..], &[TRIMMED.to_owned()]].concat());
@@ -52,11 +52,11 @@ impl Client {
             }
             48..60 if !forks.is_empty() => {
                 let fork = self.one_of(&forks);
-                self.append(&fork, len_max).await.map(drop)
+                self.append(&fork, len_max).await
             }
             _ => {
                 let stream = self.one_of(&PERMANENT);
-                self.append(stream, len_max).await.map(drop)
+                self.append(stream, len_max).await
             }
         }
     }
@@ -87,14 +87,15 @@ impl Client {
         }
     }
 
-    /// Appends, sometimes on the condition that the stream has not been recreated. Returns whether the records were stored.
-    async fn append(&mut self, stream: &str, len_max: u64) -> CheckResult<bool> {
+    /// Appends, sometimes on the condition that the stream has not been recreated.
+    async fn append(&mut self, stream: &str, len_max: u64) -> CheckResult {
         let append = self.new_append(stream, len_max);
         let token = self.observations().token(stream, self.epoch()).map(str::to_owned);
         let token = token.filter(|_| self.rng.random_bool(0.2));
-        self.send_append(&append, token).await
+        self.send_append(&append, token).await.map(drop)
     }
 
+    /// Returns whether the records were stored.
     async fn send_append(&mut self, append: &Append, token: Option<String>) -> CheckResult<bool> {
         let call = append.call("POST").header_if("Stream-Incarnation", token.clone());
         let reply = self.call_any(call).await?;
@@ -102,11 +103,8 @@ impl Client {
         match (reply.status, token) {
             (StatusCode::NO_CONTENT, token) => {
                 let stored_by = reply.header("Stream-Incarnation");
-                if token
-                    .zip(stored_by)
-                    .is_some_and(|(token, stored_by)| token != stored_by)
-                {
-                    return Err(reply.violation("another incarnation stored the append").into());
+                if token.is_some() && stored_by.is_some() && token.as_deref() != stored_by {
+                    return reply.fail("another incarnation stored the append");
                 }
                 self.acknowledge(append, &reply).map(|()| true)
             }
@@ -125,7 +123,7 @@ impl Client {
 
     /// Creates a stream with its first records. Returns whether they were stored.
     pub(super) async fn create(&self, node: usize, append: &Append) -> CheckResult<bool> {
-        self.observations().streams.entry(append.stream.clone()).or_default();
+        self.observations().stream(&append.stream);
         let limit = (append.stream == CAPPED).then_some("1000");
         let call = append.call("PUT").header_if("Stream-Retention-Bytes", limit);
         let reply = self.call(node, call).await?;
@@ -145,34 +143,22 @@ impl Client {
         let start = start.ok_or_else(|| reply.violation("the stream is shorter than the append"))?;
         let messages = Position::at(start).consume(&append.stream, &append.body, false);
         let messages = messages.expect("the body was made of records");
-        Ok(self
-            .observations()
-            .see_messages(&reply.about(&append.stream)?, &messages)?)
+        let source = reply.about(&append.stream)?;
+        Ok(self.observations().see_messages(&source, &messages)?)
     }
 
     pub(super) async fn delete(&mut self, stream: &str) -> CheckResult {
-        self.observations()
-            .streams
-            .entry(stream.to_owned())
-            .or_default()
-            .may_be_deleted = true;
+        self.observations().stream(stream).may_be_deleted = true;
         let reply = self.call_any(Call::to(RESUMPTION, "DELETE", stream)).await?;
-        if !reply.status.is_success() && !reply.is_missing() {
-            return Err(reply.unexpected());
-        }
-        self.observations()
-            .streams
-            .entry(stream.to_owned())
-            .or_default()
-            .was_deleted = true;
+        reply.require(reply.status.is_success() || reply.is_missing())?;
+        self.observations().stream(stream).was_deleted = true;
         Ok(())
     }
 
-    /// Returns whether this request has created the next incarnation.
-    pub(super) async fn recreate(&mut self, stream: &str) -> CheckResult<bool> {
+    pub(super) async fn recreate(&mut self, stream: &str) -> CheckResult {
         self.delete(stream).await?;
         let (node, append) = (self.any_node(), self.new_append(stream, LEN_MIN));
-        self.create(node, &append).await
+        self.create(node, &append).await.map(drop)
     }
 
     /// Forks a permanent stream or a fork at its tail, and deletes the oldest fork.
@@ -180,7 +166,7 @@ impl Client {
         let source = self.one_of(&[forks, &[JSON, TRIMMED, CAPPED].map(str::to_owned)].concat());
         let format = if is_json(&source) { "json" } else { "text" };
         let fork = format!("{FORKS}{:04}-{format}", self.observations().next_number());
-        self.observations().streams.entry(fork.clone()).or_default();
+        self.observations().stream(&fork);
         let call = Call::to(PAGES, "PUT", &fork).header("Stream-Forked-From", format!("/v1/stream/{source}"));
         self.call_any(call).await?;
         for old in forks.iter().rev().skip(FORKS_MAX - 1) {

@@ -16,13 +16,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode};
+use http::{Method, Response, StatusCode};
 use jepsen::transport::Transport;
 use node::stream::{StreamName, group_of};
 use rand::RngExt;
 use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 
+use crate::actor::{header, request};
 use crate::execution::{Begins, Context, DEADLINE, Feature};
 use crate::liveness::Needs;
 use crate::transport::SimTransport;
@@ -75,10 +76,6 @@ fn parse(stream: usize, bytes: &[u8]) -> Option<Vec<u32>> {
         (body(stream, record) == bytes).then_some(record)
     };
     bytes.chunks(RECORD_LENS[stream]).map(record).collect()
-}
-
-fn header<'a>(response: &'a Response<Bytes>, name: &str) -> Option<&'a str> {
-    response.headers().get(name)?.to_str().ok()
 }
 
 #[async_trait(?Send)]
@@ -181,16 +178,14 @@ impl Ledger {
                 Some(response) if response.status() == StatusCode::NOT_FOUND => break,
                 _ => return Ok(false),
             };
-            if self
-                .cluster
-                .exempt_if(self.cluster.may_have_diverged(), Exemption::DiskRollback)
-            {
+            let may_have_diverged = self.cluster.may_have_diverged();
+            if self.cluster.exempt_if(may_have_diverged, Exemption::DiskRollback) {
                 return Ok(false);
             }
             self.check_etag(target, &response)?;
             bytes.extend_from_slice(response.body());
-            match header(&response, "Stream-Next-Offset") {
-                Some(next) if header(&response, "Stream-Up-To-Date").is_none() => offset = next.to_owned(),
+            match header(response.headers(), "Stream-Next-Offset") {
+                Some(next) if header(response.headers(), "Stream-Up-To-Date").is_none() => offset = next.to_owned(),
                 _ => break,
             }
         }
@@ -205,17 +200,15 @@ impl Ledger {
     }
 
     fn check_etag(&mut self, target: String, response: &Response<Bytes>) -> Result<(), Violation> {
-        let Some(etag) = header(response, "ETag") else {
+        let Some(etag) = header(response.headers(), "ETag") else {
             return Ok(());
         };
         let first = self.tagged.entry((target.clone(), etag.to_owned()));
         if first.or_insert_with(|| response.body().clone()) == response.body() {
             return Ok(());
         }
-        Err(Violation::new(
-            ETAG,
-            format!("{target}: two different bodies have the ETag {etag}"),
-        ))
+        let because = format!("{target}: two different bodies have the ETag {etag}");
+        Err(Violation::new(ETAG, because))
     }
 
     /// Tells the models of new rollbacks. Returns whether there were any: a response may then be from before or after them.
@@ -242,8 +235,8 @@ impl Ledger {
     }
 
     async fn call(&self, node: usize, method: Method, target: &str, body: Bytes) -> Option<Response<Bytes>> {
-        let request = Request::builder().method(method).uri(format!("/v1/stream/{target}"));
-        let request = request.header("Content-Type", "text/plain").body(body).ok()?;
+        let line = format!("{method} /v1/stream/{target}");
+        let request = request(&line, &[("Content-Type", "text/plain")], body);
         self.transport.call(node, request, DEADLINE).await.ok()
     }
 }

@@ -66,10 +66,6 @@ pub(crate) fn false_corruption_report(cluster: &Cluster, logged: &[LogEvent]) ->
     let faults = cluster.injected_faults();
     let has_cause = cluster.corrupt_since_ns().is_some_and(|ns| ns <= at_ns)
         || faults.iter().any(|(ns, it)| *ns <= at_ns && may_corrupt(it));
-    (!has_cause).then(|| {
-        format!(
-            "at {} ms, a node reported corruption, but all data was intact",
-            at_ns / MS
-        )
-    })
+    let at_ms = at_ns / MS;
+    (!has_cause).then(|| format!("at {at_ms} ms, a node reported corruption, but all data was intact"))
 }

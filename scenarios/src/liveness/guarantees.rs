@@ -23,7 +23,7 @@ use crate::transport::DEADLINE;
 /// How long after its start a node may lack the revocations: 2 s, and an exchange with a silent peer before and after them.
 const REVOCATIONS_WAIT: u64 = 6500 * MS;
 
-fn period_of(event: &Event) -> Range<u64> {
+pub(super) fn period_of(event: &Event) -> Range<u64> {
     event.invoked.ns..event.returned.map_or(u64::MAX, |at| at.ns)
 }
 
@@ -185,16 +185,8 @@ impl Liveness {
         }
         let idle_ns = nanos(ClientOptions::default().idle_patience);
         let idle = event.invoked.ns.saturating_sub(idle_ns)..event.invoked.ns;
-        let muted = self
-            .impairments
-            .clients
-            .iter()
-            .filter(|(_, period)| overlap(period, &idle));
-        let mut nodes = self
-            .impairments
-            .during(idle.clone())
-            .map(|it| it.node)
-            .chain(muted.map(|(node, _)| *node));
-        nodes.any(|it| self.is_redirected() || it == node)
+        let (all, is_used) = (&self.impairments, |id| self.is_redirected() || id == node);
+        let mut muted = all.clients.iter().filter(|(_, period)| overlap(period, &idle));
+        all.during(idle.clone()).any(|it| is_used(it.node)) || muted.any(|(id, _)| is_used(*id))
     }
 }

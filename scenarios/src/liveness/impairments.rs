@@ -114,13 +114,9 @@ impl Impairments {
             .retain(|it| has_effect(it.kind) && has_run_by(health, it.node, it.period.end));
 
         let of_nodes = all.nodes.iter().map(|it| &it.period);
-        let others = all
-            .cluster
-            .iter()
-            .map(|(period, _)| period)
-            .chain(&all.object_store)
-            .chain(&all.slow_indexes);
-        all.disturbances.extend(of_nodes.chain(others).cloned());
+        let of_cluster = all.cluster.iter().map(|(period, _)| period);
+        let others = all.object_store.iter().chain(&all.slow_indexes);
+        all.disturbances = of_nodes.chain(of_cluster).chain(others).cloned().collect();
         all.disturbances.sort_by_key(|period| period.start);
         all.add_catch_up(health, timing);
         all.add_quorum_losses(health);
@@ -196,12 +192,8 @@ impl Impairments {
     /// Extends each impairment until its node has caught up and votes, or should have.
     fn add_catch_up(&mut self, health: &Health, timing: &Timing) {
         for position in 0..self.nodes.len() {
-            let Impairment {
-                node,
-                ref period,
-                healed_ns,
-                ..
-            } = self.nodes[position];
+            let impairment = &self.nodes[position];
+            let (node, period, healed_ns) = (impairment.node, &impairment.period, impairment.healed_ns);
             let deadline_ns = self.catch_up_deadline(health, period, timing);
             let voting_ns = caught_up_ns(health, node, healed_ns).saturating_add(timing.first_vote());
             let caught_up_ns = caught_up_ns(health, node, period.end);
@@ -245,16 +237,12 @@ impl Impairments {
 
     fn add_quorum_losses(&mut self, health: &Health) {
         // A set may have been in force until the next observation.
-        let sets = health
-            .voters
-            .iter()
-            .flat_map(|(set, periods)| periods.iter().map(move |it| (set, it.start..it.end + OBSERVATION)));
-        let sets: Vec<(&Vec<u32>, Range<u64>)> = sets.collect();
-        let periods = self
-            .nodes
-            .iter()
-            .map(|it| &it.period)
-            .chain(sets.iter().map(|(_, period)| period));
+        let mut sets = Vec::new();
+        for (set, periods) in &health.voters {
+            sets.extend(periods.iter().map(|it| (set, it.start..it.end + OBSERVATION)));
+        }
+        let of_nodes = self.nodes.iter().map(|it| &it.period);
+        let periods = of_nodes.chain(sets.iter().map(|(_, period)| period));
         let bounds: BTreeSet<u64> = periods.flat_map(|it| [it.start, it.end]).collect();
         for pair in Vec::from_iter(bounds).windows(2) {
             let impaired = self.nodes.iter().filter(|it| it.period.contains(&pair[0]));

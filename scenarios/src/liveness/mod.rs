@@ -27,18 +27,18 @@ use jepsen::checker::availability_during_faults::{self, Guarantee};
 use jepsen::checker::pipelined_append_acceptance;
 use jepsen::context::Context;
 use jepsen::history::{Ending, Event, History, node_name};
-use jepsen::verdict::{CheckResult, Verdict};
+use jepsen::verdict::CheckResult;
 use net::serve::CallErrorKind;
 use sim::cluster::{Cluster, Exemption, Health, Shape};
 use sim::fault::Fault;
 
 pub(crate) use self::causes::false_corruption_report;
-use self::impairments::{Impairments, Straggler, overlap};
+use self::impairments::{Impairments, overlap};
 use self::outages::Outages;
 pub(crate) use self::rule::Transitions;
 use self::timing::MS;
 pub(crate) use self::timing::Timing;
-use crate::finding::{Excuse, Finding};
+use crate::finding::{Excuse, Finding, holds_unless, result};
 pub(crate) use crate::needs::Needs;
 
 /// The property that a failed leader is replaced within the documented time.
@@ -94,23 +94,13 @@ impl Liveness {
         let guarantee = |event: &Event| self.guarantee(event).map_or(Guarantee::None, |()| Guarantee::Response);
         let available = availability_during_faults::check_in(history, first_fault_ns, context, guarantee);
         let accepted = pipelined_append_acceptance::check(history, |event| self.has_stable_leader(event));
-        let unless = |name, violation: Option<String>| {
-            (
-                name,
-                violation.map_or(Verdict::Holds, |because| Verdict::broken(name, because, [])),
-            )
-        };
         [
-            unless(FAILOVER_TIME, self.late_failover()),
-            (availability_during_faults::NAME, available),
-            (pipelined_append_acceptance::NAME, accepted),
-            (REQUEST_DEADLINE, self.check_deadlines(history)),
-            unless(CATCH_UP_LIVENESS, self.late_catch_up()),
+            holds_unless(FAILOVER_TIME, self.late_failover()),
+            result(availability_during_faults::NAME, available),
+            result(pipelined_append_acceptance::NAME, accepted),
+            holds_unless(REQUEST_DEADLINE, self.late_response(history)),
+            holds_unless(CATCH_UP_LIVENESS, self.late_catch_up()),
         ]
-        .map(|(name, verdict)| CheckResult {
-            law: name.into(),
-            verdict,
-        })
     }
 
     /// The obstacle that explains a finding, if there is one.
@@ -139,33 +129,20 @@ impl Liveness {
 
     /// Whether no leader was elected during a request or just before it, and no group has had an outage.
     fn has_stable_leader(&self, event: &Event) -> bool {
-        let period = event.invoked.ns..event.returned.map_or(u64::MAX, |at| at.ns);
+        let period = guarantees::period_of(event);
         // A leader whose lease has expired rejects proposals, and may accept the next one after it has rejected a predecessor.
         let mut outages = self.outages.iter().flat_map(|group| &group.periods);
         !self.has_election(&period) && !outages.any(|outage| overlap(outage, &period))
     }
 
-    fn check_deadlines(&self, history: &History) -> Verdict {
-        let Some(event) = history
-            .events
-            .iter()
-            .chain(&history.forks)
-            .filter(|event| has_timed_out(event))
-            .find(|event| self.must_get_response(event))
-        else {
-            return Verdict::Holds;
-        };
-        let (stream, node, limit) = (
-            &event.stream,
-            node_name(event.node),
-            self.shape.config.http.request_deadline,
-        );
-        let (op, at_ms) = (&event.op, event.invoked.ns / MS);
-        Verdict::broken(
-            REQUEST_DEADLINE,
-            format!("{stream}: at {at_ms} ms, {node} did not respond to {op:?} within {limit:?}"),
-            [],
-        )
+    fn late_response(&self, history: &History) -> Option<String> {
+        let mut requests = history.events.iter().chain(&history.forks);
+        let event = requests.find(|event| has_timed_out(event) && self.must_get_response(event))?;
+        let (stream, op, at_ms) = (&event.stream, &event.op, event.invoked.ns / MS);
+        let (node, limit) = (node_name(event.node), self.shape.config.http.request_deadline);
+        Some(format!(
+            "{stream}: at {at_ms} ms, {node} did not respond to {op:?} within {limit:?}"
+        ))
     }
 
     fn late_failover(&self) -> Option<String> {
@@ -174,12 +151,8 @@ impl Liveness {
     }
 
     fn late_catch_up(&self) -> Option<String> {
-        let Straggler {
-            node,
-            healed_ns,
-            deadline_ns,
-        } = self.impairments.stragglers.first()?;
-        let (healed_ms, deadline_ms) = (healed_ns / MS, deadline_ns / MS);
+        let late = self.impairments.stragglers.first()?;
+        let (node, healed_ms, deadline_ms) = (late.node, late.healed_ns / MS, late.deadline_ns / MS);
         Some(format!(
             "the fault of n{node} was healed at {healed_ms} ms, but it had not caught up at {deadline_ms} ms"
         ))

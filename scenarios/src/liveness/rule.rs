@@ -102,18 +102,15 @@ impl Liveness {
             Nodes::Running => !it.has_departed(period.start),
             Nodes::One(_) | Nodes::Every => true,
         };
-        let impaired = || {
-            all.during(period.clone())
-                .filter(|it| is_needed(it.node))
-                .filter(matters)
-        };
-        let is_absent = impaired().any(|it| it.kind == Kind::Absent);
+        let needed = all.during(period.clone()).filter(|it| is_needed(it.node));
+        let impaired = Vec::from_iter(needed.filter(matters));
+        let is_absent = impaired.iter().any(|it| it.kind == Kind::Absent);
         unless(is_absent, Exemption::RequestToSpareNode)?;
         let mut muted = all.clients.iter().filter(|(_, it)| overlap(it, period));
         let is_muted = muted.any(|(id, _)| is_needed(*id) || self.is_redirected());
         // A slow index delays no request, but what nodes do in the background.
         let is_slow = matches!(nodes, Nodes::Every) && any_overlaps(&all.slow_indexes, period);
-        let is_impaired = is_muted || is_slow || impaired().next().is_some();
+        let is_impaired = is_muted || is_slow || !impaired.is_empty();
         unless(is_impaired, Exemption::RequestToImpairedNode)
     }
 

@@ -2,6 +2,7 @@
 
 use jepsen::history::{Ending, Op, Read, Refusal, Timestamp};
 use node::stream::LOG_FORMAT;
+use sim::cluster::Exemption::{ActorDuringUpgrade, RequestAfterDataLoss, RequestToImpairedNode, RequestWithoutLeader};
 use sim::cluster::{Downtime, Exit, NodeState, Term};
 
 use super::timing::OBSERVATION;
@@ -51,6 +52,12 @@ fn with_health(faults: &[(u64, &str)], replaced_ms: Option<u64>, change: impl Fn
     Liveness::new(&scenario.shape, timing, &faults, health, 80_000 * MS)
 }
 
+/// A rollback from 10 s to 20 s, in which n2 becomes the leader.
+fn rolled_back(replaced_ms: u64) -> Liveness {
+    let rollback = 10_000 * MS..20_000 * MS;
+    with_health(&[], Some(replaced_ms), |health| health.rollbacks.push(rollback))
+}
+
 /// A `HEAD` to the node with this id.
 fn head(node: usize, at_ms: u64, took_ms: u64) -> Event {
     let at = |ms: u64| Timestamp { ns: ms * MS, order: ms };
@@ -81,15 +88,9 @@ fn a_dead_member_holds_up_an_upgrade_and_what_needs_it_but_no_other_work() {
     let mut run = liveness(&[(10_000, "crash n3")], None);
     run.transitions.observe(0..80_000 * MS, false, 4);
     let copying = Needs::SERVICE.with_log_format(LOG_FORMAT);
-    assert_eq!(obstacle(&run, copying, 70_000), Some(Exemption::ActorDuringUpgrade));
-    assert_eq!(
-        obstacle(&run, Needs::EVERY_NODE, 70_000),
-        Some(Exemption::RequestToImpairedNode)
-    );
-    assert_eq!(
-        obstacle(&run, Needs::SERVICE, 11_000),
-        Some(Exemption::RequestToImpairedNode)
-    );
+    assert_eq!(obstacle(&run, copying, 70_000), Some(ActorDuringUpgrade));
+    assert_eq!(obstacle(&run, Needs::EVERY_NODE, 70_000), Some(RequestToImpairedNode));
+    assert_eq!(obstacle(&run, Needs::SERVICE, 11_000), Some(RequestToImpairedNode));
     assert_eq!(obstacle(&run, Needs::SERVICE, 70_000), None);
 }
 
@@ -99,23 +100,15 @@ fn progress_is_due_soon_after_an_upgrade_but_not_at_once() {
     run.transitions.observe(0..20_000 * MS, false, 4);
     run.transitions.observe(20_000 * MS..80_000 * MS, false, LOG_FORMAT);
     let needs = Needs::SERVICE.with_log_format(LOG_FORMAT);
-    assert_eq!(obstacle(&run, needs, 21_000), Some(Exemption::ActorDuringUpgrade));
+    assert_eq!(obstacle(&run, needs, 21_000), Some(ActorDuringUpgrade));
     assert_eq!(obstacle(&run, needs, 26_000), None);
 }
 
 #[test]
 fn progress_is_due_soon_after_a_restore_but_not_at_once() {
-    let run = with_health(&[], Some(19_900), |health| {
-        health.rollbacks.push(10_000 * MS..20_000 * MS)
-    });
-    assert_eq!(
-        obstacle(&run, Needs::SERVICE, 20_200),
-        Some(Exemption::RequestAfterDataLoss)
-    );
-    assert_eq!(
-        obstacle(&run, Needs::SERVICE, 22_000),
-        Some(Exemption::RequestWithoutLeader)
-    );
+    let run = rolled_back(19_900);
+    assert_eq!(obstacle(&run, Needs::SERVICE, 20_200), Some(RequestAfterDataLoss));
+    assert_eq!(obstacle(&run, Needs::SERVICE, 22_000), Some(RequestWithoutLeader));
     assert_eq!(obstacle(&run, Needs::SERVICE, 26_000), None);
 }
 
@@ -134,17 +127,12 @@ fn a_drain_postpones_deadlines_but_excuses_no_request() {
 fn an_election_without_a_fault_postpones_no_deadline() {
     let run = liveness(&[], Some(10_000));
     assert_eq!(obstacle(&run, Needs::SERVICE, 10_000), None);
-    assert_eq!(
-        obstacle(&run, Needs::UNDISTURBED, 10_000),
-        Some(Exemption::RequestWithoutLeader)
-    );
+    assert_eq!(obstacle(&run, Needs::UNDISTURBED, 10_000), Some(RequestWithoutLeader));
 }
 
 #[test]
 fn guarantees_resume_after_a_rollback() {
-    let run = with_health(&[], Some(19_000), |health| {
-        health.rollbacks.push(10_000 * MS..20_000 * MS)
-    });
+    let run = rolled_back(19_000);
     assert!(!must_succeed(&run, 2, 15_000) && must_succeed(&run, 2, 22_000));
 }
 
@@ -154,45 +142,26 @@ fn only_a_silent_replica_excuses_a_live_read_in_a_spread_cluster() {
         let mut run = liveness(&[(10_000, fault)], None);
         run.shape.placement.edges = 1;
         let conditions = run.read_conditions(&head(2, 12_000, 10));
-        assert_eq!(
-            (conditions.process, conditions.reaches_leader),
-            (Some((2, 0)), must_deliver),
-            "{fault}"
-        );
+        assert_eq!(conditions.process, Some((2, 0)), "{fault}");
+        assert_eq!(conditions.reaches_leader, must_deliver, "{fault}");
     }
 }
 
 #[test]
 fn a_fault_of_a_follower_excuses_only_its_own_requests_until_it_has_settled() {
     let run = liveness(&[(10_000, "isolate n3"), (12_000, "heal")], None);
-    for (node, at_ms, expected) in [
-        (1, 11_000, true),
-        (2, 11_000, true),
-        (3, 15_000, false),
-        (3, 16_000, true),
-    ] {
-        assert_eq!(must_succeed(&run, node, at_ms), expected, "n{node} at {at_ms} ms");
-    }
+    assert!(must_succeed(&run, 1, 11_000) && must_succeed(&run, 2, 11_000));
+    assert!(!must_succeed(&run, 3, 15_000) && must_succeed(&run, 3, 16_000));
 }
 
 #[test]
 fn a_local_read_on_an_isolated_node_must_succeed_only_from_the_beginning() {
     let run = liveness(&[(10_000, "isolate n3")], None);
     for (from, expected) in [("-1", true), ("5", false)] {
-        let op = Op::Read(Read {
-            local: true,
-            from: from.into(),
-            ..Read::default()
-        });
-        assert_eq!(
-            run.guarantee(&Event {
-                op,
-                ..head(3, 11_000, 10)
-            })
-            .is_ok(),
-            expected,
-            "{from}"
-        );
+        let (mut read, mut event) = (Read::default(), head(3, 11_000, 10));
+        (read.local, read.from) = (true, from.into());
+        event.op = Op::Read(read);
+        assert_eq!(run.guarantee(&event).is_ok(), expected, "{from}");
     }
 }
 
@@ -205,11 +174,8 @@ fn a_leader_that_was_frozen_is_not_stable_although_it_keeps_its_term() {
 
 #[test]
 fn a_follower_must_not_depose_the_leader() {
-    assert!(must_succeed(
-        &liveness(&[(10_000, "isolate n3")], Some(13_000)),
-        2,
-        12_900
-    ));
+    let run = liveness(&[(10_000, "isolate n3")], Some(13_000));
+    assert!(must_succeed(&run, 2, 12_900));
 }
 
 #[test]

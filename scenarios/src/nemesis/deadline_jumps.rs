@@ -9,7 +9,7 @@ use rand::Rng;
 use sim::cluster::Cluster;
 use sim::fault::{Fault, Target};
 
-use super::{Injection, Nemesis, describe_range, log_uniform, millis, range_ms, sample};
+use super::{Injection, Nemesis, log_uniform, millis, sample};
 use crate::transport::wall_clock_ms;
 
 /// How often the deadlines are polled.
@@ -23,17 +23,15 @@ const NEAR_MS: u64 = 40;
 pub struct DeadlineJumps {
     /// Added before the first jump.
     delay: Duration,
-    pause: Range<Duration>,
+    pause_ms: Range<u64>,
 }
 
 impl DeadlineJumps {
     /// The first jump comes after `delay_ms`, and there is a pause before each.
     #[must_use]
     pub fn new(delay_ms: u64, pause_ms: Range<u64>) -> Self {
-        Self {
-            delay: millis(delay_ms),
-            pause: range_ms(pause_ms),
-        }
+        let delay = millis(delay_ms);
+        Self { delay, pause_ms }
     }
 }
 
@@ -45,7 +43,7 @@ fn jump(by_ms: u64) -> Fault {
 impl Nemesis for DeadlineJumps {
     fn next(&mut self, rng: &mut dyn Rng) -> Option<Injection> {
         Some(Injection {
-            after: std::mem::take(&mut self.delay) + sample(rng, &self.pause),
+            after: std::mem::take(&mut self.delay) + sample(rng, &self.pause_ms),
             fault: jump(log_uniform(rng, NEAR_MS, 86_400_000)),
         })
     }
@@ -65,7 +63,7 @@ impl Nemesis for DeadlineJumps {
     }
 
     fn describe(&self) -> String {
-        let pause = describe_range(&self.pause);
-        format!("clock-jump everyone to the next deadline of a client; every {pause}")
+        let pause_ms = &self.pause_ms;
+        format!("clock-jump everyone to the next deadline of a client; every {pause_ms:?} ms")
     }
 }

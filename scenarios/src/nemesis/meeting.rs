@@ -1,47 +1,31 @@
 //! Faults that meet on one node: a slow link and then a freeze, a slow disk and then a power loss. One after the other hides what two at
 //! once would show.
 
-use std::collections::VecDeque;
-use std::time::Duration;
-
 use rand::{Rng, RngExt};
 use sim::fault::{Fault, Target};
 
-use super::{Injection, Nemesis, millis};
+use super::{Nemesis, Round, in_rounds, millis};
 
 /// Injects two or three faults into one node, each soon after the one before, and heals them all. Then it chooses another node.
-#[derive(Clone, Debug)]
-pub struct MeetingFaults {
-    nodes: u32,
-    next: VecDeque<Injection>,
+pub(crate) fn meeting_faults(nodes: u32) -> Box<dyn Nemesis> {
+    let description = "two or three simultaneous faults on one node";
+    in_rounds(description.into(), move |rng| plan(nodes, rng))
 }
 
-impl MeetingFaults {
-    /// Faults for so many nodes.
-    #[must_use]
-    pub fn of(nodes: u32) -> Self {
-        Self {
-            nodes,
-            next: VecDeque::new(),
-        }
+fn plan(nodes: u32, rng: &mut dyn Rng) -> Round {
+    let node = rng.random_range(1..=nodes);
+    let mut after_ms = log_uniform(rng, 100, 3_000);
+    let (mut round, mut repairs) = (Round::new(), Vec::new());
+    for _ in 0..rng.random_range(2..=3) {
+        let fault = any_fault(rng, || Target::node(node));
+        repairs.extend_from_slice(fault.healed_by());
+        round.push((after_ms..after_ms, fault));
+        // Within a lease, or an election, or longer than both.
+        after_ms = log_uniform(rng, 1, 3_000);
     }
-
-    fn plan(&mut self, rng: &mut dyn Rng) {
-        let node = rng.random_range(1..=self.nodes);
-        let mut after = millis(log_uniform(rng, 100, 3_000));
-        let mut repairs: Vec<Fault> = Vec::new();
-        for _ in 0..rng.random_range(2..=3) {
-            let fault = any_fault(rng, || Target::node(node));
-            repairs.extend(fault.healed_by().iter().cloned());
-            self.next.push_back(Injection { after, fault });
-            // Within a lease, or an election, or longer than both.
-            after = millis(log_uniform(rng, 1, 3_000));
-        }
-        for fault in repairs {
-            self.next.push_back(Injection { after, fault });
-            after = Duration::ZERO;
-        }
-    }
+    let pauses = std::iter::once(after_ms..after_ms).chain(std::iter::repeat(0..0));
+    round.extend(pauses.zip(repairs));
+    round
 }
 
 /// A number of any order of magnitude.
@@ -85,19 +69,6 @@ pub(crate) fn any_fault(rng: &mut dyn Rng, node: impl Fn() -> Target) -> Fault {
     }
 }
 
-impl Nemesis for MeetingFaults {
-    fn next(&mut self, rng: &mut dyn Rng) -> Option<Injection> {
-        if self.next.is_empty() {
-            self.plan(rng);
-        }
-        self.next.pop_front()
-    }
-
-    fn describe(&self) -> String {
-        "two or three simultaneous faults on one node".into()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,17 +76,12 @@ mod tests {
 
     #[test]
     fn faults_meet_on_one_node_and_are_healed() {
-        let mut nemesis = MeetingFaults::of(5);
         let mut rng = RngSource::from_seed(1).stream("test");
         for _ in 0..50 {
-            nemesis.plan(&mut rng);
-            let planned: Vec<Injection> = nemesis.next.drain(..).collect();
-            let harmful = planned.iter().filter(|injection| !injection.fault.is_repair());
+            let planned = plan(5, &mut rng);
+            let harmful = planned.iter().filter(|(_, fault)| !fault.is_repair());
             assert!((2..=3).contains(&harmful.count()), "{planned:?}");
-            assert!(
-                planned.iter().all(|injection| injection.after < millis(3_000)),
-                "{planned:?}"
-            );
+            assert!(planned.iter().all(|(pause_ms, _)| pause_ms.end < 3_000), "{planned:?}");
         }
     }
 }

@@ -3,6 +3,7 @@
 //! A nemesis names a role, such as the leader of group 0; the simulator resolves it to nodes when it injects the fault. A nemesis
 //! may also [aim](Nemesis::aim) a planned fault at an event of the run; the run records the fault as it was injected.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -24,12 +25,11 @@ mod snapshot_interruptions;
 
 pub use deadline_jumps::DeadlineJumps;
 pub use fault_cycle::{inject_and_heal, inject_and_heal_after};
-pub use meeting::MeetingFaults;
-pub(crate) use meeting::{any_fault, log_uniform};
-pub use procedures::Procedures;
-pub use rolling_restart::RollingRestart;
+pub(crate) use meeting::{any_fault, log_uniform, meeting_faults};
+pub(crate) use procedures::procedures;
+pub(crate) use rolling_restart::rolling_restart;
 pub use schedule::Schedule;
-pub use sequence::Sequence;
+pub(crate) use sequence::sequence;
 pub use snapshot_interruptions::SnapshotInterruptions;
 
 /// A fault, and how long to wait before it.
@@ -66,17 +66,43 @@ pub trait Nemesis: Send + Sync {
     fn describe(&self) -> String;
 }
 
+/// Faults in their order, each with the range of the pause before it, in milliseconds.
+type Round = Vec<(Range<u64>, Fault)>;
+
+/// A nemesis that plans a round whenever the last one is over. An empty round ends it.
+struct Rounds<P> {
+    description: String,
+    plan: P,
+    left: VecDeque<(Range<u64>, Fault)>,
+}
+
+fn in_rounds(description: String, plan: impl FnMut(&mut dyn Rng) -> Round + Send + Sync + 'static) -> Box<dyn Nemesis> {
+    let left = VecDeque::new();
+    Box::new(Rounds {
+        description,
+        plan,
+        left,
+    })
+}
+
+impl<P: FnMut(&mut dyn Rng) -> Round + Send + Sync> Nemesis for Rounds<P> {
+    fn next(&mut self, rng: &mut dyn Rng) -> Option<Injection> {
+        if self.left.is_empty() {
+            self.left = (self.plan)(rng).into();
+        }
+        let (pause_ms, fault) = self.left.pop_front()?;
+        let after = sample(rng, &pause_ms);
+        Some(Injection { after, fault })
+    }
+
+    fn describe(&self) -> String {
+        self.description.clone()
+    }
+}
+
 /// The random numbers of a run's nemesis.
 pub(crate) fn rng_of(source: &RngSource, number: u32) -> RngStream {
     source.stream(&format!("nemesis-{number}"))
-}
-
-/// Faults from their written form, see [`sim::fault`].
-///
-/// # Panics
-/// When one of them is no fault. A test builds each scenario.
-pub(crate) fn faults<const N: usize>(words: [&str; N]) -> [Fault; N] {
-    words.map(|words| words.parse().unwrap_or_else(|why| panic!("{why}")))
 }
 
 /// Faults of which one is chosen at random.
@@ -84,13 +110,9 @@ fn one_of(faults: &[Fault]) -> String {
     faults.iter().map(ToString::to_string).collect::<Vec<_>>().join(" | ")
 }
 
-fn describe_range(range: &Range<Duration>) -> String {
-    format!("{}..{} ms", range.start.as_millis(), range.end.as_millis())
-}
-
-/// A random time in this range.
-fn sample(rng: &mut dyn Rng, range: &Range<Duration>) -> Duration {
-    let (min, max) = (range.start.as_micros() as u64, range.end.as_micros() as u64);
+/// A random time in this range of milliseconds.
+fn sample(rng: &mut dyn Rng, range_ms: &Range<u64>) -> Duration {
+    let (min, max) = (range_ms.start * 1000, range_ms.end * 1000);
     Duration::from_micros(if min < max { rng.random_range(min..max) } else { min })
 }
 
@@ -99,6 +121,9 @@ pub(crate) const fn millis(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-fn range_ms(range: Range<u64>) -> Range<Duration> {
-    millis(range.start)..millis(range.end)
+/// The first faults of a nemesis, with a fixed seed.
+#[cfg(test)]
+fn first(count: usize, mut nemesis: Box<dyn Nemesis>) -> Vec<Injection> {
+    let mut rng = RngSource::from_seed(1).stream("test");
+    (0..count).map_while(|_| nemesis.next(&mut rng)).collect()
 }

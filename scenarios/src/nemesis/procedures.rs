@@ -1,16 +1,19 @@
 //! A random sequence of the operator's procedures and mistakes.
 
-use std::time::Duration;
-
 use rand::{Rng, RngExt};
 use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
 
-use super::{Injection, Nemesis, millis, sample};
+use super::{Nemesis, Round, in_rounds};
 
 /// Chooses procedures that apply to the cluster as the earlier ones have left it.
-#[derive(Clone, Debug)]
-pub struct Procedures {
+pub(crate) fn procedures(shape: &Shape) -> Box<dyn Nemesis> {
+    let (mut cluster, description) = (Cluster::of(shape), "a sequence of operator procedures and mistakes");
+    in_rounds(description.into(), move |rng| cluster.plan(rng))
+}
+
+/// What the procedures so far have made of the cluster.
+struct Cluster {
     machines: u32,
     nodes: u32,
     /// Whether more than three nodes vote, as they do only if the cluster was bootstrapped with them.
@@ -18,16 +21,11 @@ pub struct Procedures {
     can_add_bucket: bool,
     has_backup: bool,
     has_former_member: bool,
-    may_roll_back: bool,
-    /// The procedure that follows the last one at once.
-    follow_up: Option<Fault>,
     is_first: bool,
 }
 
-impl Procedures {
-    /// For a cluster of this shape, without procedures that may lose acknowledged writes.
-    #[must_use]
-    pub fn of(shape: &Shape) -> Self {
+impl Cluster {
+    fn of(shape: &Shape) -> Self {
         let nodes = if shape.begins_alone { 1 } else { shape.nodes };
         let has_backup = shape.config.cold.has_backup();
         Self {
@@ -37,18 +35,7 @@ impl Procedures {
             can_add_bucket: !has_backup && shape.config.s3.bucket.is_some(),
             has_backup,
             has_former_member: false,
-            may_roll_back: false,
-            follow_up: None,
             is_first: true,
-        }
-    }
-
-    /// The same with restores and forced recoveries.
-    #[must_use]
-    pub fn with_rollbacks(self) -> Self {
-        Self {
-            may_roll_back: true,
-            ..self
         }
     }
 
@@ -80,12 +67,9 @@ impl Procedures {
             (when(is_redundant, 2), Fault::CorruptIndex(anyone())),
             (2, Fault::Reconfigure),
             (when(self.can_add_bucket, 2), Fault::AddBucket),
-            (
-                when(self.may_roll_back && self.has_backup, 3),
-                Fault::Restore { nodes: restored },
-            ),
-            (when(self.may_roll_back && nodes > 1, 3), Fault::ForceRecovery(anyone())),
-            (when(self.may_roll_back && self.has_backup, 1), Fault::RestartEmpty),
+            (when(self.has_backup, 3), Fault::Restore { nodes: restored }),
+            (when(nodes > 1, 3), Fault::ForceRecovery(anyone())),
+            (when(self.has_backup, 1), Fault::RestartEmpty),
             (when(self.has_backup, 1), Fault::LoseObjects),
             (when(is_redundant && self.has_backup, 1), Fault::StartRestoredCopy),
             (1, Fault::Misconfigure(anyone())),
@@ -139,36 +123,23 @@ impl Procedures {
             _ => {}
         }
     }
-}
 
-impl Nemesis for Procedures {
-    fn next(&mut self, rng: &mut dyn Rng) -> Option<Injection> {
-        if let Some(fault) = self.follow_up.take() {
-            let after = sample(rng, &(Duration::ZERO..millis(500)));
-            return Some(Injection { after, fault });
-        }
+    fn plan(&mut self, rng: &mut dyn Rng) -> Round {
         let choices = self.choices(rng);
         let mut drawn = rng.random_range(0..choices.iter().map(|(weight, _)| weight).sum::<u32>());
-        let (_, fault) = choices.into_iter().find(|(weight, _)| {
+        let chosen = choices.into_iter().find(|(weight, _)| {
             let is_chosen = drawn < *weight;
             drawn = drawn.saturating_sub(*weight);
             is_chosen
-        })?;
+        });
+        let (_, fault) = chosen.expect("some procedure always applies");
         self.follow(&fault);
         // The status matters most while a node catches up.
-        if matches!(fault, Fault::ReplaceNode { .. } | Fault::RebuildNode(_)) && rng.random_bool(0.3) {
-            self.follow_up = Some(Fault::KillWhenHealthy(Target::Anyone));
-        }
-        let pause = match std::mem::take(&mut self.is_first) {
-            true => millis(500)..millis(3000),
-            false => millis(2000)..millis(5000),
-        };
-        let after = sample(rng, &pause);
-        Some(Injection { after, fault })
-    }
-
-    fn describe(&self) -> String {
-        "a sequence of operator procedures and mistakes".into()
+        let has_follow_up = matches!(fault, Fault::ReplaceNode { .. } | Fault::RebuildNode(_)) && rng.random_bool(0.3);
+        let is_first = std::mem::take(&mut self.is_first);
+        let mut round = vec![(if is_first { 500..3000 } else { 2000..5000 }, fault)];
+        round.extend(has_follow_up.then_some((0..500, Fault::KillWhenHealthy(Target::Anyone))));
+        round
     }
 }
 
@@ -179,17 +150,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cluster_keeps_a_node_and_is_rolled_back_only_on_request() {
-        let plain = Procedures::of(&Shape::of(5, 4).with_cold());
-        for (mut procedures, may_roll_back) in [(plain.clone(), false), (plain.with_rollbacks(), true)] {
-            let mut rng = RngSource::from_seed(1).stream("test");
-            let mut is_restored = false;
-            for _ in 0..500 {
-                let next = procedures.next(&mut rng).expect("some procedure always applies");
-                is_restored |= matches!(next.fault, Fault::Restore { .. });
-                assert!((1..=5).contains(&procedures.nodes));
-            }
-            assert_eq!(is_restored, may_roll_back);
+    fn the_cluster_keeps_a_node_and_is_restored() {
+        let mut cluster = Cluster::of(&Shape::of(5, 4).with_cold());
+        let (mut rng, mut is_restored) = (RngSource::from_seed(1).stream("test"), false);
+        for _ in 0..500 {
+            is_restored |= matches!(cluster.plan(&mut rng)[0].1, Fault::Restore { .. });
+            assert!((1..=5).contains(&cluster.nodes));
         }
+        assert!(is_restored);
     }
 }

@@ -1,84 +1,38 @@
 //! Rolling restart: one node after the other is stopped and started again, as in an upgrade.
 
-use std::collections::VecDeque;
 use std::ops::Range;
-use std::time::Duration;
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 use sim::fault::{Fault, Target};
 
-use super::{Injection, Nemesis, describe_range, range_ms, sample};
+use super::{Nemesis, Round, in_rounds};
 
-const REPLACING_THE_BINARY: Range<Duration> = Duration::from_millis(10)..Duration::from_millis(500);
+/// Between the signal to stop and the restart: the node drains within this time.
+const DOWN_MS: Range<u64> = 1000..3500;
 
-/// Round after round over all nodes, each in a random order.
-#[derive(Clone, Debug)]
-pub struct RollingRestart {
-    /// The order of the current round.
-    nodes: Vec<u32>,
-    /// Between the signal to stop and the restart: the node drains within this time.
-    down: Range<Duration>,
-    /// How long it runs before the next one is stopped.
-    up: Range<Duration>,
-    /// Whether the first round gives each node the index that an earlier version would have left.
-    upgrades: bool,
-    /// Restarts so far.
-    restarts: usize,
-    /// What is left of the present restart.
-    steps: VecDeque<Injection>,
-}
+/// How long a node runs before the next one is stopped.
+const UP_MS: Range<u64> = 300..2500;
 
-impl RollingRestart {
-    /// Over nodes 1 to `nodes`.
-    #[must_use]
-    pub fn of(nodes: u32) -> Self {
-        Self {
-            nodes: (1..=nodes).collect(),
-            down: range_ms(1000..3500),
-            up: range_ms(300..2500),
-            upgrades: false,
-            restarts: 0,
-            steps: VecDeque::new(),
+const REPLACING_THE_BINARY_MS: Range<u64> = 10..500;
+
+/// Round after round over nodes 1 to `nodes`, each in a random order. If it `upgrades`, the first round gives each node
+/// the index that an earlier version would have left.
+pub(crate) fn rolling_restart(nodes: u32, mut upgrades: bool) -> Box<dyn Nemesis> {
+    let first = if upgrades { ", first as an upgrade" } else { "" };
+    let description = format!("rolling restart{first}; up for {UP_MS:?} ms, down for {DOWN_MS:?} ms");
+    let mut nodes = Vec::from_iter((1..=nodes).map(Target::node));
+    in_rounds(description, move |rng| {
+        nodes.shuffle(rng);
+        let mut round = Round::new();
+        for node in &nodes {
+            round.push((UP_MS, Fault::Stop(node.clone())));
+            round.extend(upgrades.then(|| (DOWN_MS, Fault::OldIndex(node.clone()))));
+            let down_ms = if upgrades { REPLACING_THE_BINARY_MS } else { DOWN_MS };
+            round.push((down_ms, Fault::Restart(node.clone())));
         }
-    }
-
-    /// The same, where the first round is an upgrade.
-    #[must_use]
-    pub fn upgrading(self) -> Self {
-        Self { upgrades: true, ..self }
-    }
-}
-
-impl Nemesis for RollingRestart {
-    fn next(&mut self, rng: &mut dyn Rng) -> Option<Injection> {
-        if self.steps.is_empty() {
-            let turn = self.restarts % self.nodes.len();
-            if turn == 0 {
-                self.nodes.shuffle(rng);
-            }
-            let target = || Target::node(self.nodes[turn]);
-            let mut then = |after, fault| {
-                let after = sample(rng, after);
-                self.steps.push_back(Injection { after, fault });
-            };
-            then(&self.up, Fault::Stop(target()));
-            if self.upgrades && self.restarts < self.nodes.len() {
-                then(&self.down, Fault::OldIndex(target()));
-                then(&REPLACING_THE_BINARY, Fault::Restart(target()));
-            } else {
-                then(&self.down, Fault::Restart(target()));
-            }
-            self.restarts += 1;
-        }
-        self.steps.pop_front()
-    }
-
-    fn describe(&self) -> String {
-        let upgrades = if self.upgrades { ", first as an upgrade" } else { "" };
-        let (up, down) = (describe_range(&self.up), describe_range(&self.down));
-        format!("rolling restart{upgrades}; up for {up}, down for {down}")
-    }
+        upgrades = false;
+        round
+    })
 }
 
 #[cfg(test)]
@@ -86,17 +40,15 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use net::rng::RngSource;
 
-    fn first(count: usize, mut nemesis: RollingRestart) -> Vec<String> {
-        let mut rng = RngSource::from_seed(1).stream("test");
-        let injections = (0..count).filter_map(|_| nemesis.next(&mut rng));
+    fn first(count: usize, nemesis: Box<dyn Nemesis>) -> Vec<String> {
+        let injections = crate::nemesis::first(count, nemesis).into_iter();
         injections.map(|injection| injection.fault.to_string()).collect()
     }
 
     #[test]
     fn nodes_are_stopped_and_restarted_in_turn() {
-        let words = first(40, RollingRestart::of(2));
+        let words = first(40, rolling_restart(2, false));
         let rounds: BTreeSet<String> = words.chunks(4).map(|round| round.join(", ")).collect();
         assert_eq!(
             Vec::from_iter(rounds),
@@ -109,7 +61,7 @@ mod tests {
 
     #[test]
     fn the_first_round_of_an_upgrade_sets_indexes_back() {
-        let words = first(5, RollingRestart::of(1).upgrading());
+        let words = first(5, rolling_restart(1, true));
         assert_eq!(
             words,
             ["stop n1", "old-index n1", "restart n1", "stop n1", "restart n1"]

@@ -60,16 +60,12 @@ impl Nemesis for Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use net::rng::RngSource;
 
     #[test]
     fn times_become_waits() {
         let at = |ms| (Duration::from_millis(ms), Fault::Heal);
-        let mut schedule = Schedule::new([at(10), at(25), at(25)]);
-        let mut rng = RngSource::from_seed(1).stream("test");
-        let waits: Vec<u128> = std::iter::from_fn(|| schedule.next(&mut rng))
-            .map(|injection| injection.after.as_millis())
-            .collect();
+        let injections = crate::nemesis::first(4, Box::new(Schedule::new([at(10), at(25), at(25)])));
+        let waits = Vec::from_iter(injections.iter().map(|injection| injection.after.as_millis()));
         assert_eq!(waits, [10, 15, 0]);
     }
 }

@@ -10,7 +10,7 @@ use rand::{Rng, RngExt};
 use sim::cluster::Cluster;
 use sim::fault::{Fault, Target};
 
-use super::{Injection, Nemesis, faults, inject_and_heal, log_uniform};
+use super::{Injection, Nemesis, inject_and_heal, log_uniform};
 
 /// The polling intervals: for replicas that need a transfer, for its start, and for its progress.
 const SCAN: Duration = Duration::from_millis(100);
@@ -70,7 +70,7 @@ pub struct SnapshotInterruptions {
 
 impl Default for SnapshotInterruptions {
     fn default() -> Self {
-        let interruptions = faults([
+        let interruptions = [
             "crash follower-of-0",
             "power-loss follower-of-0",
             "power-loss follower-of-0",
@@ -81,9 +81,9 @@ impl Default for SnapshotInterruptions {
             "power-loss leader-of-0",
             "stop leader-of-0",
             "isolate leader-of-0",
-        ]);
+        ];
         Self {
-            cycle: inject_and_heal(interruptions, 1..10, 20..1500),
+            cycle: inject_and_heal(interruptions.map(|it| it.parse().expect("a fault")), 1..10, 20..1500),
             trigger: Trigger::Installed,
         }
     }

@@ -80,11 +80,7 @@ pub fn shrink(
         runs: 0,
     };
     // Everything depends on the first one: it may take more seeds than the others.
-    let first = Limits {
-        rng: limits.rng * 8,
-        ..limits
-    };
-    if !search.try_within("nothing", first, vec![failure.clone()]) {
+    if !search.try_with_seeds("nothing", limits.rng * 8, vec![failure.clone()]) {
         return None;
     }
     let mut is_minimal = false;
@@ -124,18 +120,18 @@ struct Search<'a> {
 impl Search<'_> {
     /// Tries candidates in their order; whether one fails, which is then the smallest so far.
     fn try_each(&mut self, without: &'static str, candidates: Vec<Failure>) -> bool {
-        self.try_within(without, self.limits, candidates)
+        self.try_with_seeds(without, self.limits.rng, candidates)
     }
 
-    fn try_within(&mut self, without: &'static str, limits: Limits, candidates: Vec<Failure>) -> bool {
+    fn try_with_seeds(&mut self, without: &'static str, seeds: u64, candidates: Vec<Failure>) -> bool {
         let own = self.smallest.rng;
-        let others = (1..limits.rng).map(Some);
+        let others = (1..seeds).map(Some);
         let rng = std::iter::once(own).chain(others.filter(|rng| *rng != own));
         let mut tries: Vec<Failure> = rng
             .flat_map(|rng| candidates.iter().map(move |failure| Failure { rng, ..failure.clone() }))
-            .take(limits.runs.saturating_sub(self.runs))
+            .take(self.limits.runs.saturating_sub(self.runs))
             .collect();
-        let Some(at) = first_failing(&tries, limits.jobs, self.still_fails) else {
+        let Some(at) = first_failing(&tries, self.limits.jobs, self.still_fails) else {
             self.runs += tries.len();
             return false;
         };
@@ -198,15 +194,8 @@ impl Search<'_> {
             let (length, faults) = (parameters.fault_phase_ms, &self.smallest.faults);
             let first = faults.first().map_or(0, |timed| timed.at_ms);
             let last = faults.last().map_or(0, |timed| timed.at_ms);
-            let ends = [
-                length / 8,
-                length / 4,
-                length / 2,
-                length / 4 * 3,
-                last + 100,
-                last + 1000,
-            ];
-            let ends = ends.into_iter().map(|end| (0, end));
+            let ends = [length / 8, length / 4, length / 2, length / 4 * 3].into_iter();
+            let ends = ends.chain([last + 100, last + 1000]).map(|end| (0, end));
             let begins = [first, first / 2].into_iter().map(|begin| (begin, length));
             let cut = |(from, to): (u64, u64)| {
                 let faults = faults.iter().filter(|timed| timed.at_ms < to);
@@ -216,10 +205,7 @@ impl Search<'_> {
                 });
                 Failure {
                     faults: faults.collect(),
-                    parameters: Some(Parameters {
-                        fault_phase_ms: to - from,
-                        ..parameters.clone()
-                    }),
+                    parameters: Some(changed(&parameters, |it| it.fault_phase_ms = to - from)),
                     ..self.smallest.clone()
                 }
             };
@@ -255,12 +241,8 @@ impl Search<'_> {
         };
         let set = |parameters: &mut Parameters, clients: &[ClientGroup]| parameters.clients = clients.to_vec();
         let mut any = self.fewer_of("clients", &clients, set, |parameters| parameters.clients.clone());
-        for at in 0..self
-            .smallest
-            .parameters
-            .as_ref()
-            .map_or(0, |parameters| parameters.clients.len())
-        {
+        let groups = self.smallest.parameters.as_ref().map_or(0, |it| it.clients.len());
+        for at in 0..groups {
             any |= self.try_parameters("clients", |parameters| {
                 let count = parameters.clients[at].0.clients;
                 let fewer = [1, count / 2, count.saturating_sub(1)].into_iter();

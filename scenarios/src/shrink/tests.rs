@@ -1,22 +1,17 @@
 //! Tests of the shrinker.
 
-use jepsen::history::Ending;
 use jepsen::workload::WorkloadKind;
 
 use super::*;
 use crate::exploratory::by_name;
-use crate::runner::run;
 
-fn timed(faults: &[&str]) -> Vec<TimedFault> {
-    let timed = |(nth, words): (u64, &&str)| TimedFault {
+/// A seed of the swarm on five nodes, with [`FAULTS`].
+fn failure() -> Failure {
+    let timed = |(nth, words): (u64, &str)| TimedFault {
         at_ms: nth * 400,
         fault: words.parse().expect("a fault"),
     };
-    (1..).zip(faults).map(timed).collect()
-}
-
-fn failure(seed: u64, faults: &[&str]) -> Failure {
-    let swarm = by_name("swarm", seed).expect("there is a swarm");
+    let (seed, swarm) = (4, by_name("swarm", 4).expect("there is a swarm"));
     Failure {
         scenario: "swarm".into(),
         seed,
@@ -25,7 +20,7 @@ fn failure(seed: u64, faults: &[&str]) -> Failure {
             nodes: 5,
             ..Parameters::of(&swarm)
         }),
-        faults: timed(faults),
+        faults: (1..).zip(FAULTS).map(timed).collect(),
         ..Failure::default()
     }
 }
@@ -74,7 +69,7 @@ fn two_faults_and_the_client_that_they_need_are_left() {
             jobs,
             ..Limits::default()
         };
-        shrink(&failure(4, &FAULTS), limits, &fails, &mut |_| {}).expect("it fails")
+        shrink(&failure(), limits, &fails, &mut |_| {}).expect("it fails")
     };
     let Shrunk {
         smallest,
@@ -123,7 +118,7 @@ fn idle_clients_are_left_out_and_the_others_move_up() {
 
 #[test]
 fn a_failure_that_cannot_be_reproduced_is_not_minimised() {
-    assert!(shrink(&failure(4, &FAULTS), Limits::default(), &|_| false, &mut |_| {}).is_none());
+    assert!(shrink(&failure(), Limits::default(), &|_| false, &mut |_| {}).is_none());
 }
 
 #[test]
@@ -133,48 +128,7 @@ fn when_the_runs_are_used_up_the_smallest_failure_so_far_is_the_result() {
         ..Limits::default()
     };
     let fails = |failure: &Failure| !failure.faults.is_empty();
-    let shrunk = shrink(&failure(4, &FAULTS), limits, &fails, &mut |_| {}).expect("it fails");
+    let shrunk = shrink(&failure(), limits, &fails, &mut |_| {}).expect("it fails");
     assert_eq!((shrunk.runs, shrunk.is_minimal), (9, false));
     assert!(shrunk.smallest.faults.len() < FAULTS.len());
-}
-
-/// The property is one that no server has: every write is answered.
-#[test]
-fn a_simulated_failure_is_minimised_to_the_fault_that_causes_it() {
-    let fails = |failure: &Failure| {
-        let scenario = failure.by_faults().expect("it is in the list");
-        let run = run(scenario, failure.rng(), None);
-        let mut events = run.history.events.iter();
-        events.any(|event| event.writes() && matches!(event.ending, Ending::Unknown(_)))
-    };
-    let faults = [
-        "clock-jump n1 by 5ms",
-        "slow-disk n1 by 20ms",
-        "crash n1",
-        "slow-index-flush n1 by 1ms",
-    ];
-    let small = Parameters {
-        nodes: 1,
-        groups: 1,
-        fault_phase_ms: 2500,
-        recovery_phase_ms: 200,
-        ..Parameters::of(&by_name("no-faults", 1).expect("it is in the list"))
-    };
-    let failure = Failure {
-        scenario: "no-faults".into(),
-        parameters: Some(small),
-        ..failure(1, &faults)
-    };
-    let limits = Limits {
-        rng: 3,
-        runs: 40,
-        ..Limits::default()
-    };
-    let Shrunk { smallest, .. } = shrink(&failure, limits, &fails, &mut |_| {}).expect("it fails");
-    let words = words(&smallest);
-    assert!(
-        words.len() < 4 && words.iter().any(|words| words == "crash n1"),
-        "{words:?}"
-    );
-    assert!(fails(&smallest), "what is recorded is what was run");
 }

@@ -76,21 +76,20 @@ impl Actor for Workload {
 /// Runs the workload until it is stopped and has drained, and checks its history. The receiver serves on the host of the
 /// caller until the end of the simulation.
 async fn run(context: &Context, transport: Arc<SimTransport>) {
-    let (cluster, state, deadline) = (context.cluster.clone(), context.state.clone(), DEADLINE);
+    let Context { cluster, state, .. } = context;
     let endpoint = cluster.webhook_endpoint().expect("a scenario has a client host");
     let (model_webhooks, webhooks) = mpsc::unbounded_channel();
     let single_client = SingleClient {
-        cluster: &cluster,
+        cluster,
         transport: &transport,
-        state: &state,
-        deadline,
+        state,
         webhook_url: format!("{}{MODEL_PATH}", endpoint.url),
         webhooks,
         rng: cluster.random_stream("subscription-model"),
     };
     let options = Options {
         webhook_url: Some(endpoint.url),
-        deadline,
+        deadline: DEADLINE,
         ..Options::default()
     };
     let rng = Box::new(cluster.random_stream("subscribers"));
@@ -105,8 +104,8 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
     drop(rt::spawn("webhook receiver", receiver));
 
     let observers = future::join(
-        follow_rollbacks(&cluster, &subscribers),
-        follow_failovers(&cluster, &transport, &subscribers),
+        follow_rollbacks(cluster, &subscribers),
+        follow_failovers(cluster, &transport, &subscribers),
     );
     let workload = async {
         if !context.has(JobAttempts) {
@@ -137,8 +136,8 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
         }
     }
     let mut results = subscriptions::check(&history);
-    let signatures = signatures.since_last_rollback(&cluster);
-    results.push(signatures.check(&*transport, &state, deadline).await);
+    let signatures = signatures.since_last_rollback(cluster);
+    results.push(signatures.check(&*transport, state).await);
     // A cluster that has not converged cannot deliver its wakes, and that is reported as its cause.
     results.retain(|result| {
         let lacks_progress = NEED_PROGRESS.contains(&result.law.as_str()) && !result.verdict.passes();

@@ -284,9 +284,9 @@ impl Model {
             return Err(format!("its fence does not fit that of {:?}", self.last_wake));
         }
         self.last_wake = (generation, fence);
-        listed
-            .keys()
-            .for_each(|path| self.link(path).failures.wait = Wait::None);
+        for path in listed.keys() {
+            self.link(path).failures.wait = Wait::None;
+        }
         let wake = Wake {
             body: body.clone(),
             claim: claim.clone(),
@@ -481,10 +481,8 @@ impl Model {
         failures.interruptions += u64::from(!counts);
         failures.error = failure["error"].as_str().map(|text| text.chars().take(256).collect());
         let is_exhausted = counts && max_attempts.is_some_and(|limit| failures.own >= limit);
-        failures.wait = match (
-            failure["delay_ms"].as_u64(),
-            failures.own + failures.interruptions - free,
-        ) {
+        let retries = failures.own + failures.interruptions - free;
+        failures.wait = match (failure["delay_ms"].as_u64(), retries) {
             _ if is_exhausted || failure["park"] == true => Wait::Parked,
             (Some(0), _) | (None, 0) => Wait::None,
             (Some(LONG_DELAY_MS), _) => Wait::LongDelay,
@@ -544,11 +542,10 @@ impl Model {
     pub(super) fn change(&mut self, changes: &Value) {
         if changes.get("webhook").is_some_and(|new| *new != self.config["webhook"]) {
             (self.backoff_ms, self.silent_failures) = (None, 0);
-            let delayed = self
-                .links
-                .values_mut()
-                .filter(|link| link.failures.wait != Wait::Parked);
-            delayed.for_each(|link| link.failures.wait = Wait::None);
+            let waits = self.links.values_mut().map(|link| &mut link.failures.wait);
+            waits
+                .filter(|wait| **wait != Wait::Parked)
+                .for_each(|wait| *wait = Wait::None);
         }
         merge(&mut self.config, changes.clone());
     }
@@ -588,11 +585,8 @@ impl Model {
         let mut pattern = self.configuration();
         pattern["streams"] = self.links.iter().map(entry).collect();
         pattern["concurrency"] = json!(Some(self.concurrency()).filter(|concurrency| *concurrency > 1));
-        pattern["status"] = json!(if self.count(Link::has_failed) > 0 {
-            "failed"
-        } else {
-            ANY
-        });
+        let has_failed = self.count(Link::has_failed) > 0;
+        pattern["status"] = json!(if has_failed { "failed" } else { ANY });
         pattern
     }
 
@@ -616,11 +610,7 @@ impl Model {
         let mut pattern = self.configuration();
         pattern["concurrency"] = self.concurrency().into();
         pattern["pending_streams"] = self.count(|_| true).into();
-        pattern["pending_bytes"] = self
-            .pending()
-            .map(|(_, link)| link.tail - link.acked)
-            .sum::<u64>()
-            .into();
+        pattern["pending_bytes"] = json!(self.pending().map(|(_, it)| it.tail - it.acked).sum::<u64>());
         pattern["failing_streams"] = self.count(Link::has_failed).into();
         pattern["parked_streams"] = self.count(|link| link.wait() == Wait::Parked).into();
         pattern["wakes_in_flight"] = self.wakes.len().into();
@@ -637,10 +627,8 @@ impl Model {
 impl Wake {
     /// Whether an entry of `acks` or `failed` names a stream that it does not list.
     fn is_outside(&self, entries: &[Value]) -> bool {
-        entries
-            .iter()
-            .filter_map(path_of)
-            .any(|path| !self.listed.contains_key(path))
+        let mut paths = entries.iter().filter_map(path_of);
+        paths.any(|path| !self.listed.contains_key(path))
     }
 }
 
@@ -675,15 +663,11 @@ mod tests {
     #[test]
     fn a_response_with_entries_replaces_a_provisional_result() {
         let failed = json!([{ "stream": "a" }]);
+        let acks = json!([{ "stream": "a", "offset": "now" }]);
         for (if_response, status, body, acked) in [
             ("done", 200, json!({ "done": true, "acks": [] }), 2),
             ("done", 200, json!({ "done": true, "failed": failed }), 0),
-            (
-                "done",
-                200,
-                json!({ "done": true, "acks": [{ "stream": "a", "offset": "now" }] }),
-                4,
-            ),
+            ("done", 200, json!({ "done": true, "acks": acks }), 4),
             ("done", 200, json!("ok"), 0),
             ("2xx", 200, json!("ok"), 2),
             ("2xx", 500, json!({ "done": true }), 0),

@@ -52,10 +52,8 @@ impl Receiver {
             return Ok(self.subscribers.receive(&body).await.map(Full::new));
         }
         let (sender, response) = oneshot::channel();
-        drop(
-            self.model_webhooks
-                .send((serde_json::from_slice(&body).unwrap_or_default(), sender)),
-        );
+        let webhook = serde_json::from_slice(&body).unwrap_or_default();
+        drop(self.model_webhooks.send((webhook, sender)));
         // The client has abandoned this subscription, which is idle once its data is acknowledged.
         let done = || Response::new(Bytes::from_static(br#"{"done":true}"#));
         Ok(response.await.unwrap_or_else(|_| done()).map(Full::new))

@@ -1,16 +1,20 @@
 //! `webhook-signature-validity`: nodes race to create the cluster's signing key, and all must use and publish the one that won.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use http::{HeaderMap, Request};
+use http::HeaderMap;
 use jepsen::transport::Transport;
 use jepsen::verdict::{CheckResult, Verdict};
 use jepsen::workload::RunState;
 use node::webhook::Jwks;
 use sim::cluster::Cluster;
+
+use crate::actor::{header, request};
+use crate::finding::result;
+use crate::lock;
+use crate::transport::DEADLINE;
 
 const PROPERTY: &str = "webhook-signature-validity";
 
@@ -43,38 +47,26 @@ impl Signatures {
     }
 
     pub(super) fn record(&self, headers: &HeaderMap, body: &Bytes) {
-        let header = headers.get("Webhook-Signature").and_then(|value| value.to_str().ok());
-        let header = header.unwrap_or_default();
+        let header = header(headers, "Webhook-Signature").unwrap_or_default();
         let key = (self.rollbacks, field(header, "kid=").to_owned());
-        self.lock().insert(key, (header.to_owned(), body.clone()));
+        lock(&self.latest).insert(key, (header.to_owned(), body.clone()));
     }
 
     /// Verifies a webhook of each key with the JWKS of each node.
-    pub(super) async fn check(&self, transport: &dyn Transport, state: &RunState, deadline: Duration) -> CheckResult {
-        let verdict = match self.verify_on_all_nodes(transport, state, deadline).await {
-            Ok(()) => Verdict::Holds,
-            Err(verdict) => verdict,
-        };
-        CheckResult {
-            law: PROPERTY.into(),
-            verdict,
-        }
+    pub(super) async fn check(&self, transport: &dyn Transport, state: &RunState) -> CheckResult {
+        let verified = self.verify_on_all_nodes(transport, state).await;
+        result(PROPERTY, verified.err().unwrap_or(Verdict::Holds))
     }
 
-    async fn verify_on_all_nodes(
-        &self,
-        transport: &dyn Transport,
-        state: &RunState,
-        deadline: Duration,
-    ) -> Result<(), Verdict> {
-        let mut latest = self.lock().clone();
+    async fn verify_on_all_nodes(&self, transport: &dyn Transport, state: &RunState) -> Result<(), Verdict> {
+        let mut latest = lock(&self.latest).clone();
         latest.retain(|(rollbacks, _), _| *rollbacks == self.rollbacks);
         if latest.is_empty() {
             return Ok(());
         }
         for node in state.present_nodes() {
             let id = node + 1;
-            let jwks = fetch_jwks(transport, node, deadline).await;
+            let jwks = fetch_jwks(transport, node).await;
             let jwks = jwks.ok_or_else(|| Verdict::unknown(format!("n{id} does not serve the JWKS")))?;
             for (header, body) in latest.values() {
                 // The clocks of nodes may be wrong, so the age of a signature is not checked.
@@ -87,20 +79,14 @@ impl Signatures {
         }
         Ok(())
     }
-
-    fn lock(&self) -> MutexGuard<'_, Latest> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
-async fn fetch_jwks(transport: &dyn Transport, node: usize, deadline: Duration) -> Option<Jwks> {
+async fn fetch_jwks(transport: &dyn Transport, node: usize) -> Option<Jwks> {
     for _ in 0..ATTEMPTS {
         // The route needs no token. Nodes ignore this scheme, and it keeps the transport from adding one.
-        let request = Request::get("/v1/stream/__ds/jwks.json").header("Authorization", "Basic Og==");
-        let response = transport.call(node, request.body(Bytes::new()).ok()?, deadline).await;
-        if let Some(jwks) = response
-            .ok()
-            .and_then(|response| serde_json::from_slice(response.body()).ok())
+        let request = request("GET /v1/stream/__ds/jwks.json", &[("Authorization", "Basic Og==")], "");
+        if let Ok(response) = transport.call(node, request, DEADLINE).await
+            && let Ok(jwks) = serde_json::from_slice(response.body())
         {
             return Some(jwks);
         }

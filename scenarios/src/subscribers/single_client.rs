@@ -5,12 +5,10 @@
 //! subscription is paused except while the client waits for wakes, so that none races with another step.
 
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flate2::{Compression, read::GzEncoder};
-use http::{Request, Response};
+use http::Response;
 use jepsen::transport::Transport;
 use jepsen::workload::RunState;
 use net::rng::RngStream;
@@ -22,8 +20,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::ANY_FAULT;
 use super::model::{LEASE_STEP_MS, LONG_DELAY_MS, Link, MESSAGE_LEN, Model, Wake, error, matches, merge, offset_text};
+use crate::actor::{self, json_body, request};
 use crate::finding::{Excuse, Finding};
-use crate::transport::SimTransport;
+use crate::transport::{DEADLINE, SimTransport, compress};
 
 const PROPERTY: &str = "subscription-model";
 const WAKE_STREAM: &str = "wakes/model";
@@ -53,7 +52,6 @@ pub(super) struct SingleClient<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) transport: &'a SimTransport,
     pub(super) state: &'a RunState,
-    pub(super) deadline: Duration,
     pub(super) webhook_url: String,
     pub(super) webhooks: mpsc::UnboundedReceiver<Webhook>,
     pub(super) rng: RngStream,
@@ -84,11 +82,8 @@ impl SingleClient<'_> {
         for number in 0.. {
             final_rounds += usize::from(self.state.is_stopped());
             let is_old = self.cluster.log_format() < LOG_FORMAT_ATTEMPTS;
-            if final_rounds > FINAL_ROUNDS
-                || self
-                    .cluster
-                    .exempt_if(is_old && final_rounds > 0, Exemption::ActorDuringUpgrade)
-            {
+            let exemption = Exemption::ActorDuringUpgrade;
+            if final_rounds > FINAL_ROUNDS || self.cluster.exempt_if(is_old && final_rounds > 0, exemption) {
                 return;
             }
             self.cluster.sleep(Duration::from_millis(200)).await;
@@ -145,11 +140,8 @@ impl Round<'_, '_> {
         }));
         merge(&mut config, options);
         if self.one_in(2) {
-            let webhook = json!({ "url": self.client.webhook_url });
-            merge(
-                &mut config,
-                json!({ "type": "webhook", "webhook": webhook, "start_paused": true }),
-            );
+            config["webhook"] = json!({ "url": self.client.webhook_url });
+            merge(&mut config, json!({ "type": "webhook", "start_paused": true }));
         }
         self.create(config).await?;
         for _ in 0..50 {
@@ -248,14 +240,11 @@ impl Round<'_, '_> {
         // A later write races with the notification of an earlier one.
         while !self.model.link(path).is_closed {
             let closes = self.one_in(6);
-            let message = if closes && self.one_in(2) {
-                Value::Null
-            } else {
-                json!(1)
-            };
+            let has_data = !(closes && self.one_in(2));
+            let message = json!(has_data.then_some(1));
             self.write_stream("POST", path, &message, closes.then_some(("Stream-Closed", "true")))
                 .await?;
-            self.model.link(path).tail += if message.is_null() { 0 } else { MESSAGE_LEN };
+            self.model.link(path).tail += if has_data { MESSAGE_LEN } else { 0 };
             if closes {
                 self.model.close(path);
             } else if self.one_in(2) {
@@ -287,9 +276,8 @@ impl Round<'_, '_> {
         let cluster = self.client.cluster;
         let is_early = self.client.transport.now_ns() / 1_000_000 + MARGIN_MS < not_before_ms;
         if is_early && !cluster.exempt_if(!cluster.has_right_clocks(), Exemption::EarlySubscriptionTimer) {
-            return Err(Stop::Mismatch(format!(
-                "the wake {wake} begins before {not_before_ms} ms"
-            )));
+            let because = format!("the wake {wake} begins before {not_before_ms} ms");
+            return Err(Stop::Mismatch(because));
         }
         Ok(())
     }
@@ -315,11 +303,8 @@ impl Round<'_, '_> {
         let count = self.open.len();
         while let Ok((body, response)) = self.client.webhooks.try_recv() {
             if body["subscription_id"] == self.id {
-                compare(
-                    "a webhook",
-                    &body,
-                    &json!({ "response_acks": true, "provisional_results": true }),
-                )?;
+                let capabilities = json!({ "response_acks": true, "provisional_results": true });
+                compare("a webhook", &body, &capabilities)?;
                 self.begin(&body, &Value::Null)?;
                 self.open.insert(generation(&body), response);
             }
@@ -338,15 +323,12 @@ impl Round<'_, '_> {
         };
         let (generation, is_webhook) = (generation(&wake.body), self.model.is_webhook());
         if self.one_in(16) {
-            let is_in_flight = self.model.wakes.remove(&generation).is_some();
-            let pattern = if is_in_flight {
-                json!({ "http": 204 })
-            } else {
-                error(409, "FENCED")
+            let pattern = match self.model.wakes.remove(&generation) {
+                Some(_) => json!({ "http": 204 }),
+                None => error(409, "FENCED"),
             };
-            return self
-                .expect("DELETE", &format!("/wakes/{generation}"), &Value::Null, pattern)
-                .await;
+            let route = format!("/wakes/{generation}");
+            return self.expect("DELETE", &route, &Value::Null, pattern).await;
         }
         if self.one_in(2) && self.open.contains_key(&generation) {
             self.respond(&wake);
@@ -358,11 +340,8 @@ impl Round<'_, '_> {
             body["if_response"] = self.one_of(&json!(["done", "2xx"]));
         }
         for (field, wrong) in [("wake_id", json!("w_0")), ("generation", json!(generation + 1))] {
-            body[field] = if self.one_in(30) {
-                wrong
-            } else {
-                wake.body[field].clone()
-            };
+            let right = wake.body[field].clone();
+            body[field] = if self.one_in(30) { wrong } else { right };
         }
         let token = wake.body["token"].as_str().or(wake.body["callback_token"].as_str());
         let mut token = token.unwrap_or_default().to_owned();
@@ -379,9 +358,9 @@ impl Round<'_, '_> {
         } else {
             self.model.report(generation, route == "/release", &body)
         };
-        let authorization = ("Authorization", &*format!("Bearer {token}"));
+        let (target, bearer) = (self.target(route), format!("Bearer {token}"));
         let response = self
-            .call("POST", &self.target(route), &body, Some(authorization))
+            .call("POST", &target, &body, Some(("Authorization", &bearer)))
             .await?;
         compare(&format!("{route} {body}"), &response, &pattern)
     }
@@ -402,19 +381,17 @@ impl Round<'_, '_> {
         };
         self.model.respond(generation(&wake.body), status, retry_after, &body);
         let mut response = Response::builder().status(status);
-        let mut bytes = body.to_string().into_bytes();
+        let mut bytes = Bytes::from(body.to_string());
         if let Some(seconds) = retry_after {
             response = response.header("Retry-After", seconds);
         }
         if self.one_in(4) {
-            let plain = std::mem::take(&mut bytes);
-            let compressed = GzEncoder::new(&plain[..], Compression::fast()).read_to_end(&mut bytes);
-            compressed.expect("memory does not fail");
+            bytes = compress(&bytes);
             response = response.header("Content-Encoding", "gzip");
         }
         let channel = self.open.remove(&generation(&wake.body)).expect("the webhook is open");
         // The node closes the connection once the wake has ended.
-        drop(channel.send(response.body(bytes.into()).expect("a valid response")));
+        drop(channel.send(response.body(bytes).expect("a valid response")));
     }
 
     /// The fields `done`, `acks` and `failed` of a request or a response.
@@ -422,20 +399,12 @@ impl Round<'_, '_> {
         let (mut acks, mut failed) = (Vec::new(), Vec::new());
         let (has_acks, has_failures) = (!self.one_in(3), self.one_in(3) || is_provisional && self.one_in(2));
         for path in self.paths() {
-            let (name, spelled) = (
-                self.one_of(&json!(["stream", "path"])),
-                self.one_of(&json!([path, format!("/{path}/")])),
-            );
+            let name = self.one_of(&json!(["stream", "path"]));
+            let spelled = self.one_of(&json!([path, format!("/{path}/")]));
             let named = json!({ name.as_str().unwrap_or_default(): spelled });
             let is_listed = wake.listed.contains_key(&path);
             // An exclusive wake may acknowledge any stream, depending on the age of its link.
-            if has_acks
-                && if is_listed {
-                    !self.one_in(4)
-                } else {
-                    !wake.is_exclusive && self.one_in(20)
-                }
-            {
+            if has_acks && (is_listed && !self.one_in(4) || !is_listed && !wake.is_exclusive && self.one_in(20)) {
                 let mut ack = json!({ "offset": self.offset(wake, &path) });
                 merge(&mut ack, named.clone());
                 acks.push(ack);
@@ -527,22 +496,16 @@ impl Round<'_, '_> {
             5 | 6 => {
                 let action = self.one_of(&json!(["suspend", "suspend", "release", "release", "cancel", "set"]));
                 // A stream without pending data may have no link yet, which would start at any released offset.
-                let offset = if action == "release" && !link.is_pending() {
-                    link.tail
-                } else {
-                    offset
-                };
+                let is_idle_release = action == "release" && !link.is_pending();
+                let offset = if is_idle_release { link.tail } else { offset };
                 let acks_close = self.one_in(2);
                 let entry = json!({
                     "path": path, "action": action, "acked_offset": offset_text(offset), "close_acked": acks_close,
                 });
-                let round = self.one_of(&json!([
-                    self.positions_round,
-                    self.positions_round.saturating_sub(1),
-                    null
-                ]));
+                let current = self.positions_round;
+                let round = self.one_of(&json!([current, current.saturating_sub(1), null]));
                 let body = json!({ "round": round, "streams": [entry] });
-                if round.as_u64().is_some_and(|round| round != self.positions_round) {
+                if round.as_u64().is_some_and(|round| round != current) {
                     return self.expect("POST", "/positions", &body, error(409, "FENCED")).await;
                 }
                 self.model
@@ -552,31 +515,26 @@ impl Round<'_, '_> {
             }
             7 if self.model.config["pattern"].is_string() && link.is_explicit => {
                 self.model.link(path).is_explicit = false;
-                return self
-                    .expect("DELETE", &format!("/streams/{path}"), &Value::Null, accepted)
-                    .await;
+                ("DELETE", &*format!("/streams/{path}"), Value::Null, accepted)
             }
             7 => {
                 self.model.link(path).is_explicit = true;
                 ("POST", "/streams", json!({ "streams": [path] }), accepted)
             }
             8 => {
-                let mut body = if self.one_in(2) {
-                    self.original.clone()
-                } else {
-                    self.model.config.clone()
+                let mut body = match self.one_in(2) {
+                    true => self.original.clone(),
+                    false => self.model.config.clone(),
                 };
                 let differences = self.options(json!({
                     "wake_on_close": [body["wake_on_close"] != true], "max_attempts": [9], "streams": [["other"]],
                 }));
-                let pattern = match differences.as_object().is_some_and(|fields| fields.len() == 1) {
-                    true => error(409, "SUBSCRIPTION_ALREADY_EXISTS"),
-                    false => self.model.description(false),
-                };
-                if pattern["http"] == 409 {
+                if differences.as_object().is_some_and(|fields| fields.len() == 1) {
                     merge(&mut body, differences);
+                    ("PUT", "", body, error(409, "SUBSCRIPTION_ALREADY_EXISTS"))
+                } else {
+                    ("PUT", "", body, self.model.description(false))
                 }
-                ("PUT", "", body, pattern)
             }
             9 => ("GET", "/positions", Value::Null, self.model.description(true)),
             _ if self.model.is_webhook() => ("GET", "", Value::Null, self.model.description(false)),
@@ -645,23 +603,15 @@ impl Round<'_, '_> {
 
     /// The body of the response, with the fields `http` and `incarnation`. A request without effect is repeated.
     async fn call(&mut self, method: &str, path: &str, body: &Value, header: Option<(&str, &str)>) -> Step<Value> {
+        let headers = Vec::from_iter(header.into_iter().chain([("Content-Type", "application/json")]));
+        let request = request(&format!("{method} /v1/stream/{path}"), &headers, json_body(body));
         for pause_ms in POLLS_MS {
-            let request = Request::builder().method(method).uri(format!("/v1/stream/{path}"));
-            let headers = header.into_iter().chain([("Content-Type", "application/json")]);
-            let request = headers.fold(request, |request, (name, value)| request.header(name, value));
-            let bytes = if body.is_null() {
-                String::new()
-            } else {
-                body.to_string()
-            };
-            let request = request.body(bytes.into()).expect("a valid request");
             let nodes = self.client.state.present_nodes();
             let node = nodes[self.random(nodes.len() as u64) as usize];
-            let is_sent = match self.client.transport.call(node, request, self.client.deadline).await {
+            let is_sent = match self.client.transport.call(node, request.clone(), DEADLINE).await {
                 Ok(response) if response.status().is_success() || response.status().is_client_error() => {
                     let mut fields = serde_json::from_slice(response.body()).unwrap_or(json!({}));
-                    let incarnation = response.headers().get("Stream-Incarnation");
-                    fields["incarnation"] = json!(incarnation.and_then(|value| value.to_str().ok()));
+                    fields["incarnation"] = json!(actor::header(response.headers(), "Stream-Incarnation"));
                     fields["http"] = response.status().as_u16().into();
                     return Ok(fields);
                 }

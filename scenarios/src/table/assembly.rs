@@ -19,7 +19,7 @@ use super::hooks::{self, Hook};
 use super::row::Row;
 use super::template::expand;
 use crate::client_group::{ClientGroup, parse_range};
-use crate::nemesis::{Sequence, inject_and_heal, inject_and_heal_after, millis};
+use crate::nemesis::{inject_and_heal, inject_and_heal_after, millis, sequence};
 use crate::parameters::Parameters;
 use crate::scenario::Scenario;
 
@@ -42,12 +42,9 @@ pub(super) fn assemble(
     let mut ids = Vec::from_iter(1..=scenario.shape.storage_machines());
     terms.insert("machines".into(), ids.len().to_string());
     ids.shuffle(rng);
-    terms.extend(
-        ["first", "second", "third"]
-            .into_iter()
-            .zip(ids)
-            .map(|(term, id)| (term.into(), format!("n{id}"))),
-    );
+    for (term, id) in ["first", "second", "third"].into_iter().zip(ids) {
+        terms.insert(term.into(), format!("n{id}"));
+    }
 
     let (mut faults, mut procedures) = (Vec::new(), Vec::new());
     for (row, rng) in &mut parts {
@@ -122,10 +119,8 @@ fn add_paced_faults(scenario: &mut Scenario, cycles: &[String], repeat: &[String
     }
     if !repeat.is_empty() {
         let steps = repeat.iter().map(|step| split(step, ":"));
-        let sequence = steps.fold(Sequence::default(), |all, (pause, faults)| {
-            all.then(range(pause), list(faults))
-        });
-        scenario.nemeses.push(Box::new(sequence));
+        let steps = steps.map(|(pause, faults)| (range(pause), list(faults)));
+        scenario.nemeses.push(sequence(steps.collect()));
     }
     let steps = once
         .iter()

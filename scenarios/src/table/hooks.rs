@@ -12,9 +12,7 @@ use serde::Deserialize;
 use sim::cluster::access;
 
 use crate::actor::Actor;
-use crate::nemesis::{
-    DeadlineJumps, MeetingFaults, Nemesis, Procedures, RollingRestart, SnapshotInterruptions, millis,
-};
+use crate::nemesis::{DeadlineJumps, SnapshotInterruptions, meeting_faults, millis, procedures, rolling_restart};
 use crate::scenario::Scenario;
 use crate::{revocations, tenants};
 
@@ -64,10 +62,8 @@ impl Hook {
             Self::Tenants => tenants::configure(&mut shape.config),
             Self::Revocations => revocations::configure(&mut shape.config),
             Self::RestrictedCloses => {
-                access::restrict_closes(
-                    &mut shape.config,
-                    [Right::Create, Right::Delete][rng.random_range(0..2)],
-                );
+                let right = [Right::Create, Right::Delete][rng.random_range(0..2)];
+                access::restrict_closes(&mut shape.config, right);
             }
             Self::ShortRecords => scenario.clients.iter_mut().for_each(|group| group.long_one_in = 0),
             Self::QuickElections => {
@@ -86,13 +82,13 @@ impl Hook {
             Self::Sdk => unreachable!("its scenarios are listed only with the feature"),
             // The assembly has applied it.
             Self::OneFaultAtATime => {}
-            Self::MeetingFaults => nemeses.push(Box::new(MeetingFaults::of(shape.nodes))),
+            Self::MeetingFaults => nemeses.push(meeting_faults(shape.nodes)),
             Self::SnapshotInterruptions => nemeses.push(Box::new(SnapshotInterruptions::default())),
             Self::DeadlineJumps(delay, pause) => nemeses.push(Box::new(DeadlineJumps::new(delay, pause / 4..pause))),
-            Self::Procedures => nemeses.push(Box::new(Procedures::of(shape).with_rollbacks())),
-            Self::RollingRestart => nemeses.push(Box::new(RollingRestart::of(shape.nodes))),
+            Self::Procedures => nemeses.push(procedures(shape)),
+            Self::RollingRestart => nemeses.push(rolling_restart(shape.nodes, false)),
             Self::Upgrade => {
-                let mut upgrade = RollingRestart::of(shape.nodes).upgrading();
+                let mut upgrade = rolling_restart(shape.nodes, true);
                 // Each node is stopped, upgraded and started.
                 let steps = (0..shape.nodes * 3).map_while(|_| upgrade.next(rng));
                 scenario.add_steps(steps.map(|step| (step.after, step.fault)));
@@ -103,13 +99,8 @@ impl Hook {
 
 /// Adjusts the values that depend on several rows.
 pub(super) fn reconcile(scenario: &mut Scenario) {
-    let Scenario {
-        shape,
-        clients,
-        actors,
-        engine,
-        ..
-    } = scenario;
+    let (shape, clients) = (&mut scenario.shape, &mut scenario.clients);
+    let (actors, engine) = (&scenario.actors, &mut scenario.engine);
     if shape.begins_alone {
         // A node without a `[cluster]` section has no other choice.
         shape.groups = GROUPS_DEFAULT;

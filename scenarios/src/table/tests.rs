@@ -101,21 +101,13 @@ fn every_fault_actor_route_and_setting_has_a_row_or_a_reason() {
 
 #[test]
 fn every_scenario_draws_each_variation_unless_it_is_excluded() {
-    for entry in ALL {
-        let plans = Vec::from_iter((0..60).map(|seed| plan_of(entry.name, seed)));
-        assert!(
-            plans.iter().all(|plan| plan.rows.is_disjoint(&plan.excluded)),
-            "{}",
-            entry.name
-        );
+    for scenario in ALL.iter().map(|entry| entry.name) {
+        let plans = Vec::from_iter((0..60).map(|seed| plan_of(scenario, seed)));
+        assert!(plans.iter().all(|it| it.rows.is_disjoint(&it.excluded)), "{scenario}");
         for (name, row) in TABLE.rows.iter().filter(|(_, row)| row.is_variation) {
             let is_drawn = plans.iter().any(|plan| plan.rows.contains(name.as_str()));
-            assert_eq!(
-                is_drawn,
-                plans.iter().any(|plan| plan.permits(name, row)),
-                "{}: {name}",
-                entry.name
-            );
+            let is_permitted = plans.iter().any(|plan| plan.permits(name, row));
+            assert_eq!(is_drawn, is_permitted, "{scenario}: {name}");
         }
     }
 }
@@ -126,15 +118,10 @@ fn exclusions_name_rows_and_reasons_and_every_scenario_is_listed() {
     for (names, reason) in all.flat_map(|row| &row.excludes) {
         assert!(names.split(", ").all(is_row) && !reason.is_empty(), "{names}");
     }
-    for name in TABLE
-        .scenarios
-        .keys()
-        .filter(|name| !name.contains(' ') && !name.ends_with(OVER_SDK))
-    {
-        assert!(
-            ALL.iter().any(|entry| entry.name == name),
-            "{name} is not in exploratory.rs"
-        );
+    for name in TABLE.scenarios.keys() {
+        let may_be_unlisted = name.contains(' ') || name.ends_with(OVER_SDK);
+        let is_listed = ALL.iter().any(|entry| entry.name == name);
+        assert!(is_listed || may_be_unlisted, "{name} is not in exploratory.rs");
     }
 }
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use futures_util::future::join3;
 use jepsen::transport::{Piece, Transport};
-use node::access::{NewToken, Right, without_token};
+use node::access::{Right, without_token};
 use sim::clock::EPOCH_MS;
 
-use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, request};
+use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, inconclusive, request, violated};
+use crate::actor::token_rule;
 
 const NAME: &str = "live-reader";
 const TOKEN: &str = "of the live reader";
@@ -39,15 +40,8 @@ const READS: [&str; 4] = [
 ];
 
 /// The rule for the reader's token.
-fn token_rule(rights: &[Right], expires_ms: Option<u64>) -> String {
-    let token = NewToken {
-        name: NAME,
-        token: TOKEN,
-        rights,
-        on: &["feed/log".to_owned()],
-        expires_ms,
-    };
-    token.to_toml()
+fn reader_rule(rights: &[Right], expires_ms: Option<u64>) -> String {
+    token_rule(NAME, TOKEN, rights, &["feed/log".to_owned()], expires_ms)
 }
 
 impl Tenants {
@@ -62,7 +56,7 @@ impl Tenants {
         self.succeed(&format!("PUT {STREAM}"), &[], "").await?;
         let now_ms = EPOCH_MS + self.transport.now_ns() / 1_000_000;
         let expires_ms = (ending == Ending::Expiry).then_some(now_ms + AUTHORIZED_MS);
-        self.install_rules(&token_rule(&[Right::Read, Right::Append], expires_ms))?;
+        self.install_rules(&reader_rule(&[Right::Read, Right::Append], expires_ms))?;
         let mut received = String::new();
         let read = async {
             match line.ends_with("long-poll") {
@@ -72,12 +66,10 @@ impl Tenants {
         };
         let (read, appended, uploaded) = join3(read, self.end_and_append(ending, &marker), self.upload(ending)).await;
         if ending == Ending::Expiry && !self.has_true_clock() {
-            return Err(CheckError::Inconclusive("the node's clock was changed".to_owned()));
+            return inconclusive("the node's clock was changed");
         }
         if received.contains(&marker) {
-            return Err(CheckError::Violation(format!(
-                "after {ending:?}, a reader received {received:?}"
-            )));
+            return violated(format!("after {ending:?}, a reader received {received:?}"));
         }
         uploaded.and(read).and(appended)
     }
@@ -88,7 +80,7 @@ impl Tenants {
         let pause = Duration::from_millis(AUTHORIZED_MS) + GRACE;
         match self.transport.call_slowly(self.node, append, pause, DEADLINE).await {
             Ok(response) if response.status().is_success() => {
-                Err(CheckError::Violation(format!("after {ending:?}, an upload was stored")))
+                violated(format!("after {ending:?}, an upload was stored"))
             }
             _ => Ok(()),
         }
@@ -99,11 +91,11 @@ impl Tenants {
         match ending {
             Ending::Expiry => {}
             Ending::Revocation => {
-                let rules = token_rule(&[Right::Read], None);
+                let rules = reader_rule(&[Right::Read], None);
                 let revoked = without_token(&rules, NAME).map_err(|error| CheckError::Violation(error.to_string()))?;
                 self.install_rules(&revoked)?;
             }
-            Ending::PermissionRemoved => drop(self.install_rules(&token_rule(&[Right::Create], None))?),
+            Ending::PermissionRemoved => drop(self.install_rules(&reader_rule(&[Right::Create], None))?),
         }
         self.cluster.sleep(GRACE).await;
         self.succeed(&format!("POST {STREAM}"), &[], marker).await.map(drop)
@@ -112,18 +104,15 @@ impl Tenants {
     /// Passes if the response ends.
     async fn read_events(&self, line: &str, received: &mut String) -> CheckResult {
         let read = request(TOKEN, line, &[], "");
-        let response = self.transport.open(self.node, read, DEADLINE).await;
-        let mut response = response.map_err(|error| CheckError::Inconclusive(error.why))?;
+        let mut response = self.transport.open(self.node, read, DEADLINE).await?;
         if !response.status().is_success() {
-            return Err(CheckError::Inconclusive(format!("SSE got {}", response.status())));
+            return inconclusive(format!("SSE got {}", response.status()));
         }
         loop {
             match response.body_mut().next(DEADLINE).await {
                 Piece::Bytes(bytes) => received.push_str(&String::from_utf8_lossy(&bytes)),
                 Piece::End => return Ok(()),
-                Piece::Late | Piece::Broken(_) => {
-                    return Err(CheckError::Inconclusive("the SSE response did not end".to_owned()));
-                }
+                Piece::Late | Piece::Broken(_) => return inconclusive("the SSE response did not end"),
             }
         }
     }
@@ -135,14 +124,12 @@ impl Tenants {
         *received = describe(&response);
         match response.status().as_u16() {
             401 | 403 => Ok(()),
-            _ => Err(CheckError::Inconclusive(format!("a long-poll got {received}"))),
+            _ => inconclusive(format!("a long-poll got {received}")),
         }
     }
 
     /// Whether the clock of the current node has always shown the true time, by which tokens expire here.
     fn has_true_clock(&self) -> bool {
-        self.cluster.clocks()[self.node]
-            .iter()
-            .all(|(_, offset_ms)| *offset_ms == 0)
+        self.cluster.clocks()[self.node].iter().all(|(_, ms)| *ms == 0)
     }
 }

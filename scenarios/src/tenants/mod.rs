@@ -22,12 +22,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::header::RETRY_AFTER;
-use http::{Request, Response, StatusCode};
+use futures_util::future::LocalBoxFuture;
+use http::{Request, Response};
 use jepsen::transport::{Transport, TransportError};
 use net::rng::RngStream;
 use node::access::Rules;
-use node::stream::{LOG_FORMAT, LOG_FORMAT_POOLS};
+use node::stream::LOG_FORMAT;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use sim::actor::{Actor, Violation};
@@ -59,45 +59,39 @@ enum CheckError {
 
 type CheckResult<T = ()> = Result<T, CheckError>;
 
-#[derive(Clone, Copy)]
-enum Check {
-    Permissions,
-    LiveRead,
-    Quota,
-    RandomPermissions,
-    RandomQuota,
-    RateLimits,
-    RevokedWorker,
-    SubscriptionQuota,
+fn violated<T>(reason: impl Into<String>) -> CheckResult<T> {
+    Err(CheckError::Violation(reason.into()))
 }
 
-impl Check {
-    const ALL: [Self; 8] = [
-        Self::RandomPermissions,
-        Self::RandomQuota,
-        Self::Permissions,
-        Self::LiveRead,
-        Self::Quota,
-        Self::RateLimits,
-        Self::RevokedWorker,
-        Self::SubscriptionQuota,
-    ];
+fn inconclusive<T>(reason: impl Into<String>) -> CheckResult<T> {
+    Err(CheckError::Inconclusive(reason.into()))
+}
 
-    fn property(self) -> &'static str {
-        match self {
-            Self::Permissions | Self::RandomPermissions | Self::RevokedWorker => "permissions-enforced",
-            Self::LiveRead => "live-read-authorization",
-            Self::Quota | Self::RandomQuota | Self::SubscriptionQuota => "quota-accuracy",
-            Self::RateLimits => "rate-limit-accuracy",
-        }
+impl From<TransportError> for CheckError {
+    fn from(error: TransportError) -> Self {
+        Self::Inconclusive(error.why)
     }
 }
+
+/// A property, and one of its checks.
+type Check = (&'static str, fn(&mut Tenants) -> LocalBoxFuture<'_, CheckResult>);
+
+const CHECKS: [Check; 8] = [
+    ("permissions-enforced", |it| Box::pin(it.check_random_permissions())),
+    ("quota-accuracy", |it| Box::pin(it.check_random_quota())),
+    ("permissions-enforced", |it| Box::pin(it.check_permissions())),
+    ("live-read-authorization", |it| Box::pin(it.check_live_read())),
+    ("quota-accuracy", |it| Box::pin(it.check_quotas())),
+    ("rate-limit-accuracy", |it| Box::pin(it.check_rate_limits())),
+    ("permissions-enforced", |it| Box::pin(it.check_revoked_worker())),
+    ("quota-accuracy", |it| Box::pin(it.check_subscription_quota())),
+];
 
 /// See the [module](self).
 struct Tenants {
     context: Context,
     /// Each check, and whether its last attempt has passed.
-    checks: [(Check, bool); Check::ALL.len()],
+    checks: [(Check, bool); CHECKS.len()],
     cluster: Cluster,
     transport: Arc<SimTransport>,
     rng: RngStream,
@@ -109,20 +103,18 @@ struct Tenants {
     subscriptions: Vec<String>,
 }
 
-/// A request with a token. `line` is the method and the target.
+/// A request with a token, or with [`rules::NO_TOKEN`]. `line` is the method and the target.
 fn request(token: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Request<Bytes> {
     let bearer = format!("Bearer {token}");
-    let common = [("authorization", &*bearer), ("content-type", "text/plain")];
+    let authorization = if token == rules::NO_TOKEN { token } else { &bearer };
+    let common = [("authorization", authorization), ("content-type", "text/plain")];
     actor::request(line, &[&common, headers].concat(), body.to_owned())
 }
 
 /// A body for a request with this method and target.
 fn body_for(line: &str) -> &'static str {
-    if line.starts_with("PUT") || line.starts_with("POST") {
-        "y"
-    } else {
-        ""
-    }
+    let has_body = line.starts_with("PUT") || line.starts_with("POST");
+    if has_body { "y" } else { "" }
 }
 
 /// The status and body of a response, for a report.
@@ -131,23 +123,20 @@ fn describe(response: &Response<Bytes>) -> String {
     format!("{} {}", response.status().as_u16(), body.trim_end())
 }
 
-fn has_failed(status: StatusCode) -> bool {
-    status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT
-}
-
 fn conclusive(line: &str, response: Result<Response<Bytes>, TransportError>) -> CheckResult<Response<Bytes>> {
     match response {
         // The 503 of a readiness probe is its result.
-        Ok(response) if !has_failed(response.status()) || line.contains(" /readyz") => Ok(response),
-        Ok(response) => Err(CheckError::Inconclusive(format!("{line}: {}", describe(&response)))),
-        Err(error) => Err(CheckError::Inconclusive(format!("{line}: {}", error.why))),
+        Ok(response) if !matches!(response.status().as_u16(), 408 | 500..600) || line.contains(" /readyz") => {
+            Ok(response)
+        }
+        Ok(response) => inconclusive(format!("{line}: {}", describe(&response))),
+        Err(error) => inconclusive(format!("{line}: {error}")),
     }
 }
 
 /// How long a rejection asks to wait, with a margin for the drift of the node's clock.
 fn retry_after(response: &Response<Bytes>) -> CheckResult<Duration> {
-    let value = response.headers().get(RETRY_AFTER);
-    let seconds = value.and_then(|value| value.to_str().ok()?.parse().ok());
+    let seconds = actor::header(response.headers(), "retry-after").and_then(|value| value.parse().ok());
     let seconds = seconds.ok_or_else(|| CheckError::Violation(format!("no Retry-After in {}", describe(response))))?;
     Ok(Duration::from_secs(seconds).mul_f64(1.05))
 }
@@ -191,7 +180,7 @@ impl Tenants {
             transport: context.plain_transport(SimTransport::reporting_errors),
             cluster: context.cluster.clone(),
             context,
-            checks: Check::ALL.map(|check| (check, false)),
+            checks: CHECKS.map(|check| (check, false)),
             rng,
             names: 0,
             subscriptions: Vec::new(),
@@ -213,33 +202,19 @@ impl Tenants {
         }
     }
 
-    async fn check(&mut self, check: Check) -> CheckResult {
+    async fn check(&mut self, (_, check): Check) -> CheckResult {
         let era = self.context.era();
-        let checked = match check {
-            Check::RevokedWorker | Check::SubscriptionQuota if self.cluster.log_format() < LOG_FORMAT_POOLS => {
-                Err(CheckError::Inconclusive("the upgrade is unfinished".to_owned()))
-            }
-            Check::Permissions => self.check_permissions().await,
-            Check::LiveRead => self.check_live_read().await,
-            Check::Quota => self.check_quotas().await,
-            Check::RandomPermissions => self.check_random_permissions().await,
-            Check::RandomQuota => self.check_random_quota().await,
-            Check::RateLimits => self.check_rate_limits().await,
-            Check::RevokedWorker => self.check_revoked_worker().await,
-            Check::SubscriptionQuota => self.check_subscription_quota().await,
-        };
+        let checked = check(self).await;
         match self.context.era() == era {
             true => checked,
-            false => Err(CheckError::Inconclusive("the cluster was rolled back".to_owned())),
+            false => inconclusive("the cluster was rolled back"),
         }
     }
 
     /// Goes on to another running node, if there is one.
     fn choose_next_node(&mut self) {
-        let nodes = 0..self.cluster.shape().nodes as usize;
-        let others: Vec<usize> = nodes
-            .filter(|at| *at != self.node && self.cluster.node(*at).is_some())
-            .collect();
+        let running = actor::running(&self.cluster).map(|(at, _)| at);
+        let others = Vec::from_iter(running.filter(|at| *at != self.node));
         if !others.is_empty() {
             self.node = others[self.rng.random_range(0..others.len())];
         }
@@ -275,27 +250,24 @@ impl Tenants {
     /// Replaces the rules of all running nodes, as a change of their rule files does.
     fn install_file(&self, text: &str) -> CheckResult<Vec<Option<u64>>> {
         let rules = Rules::parse(text).expect("valid rules");
-        let nodes = (0..self.cluster.shape().nodes as usize).filter_map(|at| self.cluster.node(at));
-        nodes.for_each(|node| node.access().set_rules(rules.clone()));
+        actor::running(&self.cluster).for_each(|(_, node)| node.access().set_rules(rules.clone()));
         let versions = self.rule_versions();
         match versions[self.node] {
             Some(_) => Ok(versions),
-            None => Err(CheckError::Inconclusive("the node is down".to_owned())),
+            None => inconclusive("the node is down"),
         }
     }
 
     /// The result of a check, unless a node has restarted with its original rules since [`Tenants::install_rules`].
     fn unless_restarted<T>(&self, installed: &[Option<u64>], checked: CheckResult<T>) -> CheckResult<T> {
         match checked {
-            Err(CheckError::Violation(reason)) if self.rule_versions() != installed => {
-                Err(CheckError::Inconclusive(reason))
-            }
+            Err(CheckError::Violation(reason)) if self.rule_versions() != installed => inconclusive(reason),
             checked => checked,
         }
     }
 
-    fn failure(&self, check: Check, reason: &str) -> Violation {
-        Violation::new(check.property(), format!("n{}: {reason}", self.node + 1))
+    fn failure(&self, (property, _): Check, reason: &str) -> Violation {
+        Violation::new(property, format!("n{}: {reason}", self.node + 1))
     }
 
     /// Sends a request to the current node. A timeout or a 5xx response is inconclusive.
@@ -317,6 +289,6 @@ impl Tenants {
         if response.status().is_success() {
             return Ok(response);
         }
-        Err(CheckError::Violation(format!("{line}: {}", describe(&response))))
+        violated(format!("{line}: {}", describe(&response)))
     }
 }

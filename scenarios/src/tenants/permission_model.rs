@@ -2,17 +2,17 @@
 //!
 //! Authorization precedes every lookup, so the model needs no state: a permitted request gets any response but 401 and 403.
 
-use http::header::AUTHORIZATION;
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 use net::rng::RngStream;
-use node::access::{NewToken, Right};
+use node::access::Right;
 use node::config::OnSnapshot;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::routes::{Call, Need};
 use super::rules::{self, NO_TOKEN};
-use super::{CheckError, CheckResult, Tenants, body_for, describe, request};
+use super::{CheckResult, Tenants, body_for, describe, request, violated};
+use crate::actor::token_rule;
 
 const TOKEN: &str = "of-a-tenant";
 
@@ -68,7 +68,7 @@ struct Setup {
     text: String,
     policy: Policy,
     anonymous: Vec<Permission>,
-    credentials: Vec<Credential>,
+    credentials: [Credential; 3],
 }
 
 fn covers(scope: &str, need: &Need) -> bool {
@@ -103,11 +103,11 @@ fn effective(
         Carrier::Nowhere => false,
     };
     let own = if has_token {
-        credential.permissions.as_deref()
+        credential.permissions.clone()
     } else {
-        Some(&[][..])
+        Some(Vec::new())
     };
-    (own.map(|own| [own, anonymous].concat()), has_token)
+    (own.map(|own| [&own, anonymous].concat()), has_token)
 }
 
 /// The status of the rejection that a request must get, if any.
@@ -161,24 +161,13 @@ impl Setup {
         let all_rights = Right::ALL.into_iter().map(|(right, _)| right);
         let all_rights: Vec<Right> = all_rights.filter(|right| *right != Right::Subscribe).collect();
         let rights = some_of(rng, &all_rights, 0.4);
-        let scopes = if rng.random_bool(0.15) {
-            Vec::new()
-        } else {
-            some_of(rng, &SCOPES, 0.25)
+        let scopes = match rng.random_bool(0.15) {
+            true => Vec::new(),
+            false => some_of(rng, &SCOPES, 0.25),
         };
         let on: Vec<String> = scopes.iter().copied().map(str::to_owned).collect();
-        let entry = |name, expires_ms| {
-            let (token, rights, on) = (name, &rights[..], &on[..]);
-            NewToken {
-                name,
-                token,
-                rights,
-                on,
-                expires_ms,
-            }
-            .to_toml()
-        };
-        text += &(entry(TOKEN, None) + &entry("expired", Some(1000)));
+        text += &token_rule(TOKEN, TOKEN, &rights, &on, None);
+        text += &token_rule("expired", "expired", &rights, &on, Some(1000));
         // A JWT has different rights on different scopes.
         let mut claimed = Vec::new();
         for right in some_of(rng, &all_rights, 0.5) {
@@ -209,9 +198,7 @@ impl Setup {
                 publish: if snapshots_trim { trim } else { Right::Append },
             },
             anonymous,
-            credentials: credentials
-                .map(|(token, permissions)| Credential { token, permissions })
-                .into(),
+            credentials: credentials.map(|(token, permissions)| Credential { token, permissions }),
         }
     }
 }
@@ -246,21 +233,14 @@ impl Tenants {
         let (token, mut line) = (&credential.token, call.line.clone());
         let cookie = format!("holdfast_token={token}");
         let mut headers: Vec<(&str, &str)> = call.headers.iter().map(|(name, value)| (*name, &**value)).collect();
+        let separator = if line.contains('?') { '&' } else { '?' };
         match carrier {
-            Carrier::Query => {
-                line = format!(
-                    "{line}{}access_token={token}",
-                    if line.contains('?') { '&' } else { '?' }
-                )
-            }
+            Carrier::Query => line += &format!("{separator}access_token={token}"),
             Carrier::Cookie => headers.push(("cookie", &cookie)),
             Carrier::Header | Carrier::Nowhere => {}
         }
-        let mut sent = request(token, &line, &headers, body_for(&line));
-        if carrier != Carrier::Header {
-            sent.headers_mut()
-                .insert(AUTHORIZATION, HeaderValue::from_static(NO_TOKEN));
-        }
+        let in_header = if carrier == Carrier::Header { token } else { NO_TOKEN };
+        let sent = request(in_header, &line, &headers, body_for(&line));
         let response = match call.is_endless {
             true => self.call_for_head(sent).await?,
             false => self.call(sent).await?,
@@ -274,20 +254,17 @@ impl Tenants {
                 && !given.any(|(right, scope)| *right == Right::Read && scope.is_none_or(is_in))
         };
         let lists_buckets = call.line == "GET /cluster/buckets" && response.status().is_success();
-        let problem = match ["shared", "shared2", "inbox"]
-            .iter()
-            .find(|it| lists_buckets && shows_unreadable(it))
-        {
-            Some(bucket) => format!("expected a list without the bucket {bucket}"),
-            None if rejected == expected => return Ok(()),
-            None => expected.map_or("expected no rejection".to_owned(), |status| {
-                format!("expected {status}")
-            }),
+        let mut buckets = ["shared", "shared2", "inbox"].iter();
+        let problem = match (buckets.find(|it| lists_buckets && shows_unreadable(it)), expected) {
+            (Some(bucket), _) => format!("expected a list without the bucket {bucket}"),
+            _ if rejected == expected => return Ok(()),
+            (None, Some(status)) => format!("expected {status}"),
+            (None, None) => "expected no rejection".to_owned(),
         };
-        Err(CheckError::Violation(format!(
+        violated(format!(
             "{} {:?} with the token in {carrier:?}, the permissions {permissions:?} and {:?}: {problem}, got {found}",
             call.line, call.headers, setup.policy
-        )))
+        ))
     }
 }
 

@@ -6,7 +6,7 @@ use rand::seq::SliceRandom;
 use sim::cluster::access::{USER, close_requires};
 
 use super::rules::{ANN, FORGED, UNSIGNED, WITH_SLASH};
-use super::{CheckError, CheckResult, Tenants, body_for, describe, request};
+use super::{CheckResult, Tenants, body_for, describe, request, violated};
 
 type Headers = &'static [(&'static str, &'static str)];
 
@@ -77,12 +77,8 @@ impl Tenants {
         let trims = self.cluster.shape().config.http.on_snapshot == OnSnapshot::Trim;
         let publish = (ANN, "PUT /inbox/ann/snapshot/1", &[][..], trims.then_some(403));
         let needs_delete = close_requires(&self.cluster.shape().config) == Right::Delete;
-        let close = (
-            ANN,
-            "PUT /v1/stream/users/ann/closed",
-            CLOSED,
-            needs_delete.then_some(403),
-        );
+        let forbidden = needs_delete.then_some(403);
+        let close = (ANN, "PUT /v1/stream/users/ann/closed", CLOSED, forbidden);
         let mut table = [TABLE, &[publish, close]].concat();
         table.shuffle(&mut self.rng);
         for (token, line, headers, rejection) in table {
@@ -90,10 +86,7 @@ impl Tenants {
             let status = response.status();
             if rejection.map_or(!status.is_success(), |rejection| status != rejection) {
                 let expected = rejection.map_or("success".to_owned(), |status| status.to_string());
-                let found = describe(&response);
-                return Err(CheckError::Violation(format!(
-                    "{line}: expected {expected}, got {found}"
-                )));
+                return violated(format!("{line}: expected {expected}, got {}", describe(&response)));
             }
         }
         Ok(())

@@ -6,15 +6,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::AUTHORIZATION;
-use http::{HeaderValue, Response, StatusCode};
-use node::access::{NewToken, Right};
+use http::{HeaderValue, Request, Response, StatusCode};
+use node::access::Right;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use sim::cluster::access::USER;
 
 use super::rules::{self, NO_TOKEN};
-use super::{CheckError, CheckResult, Tenants, describe, request, retry_after};
+use super::{CheckResult, Tenants, describe, inconclusive, request, retry_after, violated};
+use crate::actor::token_rule;
 
 const NEXT_OFFSET: &str = "stream-next-offset";
 
@@ -52,8 +52,7 @@ struct Quota {
     limit: usize,
     used: usize,
     bucket: String,
-    /// `None` for anonymous requests.
-    token: Option<String>,
+    token: String,
     /// The path and the end of each stream in it.
     streams: Vec<(String, Option<HeaderValue>)>,
 }
@@ -71,22 +70,13 @@ impl Quota {
         let (bucket, rights) = (&self.bucket, [Right::Read, Right::Append, Right::Create]);
         let on = [format!("={bucket}/a"), format!("{bucket}/in/")];
         let (token, table) = match self.holder {
-            Holder::Bucket => (Some(USER.to_owned()), format!("[[bucket]]\nname = {bucket:?}\n")),
-            Holder::Token => {
-                let entry = NewToken {
-                    name: bucket,
-                    token: bucket,
-                    rights: &rights,
-                    on: &on,
-                    expires_ms: None,
-                };
-                (Some(bucket.clone()), entry.to_toml())
-            }
-            Holder::Anonymous => (None, rules::anonymous(&rights, &on.each_ref().map(String::as_str))),
+            Holder::Bucket => (USER.to_owned(), format!("[[bucket]]\nname = {bucket:?}\n")),
+            Holder::Token => (bucket.clone(), token_rule(bucket, bucket, &rights, &on, None)),
+            Holder::Anonymous => (NO_TOKEN.to_owned(), rules::anonymous(&rights, &on)),
             Holder::Subject => {
                 let scopes = rights.map(|right| on.each_ref().map(|on| format!("{}:{on}", right.name())));
                 let token = rules::jwt(bucket, &scopes.concat().join(" "), false);
-                (Some(token), "[jwt]\n".to_owned())
+                (token, "[jwt]\n".to_owned())
             }
         };
         self.token = token;
@@ -111,12 +101,17 @@ impl Quota {
         format!("/v1/stream/{}/in/{}", self.bucket, self.streams.len())
     }
 
-    fn violation(&self, request: &str, expected: &str, response: &Response<Bytes>) -> CheckError {
+    fn violated<T>(&self, request: &str, expected: &str, response: &Response<Bytes>) -> CheckResult<T> {
         let (holder, key, found) = (self.holder, self.key(), describe(response));
-        CheckError::Violation(format!(
-            "{request} at {} of {} `{key}` of a quota ({holder:?}): expected {expected}, got {found}",
-            self.used, self.limit
+        let (used, limit) = (self.used, self.limit);
+        violated(format!(
+            "{request} at {used} of {limit} `{key}` of a quota ({holder:?}): expected {expected}, got {found}"
         ))
+    }
+
+    /// A request of its holder, with a body of this length.
+    fn request(&self, line: &str, headers: &[(&str, &str)], len: usize) -> Request<Bytes> {
+        request(&self.token, line, headers, &"x".repeat(len))
     }
 }
 
@@ -128,12 +123,12 @@ impl Tenants {
             false => (Resource::Stored, self.rng.random_range(40..2000)),
         };
         let mut quota = Quota {
-            holder: holders[self.rng.random_range(0..holders.len())],
+            holder: self.one_of(holders),
             resource,
             limit,
             used: 0,
             bucket: self.new_name("quota"),
-            token: None,
+            token: String::new(),
             streams: Vec::new(),
         };
         let installed = self.install_rules(&quota.rules())?;
@@ -149,9 +144,8 @@ impl Tenants {
             Holder::Bucket => format!("/v1/stream/{}0/a", quota.bucket),
             _ => quota.first() + "b",
         };
-        let created = self
-            .succeed(&format!("PUT {neighbour}"), &[], &"x".repeat(quota.limit))
-            .await?;
+        let body = "x".repeat(quota.limit);
+        let created = self.succeed(&format!("PUT {neighbour}"), &[], &body).await?;
         self.await_applied(&neighbour, created.headers().get(NEXT_OFFSET))
             .await?;
         let created = self.succeed(&format!("PUT {}", quota.first()), &[], "x").await?;
@@ -189,26 +183,6 @@ impl Tenants {
         Ok(())
     }
 
-    async fn call_as_holder(
-        &self,
-        quota: &Quota,
-        line: &str,
-        headers: &[(&str, &str)],
-        len: usize,
-    ) -> CheckResult<Response<Bytes>> {
-        let mut sent = request(
-            quota.token.as_deref().unwrap_or_default(),
-            line,
-            headers,
-            &"x".repeat(len),
-        );
-        if quota.token.is_none() {
-            sent.headers_mut()
-                .insert(AUTHORIZATION, HeaderValue::from_static(NO_TOKEN));
-        }
-        self.call(sent).await
-    }
-
     /// Sends a write that either fits into the quota, or finds it full.
     async fn write(&self, quota: &mut Quota, write: Write, len: usize) -> CheckResult<Response<Bytes>> {
         let source = quota.first();
@@ -217,13 +191,12 @@ impl Tenants {
             Write::Fork => ("PUT", quota.next(), vec![("stream-forked-from", &*source)]),
             Write::Append => ("POST", quota.first(), Vec::new()),
         };
-        let response = self
-            .call_as_holder(quota, &format!("{method} {path}"), &headers, len)
-            .await?;
+        let line = format!("{method} {path}");
+        let response = self.call(quota.request(&line, &headers, len)).await?;
         let (what, cost) = (format!("{write:?} of {len} bytes"), quota.cost(write, len));
         if quota.used + cost <= quota.limit {
             if !response.status().is_success() {
-                return Err(quota.violation(&what, "success", &response));
+                return quota.violated(&what, "success", &response);
             }
             self.record(quota, path, &response, cost).await?;
             return Ok(response);
@@ -233,12 +206,12 @@ impl Tenants {
         let names_quota =
             error["code"] == "quota_exceeded" && error["quota"] == quota.key() && error["limit"] == quota.limit;
         if response.status() != StatusCode::TOO_MANY_REQUESTS || !names_quota {
-            return Err(quota.violation(&what, "429 quota_exceeded", &response));
+            return quota.violated(&what, "429 quota_exceeded", &response);
         }
         let head = self.call(request(USER, &format!("HEAD {path}"), &[], "")).await?;
         let end = quota.streams.iter().find(|(known, _)| *known == path);
         if head.headers().get(NEXT_OFFSET) != end.and_then(|(_, end)| end.as_ref()) {
-            return Err(quota.violation(&format!("HEAD after a rejected {what}"), "no change", &head));
+            return quota.violated(&format!("HEAD after a rejected {what}"), "no change", &head);
         }
         Ok(response)
     }
@@ -254,9 +227,9 @@ impl Tenants {
             table.push((format!("POST {last}"), close, 0, StatusCode::NO_CONTENT));
         }
         for (line, headers, len, status) in table {
-            let response = self.call_as_holder(quota, &line, headers, len).await?;
+            let response = self.call(quota.request(&line, headers, len)).await?;
             if response.status() != status {
-                return Err(quota.violation(&line, status.as_str(), &response));
+                return quota.violated(&line, status.as_str(), &response);
             }
         }
         Ok(())
@@ -299,6 +272,6 @@ impl Tenants {
             }
             self.cluster.sleep(POLL).await;
         }
-        Err(CheckError::Inconclusive(format!("the node lags in {path}")))
+        inconclusive(format!("the node lags in {path}"))
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use sim::cluster::access::USER;
 
-use super::{CheckError, CheckResult, Tenants, describe, request};
+use super::{CheckError, CheckResult, Tenants, describe, inconclusive, request, violated};
 
 /// The `stored` quota of the buckets `metered` and `ring`.
 const QUOTA: usize = 100;
@@ -20,15 +20,13 @@ impl Tenants {
         let seq = seq.ok_or_else(|| CheckError::Violation("the first append was rejected".to_owned()))?;
         let retry = self.produce(seq).await?;
         if retry.status() != StatusCode::NO_CONTENT {
-            let found = describe(&retry);
-            return Err(CheckError::Violation(format!("a duplicate append got {found}")));
+            return violated(format!("a duplicate append got {}", describe(&retry)));
         }
         let retention = QUOTA.to_string();
         let retention = [("stream-retention-bytes", retention.as_str())];
         self.succeed("PUT /v1/stream/ring/log", &retention, "").await?;
-        self.succeed("POST /v1/stream/ring/log", &[], &"x".repeat(QUOTA * 2 / 5))
-            .await
-            .map(drop)
+        let body = "x".repeat(QUOTA * 2 / 5);
+        self.succeed("POST /v1/stream/ring/log", &[], &body).await.map(drop)
     }
 
     /// Appends until the quota rejects an append, and returns its sequence number.
@@ -42,12 +40,12 @@ impl Tenants {
                 // An earlier check has stored it.
                 StatusCode::NO_CONTENT => {}
                 StatusCode::TOO_MANY_REQUESTS if found.contains("\"quota_exceeded\"") => return Ok(seq),
-                _ => return Err(CheckError::Violation(format!("an append got {found}"))),
+                _ => return violated(format!("an append got {found}")),
             }
             seq += 1;
         }
         // A node that lags may exceed a quota.
-        Err(CheckError::Inconclusive("the full quota accepts appends".to_owned()))
+        inconclusive("the full quota accepts appends")
     }
 
     async fn produce(&self, seq: u64) -> CheckResult<Response<Bytes>> {

@@ -5,12 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use jepsen::transport::Transport;
-use node::access::{NewToken, Right};
+use node::access::Right;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use sim::cluster::access::USER;
 
-use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, request, retry_after};
+use super::{CheckResult, DEADLINE, Tenants, describe, inconclusive, request, retry_after, violated};
+use crate::actor::token_rule;
 
 /// The documented accuracy of a rate.
 const TOLERANCE: f64 = 1.1;
@@ -36,15 +37,9 @@ impl Tenants {
         limits.shuffle(&mut self.rng);
         for limit in limits {
             let name = self.new_name("limited");
-            let entry = NewToken {
-                name: &name,
-                token: &name,
-                rights: &[Right::Read, Right::Create],
-                on: &[],
-                expires_ms: None,
-            };
+            let entry = token_rule(&name, &name, &[Right::Read, Right::Create], &[], None);
             let (token, table) = match self.rng.random() {
-                true => (&*name, entry.to_toml()),
+                true => (&*name, entry),
                 false => (USER, format!("[[bucket]]\nname = {name:?}\n")),
             };
             let setting = match limit {
@@ -82,24 +77,19 @@ impl Tenants {
             let seconds = self.seconds_since(began_ns);
             if !is_limited(&response) {
                 if (admitted + 1) as f64 > burst + seconds * limit as f64 * TOLERANCE {
-                    return Err(CheckError::Violation(format!(
+                    return violated(format!(
                         "{} requests were admitted in {seconds:.3} s, at a limit of {limit} a second",
                         admitted + 1
-                    )));
+                    ));
                 }
                 continue;
             }
             if admitted < burst as usize {
-                return Err(CheckError::Violation(format!(
-                    "request {admitted} of a burst got {}",
-                    describe(&response)
-                )));
+                return violated(format!("request {admitted} of a burst got {}", describe(&response)));
             }
             self.cluster.sleep(retry_after(&response)?).await;
             if is_limited(&self.probe(token, path).await?) {
-                return Err(CheckError::Violation(
-                    "a request after Retry-After was rejected".to_owned(),
-                ));
+                return violated("a request after Retry-After was rejected");
             }
             break;
         }
@@ -112,20 +102,16 @@ impl Tenants {
         let body = "x".repeat(limit * (SECONDS + 1));
         let created = self.call(request(token, &format!("PUT {path}"), &[], &body)).await?;
         if !created.status().is_success() {
-            return Err(CheckError::Violation(format!(
-                "the first request got {}",
-                describe(&created)
-            )));
+            return violated(format!("the first request got {}", describe(&created)));
         }
         let response = self.probe(token, path).await?;
         if is_limited(&response) || self.seconds_since(began_ns) >= SECONDS as f64 {
             return Ok(());
         }
-        Err(CheckError::Violation(format!(
-            "a request got {} just after {} bytes, at a limit of {limit} a second",
-            response.status(),
-            body.len()
-        )))
+        let (status, len) = (response.status(), body.len());
+        violated(format!(
+            "a request got {status} just after {len} bytes, at a limit of {limit} a second"
+        ))
     }
 
     async fn exceed_readers(&self, token: &str, path: &str, limit: usize) -> CheckResult {
@@ -133,19 +119,15 @@ impl Tenants {
         let mut readers = Vec::new();
         loop {
             let read = request(token, &format!("GET {path}?offset=now&live=sse"), &[], "");
-            let reader = self.transport.open(self.node, read, DEADLINE).await;
-            let reader = reader.map_err(|error| CheckError::Inconclusive(error.why))?;
-            let outcome = format!(
-                "live reader {} got {}, at a limit of {limit}",
-                readers.len() + 1,
-                reader.status()
-            );
-            match (reader.status(), readers.len() < limit) {
+            let reader = self.transport.open(self.node, read, DEADLINE).await?;
+            let (number, status) = (readers.len() + 1, reader.status());
+            let outcome = format!("live reader {number} got {status}, at a limit of {limit}");
+            match (status, readers.len() < limit) {
                 (StatusCode::OK, true) => readers.push(reader),
                 (StatusCode::TOO_MANY_REQUESTS, false) => return Ok(()),
-                (StatusCode::TOO_MANY_REQUESTS, true) => return Err(CheckError::Violation(outcome)),
+                (StatusCode::TOO_MANY_REQUESTS, true) => return violated(outcome),
                 // A fault may have ended an earlier reader.
-                _ => return Err(CheckError::Inconclusive(outcome)),
+                _ => return inconclusive(outcome),
             }
         }
     }

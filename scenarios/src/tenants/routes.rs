@@ -200,8 +200,7 @@ impl Call {
         match (variant, need) {
             (Variant::Producer, _) => {
                 let headers = [("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
-                call.headers
-                    .extend(headers.map(|(name, value)| (name, value.to_owned())));
+                call.headers.extend(headers.map(|(name, value)| (name, value.into())));
             }
             (Variant::Fork, Need::Stream(fork)) => {
                 let source = pick(rng, &FLAT_STREAMS);

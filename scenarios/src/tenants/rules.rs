@@ -59,7 +59,7 @@ pub(super) fn with_clients(config: &Config, more: &str) -> String {
 }
 
 /// The table that gives these permissions to all requests.
-pub(super) fn anonymous(rights: &[Right], scopes: &[&str]) -> String {
+pub(super) fn anonymous(rights: &[Right], scopes: &[impl std::fmt::Debug]) -> String {
     let rights: Vec<&str> = rights.iter().map(|right| right.name()).collect();
     format!("[anonymous]\non = {scopes:?}\nrights = {rights:?}\n")
 }
@@ -82,11 +82,7 @@ pub(crate) fn configure(config: &mut Config) {
 
 /// Whether nodes have these settings.
 pub(crate) fn are_configured(config: &Config) -> bool {
-    config
-        .access
-        .rules
-        .as_ref()
-        .is_some_and(|rules| rules.contains("users/{sub}/"))
+    config.access.rules.iter().any(|rules| rules.contains("users/{sub}/"))
 }
 
 #[cfg(test)]
@@ -104,10 +100,8 @@ mod tests {
             for step in order {
                 steps[step](&mut config);
             }
-            assert!(
-                are_configured(&config) && revocations::are_configured(&config),
-                "{order:?}"
-            );
+            assert!(are_configured(&config), "{order:?}");
+            assert!(revocations::are_configured(&config), "{order:?}");
             assert_eq!(access::close_requires(&config), Right::Delete, "{order:?}");
             node::access::Rules::parse(&config.access.rules.unwrap()).unwrap();
         }

@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use http::{Request, StatusCode};
-use node::access::{NewToken, Right};
+use http::{HeaderValue, Request, StatusCode};
+use node::access::Right;
+use node::stream::LOG_FORMAT_POOLS;
 use rand::RngExt;
 use serde_json::{Value, json};
 use sim::cluster::access::USER;
 
-use super::{CheckError, CheckResult, PACE, Tenants, describe, request};
+use super::{CheckResult, PACE, Tenants, describe, inconclusive, request, violated};
+use crate::actor::{json_body, token_rule};
 
 const TOKEN: &str = "of the worker";
 const FRESH_TOKEN: &str = "of the worker, renewed";
 const WAKE_STREAM: &str = "feed/wakes";
-const JSON: (&str, &str) = ("content-type", "application/json");
 
 /// How many requests a check of the quota sends.
 const QUOTA_REQUESTS: usize = 8;
@@ -24,31 +25,20 @@ const CLAIMS_MAX: usize = 20;
 
 /// The rules with the worker's token, for subscriptions whose ids begin with `prefix`.
 fn rules_with_worker(prefix: &str, token: &str, [subscriptions, links]: [usize; 2]) -> String {
-    let token = NewToken {
-        name: "worker",
-        token,
-        rights: &[Right::Subscribe, Right::Read, Right::Append],
-        on: &[format!("__ds/{prefix}"), "feed/".to_owned()],
-        expires_ms: None,
-    };
-    token.to_toml() + &format!("subscriptions = {subscriptions}\nlinks = {links}\n")
+    let rights = [Right::Subscribe, Right::Read, Right::Append];
+    let on = [format!("__ds/{prefix}"), "feed/".to_owned()];
+    token_rule("worker", token, &rights, &on, None) + &format!("subscriptions = {subscriptions}\nlinks = {links}\n")
 }
 
 /// A request with a JSON body to a route below the subscriptions.
 fn to_subscription(token: &str, method: &str, route: &str, body: &Value) -> Request<Bytes> {
     let line = format!("{method} /v1/stream/__ds/subscriptions/{route}");
-    let body = if body.is_null() {
-        String::new()
-    } else {
-        body.to_string()
-    };
-    with_json(request(token, &line, &[], &body))
+    with_json(request(token, &line, &[], &json_body(body)))
 }
 
 fn with_json(mut request: Request<Bytes>) -> Request<Bytes> {
-    request
-        .headers_mut()
-        .insert(JSON.0, JSON.1.parse().expect("a media type"));
+    let json = HeaderValue::from_static("application/json");
+    request.headers_mut().insert("content-type", json);
     request
 }
 
@@ -125,9 +115,7 @@ impl Tenants {
 
         let next = self.claim(USER, &id).await?;
         if next["streams"][0]["acked_offset"] != wake["streams"][0]["acked_offset"] {
-            return Err(CheckError::Violation(format!(
-                "a revoked worker moved a cursor: {next}"
-            )));
+            return violated(format!("a revoked worker moved a cursor: {next}"));
         }
         self.delete_subscriptions().await
     }
@@ -137,17 +125,17 @@ impl Tenants {
         let wake_token = wake["token"].as_str().unwrap_or_default();
         for (token, statuses) in [(USER, &[403][..]), (FRESH_TOKEN, &[200, 409])] {
             let body = json!({ "wake_id": wake["wake_id"], "generation": wake["generation"], "access_token": token });
-            self.expect(
-                to_subscription(wake_token, "POST", &format!("{id}/ack"), &body),
-                statuses,
-            )
-            .await?;
+            let renewal = to_subscription(wake_token, "POST", &format!("{id}/ack"), &body);
+            self.expect(renewal, statuses).await?;
         }
         Ok(())
     }
 
     /// The id for the subscription of a check. Those of interrupted checks are deleted first.
     async fn new_subscription_id(&mut self) -> CheckResult<String> {
+        if self.cluster.log_format() < LOG_FORMAT_POOLS {
+            return inconclusive("the upgrade is unfinished");
+        }
         self.delete_subscriptions().await?;
         let id = self.new_name("pool");
         self.subscriptions.push(id.clone());
@@ -175,7 +163,7 @@ impl Tenants {
             }
             self.cluster.sleep(PACE).await;
         }
-        Err(CheckError::Inconclusive(format!("every claim of {id} got {wake}")))
+        inconclusive(format!("every claim of {id} got {wake}"))
     }
 
     /// Sends a request that must get one of these statuses. Returns the status and the JSON of the response.
@@ -183,14 +171,9 @@ impl Tenants {
         let line = format!("{} {}", request.method(), request.uri());
         let response = self.call(request).await?;
         if !statuses.contains(&response.status().as_u16()) {
-            let found = describe(&response);
-            return Err(CheckError::Violation(format!(
-                "{line}: {found}, instead of {statuses:?}"
-            )));
+            return violated(format!("{line}: {}, instead of {statuses:?}", describe(&response)));
         }
-        Ok((
-            response.status(),
-            serde_json::from_slice(response.body()).unwrap_or_default(),
-        ))
+        let body = serde_json::from_slice(response.body()).unwrap_or_default();
+        Ok((response.status(), body))
     }
 }

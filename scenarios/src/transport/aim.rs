@@ -46,7 +46,7 @@ impl SimTransport {
         let path = request.uri().path();
         let stream = path.strip_prefix("/v1/stream/")?;
         let group = group_of(&StreamName::flat(stream).ok()?, self.cluster.shape().groups).0;
-        let has_lookups = self.rng().random_ratio(1, LOOKUPS_ONE_IN);
+        let has_lookups = crate::lock(&self.rng).random_ratio(1, LOOKUPS_ONE_IN);
         let write = Write {
             stream: stream.into(),
             group,
@@ -71,16 +71,10 @@ impl SimTransport {
 
     /// Cues the clients after a write has succeeded.
     pub(super) fn end_write(&self, write: &Write) {
-        if let Some((cues, id)) = self
-            .cues
-            .as_ref()
-            .zip(write.node.or_else(|| self.cluster.least_informed(write.group)))
-        {
-            cues.cue(Cue::after_write(
-                write.stream.clone(),
-                id as usize - 1,
-                self.world.now_ns(),
-            ));
+        let least_informed = write.node.or_else(|| self.cluster.least_informed(write.group));
+        if let Some((cues, id)) = self.cues.as_ref().zip(least_informed) {
+            let (stream, now_ns) = (write.stream.clone(), self.world.now_ns());
+            cues.cue(Cue::after_write(stream, id as usize - 1, now_ns));
         }
     }
 }

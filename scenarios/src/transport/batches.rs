@@ -2,7 +2,7 @@
 //! and their checkers do not know of it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +14,8 @@ use rand::RngExt;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use super::SimTransport;
+use super::{SimTransport, sent};
+use crate::lock;
 
 /// How long the first item of a request waits for others at most.
 pub(crate) const LINGER_MAX: Duration = Duration::from_millis(80);
@@ -54,7 +55,7 @@ impl Batches {
         // The earlier version that a simulated node stands for lacks the route.
         let has_route = !self.transport.cluster.runs_earlier_version(node as u32 + 1);
         // Retries must also be recognized when they change between the two forms.
-        let is_chosen = self.transport.rng().random_bool(0.8);
+        let is_chosen = lock(&self.transport.rng).random_bool(0.8);
         (has_route && is_chosen && request.body().len() <= BODY_BYTES_MAX).then(|| batch::item(request))?
     }
 
@@ -62,7 +63,7 @@ impl Batches {
     pub(super) async fn call(&self, node: usize, item: Value, deadline: Duration) -> Option<Outcome> {
         let (sender, receiver) = oneshot::channel();
         {
-            let mut queues = self.queues();
+            let mut queues = lock(&self.queues);
             let queue = queues.entry(node).or_default();
             // An item would wait for an earlier one of its stream, and might miss its deadline although it must succeed.
             if queue.len() == ITEMS_MAX || queue.iter().any(|(other, _)| other["stream"] == item["stream"]) {
@@ -74,22 +75,20 @@ impl Batches {
             queue.push((item, sender));
         }
         let outcome = rt::timeout(deadline, receiver).await.ok().and_then(Result::ok);
-        Some(outcome.unwrap_or_else(|| Err(unknown("no result before the deadline"))))
+        Some(outcome.unwrap_or_else(|| Err(sent("no result before the deadline"))))
     }
 
     async fn send(self, node: usize) {
-        let linger = self.transport.rng().random_range(Duration::ZERO..LINGER_MAX);
+        let linger = lock(&self.transport.rng).random_range(Duration::ZERO..LINGER_MAX);
         self.transport.sleep(linger).await;
-        let (mut items, senders): (Vec<_>, Vec<_>) = self.queues().remove(&node).into_iter().flatten().unzip();
-        let target = match self.transport.rng().random() {
-            // A shorter wait would fail writes that are entitled to succeed.
-            true => format!(
-                "/v1/append?wait_ms={}",
-                self.deadline.saturating_sub(LINGER_MAX * 2).as_millis()
-            ),
+        let (mut items, senders): (Vec<_>, Vec<_>) = lock(&self.queues).remove(&node).into_iter().flatten().unzip();
+        // A shorter wait would fail writes that are entitled to succeed.
+        let wait_ms = self.deadline.saturating_sub(LINGER_MAX * 2).as_millis();
+        let target = match lock(&self.transport.rng).random() {
+            true => format!("/v1/append?wait_ms={wait_ms}"),
             false => "/v1/append".to_owned(),
         };
-        let body = match self.transport.rng().random() {
+        let body = match lock(&self.transport.rng).random() {
             true => json!({ "headers": take_defaults(&mut items), "items": items }),
             false => json!({ "items": items }),
         };
@@ -105,16 +104,13 @@ impl Batches {
 
     /// Hands each line to its client when it arrives. Returns the outcome of the items that got none.
     async fn exchange(&self, node: usize, request: &Request<Bytes>, waiting: &mut Waiting) -> Outcome {
-        let (head, mut pieces) = self
-            .transport
-            .open(node, request.clone(), self.deadline)
-            .await?
-            .into_parts();
+        let response = self.transport.open(node, request.clone(), self.deadline).await?;
+        let (head, mut pieces) = response.into_parts();
         let (status, mut unread) = (head.status, Vec::new());
         let malformed = || {
             self.transport
                 .report_format(request, status, "each item has exactly one valid line");
-            unknown("malformed response")
+            sent("malformed response")
         };
         loop {
             match pieces.next(self.deadline).await {
@@ -123,8 +119,8 @@ impl Batches {
                     return Err(malformed());
                 }
                 Piece::End => return Ok(Response::from_parts(head, unread.into())),
-                Piece::Late => return Err(unknown("no result before the deadline")),
-                Piece::Broken(why) => return Err(unknown(&why)),
+                Piece::Late => return Err(sent("no result before the deadline")),
+                Piece::Broken(why) => return Err(sent(&why)),
             }
             while status == StatusCode::OK
                 && let Some(end) = unread.iter().position(|byte| *byte == b'\n')
@@ -133,10 +129,6 @@ impl Batches {
                 waiting.remove(&index).ok_or_else(malformed)?.send(Ok(response)).ok();
             }
         }
-    }
-
-    fn queues(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -152,11 +144,4 @@ fn take_defaults(items: &mut [Value]) -> Value {
         }
     }
     defaults.into()
-}
-
-fn unknown(why: &str) -> TransportError {
-    TransportError {
-        sent: true,
-        why: why.to_owned(),
-    }
 }

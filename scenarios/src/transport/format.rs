@@ -13,6 +13,16 @@ const COMPRESSED_FROM: usize = 1024;
 /// The documents that are the same for every client.
 const PUBLIC_DOCUMENTS: [&str; 2] = ["/openapi.json", "/__ds/jwks.json"];
 
+/// The parameters of reads whose response changes with the stream.
+const RELATIVE_READS: [&str; 6] = [
+    "since=",
+    "tail=",
+    "consistency=local",
+    "offset=now",
+    "offset=snapshot",
+    "live=sse",
+];
+
 /// Whether a request asks for readiness. A 503 is then no error, but a result, which the auditor judges.
 pub(super) fn is_readiness_probe(request: &Request<Bytes>) -> bool {
     request.uri().path().starts_with("/readyz")
@@ -21,13 +31,8 @@ pub(super) fn is_readiness_probe(request: &Request<Bytes>) -> bool {
 /// The code in the body of an error.
 pub(super) fn error_code(response: &Response<Bytes>) -> Option<String> {
     let body: Value = serde_json::from_slice(response.body()).ok()?;
-    let has_message = body["error"]["message"]
-        .as_str()
-        .is_some_and(|message| !message.is_empty());
-    body["error"]["code"]
-        .as_str()
-        .filter(|_| has_message)
-        .map(str::to_owned)
+    let (code, message) = (body["error"]["code"].as_str()?, body["error"]["message"].as_str()?);
+    (!message.is_empty()).then(|| code.to_owned())
 }
 
 /// Whether a JSON object has a field that is null. A listing's `next_cursor` may be.
@@ -51,8 +56,7 @@ fn has_access_token(request: &Request<Bytes>) -> bool {
 
 /// Empty if the header is absent.
 fn header_text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
-    let value = headers.get(name);
-    value.and_then(|value| value.to_str().ok()).unwrap_or_default()
+    crate::actor::header(headers, name.as_str()).unwrap_or_default()
 }
 
 /// The first rule that a response breaks. `has_rules`: whether the node has access rules.
@@ -79,16 +83,7 @@ pub(super) fn broken_rule(
     let has = |name: &str| response.headers().contains_key(name);
     let asks = |parameter: &str| query.split('&').any(|pair| pair.starts_with(parameter));
     let is_read = request.method() == Method::GET && status == StatusCode::OK && has("stream-next-offset");
-    let may_change = [
-        "since=",
-        "tail=",
-        "consistency=local",
-        "offset=now",
-        "offset=snapshot",
-        "live=sse",
-    ]
-    .into_iter()
-    .any(asks)
+    let may_change = RELATIVE_READS.into_iter().any(asks)
         || ["stream-up-to-date", "stream-ttl", "stream-expires-at"]
             .into_iter()
             .any(has);
@@ -98,73 +93,43 @@ pub(super) fn broken_rule(
     let creates_stream = status == StatusCode::CREATED && has("stream-next-offset") && path.starts_with("/v1/stream/");
     let scheme = header_text(request.headers(), &HeaderName::from_static("x-forwarded-proto"));
     let location = text(header::LOCATION).strip_prefix(if scheme == "https" { "https://" } else { "http://" });
-    let rules = [
-        (
-            !creates_stream || location.is_some_and(|rest| rest.ends_with(path)),
-            "a new stream has its URL in `Location`",
-        ),
-        (
-            !is_read || path.starts_with("/v1/copy/") || text(header::VARY).contains("stream-incarnation"),
-            "a read varies by `Stream-Incarnation`",
-        ),
-        (
-            !is_immutable || caching.contains("max-age=60"),
-            "a read that ends before the tail may be cached",
-        ),
-        (
-            !is_read || !asks("live=sse") || text(header::CONTENT_TYPE) == "text/event-stream",
-            "events have their content type",
-        ),
-        (
-            !is_subscription || !has_null_field(response.body()),
-            "a subscription omits absent fields",
-        ),
-        (
-            text(header::X_CONTENT_TYPE_OPTIONS) == "nosniff",
-            "it has `X-Content-Type-Options: nosniff`",
-        ),
-        (
-            text(header::ACCESS_CONTROL_ALLOW_ORIGIN) == "*",
-            "it allows every origin",
-        ),
-        (
-            !sent(header::ORIGIN) || text(header::ACCESS_CONTROL_EXPOSE_HEADERS) == "*",
-            "it exposes its headers to a page",
-        ),
-        (
-            !is_error || is_json && caching == "no-store",
-            "an error is JSON, and is not stored",
-        ),
-        (
-            !is_error || request.method() == Method::HEAD || error_code(response).is_some(),
-            "an error has a code and a message",
-        ),
-        (
-            !is_error || status != StatusCode::SERVICE_UNAVAILABLE || text(header::RETRY_AFTER).parse::<u32>().is_ok(),
-            "503 has `Retry-After`",
-        ),
-        (
-            !has_token || !caching.contains("public"),
-            "the response to a token is private",
-        ),
-        (
-            !is_compressed || sent(header::ACCEPT_ENCODING),
-            "it is compressed only on request",
-        ),
-        (
-            !is_compressed || text(header::VARY).contains("accept-encoding"),
-            "a compressed response varies by `Accept-Encoding`",
-        ),
-        (
-            !is_compressed || !text(header::ETAG).starts_with('"'),
-            "a compressed response has a weak `ETag`",
-        ),
-        (
-            !is_compressible || is_compressed || !is_long,
-            "JSON is compressed from 1 KiB on",
-        ),
-    ];
-    rules.into_iter().find(|(holds, _)| !holds).map(|(_, rule)| rule)
+    Some(
+        if creates_stream && !location.is_some_and(|rest| rest.ends_with(path)) {
+            "a new stream has its URL in `Location`"
+        } else if is_read && !path.starts_with("/v1/copy/") && !text(header::VARY).contains("stream-incarnation") {
+            "a read varies by `Stream-Incarnation`"
+        } else if is_immutable && !caching.contains("max-age=60") {
+            "a read that ends before the tail may be cached"
+        } else if is_read && asks("live=sse") && text(header::CONTENT_TYPE) != "text/event-stream" {
+            "events have their content type"
+        } else if is_subscription && has_null_field(response.body()) {
+            "a subscription omits absent fields"
+        } else if text(header::X_CONTENT_TYPE_OPTIONS) != "nosniff" {
+            "it has `X-Content-Type-Options: nosniff`"
+        } else if text(header::ACCESS_CONTROL_ALLOW_ORIGIN) != "*" {
+            "it allows every origin"
+        } else if sent(header::ORIGIN) && text(header::ACCESS_CONTROL_EXPOSE_HEADERS) != "*" {
+            "it exposes its headers to a page"
+        } else if is_error && !(is_json && caching == "no-store") {
+            "an error is JSON, and is not stored"
+        } else if is_error && request.method() != Method::HEAD && error_code(response).is_none() {
+            "an error has a code and a message"
+        } else if is_error && status == 503 && text(header::RETRY_AFTER).parse::<u32>().is_err() {
+            "503 has `Retry-After`"
+        } else if has_token && caching.contains("public") {
+            "the response to a token is private"
+        } else if is_compressed && !sent(header::ACCEPT_ENCODING) {
+            "it is compressed only on request"
+        } else if is_compressed && !text(header::VARY).contains("accept-encoding") {
+            "a compressed response varies by `Accept-Encoding`"
+        } else if is_compressed && text(header::ETAG).starts_with('"') {
+            "a compressed response has a weak `ETag`"
+        } else if is_compressible && !is_compressed && is_long {
+            "JSON is compressed from 1 KiB on"
+        } else {
+            return None;
+        },
+    )
 }
 
 #[cfg(test)]

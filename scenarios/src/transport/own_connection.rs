@@ -16,22 +16,10 @@ use net::conn::{HyperExec, HyperIo};
 use net::rt::{self, TcpStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::{sent, unsent};
+
 /// Gets the error with which a response has failed.
 type Inspect<'a> = &'a (dyn Fn(&hyper::Error) + Sync);
-
-fn unsent(error: impl ToString) -> TransportError {
-    TransportError {
-        sent: false,
-        why: error.to_string(),
-    }
-}
-
-fn sent(error: impl ToString) -> TransportError {
-    TransportError {
-        sent: true,
-        why: error.to_string(),
-    }
-}
 
 /// Sends a request to the address in its target, by HTTP/2 or else half-closed, and reads the response.
 ///

@@ -52,9 +52,7 @@ impl Variant {
     pub(super) fn apply(request: &mut Request<Bytes>, rng: &mut impl Rng) -> Self {
         let mut chosen = || rng.random_ratio(1, ONE_IN);
         let has = |request: &Request<Bytes>, name| request.headers().contains_key(name);
-        for (name, value) in HEADERS.into_iter().filter(|_| chosen()) {
-            request.headers_mut().insert(name, HeaderValue::from_static(value));
-        }
+        let mut headers = Vec::from_iter(HEADERS.into_iter().filter(|_| chosen()));
         if chosen() {
             let separator = if request.uri().query().is_some() { '&' } else { '?' };
             let uri = format!("{}{separator}_=%2F+1", request.uri());
@@ -63,21 +61,14 @@ impl Variant {
         let has_body = (1..=BODY_MAX).contains(&request.body().len());
         if has_body && !has(request, header::CONTENT_ENCODING) && chosen() {
             *request.body_mut() = compress(request.body());
-            request
-                .headers_mut()
-                .insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            headers.push(("content-encoding", "gzip"));
         }
         // A compressed response has a weak `ETag`, which conditions treat differently.
         let is_plain = [header::ACCEPT_ENCODING, header::IF_MATCH, header::IF_NONE_MATCH]
             .into_iter()
             .all(|name| !has(request, name));
         let accepts_gzip = request.method() == Method::GET && is_plain && chosen();
-        if accepts_gzip {
-            request.headers_mut().insert(
-                header::ACCEPT_ENCODING,
-                HeaderValue::from_static("br, gzip;q=1.0, identity;q=0.5"),
-            );
-        }
+        headers.extend(accepts_gzip.then_some(("accept-encoding", "br, gzip;q=1.0, identity;q=0.5")));
         let framing = match (
             has_body && chosen(),
             request.body().len() <= BODY_MAX && chosen() && chosen(),
@@ -87,9 +78,10 @@ impl Variant {
             (false, false) => Framing::Plain,
         };
         if has_body && framing != Framing::Http2 && chosen() {
-            request
-                .headers_mut()
-                .insert(header::EXPECT, HeaderValue::from_static("100-continue"));
+            headers.push(("expect", "100-continue"));
+        }
+        for (name, value) in headers {
+            request.headers_mut().insert(name, HeaderValue::from_static(value));
         }
         Self { framing, accepts_gzip }
     }
@@ -117,7 +109,7 @@ impl Variant {
     }
 }
 
-fn compress(bytes: &[u8]) -> Bytes {
+pub(crate) fn compress(bytes: &[u8]) -> Bytes {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     let written = encoder.write_all(bytes).and_then(|()| encoder.finish());
     written.expect("writing to a vector succeeds").into()

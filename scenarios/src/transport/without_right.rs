@@ -10,6 +10,7 @@ use jepsen::client::batch;
 use sim::cluster::{Exemption, access::OTHERS};
 
 use super::SimTransport;
+use crate::lock;
 
 /// One of so many calls.
 const EVERY: u32 = 13;
@@ -33,15 +34,13 @@ impl SimTransport {
             && let Some(response) = results(response).into_iter().find(|result| !self.is_denied(result))
         {
             let status = response.status().as_u16();
-            self.granted_without_right(format!("{asked} with the token {token:?} returned {status}"));
+            lock(&self.granted).get_or_insert(format!("{asked} with the token {token:?} returned {status}"));
         }
     }
 
     fn is_denied(&self, response: &Response<Bytes>) -> bool {
-        [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status())
-            || self
-                .cluster
-                .exempt_if(failed_early(response), Exemption::UnauthorizedRequestFailed)
+        let (cluster, exemption) = (&self.cluster, Exemption::UnauthorizedRequestFailed);
+        matches!(response.status().as_u16(), 401 | 403) || cluster.exempt_if(failed_early(response), exemption)
     }
 }
 

@@ -1,24 +1,19 @@
-//! Checks of scenarios that need a feature.
+//! Checks of whole scenarios, which the tests of all engines and features share.
 
 use std::process::Command;
 
+use scenarios::engine::EngineKind;
 use scenarios::exploratory::by_name;
 use scenarios::page;
-use scenarios::runner::run;
+use scenarios::run::Run;
+use scenarios::runner::run_under;
 
-/// Every property holds in so many seeds of each.
-pub(crate) fn holds(names: &[&str], seeds: u64) {
-    let mut broken = Vec::new();
-    for name in names {
-        for seed in 100..100 + seeds {
-            let run = run(by_name(name, seed).expect("it is in the list"), seed, None);
-            if !run.passes() {
-                let text = page::report(&run);
-                broken.push(format!("{name} {seed}:\n{text}"));
-            }
-        }
-    }
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
+/// Runs a seed in which every property must hold.
+pub(crate) fn holds(engine: EngineKind, name: &str, seed: u64) -> Run {
+    let scenario = by_name(name, seed).expect("it is in the list");
+    let run = run_under(engine, scenario, seed, None);
+    assert!(run.passes(), "{} {name} {seed}:\n{}", engine.name(), page::report(&run));
+    run
 }
 
 /// Each of these seeds gives the same trace in two processes, to the byte.
@@ -26,19 +21,17 @@ pub(crate) fn holds(names: &[&str], seeds: u64) {
     clippy::disallowed_methods,
     reason = "only separate processes show that the seed alone decides"
 )]
-pub(crate) fn is_deterministic(names: &[&str], seeds: &[&str]) {
+pub(crate) fn is_deterministic(engine: EngineKind, names: &[&str], seeds: &[&str]) {
     for name in names {
         for seed in seeds {
             let output = Command::new(env!("CARGO_BIN_EXE_sim"))
-                .args(["check-determinism", name, "--seed", seed])
+                .args(["--engine", engine.name(), "check-determinism", name, "--seed", seed])
                 .output()
                 .expect("the program is there");
             let said = String::from_utf8_lossy(&output.stdout);
             let more = String::from_utf8_lossy(&output.stderr);
-            assert!(
-                output.status.success() && said.contains("two identical traces"),
-                "{said}{more}"
-            );
+            assert!(output.status.success(), "{said}{more}");
+            assert!(said.contains("two identical traces"), "{said}");
         }
     }
 }

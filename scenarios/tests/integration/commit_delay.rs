@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use net::rt::{Instant, TcpStream};
+use net::rt::Instant;
 use scenarios::directed::{DirectedTest, TestCluster};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Longer than a message and a sync take, and shorter than the delay of commits.
 const PROMPT_MS: u64 = 25;
@@ -43,12 +42,7 @@ fn only_a_follower_with_a_live_reader_is_told_at_once() {
     DirectedTest::seed(0xc0_3317).run(|t| async move {
         let log = t.create("log").await;
         let [watched, other] = followers(&t);
-        let mut reader = TcpStream::connect(&t.authority(watched)).await.expect("it listens");
-        let request = b"GET /v1/stream/log?offset=now&live=sse HTTP/1.1\r\nHost: sim\r\n\r\n";
-        reader.write_all(request).await.expect("the connection is open");
-        let mut status = [0; 12];
-        reader.read_exact(&mut status).await.expect("the response begins");
-        assert_eq!(&status, b"HTTP/1.1 200");
+        let reader = t.begin_read(watched, "/v1/stream/log?offset=now&live=sse").await;
 
         assert_eq!(applied_promptly(&t, watched, &log).await, APPENDS);
         let prompt = applied_promptly(&t, other, &log).await;
@@ -82,11 +76,8 @@ fn a_linearizable_read_does_not_wait_for_the_delay() {
             stored.push(t.stores(t.leader(), &log).await);
             let began = Instant::now();
             assert_eq!(t.read(follower, &log).await.as_ref(), Ok(&stored));
-            assert!(
-                began.elapsed() < Duration::from_millis(PROMPT_MS),
-                "{:?}",
-                began.elapsed()
-            );
+            let took = began.elapsed();
+            assert!(took < Duration::from_millis(PROMPT_MS), "{took:?}");
         }
     });
 }

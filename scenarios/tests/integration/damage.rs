@@ -2,45 +2,39 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use jepsen::record::{LEN_MIN, Tag};
-use jepsen::verdict::Verdict;
 use jepsen::workload::{appenders, readers};
 use net::rng::RngSource;
 use node::decision_row::DecisionRow;
 use node::ids::GroupId;
 use node::keys::{Chunk, Key, Location};
-use node::replication::{IntegrityStatus, ScrubReport};
+use node::replication::ScrubReport;
 use rand::RngExt;
 use scenarios::corpus::Failure;
 use scenarios::directed::{DirectedTest, TestCluster};
 use scenarios::nemesis::Schedule;
 use scenarios::page;
+use scenarios::run::Run;
 use scenarios::runner::run;
 use scenarios::scenario::Scenario;
 use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
+
+use crate::shapes::{never_flushed, single, without_logs};
 
 /// No node can detect it, and every guarantee depends on it: both the invariants, which look at disks, and the checkers of the clients'
 /// history must see it.
 #[test]
 fn a_disk_that_lies_about_syncs_is_detected() {
     for seed in 0..3 {
-        let violated = violated_by_lies(1000, seed);
-        assert!(
-            violated.iter().any(|property| property == "commit-durability"),
-            "seed {seed}: {violated:?}"
-        );
+        let run = run_with_lies(1000, seed);
+        assert!(run.violates("commit-durability"), "seed {seed}: {}", run.report());
     }
     // In most seeds the index was flushed after the first lie: a node then finds that its journal lacks what the index has, and refuses
     // to start, so that no client gets a wrong answer.
-    let seen_by_clients = (0..40).any(|seed| {
-        violated_by_lies(8900, seed)
-            .iter()
-            .any(|property| property == "linearizable")
-    });
+    let seen_by_clients = (0..40).any(|seed| run_with_lies(8900, seed).violates("linearizable"));
     assert!(seen_by_clients, "in none of the seeds");
 }
 
@@ -50,16 +44,13 @@ fn the_example_of_a_failure_fails() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("canary.toml");
     let canary = Failure::read(&path).expect("it is as the corpus is written");
     let run = run(canary.by_faults().expect("it is in the list"), canary.rng(), None);
-    assert_eq!(
-        run.first_failure().map(|failure| failure.law.clone()),
-        Some(canary.violated)
-    );
+    assert_eq!(run.first_failure().map(|it| &it.law), Some(&canary.violated));
     let (shrink, report) = ("cargo sim shrink no-faults --seed 7", page::report(&run));
     assert!(report.contains(shrink), "{report}");
 }
 
-/// The violated properties when all disks lie from this millisecond on, until all machines lose power.
-fn violated_by_lies(from_ms: u64, seed: u64) -> Vec<String> {
+/// A run in which all disks lie from this millisecond on, until all machines lose power.
+fn run_with_lies(from_ms: u64, seed: u64) -> Run {
     let faults = [
         (from_ms, Fault::LyingSync(Target::Everyone)),
         (9300, Fault::PowerLoss(Target::Everyone)),
@@ -73,31 +64,23 @@ fn violated_by_lies(from_ms: u64, seed: u64) -> Vec<String> {
         fault_phase: Duration::from_secs(14),
         ..Scenario::new("lying-disks")
     };
-    let results = run(scenario, seed, None).results.into_iter();
-    let violated = results.filter(|result| matches!(result.verdict, Verdict::Broken { .. }));
-    violated.map(|result| result.law).collect()
+    run(scenario, seed, None)
 }
 
 /// A write of a follower lands over other records. When the node starts after a power loss, it repairs them, or reports that it cannot.
 #[test]
 fn a_misdirected_write_is_detected_and_never_served() {
-    let refused = Arc::new(AtomicU32::new(0));
+    let mut refused = false;
     for twice in [false, true] {
         for seed in 0..5 {
-            let refused = Arc::clone(&refused);
-            DirectedTest::seed(0xa57a + seed).run(move |t| async move {
+            refused |= DirectedTest::seed(0xa57a + seed).run(move |t| async move {
                 let log = t.create("log").await;
                 let leader = t.leader();
                 let (damaged, other) = ((leader + 1) % 3, (leader + 2) % 3);
-                let mut acked = Vec::new();
-                for _ in 0..80 {
-                    acked.push(t.stores(leader, &log).await);
-                }
+                let mut acked = t.stores_many(leader, &log, 80).await;
                 let whom = t.at(damaged);
                 t.inject(Fault::AstrayWrite { whom, twice });
-                for _ in 0..20 {
-                    acked.push(t.stores(leader, &log).await);
-                }
+                acked.extend(t.stores_many(leader, &log, 20).await);
                 // Only behind a checkpoint can a node do without records whose headers are lost.
                 let has_checkpoint = matches!(seed, 1 | 2);
                 if has_checkpoint {
@@ -109,12 +92,12 @@ fn a_misdirected_write_is_detected_and_never_served() {
                 t.pass_ms(3000).await;
                 let words = t.exit_reasons();
                 assert_eq!(words.is_empty(), t.runs(damaged), "{words:?}");
-                if !t.runs(damaged) {
+                let has_refused = !t.runs(damaged);
+                if has_refused {
                     assert!(!has_checkpoint, "{words:?}");
-                    refused.fetch_add(1, Relaxed);
                 } else if !has_checkpoint {
                     // A short write may miss every header.
-                    let status = integrity(&t, damaged);
+                    let status = t.integrity(damaged);
                     assert!(status.repaired > 0, "{status:?}");
                 }
                 assert!(words.iter().all(|words| words.contains("corrupt")), "{words:?}");
@@ -122,10 +105,11 @@ fn a_misdirected_write_is_detected_and_never_served() {
                     acked.push(t.stores(node, &log).await);
                     assert_eq!(t.read(node, &log).await.as_ref(), Ok(&acked));
                 }
+                has_refused
             });
         }
     }
-    assert!(refused.load(Relaxed) > 0, "no write destroyed a header");
+    assert!(refused, "no write destroyed a header");
 }
 
 /// A member returns with an empty disk: it has lost its votes and what it acknowledged. Even the node that may bootstrap a cluster
@@ -226,31 +210,20 @@ fn uncached(shape: &mut Shape) {
     shape.config.raft.keep_entries = shape.config.raft.snapshot_entries;
 }
 
-fn without_logs(shape: &mut Shape) {
-    (shape.config.raft.snapshot_entries, shape.config.raft.keep_entries) = (10, 0);
-}
-
 /// A stream with 40 records.
 async fn filled(t: &TestCluster) -> (Arc<str>, Vec<Tag>) {
     let log = t.create("log").await;
-    let mut acked = Vec::new();
-    for _ in 0..40 {
-        acked.push(t.stores(0, &log).await);
-    }
+    let acked = t.stores_many(0, &log, 40).await;
     (log, acked)
 }
 
 /// Long enough for the index to be flushed, the log to be purged, and the journal to repeat its checkpoint.
 const SETTLE_MS: u64 = 6000;
 
-fn integrity(t: &TestCluster, node: usize) -> IntegrityStatus {
-    t.node(node).expect("it runs").groups().integrity()
-}
-
 async fn assert_all_serve(t: &TestCluster, log: &Arc<str>, acked: &Vec<Tag>, case: &str) {
     for node in 0..t.nodes() {
         assert_eq!(t.read(node, log).await.as_ref(), Ok(acked), "{case}, node {node}");
-        assert_eq!(integrity(t, node).corrupt, 0, "{case}, node {node}");
+        assert_eq!(t.integrity(node).corrupt, 0, "{case}, node {node}");
     }
     assert_eq!(t.exit_reasons(), [""; 0], "{case}");
 }
@@ -262,12 +235,10 @@ fn for_each_corruption<F: Future<Output = ()> + Send + 'static>(
 ) {
     for part in parts {
         for is_purged in [false, true] {
-            let directed = DirectedTest::seed(0x4e9a).set(uncached);
-            let directed = if is_purged {
-                directed.set(without_logs)
-            } else {
-                directed
-            };
+            let mut directed = DirectedTest::seed(0x4e9a).set(uncached);
+            if is_purged {
+                directed = directed.set(without_logs);
+            }
             directed.run(|t| test(t, *part, format!("{part:?}, purged: {is_purged}")));
         }
     }
@@ -281,7 +252,7 @@ fn reads_repair_different_records_on_all_nodes() {
         corrupt_all_nodes(&t, part);
         assert_all_serve(&t, &log, &acked, &case).await;
         for node in 0..3 {
-            let status = integrity(&t, node);
+            let status = t.integrity(node);
             assert!(status.repaired > 0, "{case}, node {node}: {status:?}");
         }
     });
@@ -301,7 +272,7 @@ fn a_start_repairs_different_records_on_all_nodes() {
             assert_all_serve(&t, &log, &acked, &case).await;
         }
         for node in 0..3 {
-            assert_eq!(integrity(&t, node).found, 0, "{case}: the second start finds it again");
+            assert_eq!(t.integrity(node).found, 0, "{case}: the second start finds it again");
         }
     });
 }
@@ -309,7 +280,6 @@ fn a_start_repairs_different_records_on_all_nodes() {
 /// No group can start before its node has these entries, so each node serves them while it waits for its own.
 #[test]
 fn nodes_that_start_together_exchange_entries_that_none_has_applied() {
-    let never_flushed = |shape: &mut Shape| shape.config.index.flush_interval = Duration::from_secs(600);
     for part in [Part::Body, Part::Command] {
         DirectedTest::seed(0x57a7).set(never_flushed).run(move |t| async move {
             let (log, acked) = filled(&t).await;
@@ -329,20 +299,15 @@ fn nodes_that_start_together_exchange_entries_that_none_has_applied() {
 #[test]
 fn a_record_that_is_corrupted_during_a_start_is_repaired() {
     // A power loss may leave Raft nothing to read.
-    assert!(
-        (0xf9e..0xfae).any(corrupt_during_start),
-        "no entry was repaired while Raft started"
-    );
+    let is_repaired = (0xf9e..0xfae).any(corrupt_during_start);
+    assert!(is_repaired, "no entry was repaired while Raft started");
 }
 
 /// Returns whether an entry was repaired while Raft started.
 fn corrupt_during_start(seed: u64) -> bool {
-    let never_flushed = |shape: &mut Shape| shape.config.index.flush_interval = Duration::from_secs(600);
-    let repairs_during_raft = Arc::new(AtomicU32::new(0));
-    let late_cases = Arc::new(AtomicU32::new(0));
+    let mut is_repaired_during_raft = false;
     for reads in 1.. {
-        let (late, during_raft) = (late_cases.clone(), repairs_during_raft.clone());
-        DirectedTest::seed(seed).set(never_flushed).run(move |t| async move {
+        let (is_late, during_raft) = DirectedTest::seed(seed).set(never_flushed).run(move |t| async move {
             let (log, acked) = filled(&t).await;
             // Not the last batch, whose corruption is indistinguishable from a torn write.
             let records = appends(&t, 2)[..36].to_vec();
@@ -355,19 +320,21 @@ fn corrupt_during_start(seed: u64) -> bool {
                     net::rt::sleep(Duration::from_micros(10)).await;
                 }
             }
-            late.fetch_add(t.runs(2).into(), Relaxed);
+            let is_late = t.runs(2);
             records.iter().for_each(|record| corrupt(&t, 2, record, Part::Body));
             t.pass_ms(4000).await;
             assert!(t.runs(2), "after {reads} reads: it is still starting");
-            during_raft.fetch_add(t.has_reached(DecisionRow::RepairDuringRaftStart).into(), Relaxed);
+            let during_raft = t.has_reached(DecisionRow::RepairDuringRaftStart);
             assert_all_serve(&t, &log, &acked, &format!("after {reads} reads")).await;
+            (is_late, during_raft)
         });
-        if late_cases.load(Relaxed) > 0 {
+        is_repaired_during_raft |= during_raft;
+        if is_late {
             assert!(reads > 2, "the start read nothing");
             break;
         }
     }
-    repairs_during_raft.load(Relaxed) > 0
+    is_repaired_during_raft
 }
 
 #[test]
@@ -377,11 +344,11 @@ fn the_scrubber_repairs_what_nothing_reads() {
             let (log, acked) = filled(&t).await;
             t.pass_ms(SETTLE_MS).await;
             corrupt_all_nodes(&t, part);
-            while (0..3).any(|node| integrity(&t, node).scrub_passes == 0) {
+            while (0..3).any(|node| t.integrity(node).scrub_passes == 0) {
                 t.pass_ms(1000).await;
             }
             for node in 0..3 {
-                let status = integrity(&t, node);
+                let status = t.integrity(node);
                 assert!(status.found > 0 && status.repaired > 0, "{part:?}: {status:?}");
                 assert_eq!(status.corrupt, 0, "{part:?}");
             }
@@ -408,7 +375,7 @@ fn a_leader_repairs_what_a_follower_needs() {
         t.pass_ms(SETTLE_MS).await;
         corrupt(&t, leader, &appends(&t, leader)[20], part);
         t.heal().await;
-        assert!(part != Part::Body || integrity(&t, leader).repaired > 0, "{case}");
+        assert!(part != Part::Body || t.integrity(leader).repaired > 0, "{case}");
         assert_all_serve(&t, &log, &acked, &case).await;
     });
 }
@@ -418,31 +385,24 @@ fn a_leader_repairs_what_a_follower_needs() {
 fn many_short_records_are_repaired_from_slow_peers() {
     // The second is too slow even for the first request.
     for (records, read_ms) in [(300, 10), (30, 100)] {
-        DirectedTest::seed(0x510e)
-            .set(uncached)
-            .set(without_logs)
-            .run(move |t| async move {
-                let log = t.create("log").await;
-                let mut acked = Vec::new();
-                for _ in 0..records {
-                    acked.push(t.stores(0, &log).await);
-                }
-                t.pass_ms(SETTLE_MS).await;
-                appends(&t, 2)
-                    .iter()
-                    .for_each(|record| corrupt(&t, 2, record, Part::Body));
-                for peer in 0..2 {
-                    t.disk(peer)
-                        .change(|faults| faults.slow.by = Duration::from_millis(read_ms));
-                }
-                let _starts_the_repair = t.read_locally(2, &log).await;
-                for _ in 0..15 {
-                    assert_eq!(integrity(&t, 2).without_copy, 0);
-                    t.pass_ms(1000).await;
-                }
-                t.inject(Fault::Isolate(t.at(2)));
-                assert_eq!(t.read_locally(2, &log).await, Ok(acked));
-            });
+        let test = DirectedTest::seed(0x510e).set(uncached).set(without_logs);
+        test.run(move |t| async move {
+            let log = t.create("log").await;
+            let acked = t.stores_many(0, &log, records).await;
+            t.pass_ms(SETTLE_MS).await;
+            for record in appends(&t, 2) {
+                corrupt(&t, 2, &record, Part::Body);
+            }
+            let by = Duration::from_millis(read_ms);
+            (0..2).for_each(|peer| t.disk(peer).change(|faults| faults.slow.by = by));
+            let _starts_the_repair = t.read_locally(2, &log).await;
+            for _ in 0..15 {
+                assert_eq!(t.integrity(2).without_copy, 0);
+                t.pass_ms(1000).await;
+            }
+            t.inject(Fault::Isolate(t.at(2)));
+            assert_eq!(t.read_locally(2, &log).await, Ok(acked));
+        });
     }
 }
 
@@ -469,40 +429,38 @@ async fn scrub(t: &TestCluster, node: usize) -> ScrubReport {
 #[test]
 fn a_wrong_reference_to_the_journal_is_reported_across_restarts_until_it_is_gone() {
     for (segments, bytes) in [(1000, 0), (0, 1 << 30), (0, 1)] {
-        DirectedTest::seed(0x1dec)
-            .set(|shape| shape.nodes = 1)
-            .set(without_logs)
-            .run(move |t| async move {
-                let (log, _) = filled(&t).await;
-                t.pass_ms(SETTLE_MS).await;
-                let mut rows = t.index(0).rows().into_iter();
-                let (key, row) = rows
-                    .find(|(key, _)| matches!(Key::decode(key), Ok(Key::Chunk { .. })))
-                    .unwrap();
-                let store = |row: Vec<u8>| t.index(0).overwrite_row(key.clone(), row.into());
-                let mut chunk = Chunk::decode(&row).unwrap();
-                let mut position = chunk.location.in_journal().unwrap();
-                position.segment += segments;
-                position.offset += bytes;
-                chunk.location = Location::Journal(position);
-                t.allow_majority_damage();
-                store(chunk.encode());
-                // The background scrubber checks only the bounds.
-                t.pass_ms(30_000).await;
-                assert_eq!(integrity(&t, 0).is_index_corrupt, bytes != 1);
-                assert!(scrub(&t, 0).await.index_corrupt);
-                t.pass_ms(100).await;
+        let test = DirectedTest::seed(0x1dec).set(single).set(without_logs);
+        test.run(move |t| async move {
+            let (log, _) = filled(&t).await;
+            t.pass_ms(SETTLE_MS).await;
+            let mut rows = t.index(0).rows().into_iter();
+            let (key, row) = rows
+                .find(|(key, _)| matches!(Key::decode(key), Ok(Key::Chunk { .. })))
+                .unwrap();
+            let store = |row: Vec<u8>| t.index(0).overwrite_row(key.clone(), row.into());
+            let mut chunk = Chunk::decode(&row).unwrap();
+            let mut position = chunk.location.in_journal().unwrap();
+            position.segment += segments;
+            position.offset += bytes;
+            chunk.location = Location::Journal(position);
+            t.allow_majority_damage();
+            store(chunk.encode());
+            // The background scrubber checks only the bounds.
+            t.pass_ms(30_000).await;
+            assert_eq!(t.integrity(0).is_index_corrupt, bytes != 1);
+            assert!(scrub(&t, 0).await.index_corrupt);
+            t.pass_ms(100).await;
 
-                t.inject(Fault::PowerLoss(t.at(0)));
-                t.heal().await;
-                t.stores(0, &log).await;
-                assert!(integrity(&t, 0).is_index_corrupt);
+            t.inject(Fault::PowerLoss(t.at(0)));
+            t.heal().await;
+            t.stores(0, &log).await;
+            assert!(t.integrity(0).is_index_corrupt);
 
-                store(row.to_vec());
-                assert_eq!(scrub(&t, 0).await.corrupt, 0);
-                t.pass_ms(SETTLE_MS).await;
-                assert!(!t.disk(0).files().iter().any(|name| name == "index.corrupt"));
-            });
+            store(row.to_vec());
+            assert_eq!(scrub(&t, 0).await.corrupt, 0);
+            t.pass_ms(SETTLE_MS).await;
+            assert!(!t.disk(0).files().iter().any(|name| name == "index.corrupt"));
+        });
     }
 }
 
@@ -541,7 +499,7 @@ fn bytes_are_repaired_from_the_object_store() {
         assert!(leader.groups().view(GroupId(0)).tier_sizes().objects > 0);
         corrupt(&t, away, &appends(&t, away)[5], Part::Body);
         t.heal().await;
-        assert_eq!(integrity(&t, away).repaired, 1);
+        assert_eq!(t.integrity(away).repaired, 1);
         assert_all_serve(&t, &log, &acked, "tiered").await;
     });
 }
@@ -564,13 +522,13 @@ fn a_record_that_is_corrupt_on_all_nodes_is_reported_and_never_served() {
         for node in 0..3 {
             let answer = t.read(node, &log).await;
             assert!(answer.is_err(), "{answer:?}");
-            assert_eq!(integrity(&t, node).corrupt, 1);
-            assert_eq!(integrity(&t, node).without_copy, 1);
+            assert_eq!(t.integrity(node).corrupt, 1);
+            assert_eq!(t.integrity(node).without_copy, 1);
             t.stores(node, &other).await;
         }
         // Flips the bit back.
         corrupt(&t, 2, &copies[2], Part::Body);
-        while (0..3).any(|node| integrity(&t, node).corrupt > 0) {
+        while (0..3).any(|node| t.integrity(node).corrupt > 0) {
             t.pass_ms(1000).await;
         }
         assert_all_serve(&t, &log, &acked, "one copy is intact").await;
@@ -579,55 +537,45 @@ fn a_record_that_is_corrupt_on_all_nodes_is_reported_and_never_served() {
 
 #[test]
 fn a_single_node_starts_unless_corrupt_bytes_are_needed() {
-    let single = |shape: &mut Shape| shape.nodes = 1;
     for part in PARTS {
-        DirectedTest::seed(0x501e)
-            .set(uncached)
-            .set(single)
-            .run(move |t| async move {
-                let (log, acked) = filled(&t).await;
-                t.pass_ms(SETTLE_MS).await;
-                t.inject(Fault::Crash(Target::Everyone));
-                corrupt(&t, 0, &appends(&t, 0)[5], part);
-                t.inject(Fault::Restart(Target::Everyone));
-                t.pass_ms(3000).await;
-                assert_eq!(
-                    t.has_reached(DecisionRow::RepairFailNoPeer),
-                    part == Part::Body || part == Part::Sector,
-                    "{part:?}"
-                );
-                assert_eq!(t.has_reached(DecisionRow::StartupCorruptAlone), !t.runs(0), "{part:?}");
-                if matches!(part, Part::Command | Part::Header) {
-                    return assert_all_serve(&t, &log, &acked, &format!("{part:?}")).await;
-                }
-                let words = t.exit_reasons();
-                assert!(
-                    !t.runs(0) && words.iter().all(|words| words.contains("corrupt")),
-                    "{words:?}"
-                );
-            });
+        let test = DirectedTest::seed(0x501e).set(uncached).set(single);
+        test.run(move |t| async move {
+            let (log, acked) = filled(&t).await;
+            t.pass_ms(SETTLE_MS).await;
+            t.inject(Fault::Crash(Target::Everyone));
+            corrupt(&t, 0, &appends(&t, 0)[5], part);
+            t.inject(Fault::Restart(Target::Everyone));
+            t.pass_ms(3000).await;
+            let is_needed = matches!(part, Part::Body | Part::Sector);
+            assert_eq!(t.has_reached(DecisionRow::RepairFailNoPeer), is_needed, "{part:?}");
+            assert_eq!(t.has_reached(DecisionRow::StartupCorruptAlone), !t.runs(0), "{part:?}");
+            if !is_needed {
+                return assert_all_serve(&t, &log, &acked, &format!("{part:?}")).await;
+            }
+            let words = t.exit_reasons();
+            assert!(!t.runs(0), "{words:?}");
+            assert!(words.iter().all(|words| words.contains("corrupt")), "{words:?}");
+        });
     }
 }
 
 /// With its peers down, a node does not wait for ever for an entry that it has yet to apply.
 #[test]
 fn a_start_fails_if_no_copy_of_an_unapplied_entry_arrives() {
-    let never_flushed = |shape: &mut Shape| shape.config.index.flush_interval = Duration::from_secs(600);
     for (part, row) in [
         (Part::Body, DecisionRow::RepairFailTimeout),
         (Part::Sector, DecisionRow::RepairFailGap),
     ] {
         // A power loss may leave the entry applied.
-        DirectedTest::seed(0x57a8)
-            .set(never_flushed)
-            .reach(&[row], move |t| async move {
-                filled(&t).await;
-                t.inject(Fault::PowerLoss(Target::Everyone));
-                corrupt(&t, 0, &appends(&t, 0)[30], part);
-                t.inject(Fault::Restart(t.at(0)));
-                t.pass_ms(30_000).await;
-                assert!(!t.has_reached(row) || !t.runs(0), "{part:?}: {:?}", t.exit_reasons());
-            });
+        let test = DirectedTest::seed(0x57a8).set(never_flushed);
+        test.reach(&[row], move |t| async move {
+            filled(&t).await;
+            t.inject(Fault::PowerLoss(Target::Everyone));
+            corrupt(&t, 0, &appends(&t, 0)[30], part);
+            t.inject(Fault::Restart(t.at(0)));
+            t.pass_ms(30_000).await;
+            assert!(!t.has_reached(row) || !t.runs(0), "{part:?}: {:?}", t.exit_reasons());
+        });
     }
 }
 
@@ -638,7 +586,7 @@ fn a_forced_recovery_tolerates_corruption() {
         let (log, acked) = filled(&t).await;
         t.pass_ms(SETTLE_MS).await;
         let records = appends(&t, 1);
-        t.inject("force-recovery n2".parse().expect("it is a fault"));
+        t.inject_written("force-recovery n2");
         // A gap that touches no bytes of a stream. Only now, because no procedure begins on a damaged cluster.
         t.allow_majority_damage();
         for offset in records[5].header..records[5].header + 40 {
@@ -654,7 +602,7 @@ fn a_forced_recovery_tolerates_corruption() {
         t.inject(Fault::Restart(t.at(1)));
         t.pass_ms(3000).await;
         assert!(t.has_reached(DecisionRow::RepairStartWithoutCopy));
-        assert_eq!(integrity(&t, 1).corrupt, 1);
+        assert_eq!(t.integrity(1).corrupt, 1);
         assert!(t.read(1, &log).await.is_err());
         t.stores(1, &log).await;
     });
@@ -663,54 +611,46 @@ fn a_forced_recovery_tolerates_corruption() {
 /// Random damage on a majority: every read fails or returns all that was acknowledged, and a node that stays down reports why.
 #[test]
 fn random_damage_on_a_majority_is_repaired_or_reported() {
-    let refused = Arc::new(AtomicU32::new(0));
+    let mut refused = false;
     for seed in 0..24 {
-        let refused = Arc::clone(&refused);
-        DirectedTest::seed(0xbe90_0000 + seed).run(move |t| async move {
+        refused |= DirectedTest::seed(0xbe90_0000 + seed).run(move |t| async move {
             let rng = &mut RngSource::from_seed(seed).stream("beyond repair");
             let log = t.create("log").await;
-            let mut acked = Vec::new();
-            for _ in 0..rng.random_range(60..140) {
-                acked.push(t.stores(0, &log).await);
-            }
+            let mut acked = t.stores_many(0, &log, rng.random_range(60..140_u32) as usize).await;
             t.allow_majority_damage();
             let damaged = rng.random_range(2..=3);
             let how = rng.random_range(0..3);
             for node in 0..damaged {
+                let whom = t.at(node);
                 match how {
-                    0 => t.inject(Fault::LoseDisk(t.at(node))),
+                    0 => t.inject(Fault::LoseDisk(whom)),
                     1 => (0..rng.random_range(1..4)).for_each(|_| t.inject(Fault::RotBit(t.at(node)))),
-                    _ => t.inject(Fault::AstrayWrite {
-                        whom: t.at(node),
-                        twice: true,
-                    }),
+                    _ => t.inject(Fault::AstrayWrite { whom, twice: true }),
                 }
             }
             if how == 2 {
-                for _ in 0..20 {
-                    acked.push(t.stores(0, &log).await);
-                }
+                acked.extend(t.stores_many(0, &log, 20).await);
             }
             t.inject(Fault::PowerLoss(Target::Everyone));
             t.pass_ms(200).await;
             t.inject(Fault::Restart(Target::Everyone));
             // A start waits up to 15 s for a copy of an entry that it has yet to apply.
             t.pass_ms(17_000).await;
+            let mut has_refused = false;
             for node in 0..3 {
                 match t.read(node, &log).await {
                     Ok(seen) => assert_eq!(seen, acked, "seed {seed}: lost data was not reported"),
-                    Err(_) => drop(refused.fetch_add(1, Relaxed)),
+                    Err(_) => has_refused = true,
                 }
                 let its = format!("n{} ", node + 1);
                 let words = t.exit_reasons();
-                assert!(
-                    t.runs(node) || words.iter().any(|words| words.starts_with(&its)),
-                    "seed {seed}: {words:?}"
-                );
+                let is_reported = words.iter().any(|words| words.starts_with(&its));
+                assert!(t.runs(node) || is_reported, "seed {seed}: {words:?}");
             }
+            has_refused
         });
     }
-    assert!(refused.load(Relaxed) > 0, "too few reads met lost data");
+    assert!(refused, "too few reads met lost data");
 }
 
 /// The first read is of the node's identity.
@@ -757,25 +697,20 @@ async fn two_histories(t: &TestCluster, away_led: bool, lost: usize, later: usiz
     if away_led {
         t.pass_ms(4000).await;
     }
-    let mut lost_history = acked.clone();
-    for _ in 0..lost {
-        lost_history.push(t.stores(last, &log).await);
-    }
+    let lost = [acked.clone(), t.stores_many(last, &log, lost).await].concat();
     t.inject(Fault::Crash(t.at(last)));
     t.inject(Fault::OlderDisk(t.at(set_back)));
     t.inject(Fault::Restart(t.at(set_back)));
     t.inject(Fault::Restart(t.at(away)));
     t.pass_ms(7000).await;
-    for _ in 0..later {
-        acked.push(t.stores(away, &log).await);
-    }
+    acked.extend(t.stores_many(away, &log, later).await);
     TwoHistories {
         log,
         set_back,
         away,
         last,
         acked,
-        lost: lost_history,
+        lost,
     }
 }
 
@@ -797,26 +732,18 @@ fn a_node_with_a_history_of_its_own_ends_permanently() {
             for _ in 0..60 {
                 t.pass_ms(100).await;
                 let served = t.read(now.last, &now.log).await;
-                assert!(
-                    served.is_err() || served.as_ref() == Ok(&now.acked),
-                    "{case}: {served:?}"
-                );
+                assert!(served.iter().all(|tags| *tags == now.acked), "{case}: {served:?}");
             }
             assert!(!t.runs(now.last), "{case}");
             t.inject(Fault::Restart(t.at(now.last)));
             t.pass_ms(2000).await;
             assert!(!t.runs(now.last), "{case}: it was started again");
             let its = format!("n{} ", now.last + 1);
-            let words = t.exit_reasons().into_iter().filter(|words| words.starts_with(&its));
-            let words: Vec<String> = words.collect();
-            assert!(
-                words.iter().all(|words| words.contains("two histories")),
-                "{case}: {words:?}"
-            );
-            assert!(
-                words.last().is_some_and(|words| words.contains("must not be started")),
-                "{case}: {words:?}"
-            );
+            let mut words = t.exit_reasons();
+            words.retain(|words| words.starts_with(&its));
+            assert!(words.iter().all(|it| it.contains("two histories")), "{case}: {words:?}");
+            let last = words.last().expect("it has exited");
+            assert!(last.contains("must not be started"), "{case}: {words:?}");
             now.acked.push(t.stores(now.set_back, &now.log).await);
             for node in [now.set_back, now.away] {
                 assert_eq!(t.read(node, &now.log).await.as_ref(), Ok(&now.acked), "{case}");
@@ -827,14 +754,10 @@ fn a_node_with_a_history_of_its_own_ends_permanently() {
             t.allow_restart(now.last).await;
             t.inject(Fault::Restart(t.at(now.last)));
             t.pass_ms(1000).await;
-            let kept = t
-                .read_locally(now.last, &now.log)
-                .await
-                .expect("it answers local reads");
-            assert!(
-                kept.len() + 1 >= now.lost.len() && now.lost.starts_with(&kept),
-                "{case}: {kept:?}"
-            );
+            let kept = t.read_locally(now.last, &now.log).await;
+            let kept = kept.expect("it answers local reads");
+            assert!(kept.len() + 1 >= now.lost.len(), "{case}: {kept:?}");
+            assert!(now.lost.starts_with(&kept), "{case}: {kept:?}");
         });
     }
 }
@@ -847,10 +770,9 @@ fn short_logs(shape: &mut Shape) {
 /// it, unless a node detects the conflict by itself, and ends.
 #[test]
 fn replicas_that_differ_are_reported() {
-    let reported = Arc::new(AtomicU32::new(0));
+    let mut reported = false;
     for seed in 0..8 {
-        let reported = Arc::clone(&reported);
-        DirectedTest::seed(0xd1f0 + seed).run(move |t| async move {
+        reported |= DirectedTest::seed(0xd1f0 + seed).run(move |t| async move {
             let now = two_histories(&t, true, 9, 3).await;
             let leader = t.leader();
             let follows = now.set_back + now.away - leader;
@@ -859,15 +781,10 @@ fn replicas_that_differ_are_reported() {
             t.pass_ms(15_000).await;
             let ended = [follows, now.last].into_iter().any(|node| !t.runs(node));
             let differing = [t.differing(now.last), t.differing(follows)];
-            if differing == [vec![follows], vec![now.last]] {
-                reported.fetch_add(1, Relaxed);
-            } else {
-                assert!(
-                    ended,
-                    "seed {seed}: no node reports that two replicas differ: {differing:?}"
-                );
-            }
+            let is_reported = differing == [vec![follows], vec![now.last]];
+            assert!(is_reported || ended, "seed {seed}: no node reports it: {differing:?}");
+            is_reported
         });
     }
-    assert!(reported.load(Relaxed) > 0, "no seed had two histories of the same term");
+    assert!(reported, "no seed had two histories of the same term");
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Request;
 use net::rt;
+use scenarios::actor::request;
 use scenarios::directed::DirectedTest;
 use sim::cluster::Shape;
 
@@ -13,29 +14,26 @@ const DEADLINE: Duration = Duration::from_secs(1);
 const PART_BYTES: usize = 1024;
 
 fn with_edge(shape: &mut Shape) {
-    *shape = Shape::of(4, 1);
-    shape.placement.edges = 1;
+    crate::shapes::with_edge(shape);
     shape.config.http.request_deadline = DEADLINE;
     shape.config.http.snapshot_part = PART_BYTES as u64;
 }
 
 fn publish(stream: &str, bytes: usize) -> Request<Bytes> {
-    let request = Request::put(format!("/_default/{stream}/snapshot/00000000000000000000"));
-    request.body(vec![b'x'; bytes].into()).unwrap()
+    let line = format!("PUT /_default/{stream}/snapshot/00000000000000000000");
+    request(&line, &[], vec![b'x'; bytes])
 }
 
 fn append_or_create(stream: &str) -> Request<Bytes> {
-    let request = Request::post(format!("/v1/stream/{stream}"))
-        .header("content-type", "text/plain")
-        .header("stream-create", "true");
-    request.body(Bytes::from("text")).unwrap()
+    let headers = [("content-type", "text/plain"), ("stream-create", "true")];
+    request(&format!("POST /v1/stream/{stream}"), &headers, "text")
 }
 
 #[test]
 fn the_steps_of_an_append_that_creates_its_stream_share_one_deadline() {
     DirectedTest::seed(0xdead).set(with_edge).run(|t| async move {
         t.succeed(EDGE, append_or_create("existing")).await;
-        t.inject("slow-link n4 to n1,n2,n3 by 350ms jitter 0ms".parse().unwrap());
+        t.inject_written("slow-link n4 to n1,n2,n3 by 350ms jitter 0ms");
         // One round trip fits the deadline, and three do not.
         t.succeed(EDGE, append_or_create("existing")).await;
         let status = t.status(EDGE, append_or_create("new")).await;
@@ -50,7 +48,7 @@ fn a_snapshot_upload_and_its_cleanup_share_one_deadline() {
         let mut statuses = Vec::new();
         // The delays add up, so the deadline passes in ever earlier steps.
         for _ in 0..12 {
-            t.inject("slow-link n4 to n1,n2,n3 by 25ms jitter 0ms".parse().unwrap());
+            t.inject_written("slow-link n4 to n1,n2,n3 by 25ms jitter 0ms");
             let status = rt::timeout(DEADLINE + DEADLINE / 10, t.status(EDGE, publish("existing", 20))).await;
             statuses.push(status.expect("a response by the deadline").unwrap());
         }
@@ -62,7 +60,7 @@ fn a_snapshot_upload_and_its_cleanup_share_one_deadline() {
 fn a_snapshot_upload_that_makes_progress_may_outlast_the_deadline() {
     DirectedTest::seed(0xdead).set(with_edge).run(|t| async move {
         t.succeed(EDGE, append_or_create("existing")).await;
-        t.inject("slow-link n4 to n1,n2,n3 by 50ms jitter 0ms".parse().unwrap());
+        t.inject_written("slow-link n4 to n1,n2,n3 by 50ms jitter 0ms");
         t.succeed(EDGE, publish("existing", 20 * PART_BYTES)).await;
     });
 }

@@ -1,31 +1,11 @@
 //! The same seed gives the same trace in two processes, to the byte.
 //! `smoke` with `--ignored` compares a seed of every scenario.
 
-use std::process::Command;
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "only separate processes show that the seed alone decides"
-)]
-fn check_determinism(name: &str, seed: u64) {
-    let output = Command::new(env!("CARGO_BIN_EXE_sim"))
-        .args(["check-determinism", name, "--seed", &seed.to_string()])
-        .output()
-        .expect("the program is there");
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(
-        output.status.success(),
-        "{said}{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    assert!(said.contains("two identical traces"), "{said}");
-}
+use scenarios::engine::EngineKind;
 
 #[test]
 fn a_seed_in_the_swarm_gives_one_trace() {
-    for seed in 0..3 {
-        check_determinism("swarm", seed);
-    }
+    crate::every::is_deterministic(EngineKind::Default, &["swarm"], &["0", "1", "2"]);
 }
 
 /// No state leaks from one run into the next in the same process.

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use jepsen::history::{Answer, Append, Ending, Refusal, Stored};
-use net::rt::TcpStream;
 use node::ids::GroupId;
 use node::stream::StreamName;
+use scenarios::actor::request;
 use scenarios::directed::DirectedTest;
 use sim::cluster::{Exemption, Shape};
 use sim::fault::{Fault, Target};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 fn stored(ending: &Ending) -> Option<Stored> {
     match ending {
@@ -32,7 +31,7 @@ fn a_retry_after_a_lost_answer_stores_once() {
         t.heal().await;
 
         assert_eq!(stored(&t.append(leader, &log, &append).await), Some(Stored::Before(0)));
-        assert_eq!(t.read(0, &log).await, Ok(vec![append.tag.expect("it is a record")]));
+        assert_eq!(t.read(0, &log).await, Ok(Vec::from_iter(append.tag)));
     });
 }
 
@@ -41,25 +40,18 @@ fn a_retry_after_a_lost_answer_stores_once() {
 fn a_repeated_create_or_close_gets_its_original_response() {
     DirectedTest::seed(0xc105e).run(|t| async move {
         let (leader, other) = (t.leader(), (t.leader() + 1) % 3);
-        let send = |method: &str, name: &str, closes: bool| {
-            let request = http::Request::builder()
-                .method(method)
-                .uri(format!("/v1/stream/{name}"));
-            let request = request
-                .header("content-type", "text/plain")
-                .header("stream-closed", closes.to_string());
-            t.succeed(other, request.body("a".into()).expect("a request"))
+        let send = |method: &str, name: &str, closes: &str| {
+            let headers = [("content-type", "text/plain"), ("stream-closed", closes)];
+            t.succeed(other, request(&format!("{method} /v1/stream/{name}"), &headers, "a"))
         };
-        send("PUT", "open", false).await;
+        send("PUT", "open", "false").await;
         t.pass_ms(600).await;
-        t.inject(Fault::OneWay {
-            from: t.at(leader),
-            to: t.at(other),
-        });
+        let (from, to) = (t.at(leader), t.at(other));
+        t.inject(Fault::OneWay { from, to });
         let requests = [
-            send("PUT", "new", false),
-            send("PUT", "bucket/new", false),
-            send("POST", "open", true),
+            send("PUT", "new", "false"),
+            send("PUT", "bucket/new", "false"),
+            send("POST", "open", "true"),
         ];
         let crash = async {
             t.pass_ms(100).await;
@@ -83,30 +75,26 @@ fn a_producer_is_answered_though_the_leader_crashes_with_its_append() {
         raft.lease = Duration::from_millis(250);
     }
     for after_ms in 0..12 {
-        DirectedTest::seed(0xdead + after_ms)
-            .set(quick_elections)
-            .run(move |t| async move {
-                let log = t.create("log").await;
-                let leader = t.leader();
-                let other = (leader + 1) % 3;
-                // The forwarding node must know the stream to retry: it may have been recreated meanwhile.
-                assert_eq!(t.read(other, &log).await, Ok(Vec::new()));
-                if after_ms == 0 {
-                    t.inject(Fault::Freeze(t.at(leader)));
-                }
-                let append = t.produced("p", 0, 0);
-                let crash = async {
-                    t.pass_ms(after_ms.max(1)).await;
-                    t.inject(Fault::Crash(t.at(leader)));
-                };
-                let (ending, ()) = join(t.append(other, &log, &append), crash).await;
-                assert!(stored(&ending).is_some(), "{after_ms} ms: {ending:?}");
-                t.heal().await;
-                assert_eq!(
-                    t.read(leader, &log).await,
-                    Ok(vec![append.tag.expect("it is a record")])
-                );
-            });
+        let test = DirectedTest::seed(0xdead + after_ms).set(quick_elections);
+        test.run(move |t| async move {
+            let log = t.create("log").await;
+            let leader = t.leader();
+            let other = (leader + 1) % 3;
+            // The forwarding node must know the stream to retry: it may have been recreated meanwhile.
+            assert_eq!(t.read(other, &log).await, Ok(Vec::new()));
+            if after_ms == 0 {
+                t.inject(Fault::Freeze(t.at(leader)));
+            }
+            let append = t.produced("p", 0, 0);
+            let crash = async {
+                t.pass_ms(after_ms.max(1)).await;
+                t.inject(Fault::Crash(t.at(leader)));
+            };
+            let (ending, ()) = join(t.append(other, &log, &append), crash).await;
+            assert!(stored(&ending).is_some(), "{after_ms} ms: {ending:?}");
+            t.heal().await;
+            assert_eq!(t.read(leader, &log).await, Ok(Vec::from_iter(append.tag)));
+        });
     }
 }
 
@@ -127,9 +115,7 @@ fn a_replaced_leader_answers_no_stale_read() {
             assert_eq!(seen, [first, second]);
         }
         t.heal().await;
-        for node in 0..t.nodes() {
-            assert_eq!(t.read(node, &log).await, Ok(vec![first, second]));
-        }
+        t.assert_all_read(&log, &[first, second]).await;
     });
 }
 
@@ -158,11 +144,8 @@ fn acknowledged_appends_survive_a_power_loss_of_all_nodes() {
             t.inject(Fault::PowerLoss(Target::Everyone));
             t.pass_ms(200).await;
             t.heal().await;
-            assert_eq!(
-                t.read((round + 1) % 3, &log).await.as_ref(),
-                Ok(&acked),
-                "after round {round}"
-            );
+            let seen = t.read((round + 1) % 3, &log).await;
+            assert_eq!(seen.as_ref(), Ok(&acked), "after round {round}");
         }
     });
 }
@@ -174,20 +157,13 @@ fn a_retry_after_a_restart_of_all_nodes_stores_once() {
         let log = t.create("log").await;
         let append = t.produced("p", 3, 0);
         assert_eq!(stored(&t.append(0, &log, &append).await), Some(Stored::Now));
-        for fault in [
-            Fault::Crash(Target::Everyone),
-            Fault::PowerLoss(Target::Everyone),
-            Fault::Stop(Target::Everyone),
-        ] {
-            t.inject(fault);
+        for fault in [Fault::Crash, Fault::PowerLoss, Fault::Stop] {
+            t.inject(fault(Target::Everyone));
             t.pass_ms(4000).await;
             t.heal().await;
             assert_eq!(stored(&t.append(1, &log, &append).await), Some(Stored::Before(0)));
-            let stale = t.produced("p", 2, 0);
-            assert_eq!(
-                t.append(2, &log, &stale).await,
-                Ending::Refused(Refusal::Fenced { epoch: 3 })
-            );
+            let stale = t.append(2, &log, &t.produced("p", 2, 0)).await;
+            assert_eq!(stale, Ending::Refused(Refusal::Fenced { epoch: 3 }));
         }
         assert_eq!(t.read(2, &log).await.map(|seen| seen.len()), Ok(1));
     });
@@ -209,19 +185,10 @@ fn an_interrupted_snapshot_resumes_where_it_was() {
         let away = (t.leader() + 1) % 3;
         t.inject(Fault::Crash(t.at(away)));
         for _ in 0..80 {
-            let append = Append {
-                len: 8 << 10,
-                ..t.record()
-            };
-            assert_eq!(stored(&t.append(t.leader(), &log, &append).await), Some(Stored::Now));
+            t.stores_long(t.leader(), &log, 8 << 10).await;
             t.pass_ms(50).await;
         }
-        t.inject(Fault::SlowLink {
-            whom: t.at(away),
-            to: None,
-            delay: Duration::from_millis(50),
-            jitter: Duration::ZERO,
-        });
+        t.inject_written(&format!("slow-link n{} by 50ms jitter 0ms", away + 1));
         t.inject(Fault::Restart(t.at(away)));
         for _ in 0..2000 {
             if t.snapshot_bytes(away) > ALL / 2 {
@@ -305,10 +272,8 @@ fn a_failed_sync_ends_the_node_and_loses_nothing() {
         let log = t.create("log").await;
         let mut acked = vec![t.stores(0, &log).await];
         let failing = t.leader();
-        t.inject(Fault::FailSync {
-            whom: t.at(failing),
-            once: true,
-        });
+        let whom = t.at(failing);
+        t.inject(Fault::FailSync { whom, once: true });
         let append = t.record();
         let appending = {
             let (t, log, append) = (t.clone(), log.clone(), append.clone());
@@ -348,11 +313,8 @@ fn a_node_with_bit_rot_repairs_it_and_serves_everything() {
             let log = t.create("log").await;
             let leader = t.leader();
             let (damaged, other) = ((leader + 1) % 3, (leader + 2) % 3);
-            let mut acked = Vec::new();
             // Enough that there are records before the end, where a bit may flip.
-            for _ in 0..100 {
-                acked.push(t.stores(leader, &log).await);
-            }
+            let mut acked = t.stores_many(leader, &log, 100).await;
             t.inject(Fault::Crash(t.at(damaged)));
             t.pass_ms(200).await;
             t.inject(Fault::RotBit(t.at(damaged)));
@@ -366,7 +328,7 @@ fn a_node_with_bit_rot_repairs_it_and_serves_everything() {
             }
             assert_eq!(t.read(damaged, &log).await.as_ref(), Ok(&acked));
             assert_eq!(t.exit_reasons(), [""; 0]);
-            let integrity = t.node(damaged).expect("it runs").groups().integrity();
+            let integrity = t.integrity(damaged);
             assert_eq!((integrity.found, integrity.corrupt), (1, 0));
         });
     }
@@ -375,22 +337,20 @@ fn a_node_with_bit_rot_repairs_it_and_serves_everything() {
 /// Also after a node was down, and returned without any group to lead.
 #[test]
 fn leaders_are_balanced_over_the_nodes() {
-    const GROUPS: u32 = 9;
     for seed in 0..3 {
-        DirectedTest::seed(0xba1a + seed)
-            .set(|shape| shape.groups = GROUPS)
-            .run(|t| async move {
-                t.pass_ms(30_000).await;
-                assert_eq!(t.led(), [3, 3, 3]);
+        let test = DirectedTest::seed(0xba1a + seed).set(|shape| shape.groups = 9);
+        test.run(|t| async move {
+            t.pass_ms(30_000).await;
+            assert_eq!(t.led(), [3, 3, 3]);
 
-                t.inject(Fault::Crash(Target::node(2)));
-                t.pass_ms(10_000).await;
-                let led = t.led();
-                assert_eq!((led[1], led[0] + led[2]), (0, 9), "the others lead all groups");
-                t.inject(Fault::Restart(Target::node(2)));
-                t.pass_ms(30_000).await;
-                assert_eq!(t.led(), [3, 3, 3]);
-            });
+            t.inject(Fault::Crash(Target::node(2)));
+            t.pass_ms(10_000).await;
+            let led = t.led();
+            assert_eq!((led[1], led[0] + led[2]), (0, 9), "the others lead all groups");
+            t.inject(Fault::Restart(Target::node(2)));
+            t.pass_ms(30_000).await;
+            assert_eq!(t.led(), [3, 3, 3]);
+        });
     }
 }
 
@@ -407,22 +367,11 @@ fn a_stopping_node_that_a_client_keeps_running_does_not_exit_as_a_leader() {
         const STOPPING: usize = 0;
         let log = t.create("log").await;
         for _ in 0..4 {
-            let append = Append {
-                len: 256 << 10,
-                ..t.record()
-            };
-            assert_eq!(stored(&t.append(STOPPING, &log, &append).await), Some(Stored::Now));
+            t.stores_long(STOPPING, &log, 256 << 10).await;
         }
         t.pass_ms(15_000).await;
         assert_eq!(t.led(), [1, 1, 1]);
-        let mut client = TcpStream::connect(&t.authority(STOPPING))
-            .await
-            .expect("the node listens");
-        let request = b"GET /v1/stream/log?offset=-1 HTTP/1.1\r\nHost: sim\r\n\r\n";
-        client.write_all(request).await.expect("the connection is open");
-        let mut status = [0; 12];
-        client.read_exact(&mut status).await.expect("the response begins");
-        assert_eq!(&status, b"HTTP/1.1 200");
+        let client = t.begin_read(STOPPING, "/v1/stream/log?offset=-1").await;
 
         t.inject(Fault::Stop(t.at(STOPPING)));
         t.pass_ms(1000).await;
@@ -464,23 +413,15 @@ fn a_leader_that_was_frozen_answers_no_stale_read() {
             let old = t.leader();
             let other = (old + 1) % 3;
             // Slow links: many answers are on the way at any time.
-            t.inject(Fault::SlowLink {
-                whom: t.at(old),
-                to: Some(Target::Nodes((1..=3).collect())),
-                delay: Duration::from_millis(15),
-                jitter: Duration::from_millis(15),
-            });
-            let writers: Vec<_> = (0..6)
-                .map(|_| {
-                    let (t, log) = (t.clone(), log.clone());
-                    net::rt::spawn("appends", async move {
-                        for _ in 0..8 {
-                            let append = t.record();
-                            t.append(old, &log, &append).await;
-                        }
-                    })
+            t.inject_written(&format!("slow-link n{} to n1,n2,n3 by 15ms jitter 15ms", old + 1));
+            let writers = [(); 6].map(|()| {
+                let (t, log) = (t.clone(), log.clone());
+                net::rt::spawn("appends", async move {
+                    for _ in 0..8 {
+                        t.append(old, &log, &t.record()).await;
+                    }
                 })
-                .collect();
+            });
             t.pass_ms(100 + 7 * (seed % 24)).await;
             t.inject(Fault::Freeze(t.at(old)));
             t.pass_ms(200).await;
@@ -490,12 +431,10 @@ fn a_leader_that_was_frozen_answers_no_stale_read() {
             }
             t.pass_ms(4800).await;
             let newest = t.stores(other, &log).await;
-            let readers: Vec<_> = (0..4)
-                .map(|_| {
-                    let (t, log) = (t.clone(), log.clone());
-                    net::rt::spawn("reads", async move { t.read(old, &log).await })
-                })
-                .collect();
+            let readers = [(); 4].map(|()| {
+                let (t, log) = (t.clone(), log.clone());
+                net::rt::spawn("reads", async move { t.read(old, &log).await })
+            });
             t.pass_ms(100).await;
             t.inject(Fault::Thaw(t.at(old)));
             for reader in readers {
@@ -558,18 +497,14 @@ fn bodies_go_through_the_log_during_an_outage_of_the_object_store() {
         let mut acked = vec![t.stores(t.leader(), &log).await];
         assert_eq!(t.data_objects(), 1, "its body was not uploaded");
         t.inject(Fault::ColdOut);
-        for _ in 0..3 {
-            acked.push(t.stores(t.leader(), &log).await);
-        }
+        acked.extend(t.stores_many(t.leader(), &log, 3).await);
         assert_eq!(t.data_objects(), 1, "during the outage");
         t.heal().await;
         // The node retries the object store only after a while.
         t.pass_ms(6000).await;
         acked.push(t.stores(t.leader(), &log).await);
         assert_eq!(t.data_objects(), 2);
-        for node in 0..t.nodes() {
-            assert_eq!(t.read(node, &log).await.expect("the cluster is healthy"), acked);
-        }
+        t.assert_all_read(&log, &acked).await;
         t.object_store_in_order().await;
     });
 }
@@ -604,8 +539,7 @@ fn an_isolated_node_serves_local_reads_but_is_not_up_to_date() {
 
 #[test]
 fn an_idle_sole_voter_is_up_to_date() {
-    let alone = |shape: &mut Shape| *shape = Shape::of(1, 1);
-    DirectedTest::seed(0x57a1e).set(alone).run(|t| async move {
+    DirectedTest::seed(0x57a1e).shaped(Shape::of(1, 1)).run(|t| async move {
         let log = t.create("log").await;
         t.pass_ms(10_000).await;
         assert!(t.claims_up_to_date(0, &log).await);
@@ -629,35 +563,19 @@ fn data_for_several_objects_is_tiered_together() {
 
 /// Alternates short and long appends, and expects none of them in the journal once they are due.
 fn is_tiered_within_one_age(configure: fn(&mut Shape)) {
-    let shape = |shape: &mut Shape| {
-        *shape = Shape::of(3, 1).with_cold();
-        configure(shape);
-    };
-    DirectedTest::seed(0x9a9).set(shape).run(|t| async move {
+    let test = DirectedTest::seed(0x9a9).shaped(Shape::of(3, 1).with_cold());
+    test.set(configure).run(|t| async move {
         let log = t.create("log").await;
         let mut acked = Vec::new();
         for _ in 0..6 {
             acked.push(t.stores(0, &log).await);
-            let long = Append {
-                len: 5000,
-                ..t.record()
-            };
-            assert!(stored(&t.append(0, &log, &long).await).is_some());
-            acked.extend(long.tag);
+            acked.push(t.stores_long(0, &log, 5000).await);
         }
         t.pass_ms(4000).await;
         let node = t.node(t.leader()).expect("it runs");
         let view = node.groups().view(GroupId(0));
-        let row = view
-            .row(&StreamName::flat(&log).expect("a name"))
-            .expect("it is readable")
-            .expect("it exists");
-        assert_eq!(
-            view.hot_chunks(row.incarnation, u64::MAX)
-                .expect("it is readable")
-                .len(),
-            0
-        );
+        let row = view.row(&StreamName::flat(&log).unwrap()).unwrap().expect("it exists");
+        assert_eq!(view.hot_chunks(row.incarnation, u64::MAX).unwrap().len(), 0);
         assert_eq!(t.read(1, &log).await, Ok(acked));
     });
 }
@@ -675,11 +593,7 @@ fn a_burst_of_appends_may_cause_young_data_to_be_tiered() {
         let burst = async {
             t.pass_ms(600).await;
             for _ in 0..20 {
-                let long = Append {
-                    len: 32 << 10,
-                    ..t.record()
-                };
-                assert!(stored(&t.append(t.leader(), &log, &long).await).is_some());
+                t.stores_long(t.leader(), &log, 32 << 10).await;
             }
         };
         join(t.carry_out("exceed-tiering-limits"), burst).await;

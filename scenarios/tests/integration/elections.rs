@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use jepsen::history::Ending;
 use scenarios::directed::{DirectedTest, TestCluster};
 use sim::fault::{Fault, Target};
 
@@ -35,10 +34,8 @@ fn a_crashed_leader_is_replaced_once_its_lease_has_expired() {
             let leader = t.leader();
             let first = t.stores((leader + 1) % 3, &log).await;
             t.inject(Fault::Crash(t.at(leader)));
-            let took = until(&t, "groups have no leader", 10_000, || {
-                led_by_others(&t, leader) == groups
-            })
-            .await;
+            let is_replaced = || led_by_others(&t, leader) == groups;
+            let took = until(&t, "groups have no leader", 10_000, is_replaced).await;
             assert!(took < 1500, "{took} ms");
             let second = t.stores((leader + 1) % 3, &log).await;
             t.heal().await;
@@ -97,13 +94,9 @@ fn a_leader_with_a_stalled_disk_hands_over_its_groups_and_may_lead_again() {
         // Stored or not, this append stalls the disk.
         let stalled = t.record();
         let _either = t.append(other, &log, &stalled).await;
-        until(&t, "it still leads with a stalled disk", 10_000, || {
-            led_by_others(&t, leader) == groups
-        })
-        .await;
-        for _ in 0..10 {
-            t.stores(other, &log).await;
-        }
+        let is_replaced = || led_by_others(&t, leader) == groups;
+        until(&t, "it still leads with a stalled disk", 10_000, is_replaced).await;
+        t.stores_many(other, &log, 10).await;
 
         t.inject(Fault::MendDisk(t.at(leader)));
         t.converge().await;
@@ -142,8 +135,7 @@ fn a_node_that_is_stopped_alone_hands_over_its_groups_first() {
             t.inject(Fault::Stop(t.at(place)));
             until(&t, "it still runs", 20_000, || !t.runs(place)).await;
             assert_eq!(led_by_others(&t, place), groups, "groups are without a leader");
-            let ending = t.append((place + 1) % 3, &log, &t.record()).await;
-            assert!(matches!(ending, Ending::Done(_)), "{ending:?}");
+            t.stores((place + 1) % 3, &log).await;
             t.heal().await;
         }
     });

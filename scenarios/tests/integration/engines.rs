@@ -1,27 +1,17 @@
 //! The scenarios on turmoil and madsim: the same properties, and one trace for a seed. `cargo xtask engines` also runs the
 //! ignored tests.
 
-use std::process::Command;
-
 use jepsen::history::Ending;
 use scenarios::corpus::{Failure, TimedFault};
 use scenarios::coverage::observations;
 use scenarios::engine::EngineKind;
 use scenarios::exploratory::{ALL, LONG, by_name};
 use scenarios::names::PROPERTY_NAMES;
-use scenarios::page;
 use scenarios::parameters::Parameters;
-use scenarios::run::Run;
 use scenarios::runner::run_under;
 use scenarios::shrink::{Limits, shrink};
 
-/// Runs a seed in which every property must hold.
-fn holds(engine: EngineKind, name: &str, seed: u64) -> Run {
-    let scenario = by_name(name, seed).expect("it is in the list");
-    let run = run_under(engine, scenario, seed, None);
-    assert!(run.passes(), "{} {name} {seed}:\n{}", engine.name(), page::report(&run));
-    run
-}
+use crate::every::{holds, is_deterministic};
 
 /// Every property holds in each seed of a scenario, up to the first that puts `property` to the test by `observation`.
 fn check(engine: &str, name: &str, property: &str, observation: &str) {
@@ -94,30 +84,37 @@ fn every_property_holds_in_the_other_half() {
     half(1);
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "only separate processes show that the seed alone decides"
-)]
 #[test]
 #[ignore = "slow"]
 fn a_seed_gives_one_trace_in_two_processes() {
     for engine in EngineKind::others() {
-        for name in ["leader-churn", "power-loss-all"] {
-            let output = Command::new(env!("CARGO_BIN_EXE_sim"))
-                .args(["--engine", engine.name(), "check-determinism", name, "--seed", "7"])
-                .output()
-                .expect("the program is there");
-            let said = String::from_utf8_lossy(&output.stdout);
-            let errors = String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success(), "{said}{errors}");
-            assert!(said.contains("two identical traces"), "{said}");
-        }
+        is_deterministic(*engine, &["leader-churn", "power-loss-all"], &["7"]);
     }
+}
+
+#[test]
+fn a_simulated_failure_is_minimised_to_the_fault_that_causes_it() {
+    let faults = [
+        "clock-jump n1 by 5ms",
+        "slow-disk n1 by 20ms",
+        "crash n1",
+        "slow-index-flush n1 by 1ms",
+    ];
+    minimise_to_crash(EngineKind::Default, &faults, 400, 40);
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_failure_is_minimised_under_its_engine() {
+    let faults = ["clock-jump n1 by 5ms", "crash n1", "slow-index-flush n1 by 1ms"];
+    for engine in EngineKind::others() {
+        minimise_to_crash(*engine, &faults, 500, 24);
+    }
+}
+
+/// Minimises a run of one node with these faults in so many runs. The property is one that no server has: every write
+/// is answered.
+fn minimise_to_crash(engine: EngineKind, words: &[&str], every_ms: u64, runs: usize) {
     let parameters = Parameters {
         nodes: 1,
         groups: 1,
@@ -125,9 +122,8 @@ fn a_failure_is_minimised_under_its_engine() {
         recovery_phase_ms: 200,
         ..Parameters::of(&by_name("no-faults", 1).expect("it is in the list"))
     };
-    let words = ["clock-jump n1 by 5ms", "crash n1", "slow-index-flush n1 by 1ms"];
     let faults = (1..).zip(words).map(|(at, words)| TimedFault {
-        at_ms: at * 500,
+        at_ms: at * every_ms,
         fault: words.parse().expect("a fault in words"),
     });
     let found = Failure {
@@ -138,26 +134,18 @@ fn a_failure_is_minimised_under_its_engine() {
         faults: faults.collect(),
         ..Failure::default()
     };
-    for engine in EngineKind::others() {
-        // A property that no server has.
-        let still_fails = |failure: &Failure| {
-            let scenario = failure.by_faults().expect("it is in the list");
-            let run = run_under(*engine, scenario, failure.rng(), None);
-            let mut events = run.history.events.iter();
-            events.any(|event| event.writes() && matches!(event.ending, Ending::Unknown(_)))
-        };
-        let limits = Limits {
-            rng: 3,
-            runs: 24,
-            ..Limits::default()
-        };
-        let shrunk = shrink(&found, limits, &still_fails, &mut |_| {}).expect("it fails");
-        let smallest = shrunk.smallest;
-        let left: Vec<String> = smallest.faults.iter().map(|timed| timed.fault.to_string()).collect();
-        assert!(
-            left.len() < words.len() && left.iter().any(|fault| fault == "crash n1"),
-            "{left:?}"
-        );
-        assert!(still_fails(&smallest), "what is recorded is what was run");
-    }
+    let still_fails = |failure: &Failure| {
+        let scenario = failure.by_faults().expect("it is in the list");
+        let run = run_under(engine, scenario, failure.rng(), None);
+        let mut events = run.history.events.iter();
+        events.any(|event| event.writes() && matches!(event.ending, Ending::Unknown(_)))
+    };
+    let limits = Limits { jobs: 2, rng: 3, runs };
+    let shrunk = shrink(&found, limits, &still_fails, &mut |_| {}).expect("it fails");
+    let left = Vec::from_iter(shrunk.smallest.faults.iter().map(|timed| timed.fault.to_string()));
+    assert!(
+        left.len() < words.len() && left.contains(&"crash n1".into()),
+        "{left:?}"
+    );
+    assert!(still_fails(&shrunk.smallest), "what is recorded is what was run");
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
+use crate::shapes::with_edge;
 use futures_util::future::join;
 use http::Request;
 use http_body_util::Full;
 use net::serve::Client;
+use scenarios::actor::request;
 use scenarios::directed::{DirectedTest, TestCluster};
 use serde_json::Value;
-use sim::cluster::Shape;
 
 const EDGE: usize = 3;
 
@@ -21,19 +21,17 @@ const SILENCE: Duration = Duration::from_millis(500);
 const MIRROR_ENDED_MS: u64 = 5000;
 
 async fn write(t: &TestCluster, method: &str, stream: &str, body: &'static str) {
-    let request = Request::builder()
-        .method(method)
-        .uri(format!("/v1/stream/{stream}"))
-        .header("content-type", "application/json");
-    t.succeed(t.leader(), request.body(Bytes::from(body)).unwrap()).await;
+    let (line, json) = (
+        format!("{method} /v1/stream/{stream}"),
+        ("content-type", "application/json"),
+    );
+    t.succeed(t.leader(), request(&line, &[json], body)).await;
 }
 
 /// The messages that a follow request to the edge node receives.
 async fn follow(t: &TestCluster, stream: &str) -> Vec<u64> {
-    let url = format!(
-        "http://{}/v1/follow?stream={stream}&offset=-1&tail=1",
-        t.authority(EDGE)
-    );
+    let edge = t.authority(EDGE);
+    let url = format!("http://{edge}/v1/follow?stream={stream}&offset=-1&tail=1");
     let (client, request) = (Client::default(), Request::get(url).body(Full::default()).unwrap());
     let mut response = client.open(request, Duration::from_secs(10)).await.unwrap();
     assert_eq!(response.status(), 200);
@@ -59,12 +57,8 @@ async fn race(t: &TestCluster, stream: &str, delay_ms: u64, method: &str, body: 
 
 /// Sends a write to streams with the messages 1 and 2, at every stage of a request. Both results must occur.
 fn assert_results(method: &'static str, body: &'static str, expected: [Vec<u64>; 2]) {
-    let with_edge = |shape: &mut Shape| {
-        *shape = Shape::of(4, 1);
-        shape.placement.edges = 1;
-    };
     DirectedTest::seed(0xf011).set(with_edge).run(move |t| async move {
-        t.inject("slow-link n4 to n1,n2,n3 by 20ms jitter 0ms".parse().unwrap());
+        t.inject_written("slow-link n4 to n1,n2,n3 by 20ms jitter 0ms");
         let mut results = BTreeSet::new();
         for delay_ms in (0..400).step_by(25) {
             let stream = format!("s{delay_ms}");

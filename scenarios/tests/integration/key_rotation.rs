@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, Response};
+use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use net::rt::{self, TcpListener};
 use net::serve::{Limits, Protocol, Shutdown, serve_connection};
 use node::webhook::{Jwks, Rotation};
+use scenarios::actor::request;
 use scenarios::directed::{DirectedTest, TestCluster};
-use serde_json::{Value, json};
+use serde_json::json;
 use sim::cluster::access;
 use sim::fault::Fault;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -50,16 +51,13 @@ async fn receive(listener: TcpListener, webhooks: UnboundedSender<Webhook>) {
     }
 }
 
-async fn call(t: &TestCluster, node: usize, method: Method, path: &str, body: Option<Value>) -> Bytes {
-    let request = Request::builder().method(method).uri(path);
-    let request = request.header("Content-Type", "application/json");
-    let request = request.body(body.map_or(Bytes::new(), |body| body.to_string().into()));
-    t.succeed(node, request.expect("a valid request")).await.into_body()
-}
+const JSON: (&str, &str) = ("Content-Type", "application/json");
 
 async fn key_set(t: &TestCluster, node: usize) -> Jwks {
-    let body = call(t, node, Method::GET, "/v1/stream/__ds/jwks.json", None).await;
-    serde_json::from_slice(&body).expect("a key set")
+    let response = t
+        .succeed(node, request("GET /v1/stream/__ds/jwks.json", &[JSON], ""))
+        .await;
+    serde_json::from_slice(response.body()).expect("a key set")
 }
 
 /// Each minute there is a webhook, and every node's key set is fetched. The leader, which signs, crashes every four minutes.
@@ -73,16 +71,15 @@ fn cached_key_sets_verify_every_webhook_during_a_rotation() {
         drop(rt::spawn("receiver", receive(listener.expect("a free port"), sender)));
         let log = t.create("log").await;
         let subscription = json!({ "type": "webhook", "streams": ["log"], "webhook": { "url": endpoint.url } });
-        let path = "/v1/stream/__ds/subscriptions/hook";
-        call(&t, 0, Method::PUT, path, Some(subscription)).await;
+        let line = "PUT /v1/stream/__ds/subscriptions/hook";
+        t.succeed(0, request(line, &[JSON], subscription.to_string())).await;
 
         let mut key_sets = Vec::new();
         for node in 0..t.nodes() {
             key_sets.push(key_set(&t, node).await);
         }
-        let rotate = Request::post("/cluster/rotate-webhook-key");
-        let rotate = rotate.header("Authorization", format!("Bearer {}", access::OPERATOR));
-        let rotate = rotate.body(Bytes::new()).expect("a valid request");
+        let bearer = format!("Bearer {}", access::OPERATOR);
+        let rotate = request("POST /cluster/rotate-webhook-key", &[("Authorization", &bearer)], "");
         let rotation = t.succeed(1, rotate).await.into_body();
         let rotation: Rotation = serde_json::from_slice(&rotation).expect("a rotation");
 

@@ -12,6 +12,8 @@ mod directed;
 mod elections;
 mod engines;
 mod eras;
+#[path = "../every/mod.rs"]
+mod every;
 mod follow_races;
 mod holds;
 mod index_rebuild;
@@ -21,6 +23,7 @@ mod rare_rows;
 mod request_costs;
 mod restart;
 mod revocations;
+mod shapes;
 mod silent_replicas;
 #[cfg(feature = "slow-tests")]
 mod sweep;

@@ -1,7 +1,5 @@
 //! Directed tests of changes of members.
 
-use std::time::Duration;
-
 use node::config::ColdBackend;
 use scenarios::directed::DirectedTest;
 use sim::cluster::Shape;
@@ -21,9 +19,7 @@ fn two_disks_that_are_lost_before_an_upgrade_are_replaced() {
         t.inject(Fault::ReplaceDisk(Target::node(4)));
         t.inject(Fault::ReplaceDisk(Target::node(5)));
         t.heal().await;
-        for node in 0..t.nodes() {
-            assert_eq!(t.read(node, &log).await.expect("the cluster is healthy"), acked);
-        }
+        t.assert_all_read(&log, &acked).await;
     });
 }
 
@@ -40,15 +36,8 @@ fn a_new_member_that_catches_up_sends_no_other_node_away() {
         t.inject(Fault::DrainAndActivate(Target::node(2)));
         t.heal().await;
         let log = t.create("log").await;
-        for _ in 0..60 {
-            t.stores(t.leader(), &log).await;
-        }
-        t.inject(Fault::SlowLink {
-            whom: Target::node(3),
-            to: None,
-            delay: Duration::from_millis(50),
-            jitter: Duration::ZERO,
-        });
+        t.stores_many(t.leader(), &log, 60).await;
+        t.inject_written("slow-link n3 by 50ms jitter 0ms");
         t.inject(Fault::ReplaceDisk(Target::node(3)));
         // After a restart it reads its own copy, however far that has come.
         t.pass_ms(5000).await;
@@ -79,9 +68,7 @@ fn tiered_data_of_a_single_node_survives_growth_and_the_loss_of_that_node() {
             t.pass_ms(5000).await;
             t.carry_out("grow to 3").await;
             t.carry_out("replace-node n1").await;
-            for node in 0..t.nodes() {
-                assert_eq!(t.read(node, &log).await.expect("the cluster is healthy"), acked);
-            }
+            t.assert_all_read(&log, &acked).await;
         });
     }
 }
@@ -90,19 +77,14 @@ fn tiered_data_of_a_single_node_survives_growth_and_the_loss_of_that_node() {
 fn different_corrupt_records_on_all_nodes_survive_a_power_loss_and_a_replacement() {
     DirectedTest::seed(0xc022).run(|t| async move {
         let log = t.create("log").await;
-        let mut acked = Vec::new();
-        for _ in 0..120 {
-            acked.push(t.stores(t.leader(), &log).await);
-        }
+        let acked = t.stores_many(t.leader(), &log, 120).await;
         t.pass_ms(2000).await;
         t.inject(Fault::CorruptRecord(Target::Everyone));
         assert_eq!(t.corrupted_records(), 3);
         t.inject(Fault::PowerLoss(Target::Everyone));
         t.heal().await;
         t.carry_out("replace-node follower-of-0").await;
-        for node in 0..t.nodes() {
-            assert_eq!(t.read(node, &log).await.expect("the cluster is healthy"), acked);
-        }
+        t.assert_all_read(&log, &acked).await;
     });
 }
 
@@ -115,19 +97,15 @@ fn a_forced_recovery_keeps_the_data_of_the_survivor_and_fences_the_others() {
         acked.push(t.stores(1, &log).await);
         t.carry_out("start-former-member").await;
         t.carry_out("grow to 3").await;
-        for node in 0..t.nodes() {
-            assert_eq!(t.read(node, &log).await.expect("the cluster is healthy"), acked);
-        }
+        t.assert_all_read(&log, &acked).await;
     });
 }
 
 /// The procedure itself checks that the quorum accepts writes.
 #[test]
 fn a_connected_quorum_replaces_a_leader_that_reaches_only_one_of_its_members() {
-    let shape = |shape: &mut Shape| *shape = Shape::of(5, 1);
-    DirectedTest::seed(0x57a4d)
-        .set(shape)
-        .run(|t| async move { t.carry_out("strand-leader").await });
+    let test = DirectedTest::seed(0x57a4d).shaped(Shape::of(5, 1));
+    test.run(|t| async move { t.carry_out("strand-leader").await });
 }
 
 /// Edge nodes poll the roster, so they still see their own turn when the next one has begun.

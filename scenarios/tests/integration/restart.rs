@@ -6,12 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
-use jepsen::history::{Append, Ending, Refusal};
+use jepsen::history::{Ending, Refusal};
 use jepsen::record::Tag;
 use net::serve::Client;
 use scenarios::directed::{DirectedTest, TestCluster};
 use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
+
+use crate::shapes::{never_flushed, single};
 
 const SEGMENT: u64 = 80 << 10;
 
@@ -35,13 +37,7 @@ async fn filled(t: &TestCluster, records: u32) -> (Arc<str>, Vec<Tag>) {
     let log = t.create("log").await;
     let mut acked = Vec::new();
     for _ in 0..records {
-        let append = Append {
-            len: RECORD,
-            ..t.record()
-        };
-        let ending = t.append(0, &log, &append).await;
-        assert!(matches!(ending, Ending::Done(_)), "{ending:?}");
-        acked.extend(append.tag);
+        acked.push(t.stores_long(0, &log, RECORD).await);
     }
     t.pass_ms(2000).await;
     (log, acked)
@@ -64,7 +60,6 @@ fn a_start_reads_a_few_segments_however_many_there_are() {
     // Of 45 segments. A power loss may tear the last write, and the start then reads the tail twice.
     let faults = [Fault::Stop, Fault::Crash, Fault::PowerLoss];
     for (fault, segments) in faults.into_iter().zip([8, 8, 12]) {
-        let single = |shape: &mut Shape| shape.nodes = 1;
         let test = DirectedTest::seed(0x5e9).set(small_segments).set(single);
         test.run(move |t| async move {
             let (log, acked) = filled(&t, 400).await;
@@ -97,19 +92,15 @@ fn corrupt(t: &TestCluster, node: usize, segment: u64) {
     assert!(t.disk(node).rot(&format!("journal/{segment:016x}.seg"), 4000, 3));
 }
 
-fn repaired(t: &TestCluster, node: usize) -> u64 {
-    t.node(node).expect("it runs").groups().integrity().repaired
-}
-
 #[test]
 fn a_read_repairs_a_skipped_segment() {
     DirectedTest::seed(0x4ead).set(small_segments).run(|t| async move {
         let (log, acked) = filled(&t, 100).await;
         corrupt(&t, 1, 2);
         restart(&t, 1, Fault::PowerLoss).await;
-        assert_eq!(repaired(&t, 1), 0);
+        assert_eq!(t.integrity(1).repaired, 0);
         assert_eq!(t.read(1, &log).await, Ok(acked));
-        assert_eq!(repaired(&t, 1), 1);
+        assert_eq!(t.integrity(1).repaired, 1);
     });
 }
 
@@ -123,7 +114,7 @@ fn the_scrubber_reaches_every_segment_of_a_node_that_restarts_often() {
         restart(&t, 1, Fault::Crash).await;
         corrupt(&t, 1, 7);
         let mut restarts = 0;
-        while repaired(&t, 1) == 0 {
+        while t.integrity(1).repaired == 0 {
             restarts += 1;
             assert!(restarts < 30, "the corrupt record is never found");
             restart(&t, 1, Fault::Crash).await;
@@ -143,12 +134,11 @@ async fn get(t: &TestCluster, node: usize, path: &str) -> Option<Response<Bytes>
 
 #[test]
 fn a_recovering_node_is_alive_but_not_ready() {
-    let never_flushed = |shape: &mut Shape| shape.config.index.flush_interval = Duration::from_secs(600);
     let test = DirectedTest::seed(0xa11e).set(small_segments).set(never_flushed);
     test.run(|t| async move {
         let (log, acked) = filled(&t, 100).await;
         t.inject(Fault::PowerLoss(t.at(1)));
-        t.inject("slow-disk n2 by 300ms".parse().expect("it is a fault"));
+        t.inject_written("slow-disk n2 by 300ms");
         t.inject(Fault::Restart(t.at(1)));
         while get(&t, 1, "/healthz").await.is_none() {
             t.pass_ms(100).await;
@@ -171,11 +161,10 @@ fn a_recovering_node_is_alive_but_not_ready() {
 
 #[test]
 fn a_request_waits_for_a_short_recovery() {
-    let single = |shape: &mut Shape| shape.nodes = 1;
     DirectedTest::seed(0x3a17).set(single).run(|t| async move {
         t.create("log").await;
         t.inject(Fault::Crash(t.at(0)));
-        t.inject("slow-disk n1 by 50ms".parse().expect("it is a fault"));
+        t.inject_written("slow-disk n1 by 50ms");
         t.inject(Fault::Restart(t.at(0)));
         while get(&t, 0, "/healthz").await.is_none() {
             t.pass_ms(10).await;
@@ -191,10 +180,8 @@ fn appends_resume_when_a_full_node_restarts_with_free_space() {
         let log = t.create("log").await;
         let leader = t.leader();
         let (full, down) = ((leader + 1) % 3, (leader + 2) % 3);
-        t.inject(Fault::FillDisk {
-            whom: t.at(full),
-            free_mib: 100,
-        });
+        let whom = t.at(full);
+        t.inject(Fault::FillDisk { whom, free_mib: 100 });
         t.inject(Fault::Crash(t.at(down)));
         t.pass_ms(12_000).await;
         let rejected = Ending::Refused(Refusal::Unavailable {

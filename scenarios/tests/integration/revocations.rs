@@ -1,8 +1,7 @@
 //! A revocation outlasts the loss of a quorum, and of all nodes.
 
-use bytes::Bytes;
-use http::Request;
 use net::rt;
+use scenarios::actor::request;
 use scenarios::directed::{DirectedTest, TestCluster};
 use sim::cluster::{Shape, access};
 use sim::fault::{Fault, Target};
@@ -16,16 +15,15 @@ fn with_rules(shape: &mut Shape) {
 }
 
 async fn get(t: &TestCluster, node: usize, token: &str, path: &str) -> Option<u16> {
-    let request = Request::get(path).header("authorization", format!("Bearer {token}"));
-    t.status(node, request.body(Bytes::new()).unwrap()).await
+    let headers = [("authorization", &*format!("Bearer {token}"))];
+    t.status(node, request(&format!("GET {path}"), &headers, "")).await
 }
 
 async fn revoke(t: &TestCluster) {
     assert_eq!(get(t, 0, REVOKED, STREAM).await, Some(404));
-    let request =
-        Request::post("/cluster/revoke-token").header("authorization", format!("Bearer {}", access::OPERATOR));
-    t.succeed(0, request.body(r#"{"name":"stranger"}"#.into()).unwrap())
-        .await;
+    let headers = [("authorization", &*format!("Bearer {}", access::OPERATOR))];
+    let revocation = request("POST /cluster/revoke-token", &headers, r#"{"name":"stranger"}"#);
+    t.succeed(0, revocation).await;
 }
 
 /// Runs `procedure` while the revoked token is tried on every node. Afterwards all must reject it.
@@ -84,7 +82,7 @@ fn a_revocation_survives_a_forced_recovery_and_reaches_new_nodes() {
 
 #[test]
 fn a_revocation_survives_a_restore() {
-    let test = DirectedTest::seed(3).set(|shape| *shape = Shape::of(3, 2).with_cold());
+    let test = DirectedTest::seed(3).shaped(Shape::of(3, 2).with_cold());
     test.set(with_rules).run(|t| async move {
         revoke(&t).await;
         is_never_accepted_during(&t, t.lose_all_and_restore()).await;

@@ -42,25 +42,18 @@ fn sweep(scenario: &[&str], faults: &str) -> (Option<i32>, Value, Value) {
 fn a_sweep_with_an_empty_fault_file_injects_nothing_and_passes() {
     let (code, result, _) = sweep(&["steady-state"], "");
     assert_eq!((code, &result["blows"]), (Some(0), &Value::from(0)), "{result}");
-    assert_eq!(
-        [&result["name"], &result["scenario_name"]],
-        ["steady-minute", "steady-state"]
-    );
+    assert_eq!(result["name"], "steady-minute");
+    assert_eq!(result["scenario_name"], "steady-state");
 }
 
 #[test]
 fn a_sweep_takes_its_scenario_and_faults_from_the_file() {
     let (code, result, totals) = sweep(&[], IGNORED_SYNCS);
-    assert_eq!(
-        (code, &result["faults"]["lying-sync"]),
-        (Some(1), &Value::from(1)),
-        "{result}"
-    );
+    assert_eq!(code, Some(1), "{result}");
+    assert_eq!(result["faults"]["lying-sync"], 1, "{result}");
     let first = &totals["first_broken"];
-    assert_eq!(
-        [&first["law"], &first["property"]],
-        ["committed-is-on-a-majority", "commit-durability"]
-    );
+    assert_eq!(first["law"], "committed-is-on-a-majority");
+    assert_eq!(first["property"], "commit-durability");
     assert_eq!(first["violations"][0], "commit-durability");
     assert_eq!(totals["scenarios"]["fair-weather"]["scenario_name"], "no-faults");
 }

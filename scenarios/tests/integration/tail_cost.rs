@@ -2,7 +2,7 @@
 //! be attributed to one request, so these are directed tests.
 
 use bytes::Bytes;
-use http::{Method, Request};
+use http::Request;
 use scenarios::directed::{DirectedTest, TestCluster};
 use sim::cluster::Shape;
 
@@ -17,29 +17,27 @@ const APPENDS: u64 = 70;
 /// No chunk is larger than an object of [`Shape::with_cold`].
 const CHUNK: u64 = 64 << 10;
 
-fn request(method: Method, target: &str, source: Option<&str>, messages: u64) -> Request<Bytes> {
+fn request(method: &str, target: &str, source: Option<&str>, messages: u64) -> Request<Bytes> {
     let message = format!("\"{}\"", "x".repeat(MESSAGE as usize - 3));
     let body = match messages {
         0 => String::new(),
         _ => format!("[{}]", vec![message; messages as usize].join(",")),
     };
-    let mut request = Request::builder().method(method).uri(format!("/v1/stream/{target}"));
-    if let Some(source) = source {
-        request = request.header("Stream-Forked-From", format!("/v1/stream/{source}"));
-    }
-    let request = request.header("Content-Type", "application/json");
-    request.body(body.into()).expect("a valid request")
+    let source = source.map(|source| format!("/v1/stream/{source}"));
+    let mut headers = Vec::from_iter(source.as_deref().map(|source| ("Stream-Forked-From", source)));
+    headers.push(("Content-Type", "application/json"));
+    scenarios::actor::request(&format!("{method} /v1/stream/{target}"), &headers, body)
 }
 
 /// A long stream, a fork of it, and a fork of that. Each fork has ten messages of its own.
 async fn create_streams(t: &TestCluster) {
-    t.succeed(0, request(Method::PUT, "source", None, 0)).await;
+    t.succeed(0, request("PUT", "source", None, 0)).await;
     for _ in 0..APPENDS {
-        let append = request(Method::POST, "source", None, MESSAGES_PER_APPEND);
+        let append = request("POST", "source", None, MESSAGES_PER_APPEND);
         t.succeed(0, append).await;
     }
     for (fork, source) in [("child", "source"), ("grandchild", "child")] {
-        t.succeed(0, request(Method::PUT, fork, Some(source), 10)).await;
+        t.succeed(0, request("PUT", fork, Some(source), 10)).await;
     }
 }
 
@@ -56,7 +54,7 @@ async fn check_costs(t: &TestCluster) {
         let before = before.map_or(String::new(), |offset| format!("&before={offset}"));
         let target = format!("{stream}?tail={count}{before}");
         let already = t.bytes_read();
-        let response = t.succeed(0, request(Method::GET, &target, None, 0)).await;
+        let response = t.succeed(0, request("GET", &target, None, 0)).await;
         let (len, fetched) = (count * MESSAGE, t.bytes_read() - already);
         assert_eq!(response.body().len() as u64, len + 1, "{target}");
         let expected = len..=2 * len + 2 * CHUNK * streams;
@@ -64,18 +62,14 @@ async fn check_costs(t: &TestCluster) {
     }
 }
 
-/// One node that caches next to nothing.
-fn uncached(shape: Shape) -> impl FnOnce(&mut Shape) {
-    |changed| {
-        *changed = shape;
-        changed.config.cache.tail = 0;
-        changed.config.cold.cache = 0;
-    }
+fn uncached(shape: &mut Shape) {
+    shape.config.cache.tail = 0;
+    shape.config.cold.cache = 0;
 }
 
 #[test]
 fn tail_reads_a_bounded_part_of_the_journal() {
-    let test = DirectedTest::seed(0x7a11).set(uncached(Shape::of(1, 2)));
+    let test = DirectedTest::seed(0x7a11).shaped(Shape::of(1, 2)).set(uncached);
     test.run(|t| async move {
         create_streams(&t).await;
         t.pass_ms(2000).await;
@@ -88,7 +82,7 @@ fn tail_reads_a_bounded_part_of_the_object_store() {
     let mut shape = Shape::of(1, 2).with_cold();
     // Compression would hide needless reads.
     shape.config.raft.log_format = u64::from(node::stream::LOG_FORMAT_STORAGE) - 1;
-    let test = DirectedTest::seed(0x7a11).set(uncached(shape));
+    let test = DirectedTest::seed(0x7a11).shaped(shape).set(uncached);
     test.run(|t| async move {
         create_streams(&t).await;
         t.pass_ms(8000).await;

@@ -129,13 +129,7 @@ fn one(record: &Failure) -> Outcome {
 fn read(folder: &Path) -> Result<Vec<Failure>> {
     let named = || format!("cannot read {}", folder.display());
     fs::create_dir_all(folder).with_context(named)?;
-    let entries = fs::read_dir(folder).with_context(named)?;
-    let mut paths: Vec<PathBuf> = entries
-        .map(|entry| entry.map(|entry| entry.path()))
-        .collect::<Result<_, _>>()
-        .with_context(named)?;
-    paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
-    paths.sort();
+    let paths = Failure::files_in(folder).with_context(named)?;
     let read = |path: &PathBuf| {
         let record = Failure::read(path)?;
         let is_possible = record.parameters.as_ref().is_some_and(|it| it.is_possible());
@@ -184,12 +178,6 @@ fn report(explorer: &Explorer, runs: u64, took: Duration, failures: usize) {
         .filter(|name| !reached.keys().any(|feature| feature.event == *name))
         .map(|name| DESCRIPTIONS.current(name))
         .collect();
-    println!(
-        "  never    {}",
-        if never.is_empty() {
-            "–".into()
-        } else {
-            never.join("\n           ")
-        }
-    );
+    let never = never.join("\n           ");
+    println!("  never    {}", if never.is_empty() { "–" } else { &never });
 }

@@ -23,9 +23,9 @@ use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
 
 use anyhow::{Context, Result, bail};
-use clap::{Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use input::{Changes, Without, commit};
-use output::Output;
+use output::{Output, Style};
 use scenarios::corpus::Failure;
 use scenarios::engine::{EngineKind, ONLY_AS_A_TEST};
 use scenarios::page;
@@ -75,30 +75,7 @@ enum Command {
         aliases: bool,
     },
     /// Run one seed of a scenario. Exits with 0 if the run passed, and 1 if it failed
-    Run {
-        /// Scenario name (see `list`)
-        name: String,
-        /// Seed [default: 1, or the seed in the `--faults` file]
-        #[arg(long)]
-        seed: Option<u64>,
-        /// Print every simulation event, including the logs of the nodes
-        #[arg(long)]
-        trace: bool,
-        /// Print one JSON object instead of text
-        #[arg(long)]
-        json: bool,
-        /// Print the parameters, rare events, exemptions and trace hash even if the run passed
-        #[arg(long)]
-        details: bool,
-        /// Write the client history to this file, as JSON lines, or in Jepsen's format if the name ends in `.edn`
-        #[arg(long)]
-        history: Option<PathBuf>,
-        /// Inject the faults listed in this file instead of those of the scenario; an empty file injects none
-        #[arg(long, alias = "blows")]
-        faults: Option<PathBuf>,
-        #[command(flatten)]
-        without: Without,
-    },
+    Run(Run),
     /// Run many seeds of one scenario, or of all scenarios, in worker processes
     Sweep(sweep::Sweep),
     /// Measure single-core throughput and memory use
@@ -107,21 +84,7 @@ enum Command {
     Explore(explore::Explore),
     /// Run one seed and write an HTML timeline of its nodes, clients and faults
     #[command(alias = "show")]
-    Report {
-        /// Scenario name (see `list`)
-        name: String,
-        /// Seed [default: 1, or the seed in the `--faults` file]
-        #[arg(long)]
-        seed: Option<u64>,
-        /// Inject the faults listed in this file instead of those of the scenario
-        #[arg(long)]
-        faults: Option<PathBuf>,
-        /// Output file [default: target/reports/NAME-SEED.html]
-        #[arg(long)]
-        out: Option<PathBuf>,
-        #[command(flatten)]
-        without: Without,
-    },
+    Report(Report),
     /// Minimise the faults, clients and requests of a failing seed, and output a corpus file and a test
     Shrink(shrink::Shrink),
     /// Run one seed in two processes and compare the traces, which must be identical
@@ -153,6 +116,42 @@ enum Command {
     },
 }
 
+#[derive(Args)]
+struct Run {
+    /// Scenario name (see `list`)
+    name: String,
+    /// Seed [default: 1, or the seed in the `--faults` file]
+    #[arg(long)]
+    seed: Option<u64>,
+    #[command(flatten)]
+    style: Style,
+    /// Write the client history to this file, as JSON lines, or in Jepsen's format if the name ends in `.edn`
+    #[arg(long)]
+    history: Option<PathBuf>,
+    /// Inject the faults listed in this file instead of those of the scenario; an empty file injects none
+    #[arg(long, alias = "blows")]
+    faults: Option<PathBuf>,
+    #[command(flatten)]
+    without: Without,
+}
+
+#[derive(Args)]
+struct Report {
+    /// Scenario name (see `list`)
+    name: String,
+    /// Seed [default: 1, or the seed in the `--faults` file]
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Inject the faults listed in this file instead of those of the scenario
+    #[arg(long)]
+    faults: Option<PathBuf>,
+    /// Output file [default: target/reports/NAME-SEED.html]
+    #[arg(long)]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    without: Without,
+}
+
 /// Ends the program without a panic message when the reader of its output does, as `head`.
 fn exit_with_reader() {
     let hook = panic::take_hook();
@@ -177,8 +176,8 @@ fn main() -> ExitCode {
 /// # Errors
 /// Why nothing could be run.
 fn execute(engine: EngineKind, command: Command) -> Result<ExitCode> {
-    if let Command::Run { name, .. }
-    | Command::Report { name, .. }
+    if let Command::Run(Run { name, .. })
+    | Command::Report(Report { name, .. })
     | Command::CheckDeterminism { name, .. }
     | Command::Shrink(shrink::Shrink { name, .. }) = &command
         && let Some(why) = engine.refuses(name)
@@ -187,34 +186,22 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode> {
     }
     let passes = match command {
         Command::List { aliases } => {
-            if aliases {
-                list::aliases()
-            } else {
-                list::list()
+            match aliases {
+                true => list::aliases(),
+                false => list::list(),
             }
             true
         }
-        Command::Run {
-            name,
-            seed,
-            trace,
-            json,
-            details,
-            history,
-            faults,
-            without,
-        } => {
-            let input = input::Input::new(&name, seed, faults)?;
+        Command::Run(arguments) => {
+            let input = input::Input::new(&arguments.name, arguments.seed, arguments.faults)?;
             let output = Output {
                 engine,
-                trace,
-                json,
-                details,
-                replay: input.replay_command(engine, &name, &without),
-                page: Some(page::default_path(&name, input.rng)),
+                style: arguments.style,
+                replay: input.replay_command(engine, &arguments.name, &arguments.without),
+                page: Some(page::default_path(&arguments.name, input.rng)),
             };
-            let run = output.run(without.of(input.scenario), input.rng)?;
-            if let Some(path) = history {
+            let run = output.run(arguments.without.of(input.scenario), input.rng)?;
+            if let Some(path) = arguments.history {
                 fs::write(&path, run.history.for_file(&path))
                     .with_context(|| format!("cannot write the history to {}", path.display()))?;
             }
@@ -225,27 +212,19 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode> {
         Command::Explore(explore) => explore::explore(&explore)?,
         Command::Bench(_) if engine != EngineKind::Default => bail!("`bench` requires the default engine"),
         Command::Bench(bench) => bench::bench(&bench)?,
-        Command::Report {
-            name,
-            seed,
-            faults,
-            out,
-            without,
-        } => {
-            let input = input::Input::new(&name, seed, faults)?;
-            let output = Output {
-                page: out.or_else(|| Some(page::default_path(&name, input.rng))),
-                replay: input.replay_command(engine, &name, &without),
-                ..Output::under(engine)
-            };
-            output.run(without.of(input.scenario), input.rng)?.passes()
+        Command::Report(report) => {
+            let input = input::Input::new(&report.name, report.seed, report.faults)?;
+            let replay = input.replay_command(engine, &report.name, &report.without);
+            let mut output = Output::under(engine, replay);
+            output.page = report.out.or_else(|| Some(page::default_path(&report.name, input.rng)));
+            output.run(report.without.of(input.scenario), input.rng)?.passes()
         }
         Command::CheckDeterminism { name, seed } => determinism::check(engine, &name, seed)?,
         Command::AddToCorpus { .. } if engine != EngineKind::Default => {
             bail!("record this failure {ONLY_AS_A_TEST}");
         }
         Command::AddToCorpus { name, seed, cause } => {
-            let run = Output::under(engine).run(input::scenario(&name, seed)?, seed)?;
+            let run = Output::under(engine, None).run(input::scenario(&name, seed)?, seed)?;
             let failure = Failure::of(&run, commit()).context("the run passed, so there is no failure to record")?;
             write_failure(&Failure { cause, ..failure }, None)?;
             true

@@ -18,16 +18,25 @@ use sim::trace::TraceWriter;
 
 use super::wrap;
 
+// What is printed of a run. A doc comment would become the description of the command.
+#[derive(clap::Args, Default)]
+pub(crate) struct Style {
+    /// Print every simulation event, including the logs of the nodes
+    #[arg(long)]
+    trace: bool,
+    /// Print one JSON object instead of text
+    #[arg(long)]
+    json: bool,
+    /// Print the parameters, rare events, exemptions and trace hash even if the run passed
+    #[arg(long)]
+    details: bool,
+}
+
 /// How a scenario is run, and its result printed.
 #[derive(Default)]
 pub(crate) struct Output {
     pub(crate) engine: EngineKind,
-    /// Whether a line is printed for every event.
-    pub(crate) trace: bool,
-    /// Whether the result is a JSON object instead of text.
-    pub(crate) json: bool,
-    /// Whether a run that passes is shown in full, too.
-    pub(crate) details: bool,
+    pub(crate) style: Style,
     /// The command that replays the run, if that takes more than a seed.
     pub(crate) replay: Option<String>,
     /// The file of the report page, if it is not the default.
@@ -35,10 +44,11 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Text, for a run by its seed under an engine.
-    pub(crate) fn under(engine: EngineKind) -> Self {
+    /// Text, for a run under an engine.
+    pub(crate) fn under(engine: EngineKind, replay: Option<String>) -> Self {
         Self {
             engine,
+            replay,
             ..Self::default()
         }
     }
@@ -48,18 +58,17 @@ impl Output {
     /// # Errors
     /// When the report page can't be written.
     pub(crate) fn run(self, scenario: Scenario, seed: u64) -> Result<Run> {
-        let trace = self
-            .trace
-            .then(|| Box::new(TraceWriter::new(BufWriter::new(stdout()))) as Box<dyn Trace>);
+        let writer = || Box::new(TraceWriter::new(BufWriter::new(stdout()))) as Box<dyn Trace>;
+        let trace = self.style.trace.then(writer);
         let started = Instant::now();
         let mut run = run_under(self.engine, scenario, seed, trace);
         run.replay = self.replay;
-        if self.json {
+        if self.style.json {
             println!("{}", as_json(&run));
             return Ok(run);
         }
         // A trace must be the same whenever and wherever it is written.
-        let (took, page) = if self.trace {
+        let (took, page) = if self.style.trace {
             (String::new(), String::new())
         } else {
             let took = format!(" in {:.2} s", started.elapsed().as_secs_f64());
@@ -76,7 +85,7 @@ impl Output {
             count_of(run.harmful_faults() as u64, "fault"),
         );
         let (info, passes) = (run.circumstances(), run.passes());
-        let is_detailed = self.details || !passes;
+        let is_detailed = self.style.details || !passes;
         text += &match is_detailed {
             true => details(&run) + &run.report(),
             false => summary(&run),
@@ -88,7 +97,7 @@ impl Output {
         };
         text += format!("  {replay}{page}").trim_end();
         println!("{}", wrap::for_terminal(text.trim_end()).trim_end());
-        if self.trace || is_detailed {
+        if self.style.trace || is_detailed {
             println!("  hash    {:016x} after {} steps", run.hash, run.steps);
         }
         Ok(run)
@@ -97,21 +106,20 @@ impl Output {
 
 /// Calls by outcome, and how many properties hold.
 fn summary(run: &Run) -> String {
-    let Tally {
-        writes_done,
-        writes_refused,
-        writes_unknown,
-        reads_done,
-        reads_failed,
-    } = Tally::of(&run.history);
-    let (writes, reads) = (writes_done + writes_refused + writes_unknown, reads_done + reads_failed);
+    let tally = Tally::of(&run.history);
+    let writes = tally.writes_done + tally.writes_refused + tally.writes_unknown;
+    let (reads, reads_done) = (tally.reads_done + tally.reads_failed, tally.reads_done);
     // Properties that no call of the run concerns hold trivially: the report lists them apart.
     let holding = run.results.iter().filter(|result| result.verdict.passes());
     let holding = holding.filter(|result| is_exercised(&result.law, &run.history)).count();
-    format!(
-        "  writes {writes}: {writes_done} acknowledged, {writes_refused} rejected, {writes_unknown} indeterminate    \
-         reads {reads}: {reads_done} succeeded\n  all {holding} properties hold\n"
-    )
+    let outcomes = describe_writes(&tally);
+    format!("  writes {writes}: {outcomes}    reads {reads}: {reads_done} succeeded\n  all {holding} properties hold\n")
+}
+
+/// The writes by outcome.
+pub(crate) fn describe_writes(tally: &Tally) -> String {
+    let (done, refused, unknown) = (tally.writes_done, tally.writes_refused, tally.writes_unknown);
+    format!("{done} acknowledged, {refused} rejected, {unknown} indeterminate")
 }
 
 /// What the seed decided, and what the run met.
@@ -165,10 +173,8 @@ mod tests {
         let mut scenario = scenarios::exploratory::by_name("no-faults", 1).expect("it is in the list");
         scenario.fault_phase = std::time::Duration::from_millis(500);
         let json = as_json(&run_under(EngineKind::Default, scenario, 1, None));
-        assert_eq!(
-            [&json["scenario"], &json["scenario_name"]],
-            ["fair-weather", "no-faults"]
-        );
+        assert_eq!(json["scenario"], "fair-weather");
+        assert_eq!(json["scenario_name"], "no-faults");
         assert!(
             json["roll"]["clients"].to_string().contains("2 zombies every"),
             "{json}"

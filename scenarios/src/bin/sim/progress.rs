@@ -99,21 +99,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("progress");
         seeds_in(&path, "default").unwrap();
-        assert!(
-            seeds_in(&path, "turmoil")
-                .unwrap_err()
-                .root_cause()
-                .to_string()
-                .contains("turmoil")
-        );
+        let refusal = |options| seeds_in(&path, options).unwrap_err().root_cause().to_string();
+        assert!(refusal("turmoil").contains("turmoil"));
         std::fs::write(&path, "notes").unwrap();
-        assert!(
-            seeds_in(&path, "default")
-                .unwrap_err()
-                .root_cause()
-                .to_string()
-                .contains("begins with")
-        );
+        assert!(refusal("default").contains("begins with"));
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "notes");
     }
 }

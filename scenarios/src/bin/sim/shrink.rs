@@ -1,6 +1,5 @@
 //! `cargo sim shrink`: from a failing seed to the smallest run that fails, as a corpus file and as the source of a test.
 
-use std::cell::Cell;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -57,10 +56,7 @@ pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool> {
     let input = Input::new(name, arguments.seed, arguments.faults.clone())?;
     let replay_command = input.replay_command(engine, name, without);
     let (seed, rng) = (input.seed, input.rng);
-    let output = Output {
-        replay: replay_command.clone(),
-        ..Output::under(engine)
-    };
+    let output = Output::under(engine, replay_command.clone());
     let failed = output.run(without.of(input.scenario), rng)?;
     let failure = Failure::of(&failed, commit()).context("the run passed, so there is no failure to minimise")?;
     // The run knows only the seed of the simulation.
@@ -77,12 +73,7 @@ pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool> {
     drop(failed);
 
     let (before, started) = (size(&failure), Instant::now());
-    let Some(Shrunk {
-        smallest,
-        runs,
-        is_minimal,
-    }) = search(engine, arguments, &failure, steps_max)
-    else {
+    let Some(shrunk) = search(engine, arguments, &failure, steps_max) else {
         let command = engine.command(name);
         let instead = match (replay_command, without.option()) {
             (Some(replay), _) => format!("`{replay}` reproduces it"),
@@ -98,24 +89,18 @@ pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool> {
         );
     };
 
+    let (smallest, runs) = (shrunk.smallest, shrunk.runs);
     println!("\n  before    {before}\n  minimised {}", size(&smallest));
-    let more = if is_minimal {
-        ""
-    } else {
-        "; a higher --runs may reduce it further"
+    let more = match shrunk.is_minimal {
+        true => "",
+        false => "; a higher --runs may reduce it further",
     };
     println!("  {runs} runs in {:.0} s{more}\n", started.elapsed().as_secs_f64());
     let path = super::write_failure(&smallest, arguments.out.as_deref())?;
     if let Some(scenario) = smallest.by_faults() {
-        let command = engine.command(name);
-        let output = Output {
-            replay: Some(format!(
-                "{command} run {name} --seed {seed} --faults {}",
-                path.display()
-            )),
-            ..Output::under(engine)
-        };
-        output.run(scenario, smallest.rng())?;
+        let (command, path) = (engine.command(name), path.display());
+        let replay = format!("{command} run {name} --seed {seed} --faults {path}");
+        Output::under(engine, Some(replay)).run(scenario, smallest.rng())?;
     }
     let fails_by_default = |scenario| violates(&run(scenario, smallest.rng(), None), &smallest.violated);
     if !is_default && !smallest.by_faults().is_some_and(fails_by_default) {
@@ -144,12 +129,12 @@ fn search(engine: EngineKind, arguments: &Shrink, failure: &Failure, steps_max: 
         bar.inc(1);
         run.is_some_and(|run| violates(&run, &failure.violated))
     };
-    let reported = Cell::new(Instant::now());
+    let mut reported = Instant::now();
     let mut report = |progress: Progress<'_>| {
         let size = size(progress.smallest);
         // In a file a line now and then is of more use than a bar.
-        if !io::stderr().is_terminal() && reported.get().elapsed() >= Duration::from_secs(10) {
-            reported.set(Instant::now());
+        if !io::stderr().is_terminal() && reported.elapsed() >= Duration::from_secs(10) {
+            reported = Instant::now();
             eprintln!("  {} runs, reduced {}: {size}", progress.runs, progress.without);
         }
         bar.set_message(size);

@@ -9,10 +9,11 @@ use node::decision_row::DecisionRow;
 use scenarios::exemptions::Rate;
 use scenarios::names::DESCRIPTIONS;
 use scenarios::{count_of, exemptions};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use sim::cluster::Exemption;
 use sim::fault::KINDS;
 
+use super::output::describe_writes;
 use super::worker::SeedResult;
 
 /// The exemptions that skip a fault, and not a check.
@@ -22,35 +23,29 @@ const SKIPPED_FAULTS: [Exemption; 3] = [
     Exemption::DamageWithoutRedundancy,
 ];
 
-/// Calls by outcome.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Calls {
-    writes_done: usize,
-    writes_refused: usize,
-    writes_unknown: usize,
-    reads_done: usize,
-    reads_failed: usize,
+fn add_calls(sum: &mut Tally, more: &Tally) {
+    sum.writes_done += more.writes_done;
+    sum.writes_refused += more.writes_refused;
+    sum.writes_unknown += more.writes_unknown;
+    sum.reads_done += more.reads_done;
+    sum.reads_failed += more.reads_failed;
 }
 
-impl Calls {
-    pub(crate) fn of(tally: &Tally) -> Self {
-        Self {
-            writes_done: tally.writes_done,
-            writes_refused: tally.writes_refused,
-            writes_unknown: tally.writes_unknown,
-            reads_done: tally.reads_done,
-            reads_failed: tally.reads_failed,
-        }
-    }
+/// A column of the table of scenarios: its title, its width, and its value.
+type Column = (&'static str, usize, fn(&ScenarioSum) -> String);
 
-    fn add(&mut self, other: &Self) {
-        self.writes_done += other.writes_done;
-        self.writes_refused += other.writes_refused;
-        self.writes_unknown += other.writes_unknown;
-        self.reads_done += other.reads_done;
-        self.reads_failed += other.reads_failed;
-    }
-}
+const COLUMNS: [Column; 10] = [
+    ("seeds", 7, |sum| sum.seeds.to_string()),
+    ("failed", 7, |sum| sum.failed.to_string()),
+    ("requests", 9, |sum| sum.calls.to_string()),
+    ("written", 9, |sum| sum.by_outcome.writes_done.to_string()),
+    ("indeterm.", 9, |sum| sum.by_outcome.writes_unknown.to_string()),
+    ("faults", 7, |sum| sum.faults.to_string()),
+    ("snapshots", 9, |sum| sum.snapshots.to_string()),
+    ("flips", 7, |sum| sum.flipped.to_string()),
+    ("recover s", 9, |sum| format!("{:.1}", sum.converged_s_max)),
+    ("s/seed", 7, |sum| format!("{:.2}", sum.spent_s / sum.seeds as f64)),
+];
 
 /// Sums of one scenario.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -61,7 +56,7 @@ struct ScenarioSum {
     failed: usize,
     calls: usize,
     #[serde(flatten)]
-    by_outcome: Calls,
+    by_outcome: Tally,
     #[serde(rename = "blows")]
     faults: usize,
     snapshots: u64,
@@ -122,7 +117,7 @@ impl Summary {
         sum.seeds += 1;
         sum.failed += usize::from(result.failed.is_some());
         sum.calls += result.calls;
-        sum.by_outcome.add(&result.by_outcome);
+        add_calls(&mut sum.by_outcome, &result.by_outcome);
         sum.faults += result.harmful_faults;
         sum.snapshots += result.coverage.snapshots;
         sum.flipped += result.coverage.flipped;
@@ -194,61 +189,29 @@ impl Summary {
     }
 
     fn faults_and_calls(&self) -> String {
-        let mut calls = Calls::default();
-        self.scenarios.values().for_each(|sum| calls.add(&sum.by_outcome));
-        let Calls {
-            writes_done,
-            writes_refused,
-            writes_unknown,
-            reads_done,
-            reads_failed,
-        } = calls;
-        let (faults, repairs): (BTreeMap<_, _>, BTreeMap<_, _>) = self
-            .faults
-            .iter()
-            .map(|(kind, times)| (kind.clone(), *times))
-            .partition(|(kind, _)| KINDS.contains(&kind.as_str()));
+        let mut calls = Tally::default();
+        for sum in self.scenarios.values() {
+            add_calls(&mut calls, &sum.by_outcome);
+        }
+        let (writes, done, failed) = (describe_writes(&calls), calls.reads_done, calls.reads_failed);
+        let all = self.faults.clone().into_iter();
+        let (faults, repairs) = all.partition(|(kind, _)| KINDS.contains(&kind.as_str()));
+        let [faults, repairs] = [faults, repairs].map(|times| by_frequency(&times, " "));
         format!(
-            "  injected {}\n  healed   {}\n  writes   {writes_done} acknowledged, {writes_refused} rejected, {writes_unknown} indeterminate\n  \
-             reads    {reads_done} succeeded, {reads_failed} failed",
-            by_frequency(&faults, " ", ", "),
-            by_frequency(&repairs, " ", ", ")
+            "  injected {faults}\n  healed   {repairs}\n  writes   {writes}\n  \
+             reads    {done} succeeded, {failed} failed"
         )
     }
 
     /// Prints the table at the end. So many seeds had run `earlier`, before the time that was `spent`.
     pub(crate) fn print(&self, spent: Duration, earlier: usize) {
-        println!(
-            "  {:<34} {:>7} {:>7} {:>9} {:>9} {:>9} {:>7} {:>9} {:>7} {:>9} {:>7}",
-            "",
-            "seeds",
-            "failed",
-            "requests",
-            "written",
-            "indeterm.",
-            "faults",
-            "snapshots",
-            "flips",
-            "recover s",
-            "s/seed"
-        );
+        let titles = COLUMNS.map(|(title, width, _)| format!("{title:>width$}"));
+        println!("  {:<34} {}", "", titles.join(" "));
         let mut sums: Vec<&ScenarioSum> = self.scenarios.values().collect();
         sums.sort_by_key(|sum| &sum.scenario_name);
         for sum in sums {
-            println!(
-                "  {:<34} {:>7} {:>7} {:>9} {:>9} {:>9} {:>7} {:>9} {:>7} {:>9.1} {:>7.2}",
-                sum.scenario_name,
-                sum.seeds,
-                sum.failed,
-                sum.calls,
-                sum.by_outcome.writes_done,
-                sum.by_outcome.writes_unknown,
-                sum.faults,
-                sum.snapshots,
-                sum.flipped,
-                sum.converged_s_max,
-                sum.spent_s / sum.seeds.max(1) as f64
-            );
+            let values = COLUMNS.map(|(_, width, value)| format!("{:>width$}", value(sum)));
+            println!("  {:<34} {}", sum.scenario_name, values.join(" "));
         }
         println!("{}", self.faults_and_calls());
         println!("  rare     {}", self.rare_lines());
@@ -261,11 +224,7 @@ impl Summary {
             let rows = DecisionRow::ALL.iter().map(|row| row.name());
             let unreached: Vec<&str> = rows.filter(|row| !self.decision_rows.contains_key(*row)).collect();
             let (reached, all) = (self.decision_rows.len(), DecisionRow::ALL.len());
-            let unreached = if unreached.is_empty() {
-                "none".to_owned()
-            } else {
-                unreached.join(", ")
-            };
+            let unreached = or_none(unreached.join(", "));
             println!("  rows     {reached} of {all} rows of decision tables reached; not reached: {unreached}");
         }
         if let requests @ 1.. = self.requests_during_faults {
@@ -296,7 +255,7 @@ impl Summary {
         for name in self.exceeded_rates() {
             println!("  exceeded {name}: {}", self.exemption_rates[name]);
         }
-        println!("  inconclusive {}", by_frequency(&self.inconclusive, " × ", ", "));
+        println!("  inconclusive {}", by_frequency(&self.inconclusive, " × "));
         for (why, times) in &self.unsupported {
             println!("  skipped  {times} × {}", DESCRIPTIONS.current(why));
         }
@@ -326,18 +285,18 @@ impl Summary {
 }
 
 /// `12 crash, 3 heal`, the most frequent first, without those that never happened.
-fn by_frequency(times: &BTreeMap<String, u64>, of: &str, separator: &str) -> String {
+fn by_frequency(times: &BTreeMap<String, u64>, of: &str) -> String {
     let describe = |what: &str, count| format!("{count}{of}{}", DESCRIPTIONS.current(what));
-    list_by_frequency(times, describe, separator)
+    list_by_frequency(times, describe, ", ")
 }
 
 fn list_by_frequency(times: &BTreeMap<String, u64>, describe: impl Fn(&str, u64) -> String, separator: &str) -> String {
     let mut times: Vec<(&String, &u64)> = times.iter().filter(|(_, times)| **times > 0).collect();
     times.sort_by_key(|(_, count)| Reverse(**count));
     let words: Vec<String> = times.iter().map(|(what, count)| describe(what, **count)).collect();
-    if words.is_empty() {
-        "none".into()
-    } else {
-        words.join(separator)
-    }
+    or_none(words.join(separator))
+}
+
+fn or_none(list: String) -> String {
+    if list.is_empty() { "none".into() } else { list }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
@@ -169,17 +169,11 @@ impl Results {
 /// # Errors
 /// When there is no such scenario, the engine can't run it, or the file of `--resume` can't be used.
 pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool> {
-    let faults = sweep
-        .changes
-        .faults
-        .as_ref()
-        .map(|path| Failure::read_fault_file(path).with_context(|| format!("cannot read {}", path.display())));
-    let faults = faults.transpose()?;
+    let read = |path: &Path| Failure::read_fault_file(path).with_context(|| format!("cannot read {}", path.display()));
+    let faults = sweep.changes.faults.as_deref().map(read).transpose()?;
     let recorded = faults.as_ref().map(|file| file.scenario.as_str());
-    let names = names(
-        engine,
-        sweep.name.as_deref().or(recorded.filter(|name| !name.is_empty())),
-    )?;
+    let recorded = recorded.filter(|name| !name.is_empty());
+    let names = names(engine, sweep.name.as_deref().or(recorded))?;
     for name in &names {
         sweep.changes.input(name, 0)?;
     }
@@ -263,11 +257,7 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool> {
 }
 
 fn print_failure(engine: EngineKind, changes: &Changes, result: &SeedResult, failed: &Failed) {
-    let SeedResult {
-        scenario_name: name,
-        seed,
-        ..
-    } = result;
+    let (name, seed) = (&result.scenario_name, result.seed);
     let word = if failed.violated { "violated" } else { "inconclusive" };
     println!(
         "  {name}, seed {seed} failed\n  {word} {}: {}",
@@ -279,11 +269,8 @@ fn print_failure(engine: EngineKind, changes: &Changes, result: &SeedResult, fai
     let (command, options) = (engine.command(name), changes.options());
     println!("  replay  {command} run {name} --seed {seed}{options}");
     // The corpus, the default place of the file, is replayed by the default engine.
-    let out = if engine == EngineKind::Default && changes.faults.is_none() {
-        ""
-    } else {
-        " --out FILE"
-    };
+    let is_for_corpus = engine == EngineKind::Default && changes.faults.is_none();
+    let out = if is_for_corpus { "" } else { " --out FILE" };
     println!("  shrink  {command} shrink {name} --seed {seed}{options}{out}");
 }
 

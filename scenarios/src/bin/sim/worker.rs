@@ -21,7 +21,17 @@ use serde::{Deserialize, Serialize};
 use sim::engine::HoldCoverage;
 
 use super::input::Changes;
-use super::summary::Calls;
+
+/// Makes a [`Tally`] readable.
+#[derive(Deserialize)]
+#[serde(remote = "Tally")]
+struct TallyKeys {
+    writes_done: usize,
+    writes_refused: usize,
+    writes_unknown: usize,
+    reads_done: usize,
+    reads_failed: usize,
+}
 
 /// A property that does not hold.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,8 +79,8 @@ pub(crate) struct SeedResult {
     #[serde(rename = "roll", default, skip_serializing_if = "Option::is_none")]
     pub(crate) scenario: Option<String>,
     pub(crate) calls: usize,
-    #[serde(flatten)]
-    pub(crate) by_outcome: Calls,
+    #[serde(flatten, deserialize_with = "TallyKeys::deserialize")]
+    pub(crate) by_outcome: Tally,
     #[serde(rename = "blows")]
     pub(crate) harmful_faults: usize,
     /// Faults by kind.
@@ -192,6 +202,7 @@ impl Worker {
                 self.process = Some(process);
                 Ok(result)
             });
+        let scenario = || self.changes.input(name, seed).ok().map(|it| describe(&it.scenario));
         let result = result.unwrap_or_else(|error| SeedResult {
             name: name.into(),
             seed,
@@ -201,16 +212,16 @@ impl Worker {
                 because: format!("{error:#}"),
                 violated: true,
             }),
-            scenario: self
-                .changes
-                .input(name, seed)
-                .ok()
-                .map(|input| describe(&input.scenario)),
+            scenario: scenario(),
             spent_s: self.timeout.as_secs_f64(),
             ..SeedResult::default()
         });
         result.with_current_names()
     }
+}
+
+fn by_name(counts: impl IntoIterator<Item = (&'static str, u64)>) -> BTreeMap<String, u64> {
+    counts.into_iter().map(|(name, times)| (name.into(), times)).collect()
 }
 
 /// The worker process: runs the seeds from stdin until there are no more. Always `true`.
@@ -230,7 +241,6 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
         for (_, fault) in &run.faults {
             *faults.entry(fault.kind()).or_default() += 1;
         }
-        let unsupported = run.unsupported.iter();
         let properties = |has: fn(&Verdict) -> bool| {
             let results = run.results.iter().filter(|result| has(&result.verdict));
             results
@@ -244,10 +254,10 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             failed: run.first_failure().map(Failed::of),
             scenario: (!run.passes()).then(|| run.describe_scenario()),
             calls: run.history.events.len(),
-            by_outcome: Calls::of(&Tally::of(&run.history)),
+            by_outcome: Tally::of(&run.history),
             harmful_faults: run.harmful_faults(),
             faults,
-            unsupported: unsupported.map(|(why, times)| ((*why).to_owned(), *times)).collect(),
+            unsupported: by_name(run.unsupported.iter().copied()),
             coverage: run.coverage,
             inconclusive: properties(|verdict| matches!(verdict, Verdict::Unknown { .. })),
             violations: properties(|verdict| matches!(verdict, Verdict::Broken { .. })),
@@ -259,11 +269,7 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             rare_events: run.rare_events,
             decision_rows: run.decision_rows.iter().map(|(row, _)| (*row).to_owned()).collect(),
             holds: run.holds,
-            exemptions: run
-                .exemptions
-                .into_iter()
-                .map(|(exemption, times)| (exemption.into(), times))
-                .collect(),
+            exemptions: by_name(run.exemptions),
         };
         println!("{}", serde_json::to_string(&result).unwrap_or_default());
     }

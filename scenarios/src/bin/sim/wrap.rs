@@ -22,17 +22,12 @@ fn wrap(text: &str, width: usize) -> String {
         .subsequent_indent(&next)
         .word_splitter(WordSplitter::NoHyphenation)
         .word_separator(textwrap::WordSeparator::AsciiSpace);
-    let mut out = String::new();
-    for line in text.lines() {
+    let wrapped = text.lines().map(|line| match line.chars().count() <= width {
         // Short lines keep the spaces that align them.
-        if line.chars().count() <= width {
-            out.push_str(line);
-        } else {
-            out.push_str(&textwrap::fill(line, &options));
-        }
-        out.push('\n');
-    }
-    out
+        true => format!("{line}\n"),
+        false => textwrap::fill(line, &options) + "\n",
+    });
+    wrapped.collect()
 }
 
 #[cfg(test)]
