@@ -128,7 +128,7 @@ impl Context {
         let result = rt::race(watch, Box::pin(async { Some(check.await) }))
             .await
             .into_inner();
-        if !self.cluster.exempt_if(has_ended(), Exemption::RequestAfterDataLoss) {
+        if !self.cluster.exempt_if(has_ended(), Exemption::CheckAcrossRollback) {
             return result;
         }
         // The next check would be dropped, too.

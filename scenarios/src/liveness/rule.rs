@@ -130,7 +130,7 @@ impl Liveness {
         let settled = period.start.saturating_sub(settling)..period.end;
         let mut outages = self.outages.iter().flat_map(Outages::all);
         let is_affected = outages.any(|outage| overlap(outage, &settled) || self.affects(outage, nodes, period));
-        unless(is_affected, Exemption::RequestWithoutLeader)
+        unless(is_affected, Exemption::RequestAcrossGroups)
     }
 
     /// Checks that a request to one group finds its leader in time.

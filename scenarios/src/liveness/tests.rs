@@ -2,7 +2,9 @@
 
 use jepsen::history::{Ending, Op, Read, Refusal, Timestamp};
 use node::stream::LOG_FORMAT;
-use sim::cluster::Exemption::{ActorDuringUpgrade, RequestAfterDataLoss, RequestToImpairedNode, RequestWithoutLeader};
+use sim::cluster::Exemption::{
+    ActorDuringUpgrade, RequestAcrossGroups, RequestAfterDataLoss, RequestToImpairedNode, RequestWithoutLeader,
+};
 use sim::cluster::{Downtime, Exit, NodeState, Term};
 
 use super::timing::OBSERVATION;
@@ -108,7 +110,7 @@ fn progress_is_due_soon_after_an_upgrade_but_not_at_once() {
 fn progress_is_due_soon_after_a_restore_but_not_at_once() {
     let run = rolled_back(19_900);
     assert_eq!(obstacle(&run, Needs::SERVICE, 20_200), Some(RequestAfterDataLoss));
-    assert_eq!(obstacle(&run, Needs::SERVICE, 22_000), Some(RequestWithoutLeader));
+    assert_eq!(obstacle(&run, Needs::SERVICE, 22_000), Some(RequestAcrossGroups));
     assert_eq!(obstacle(&run, Needs::SERVICE, 26_000), None);
 }
 

@@ -59,8 +59,6 @@ exemptions! {
         "Until a leader of a restored cluster has applied an entry of its own term, its members may be those of the backup.",
     PlacementWithDeadMember "placement-with-dead-member" 15%
         "While a node that no operator replaces is down, replicas may stay on it, and a move to it may not end.",
-    RepairWithoutFreeNode "repair-without-free-node" 5%
-        "With fewer storage nodes than wanted voters, no node lacks a group, so a dead voter is not replaced.",
     ExitAfterDiskFault "exit-after-disk-fault" 20%
         "A process that has met a fault of its own disk may exit until 8 s after the repair.",
     ExitAfterDataLoss "exit-after-data-loss" 15%
@@ -85,6 +83,8 @@ exemptions! {
         "Faults impair half of the voters of a group.",
     RequestWithoutLeader "request-without-leader" 40% above 30
         "A fault impairs the leader of a group that is needed, or there is an election.",
+    RequestAcrossGroups "request-across-groups" 40% above 30
+        "The request or the work may need any group, and one of them has or has just had an outage.",
     RequestDuringFailover "request-during-failover" 15%
         "A failed leader is being replaced within the documented time.",
     RequestNeedsObjectStore "request-needs-object-store" 40%
@@ -96,7 +96,9 @@ exemptions! {
     RequestDuringMisconfiguration "request-during-misconfiguration" 10%
         "A member has other Raft timeouts or another object store than the cluster.",
     RequestAfterDataLoss "request-after-data-loss" 35%
-        "A restore or a forced recovery is in progress or has undone the writes of a check, or a disk has dropped synced writes.",
+        "A restore or a forced recovery is in progress, or a disk has dropped synced writes.",
+    CheckAcrossRollback "check-across-rollback" 20%
+        "A restore or a forced recovery may undo the writes that a round of an actor relies on, so the actor begins another.",
     DeadlineAfterStart "deadline-after-start" 65%
         "A node that has just started may wait for the revocations before the deadline of a request begins.",
     MirrorDelay "mirror-delay" 5%
@@ -142,7 +144,7 @@ exemptions! {
     FailureDuringFaults "failure-during-faults",
     CommitTimeWithWrongClocks "commit-time-with-wrong-clocks",
     ConvergenceDuringReplay "convergence-during-replay",
-    RequestAcrossGroups "request-across-groups",
+    RepairWithoutFreeNode "repair-without-free-node",
     FindingDuringFaults "finding-during-faults",
     NodeRanDuringStatus "node-ran-during-status",
     ReplicaRemoteDuringScrape "replica-remote-during-scrape",

@@ -190,14 +190,10 @@ pub fn unreplaced_voter(cluster: &Cluster) -> Option<String> {
     })
 }
 
-/// Whether an [unreplaced voter](unreplaced_voter) may stay, because every node has every group.
-/// One of them is a learner if their number is even. Counts the exemption.
+/// Whether self-repair has no node to use, because every node has every group. One of them is a learner if their number
+/// is even, which [`unreplaced_voter`] takes for a free node.
 pub async fn exempts_repair(cluster: &Cluster) -> bool {
-    if unreplaced_voter(cluster).is_none() {
-        return false;
-    }
-    let applies = cluster.storage_nodes().len() < wanted_voters(cluster).await;
-    cluster.exempt_if(applies, Exemption::RepairWithoutFreeNode)
+    unreplaced_voter(cluster).is_some() && cluster.storage_nodes().len() < wanted_voters(cluster).await
 }
 
 pub(crate) async fn wanted_voters(cluster: &Cluster) -> usize {
