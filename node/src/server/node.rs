@@ -93,7 +93,7 @@ impl Node {
     /// # Errors
     /// When it is rejected; nothing has changed then.
     pub fn order(&self, order: AdminRequest) -> BoxFuture<'_, Result<Accepted, AdminRequestRefused>> {
-        Box::pin(self.operations.order(order))
+        self.operations.order(order)
     }
 
     /// Cancels the operation that is not finished.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
 use node_dataplane::admin_api::{Accepted, Operation, OperationList};
@@ -33,7 +34,11 @@ impl Operations {
     ///
     /// # Errors
     /// When it is refused; nothing has changed then.
-    pub async fn order(&self, order: AdminRequest) -> Result<Accepted, AdminRequestRefused> {
+    pub fn order(&self, order: AdminRequest) -> BoxFuture<'_, Result<Accepted, AdminRequestRefused>> {
+        Box::pin(self.accept(order))
+    }
+
+    async fn accept(&self, order: AdminRequest) -> Result<Accepted, AdminRequestRefused> {
         let (joining_node, warnings) = self.prepare(&order).await?;
         let number = self
             .update(|roster| self.take_order(roster, &order, joining_node.clone()))
@@ -52,8 +57,8 @@ impl Operations {
     ///
     /// # Errors
     /// When it would be refused.
-    pub async fn preview(&self, order: &AdminRequest) -> Result<Vec<String>, AdminRequestRefused> {
-        self.prepare(order).await.map(|(_, warnings)| warnings)
+    pub fn preview<'a>(&'a self, order: &'a AdminRequest) -> BoxFuture<'a, Result<Vec<String>, AdminRequestRefused>> {
+        Box::pin(async { self.prepare(order).await.map(|(_, warnings)| warnings) })
     }
 
     /// All operations that this node knows of, by number.
@@ -151,9 +156,9 @@ impl Operations {
     ///
     /// # Errors
     /// When there is none of that number, or it has ended.
-    pub async fn set_state(&self, number: u64, state: OperationState) -> Result<(), AdminRequestRefused> {
+    pub fn set_state(&self, number: u64, state: OperationState) -> BoxFuture<'_, Result<(), AdminRequestRefused>> {
         let now_ms = self.clock.now_ms();
-        self.update(|roster| roster.set_state(number, state, now_ms)).await
+        Box::pin(self.update(move |roster| roster.set_state(number, state, now_ms)))
     }
 
     /// Cancels the open operation.

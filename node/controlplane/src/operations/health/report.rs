@@ -1,5 +1,6 @@
 //! The body of `/cluster/nodes`: health, nodes, groups, placement and operations.
 
+use futures_util::future::BoxFuture;
 use node_dataplane::admin_api::{
     ClusterReport, Extensible, GroupMember, GroupReport, NodeReport, Operation, PlacementReport, Verdict,
 };
@@ -22,7 +23,11 @@ impl Operations {
     ///
     /// # Errors
     /// When the roster cannot be read on this node.
-    pub async fn report(&self) -> Result<ClusterReport, AdminRequestRefused> {
+    pub fn report(&self) -> BoxFuture<'_, Result<ClusterReport, AdminRequestRefused>> {
+        Box::pin(self.survey_and_judge())
+    }
+
+    async fn survey_and_judge(&self) -> Result<ClusterReport, AdminRequestRefused> {
         let survey = survey(self).await;
         // After the survey, in which this node has caught up if it can.
         let (roster, warning) = match self.roster_without_quorum(&survey) {
