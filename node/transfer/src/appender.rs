@@ -15,7 +15,7 @@ use crate::{
     model::{number, with},
     pieces::{Piece, Pieces},
     server_stream::ServerStream,
-    turn::{LARGE_BYTES, Turn},
+    turn::{LARGE, Turn},
 };
 
 pub(crate) struct Appender<'a> {
@@ -107,7 +107,7 @@ impl<'a> Appender<'a> {
     async fn append_all(&mut self, mut pieces: Pieces, source: &mut dyn SourceStream) -> Result<(), Failure> {
         let (mut next, mut written) = (pieces.next(source).await?, Bytes::new());
         while let Some(piece) = next {
-            if written.len() > LARGE_BYTES {
+            if written.len() > LARGE.get() {
                 // In parallel, five such pieces would be in memory.
                 verify(self.stream, self.tail, std::mem::take(&mut written)).await?;
             }

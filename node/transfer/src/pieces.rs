@@ -9,7 +9,7 @@ use node::stream::BLOB_BYTES_MAX;
 
 use crate::{
     Failure, PIECE_BYTES, SourceStream, StreamInfo, messages,
-    turn::{LARGE_BYTES, Turn},
+    turn::{LARGE, Turn},
 };
 
 /// A piece ends with the append or message that reaches this size.
@@ -146,7 +146,7 @@ impl Pieces {
 
     /// Makes room for `len` bytes in all. An archive can state any length, so that must not abort the process.
     async fn reserve(&mut self, data: &mut Vec<u8>, len: usize) -> Result<(), Failure> {
-        if len > LARGE_BYTES {
+        if len > LARGE.get() {
             self.turn.take().await;
         }
         if len as u64 > BLOB_BYTES_MAX + PIECE_BYTES as u64 || data.try_reserve(len - data.len()).is_err() {

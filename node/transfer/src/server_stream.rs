@@ -21,7 +21,7 @@ use crate::{
     model::{number, with},
     pieces::PIECE,
     text::counted,
-    turn::{LARGE_BYTES, Turn},
+    turn::{LARGE, Turn},
 };
 
 /// The size of a page after a trim has overtaken the reader, which fewer round trips make less likely.
@@ -165,7 +165,7 @@ impl<'a> ServerStream<'a> {
 
     async fn get(&mut self, url: &Uri) -> Result<Response<Bytes>, Failure> {
         if self.turn.as_ref().is_some_and(|turn| !turn.is_taken()) {
-            let limited = || self.request(Method::GET, url).extension(ResponseLimit(LARGE_BYTES));
+            let limited = || self.request(Method::GET, url).extension(ResponseLimit(LARGE.get()));
             match self.remote.call(limited).await {
                 Err(failure) if failure.code() == ResponseLimit::EXCEEDED => {}
                 result => return result,

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
+use net::rt::Quantum;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 /// A stream needs its turn for a value that is larger.
-pub(crate) const LARGE_BYTES: usize = 4 << 20;
+pub(crate) const LARGE: Quantum = Quantum::new(8..=4 << 20);
 
 /// One stream's place in a queue. Dropping it ends its turn.
 #[derive(Default)]

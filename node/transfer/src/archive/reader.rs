@@ -59,8 +59,13 @@ impl Archive {
 
     /// Opens an intact archive without any access to the file system.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, Failure> {
+        Self::in_memory(bytes, OnDamage::Reject)
+    }
+
+    /// As [`Self::from_bytes`], for an archive that may be damaged.
+    pub fn in_memory(bytes: Bytes, on_damage: OnDamage) -> Result<Self, Failure> {
         let file = Extent::of_bytes(bytes);
-        Self::new(Verified::new(Index::new(OnDamage::Reject, None), |index| {
+        Self::new(Verified::new(Index::new(on_damage, None), |index| {
             tar_reader::index_file(file, None, index)
         }))
     }

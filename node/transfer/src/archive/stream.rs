@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     Failure, PIECE_BYTES, SnapshotInfo, SourceStream, StreamInfo, messages,
-    turn::{LARGE_BYTES, Turn},
+    turn::{LARGE, Turn},
 };
 
 /// A stream as an [`Archive`](super::Archive) provides it.
@@ -173,7 +173,7 @@ impl SourceStream for ArchivedStream {
         let Some((info, content)) = &self.snapshot else {
             return Ok(None);
         };
-        if content.len > LARGE_BYTES as u64 {
+        if content.len > LARGE.get_u64() {
             self.turn.take().await;
         }
         let blob = content.to_vec().map_err(self.unreadable(Part::Snapshot))?;

@@ -33,13 +33,25 @@ use crate::{
 
 /// Stands for a file in the simulator. Clones share their content.
 #[derive(Debug, Clone, Default)]
-pub struct MemoryArchive(Rc<RefCell<Bytes>>);
+pub struct MemoryArchive {
+    name: PathBuf,
+    content: Rc<RefCell<Bytes>>,
+}
 
 impl MemoryArchive {
+    /// An empty one whose name selects the compression, as that of a file does.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        Self {
+            name: name.into(),
+            content: Rc::default(),
+        }
+    }
+
     /// The last archive that was finished; empty before the first.
     #[must_use]
     pub fn bytes(&self) -> Bytes {
-        self.0.borrow().clone()
+        self.content.borrow().clone()
     }
 }
 
@@ -126,7 +138,7 @@ impl<'a> ArchiveWriter<'a> {
         Self::new(
             "the archive",
             Output::Memory(Vec::new(), file.clone()),
-            Compression::None,
+            choose_compression(&[&file.name], previous.as_ref(), report),
             previous,
             None,
             report,
@@ -194,7 +206,7 @@ impl<'a> ArchiveWriter<'a> {
             Output::File(file) => file.commit(),
             Output::Pipe(mut pipe) => pipe.flush(),
             Output::Memory(buffer, file) => {
-                file.0.replace(buffer.into());
+                file.content.replace(buffer.into());
                 Ok(())
             }
         });

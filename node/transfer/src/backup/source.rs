@@ -10,7 +10,7 @@ use node::stream::{Lifetime, Offset};
 
 use super::{Moment, Undo, some_of, unreadable};
 use crate::subscriptions::Position;
-use crate::turn::{LARGE_BYTES, Turn};
+use crate::turn::{LARGE, Turn};
 use crate::{
     BucketInfo, Failure, Item, Limits, SnapshotInfo, Source, SourceStream, StreamInfo, SubscriptionItem, Transfer,
 };
@@ -168,7 +168,7 @@ impl SourceStream for BackupStream<'_> {
         let Some(snapshot) = &self.stream.row.snapshot else {
             return Ok(None);
         };
-        if snapshot.len > LARGE_BYTES as u64 {
+        if snapshot.len > LARGE.get_u64() {
             self.turn.take().await;
         }
         let info = SnapshotInfo {
