@@ -169,6 +169,8 @@ pub async fn backup_since(cluster: &Cluster, since_ms: u64) -> Option<(Config, A
     let search = deletions_in(cluster, &store).await.ok()?;
     let is_covered =
         search.has_period && search.since_ms < since_ms && search.gaps.iter().all(|(_, (_, to_ms))| *to_ms < since_ms);
+    // No log has the entries between a restore and its first backup.
+    let is_covered = is_covered && search.restores_ms.values().all(|first_ms| *first_ms < since_ms);
     let (config, target) = restore_arguments(cluster, None);
     let store: Arc<dyn ColdStore> = store.mount();
     (is_covered && has_intact_store(cluster) && has_full_period(cluster)).then_some((config, store, target.cluster))
