@@ -89,6 +89,10 @@ impl Context {
         self.execution.has(actor)
     }
 
+    pub(crate) fn has_clients(&self, kind: jepsen::workload::WorkloadKind) -> bool {
+        self.execution.workloads.iter().any(|it| it.kind == kind)
+    }
+
     /// Whether records may span several sectors.
     pub(crate) fn has_long_records(&self) -> bool {
         self.execution.workloads.iter().any(|it| it.long_one_in > 0)

@@ -1,21 +1,22 @@
-//! The requests of a round, and the transport and the console of its commands.
+//! The requests of a round, and the console of its commands.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, Response, request::Builder};
+use http::{Method, Request, Response};
 use jepsen::transport::{Transport, TransportError};
 use net::rng::RngStream;
-use node_transfer::{Console, Failure, Notice};
+use node_transfer::{Console, Notice};
 use rand::RngExt;
 use sim::cluster::Cluster;
 
 use crate::actor::request;
 use crate::execution::{Context, DEADLINE};
+use crate::finding::{Excuse, Finding};
 use crate::transport::SimTransport;
 
 /// What all rounds share.
@@ -26,8 +27,10 @@ pub(super) struct Client {
     pub(super) rng: RefCell<RngStream>,
     /// The number of the last append.
     pub(super) appends: Cell<u64>,
-    /// The path of each `PUT` that may still be in flight.
+    /// The path of each request that may still be in flight, and could undo later ones.
     pub(super) in_doubt: RefCell<Vec<String>>,
+    /// The URLs of the subscriptions that may exist.
+    pub(super) subscriptions: RefCell<BTreeSet<String>>,
     /// The warnings and errors of the last command.
     pub(super) notices: RefCell<Vec<String>>,
 }
@@ -40,6 +43,7 @@ impl Client {
             rng: RefCell::new(context.cluster.random_stream(name)),
             appends: Cell::default(),
             in_doubt: RefCell::default(),
+            subscriptions: RefCell::default(),
             notices: RefCell::default(),
             context,
         }
@@ -61,12 +65,27 @@ impl Client {
         self.cluster.sleep(Duration::from_millis(self.draw(ms))).await;
     }
 
-    async fn attempt(&self, request: Request<Bytes>) -> Result<Response<Bytes>, TransportError> {
+    /// Records what may be a violation, and has lasted since `began_ns`.
+    pub(super) fn report(&self, property: &'static str, because: String, began_ns: u64, excuse: Excuse) {
+        self.transport.report(Finding {
+            property,
+            because,
+            period: began_ns..self.transport.now_ns(),
+            excuse,
+        });
+    }
+
+    pub(super) async fn attempt(&self, request: Request<Bytes>) -> Result<Response<Bytes>, TransportError> {
         let nodes = 0..self.cluster.shape().nodes as usize;
         let running = Vec::from_iter(nodes.filter(|node| self.cluster.node(*node).is_some()));
         let node = if running.is_empty() { 0 } else { self.one_of(&running) };
         // Recorded in advance, because an interruption drops this future.
-        let put = (request.method() == Method::PUT).then(|| request.uri().path().to_owned());
+        let (method, path) = (request.method(), request.uri().path());
+        let is_unconditional = match path.contains("/__ds/") {
+            true => method == Method::DELETE || path.ends_with("/pause") || path.ends_with("/seek"),
+            false => method == Method::PUT,
+        };
+        let put = is_unconditional.then(|| path.to_owned());
         self.in_doubt.borrow_mut().extend(put.clone());
         let response = self.transport.call(node, request, DEADLINE).await?;
         let mut in_doubt = self.in_doubt.borrow_mut();
@@ -96,26 +115,6 @@ impl Console for Client {
             Notice::Warning(text) => self.notices.borrow_mut().push(text.to_owned()),
             Notice::Failed(error) | Notice::Retrying(error) => self.notices.borrow_mut().push(error.to_string()),
             _ => {}
-        }
-    }
-}
-
-/// The cluster, for a command with this access token.
-pub(super) struct Connection(pub(super) Rc<Client>, pub(super) &'static str);
-
-#[async_trait::async_trait(?Send)]
-impl node_transfer::Transport for Connection {
-    fn url(&self) -> &'static str {
-        "http://cluster"
-    }
-
-    async fn send(&self, request: Builder, body: Bytes, _: Duration) -> Result<Response<Bytes>, Failure> {
-        let request = request.header("authorization", format!("Bearer {}", self.1));
-        let response = self.0.attempt(request.body(body).expect("a valid request")).await;
-        let response = response.map_err(|error| Failure::no_response(!error.sent, error))?;
-        match response.status().as_u16() {
-            200..300 => Ok(response),
-            status => Err(Failure::response(status, response.headers(), response.body())),
         }
     }
 }

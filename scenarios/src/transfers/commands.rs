@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use jepsen::transport::Transport;
 use net::rt;
 use node_transfer::archive::{Archive, ArchiveWriter, MemoryArchive};
@@ -12,9 +12,11 @@ use sim::actor::Violation;
 use sim::cluster::Exemption;
 use sim::cluster::access::READER;
 
-use super::round::{Kind, Round};
-use super::{COMPLETION, COPIER, INTERRUPTED, client::Connection};
-use crate::finding::{Excuse, Finding};
+use super::connection::{Connection, Server};
+use super::round::{KEPT, Kind, Round, Scope};
+use super::worker::{Worker, subscription};
+use super::{COMPLETION, COPIER, INTERRUPTED, ISOLATION};
+use crate::finding::Excuse;
 use crate::liveness::Needs;
 
 /// Longer than any run.
@@ -36,16 +38,72 @@ fn selection(prefix: &str) -> Selection {
 
 impl Round {
     fn transfer(&self) -> Transfer {
-        let clock = self.client.cluster.scratch().clock;
-        Transfer::new(selection(&self.source), clock, self.client.clone())
+        let names = KEPT.map(|name| format!("{}/{name}", self.source));
+        let selected = match self.scope {
+            Scope::Prefix | Scope::Bucket => selection(&self.source),
+            Scope::Names => Selection::names(names.iter().map(String::as_str)).expect("valid names"),
+            Scope::Cluster => Selection::All,
+        };
+        let mut transfer = Transfer::new(selected, self.client.cluster.scratch().clock, self.client.clone());
+        if matches!(self.scope, Scope::Prefix | Scope::Bucket) {
+            transfer.renamed = selection(&self.destination);
+        }
+        transfer.subscriptions = self.scope == Scope::Cluster;
+        transfer
+    }
+
+    /// The connections to the source and the destination.
+    fn connections(&self) -> [Connection; 2] {
+        let is_move = self.kind != Kind::Undelete && matches!(self.scope, Scope::Names | Scope::Cluster);
+        let connection = |url, token, server, name: &String| Connection {
+            client: self.client.clone(),
+            url,
+            token,
+            server,
+            alias: is_move.then(|| [self.source.clone(), name.clone()]),
+        };
+        // The positions of subscriptions need more than read access.
+        let reader = if self.has_worker() { COPIER } else { READER };
+        [
+            connection("http://source", reader, self.from, &self.source),
+            connection("http://destination", self.token, self.to, &self.destination),
+        ]
     }
 
     /// Deletes streams by mistake, and mostly opens the backup to undo that.
-    pub(super) async fn delete(&self, paths: &[&String]) -> Result<Option<Undo>, Violation> {
-        let (client, cluster) = (&self.client, &self.client.cluster);
-        let since_ms = cluster.true_time_ms();
+    pub(super) async fn delete(
+        &self,
+        paths: &[&String],
+        mut worker: Option<&mut Worker<'_>>,
+    ) -> Result<Option<Undo>, Violation> {
+        let (client, since_ms) = (&self.client, self.client.cluster.true_time_ms());
         client.pause(1..20).await;
-        join_all(paths.iter().map(|path| client.delete(path))).await;
+        let deletion = || join_all(paths.iter().map(|path| client.delete(path))).then(|_| client.pause(0..400));
+        worker = worker.filter(|_| client.cluster.retains_backups() && !client.one_in(3));
+        match &mut worker {
+            Some(worker) => worker.work_during(deletion()).await?,
+            None => deletion().await,
+        }
+        let moment = client.one_of(&[Moment::DeletedSince, Moment::RemovedSince, Moment::At])(since_ms);
+        let mut undo = self.open_backup(since_ms, moment).await?;
+        // An operator deletes what an attempt has left, and begins again with a later backup.
+        if let Some(first) = undo.take_if(|_| client.one_in(3)) {
+            self.pass(&Command::Undo(&first)).await;
+            first.shutdown().await;
+            deletion().await;
+            undo = self.open_backup(since_ms, moment).await?;
+        }
+        // An import repeats the jobs that were finished after its export.
+        if let (Some(worker), None) = (worker, &undo) {
+            worker.progress.values_mut().for_each(|(finished, _)| *finished = 0);
+        }
+        Ok(undo)
+    }
+
+    /// Mostly opens the backup, if it has every time from `since_ms` on.
+    pub(super) async fn open_backup(&self, since_ms: u64, moment: Moment) -> Result<Option<Undo>, Violation> {
+        let (client, cluster) = (&self.client, &self.client.cluster);
+        let [_, to] = self.connections().map(Connection::remote);
         if !cluster.retains_backups() || client.one_in(5) {
             return Ok(None);
         }
@@ -60,37 +118,37 @@ impl Round {
             cold,
             cluster: id,
             scratch: &|| Ok(cluster.scratch()),
-            moment: Moment::DeletedSince(since_ms),
+            moment,
             transfer: &self.transfer(),
-            // The store is a copy, which a further backup would not reach.
-            destination: None,
+            // The other moments ask for a further backup, which would not reach this copy of the store.
+            destination: (moment == Moment::Latest).then_some(&to),
         };
-        let undo = Box::pin(Undo::open(request, &mut ())).await;
-        undo.map(Some)
-            .map_err(|failure| Violation::new(COMPLETION, failure.to_string()))
+        match Box::pin(Undo::open(request, &mut ())).await {
+            Ok(undo) => Ok(Some(undo)),
+            Err(failure) if failure.is_transient() => Ok(None),
+            Err(failure) => Err(Violation::new(COMPLETION, format!("{moment:?}: {failure}"))),
+        }
     }
 
     /// Runs a command once, and interrupts it after `limit_ms`. `None` if it had not ended by then.
     pub(super) async fn attempt(&self, command: &Command<'_>, dry_run: bool, limit_ms: u64) -> Option<Outcome> {
         let (client, mut transfer) = (&self.client, self.transfer());
-        if !matches!(command, Command::Export(_)) {
-            transfer.renamed = selection(&self.destination);
+        if matches!(command, Command::Export(_)) {
+            transfer.renamed = transfer.selection.clone();
         }
         (transfer.dry_run, transfer.verify, transfer.jobs) = (dry_run, client.one_in(4), client.one_of(&[1, 2, 8]));
-        // No round reverses a transfer, and no data is old enough for its retention, so these change nothing.
-        (transfer.allow_reverse, transfer.restarts_retention) = (client.one_in(4), client.one_in(4));
+        // No round reverses a transfer, and only one kind has data that is old enough for its retention.
+        transfer.allow_reverse = client.one_in(4);
+        transfer.restarts_retention = self.kind == Kind::Outdated || client.one_in(4);
         client.notices.take();
         let limit = Duration::from_millis(limit_ms);
-        let result = rt::timeout(limit, Box::pin(self.execute(command, &transfer))).await;
+        let remotes = self.connections().map(Connection::remote);
+        let result = rt::timeout(limit, Box::pin(self.execute(command, &transfer, remotes))).await;
         self.omitted.borrow_mut().extend(transfer.report.totals().omitted);
         result.ok()
     }
 
-    async fn execute(&self, command: &Command<'_>, transfer: &Transfer) -> Outcome {
-        let remote = |token| Remote::new(Box::new(Connection(self.client.clone(), token)), self.client.clone());
-        // The positions of subscriptions need more than read access.
-        let from = remote(if self.kind == Kind::Undelete { COPIER } else { READER });
-        let to = remote(self.token);
+    async fn execute(&self, command: &Command<'_>, transfer: &Transfer, [from, to]: [Remote; 2]) -> Outcome {
         match command {
             Command::Copy => transfer.copy(&from, &to).await,
             Command::Mirror => transfer.mirror(&from, &to, &mut |_| Ok(!transfer.dry_run)).await,
@@ -98,10 +156,34 @@ impl Round {
                 let writer = ArchiveWriter::in_memory(file, &transfer.report)?;
                 let source = ServerSource::open(&from, transfer).await?;
                 transfer.run(source, &writer).await?;
-                writer.finish()
+                self.replace_archive(file, writer).await
             }
             Command::Import(file) => transfer.import(Archive::from_bytes(file.bytes())?, &to).await,
             Command::Undo(undo) => transfer.import(undo.source(transfer)?, &to).await,
+        }
+    }
+
+    /// Runs a command that must be rejected, once the copies exist. The caller checks that it has changed nothing.
+    pub(super) async fn make_mistake(&self) -> Result<(), Violation> {
+        let (source, copies) = (&self.source, format!("{}/kept", self.destination));
+        let file = MemoryArchive::default();
+        let mistakes = [
+            ("overlapping names", Command::Mirror, "kept/", source, None),
+            ("no streams", Command::Mirror, "none/", &copies, None),
+            ("no streams", Command::Copy, "none/", &copies, None),
+            ("a missing stream", Command::Export(&file), "none", source, None),
+            ("no listing", Command::Copy, "kept/", &copies, Some(0)),
+            ("another server", Command::Copy, "kept/", &copies, Some(1)),
+        ];
+        let (mistake, command, selected, renamed, foreign) = self.client.one_of(&mistakes.each_ref());
+        let (mut transfer, mut sides) = (self.transfer(), self.connections());
+        transfer.selection = Selection::parse(&format!("{source}/{selected}")).expect("a valid selection");
+        (transfer.renamed, transfer.subscriptions) = (selection(renamed), false);
+        foreign.inspect(|side| sides[*side].server = Server::Foreign);
+        let remotes = sides.map(|side| Connection { alias: None, ..side }.remote());
+        match Box::pin(self.execute(command, &transfer, remotes)).await {
+            Ok(()) => Err(Violation::new(ISOLATION, format!("it succeeds with {mistake}"))),
+            Err(_) => Ok(()),
         }
     }
 
@@ -113,17 +195,18 @@ impl Round {
             Some(Ok(())) => return true,
             Some(Err(failure)) => {
                 client.notices.borrow_mut().push(failure.to_string());
-                client.transport.report(Finding {
-                    property: COMPLETION,
-                    because: format!("{:?} of {}: {:?}", self.kind, self.source, client.notices.borrow()),
-                    period: began_ns..client.transport.now_ns(),
-                    excuse: Excuse::UnlessDue(Needs::UNDISTURBED),
-                });
+                let because = format!("{}: {:?}", self.title, client.notices.borrow());
+                client.report(COMPLETION, because, began_ns, Excuse::UnlessDue(Needs::UNDISTURBED));
             }
             None => client.context.count(INTERRUPTED),
         }
         // Its last requests arrive meanwhile.
         client.pause(300..900).await;
+        if self.scope == Scope::Cluster && self.to == Server::Earlier {
+            // It pauses a new subscription in a second request, and the next command rejects an active one.
+            let line = format!("POST {}/pause", subscription(&self.destination));
+            client.send(&line, &[("content-type", "application/json")], "{}").await;
+        }
         false
     }
 }

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `transfer-fidelity` | after a successful command, a copy equals its source, except for reported omissions |
 //! | `transfer-isolation` | the source, its TTLs, unselected streams, and what only a copy has are unchanged |
-//! | `transfer-job-continuity` | after an undeletion, no acknowledged job is repeated, and no other is skipped |
+//! | `transfer-job-continuity` | after an undeletion or a move, no acknowledged job is repeated, and none is skipped |
 //! | `transfer-completion` | a command fails only during faults; afterwards it succeeds, and the remaining jobs run |
 
+mod archives;
 mod client;
 mod commands;
+mod connection;
 mod outdated;
 mod round;
 mod streams;
@@ -20,12 +22,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::{TryFutureExt, future::try_join};
-use jepsen::transport::Transport;
-use net::rt;
 use node::access::{NewToken, Right};
 use node::stream::LOG_FORMAT;
 use sim::actor::{Actor, Violation};
-use sim::cluster::{Exemption, access};
+use sim::cluster::access;
 
 use self::client::Client;
 use self::round::{Kind, Round};
@@ -38,8 +38,6 @@ const COMPLETION: &str = "transfer-completion";
 
 /// How long the last round may take after the faults have ended. A failed job backs off for up to a minute.
 const FINISHES_WITHIN: Duration = Duration::from_secs(150);
-/// A larger jump of the clocks may end the streams of a round, which last a year.
-const JUMP_MAX_MS: u64 = 300 * 86_400_000;
 const KINDS: [Kind; 5] = [Kind::Undelete, Kind::Copy, Kind::Mirror, Kind::Undelete, Kind::Archive];
 
 const INTERRUPTED: &str = "copy interrupted";
@@ -47,6 +45,8 @@ const COMPARED: &str = "faithful copy compared";
 const UNDONE: &str = "deletion undone from the backup";
 const KEPT_UNIQUE_DATA: &str = "outdated copy kept for its data";
 const RESUMED: &str = "jobs resumed after an undeletion";
+const MOVED: &str = "subscription moved to another cluster";
+const DAMAGED: &str = "damaged archive read";
 
 /// The token of a faithful copy, with every permission.
 const COPIER: &str = "of the copier";
@@ -56,11 +56,10 @@ pub(crate) static FEATURE: Feature = Feature {
     tokens,
     connections: 40,
     forks: true,
-    rare_events: &[INTERRUPTED, COMPARED, UNDONE, RESUMED, KEPT_UNIQUE_DATA],
+    rare_events: &[INTERRUPTED, COMPARED, UNDONE, RESUMED, KEPT_UNIQUE_DATA, MOVED, DAMAGED],
     ..Feature::new("copier", |context| {
         Box::new(Copier {
             client: Rc::new(Client::new(context, "copier")),
-            subscribed: Vec::new(),
         })
     })
 };
@@ -80,8 +79,6 @@ fn tokens() -> String {
 
 struct Copier {
     client: Rc<Client>,
-    /// The rounds that may have created a subscription.
-    subscribed: Vec<u64>,
 }
 
 #[async_trait(?Send)]
@@ -97,52 +94,34 @@ impl Actor for Copier {
             Violation::new(COMPLETION, because)
         };
         // These rounds mostly wait for a timeout, so they run beside the others.
-        let (second, mut none) = (
-            Rc::new(Client::new(client.context.clone(), "second copier")),
-            Vec::new(),
-        );
-        let outdating = run_rounds(&second, &[Kind::Outdated], &mut none);
-        let rounds = try_join(run_rounds(client, &KINDS, &mut self.subscribed), outdating).map_ok(drop);
-        let completing = client
-            .context
-            .complete(Needs::SERVICE, FINISHES_WITHIN, rounds, overdue);
-        let result = completing.await;
+        let second = Rc::new(Client::new(client.context.clone(), "second copier"));
+        let rounds = try_join(run_rounds(client, &KINDS), run_rounds(&second, &[Kind::Outdated])).map_ok(drop);
+        let context = &client.context;
+        let result = context.complete(Needs::SERVICE, FINISHES_WITHIN, rounds, overdue).await;
         if is_excused.get() { Ok(()) } else { result }
     }
 
     /// Unclaimed wakes would keep the cluster busy. Only now, because a rollback may bring a subscription back.
     async fn finish(&mut self) -> Result<(), Violation> {
-        for url in self.subscribed.drain(..).map(worker::subscription) {
+        for url in self.client.subscriptions.take() {
             self.client.send(&format!("DELETE {url}"), &[], "").await;
         }
         Ok(())
     }
 }
 
-async fn run_rounds(client: &Rc<Client>, kinds: &[Kind], subscribed: &mut Vec<u64>) -> Result<(), Violation> {
-    let (context, cluster, first) = (&client.context, &client.cluster, client.draw(0..5) as usize);
+async fn run_rounds(client: &Rc<Client>, kinds: &[Kind]) -> Result<(), Violation> {
+    let (context, first) = (&client.context, client.draw(0..5) as usize);
     for (number, &kind) in (0..).zip(kinds.iter().cycle().skip(first)) {
         // Long runs have longer pauses, which bounds their cost.
         client.pause(0..100 + 60 * number * number).await;
         if client.context.state.is_stopped() {
             break;
         }
-        let began_ms = client.transport.wall_clock_ms();
-        let has_jumped = || client.transport.wall_clock_ms() > began_ms + JUMP_MAX_MS;
-        let watch = async {
-            while !has_jumped() {
-                client.pause(100..200).await;
-            }
-            Ok(())
-        };
-        subscribed.extend((kind == Kind::Undelete && cluster.log_format() == LOG_FORMAT).then_some(number));
         let round = Round::new(client.clone(), number, kind);
-        let result = context
-            .within_era(context.era(), rt::race(watch, round.run(number)))
-            .await;
-        if let Some(result) = result.filter(|_| !cluster.exempt_if(has_jumped(), Exemption::RequestNeedsClocks)) {
-            result.into_inner().map_err(|found| Violation {
-                because: format!("{kind:?}: {}; {:?}", found.because, client.notices.borrow()),
+        if let Some(result) = context.within_era(context.era(), round.run()).await {
+            result.map_err(|found| Violation {
+                because: format!("{}: {}; {:?}", round.title, found.because, client.notices.borrow()),
                 ..found
             })?;
         }

@@ -5,11 +5,11 @@
 use futures_util::future::join_all;
 use node::copy_api::StreamState;
 use node_transfer::archive::MemoryArchive;
-use sim::actor::Violation;
+use sim::{actor::Violation, cluster::Exemption};
 
 use super::commands::{Command, UNLIMITED_MS};
-use super::round::Round;
-use super::{ISOLATION, KEPT_UNIQUE_DATA};
+use super::round::{RETENTION_AGE, Round};
+use super::{FIDELITY, ISOLATION, KEPT_UNIQUE_DATA};
 
 const STREAMS: usize = 3;
 
@@ -70,6 +70,28 @@ impl Round {
         Ok(())
     }
 
+    /// An import must restart a retention by age that would delete the data as it arrives.
+    pub(super) async fn import_old_data(&self) -> Result<(), Violation> {
+        let (client, cluster, file) = (&self.client, &self.client.cluster, MemoryArchive::default());
+        let [source, copy] = [&self.source, &self.destination].map(|prefix| format!("{prefix}/aged"));
+        client.create(&source, "text/plain", &[(RETENTION_AGE, "2")]).await;
+        let is_exported = self.succeeds(Command::Export(&file)).await;
+        let has_data = is_exported && client.state(&source).await.is_some_and(|it| it.earliest_offset == 0);
+        client.pause(2100..2500).await;
+        let began_ms = cluster.true_time_ms();
+        let has_times = has_data && self.succeeds(Command::Import(&file)).await && self.is_faithful();
+        let created_ms = client.state(&copy).await.map_or(began_ms, |it| it.writer.created_at_ms);
+        let is_old = has_times && created_ms < began_ms;
+        if is_old && !cluster.exempt_if(!cluster.has_right_clocks(), Exemption::CopyWithWrongClocks) {
+            return Err(Violation::new(FIDELITY, format!("{copy} ages since {created_ms}")));
+        }
+        Ok(())
+    }
+
+    async fn succeeds(&self, command: Command<'_>) -> bool {
+        matches!(self.attempt(&command, false, UNLIMITED_MS).await, Some(Ok(())))
+    }
+
     /// Continues a source, and may give its copy something that the source lacks.
     async fn diverge(&self, source: &str, copy: &str) {
         let client = &self.client;
@@ -88,10 +110,9 @@ impl Round {
     /// Runs a copy, or an export and its import. Returns whether that has succeeded.
     async fn transfer_once(&self) -> bool {
         let file = MemoryArchive::default();
-        let succeeds = async |command| matches!(self.attempt(&command, false, UNLIMITED_MS).await, Some(Ok(())));
         match self.client.one_in(3) {
-            true => succeeds(Command::Export(&file)).await && succeeds(Command::Import(&file)).await,
-            false => succeeds(Command::Copy).await,
+            true => self.succeeds(Command::Export(&file)).await && self.succeeds(Command::Import(&file)).await,
+            false => self.succeeds(Command::Copy).await,
         }
     }
 }

@@ -5,21 +5,26 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use futures_util::future::{join, join_all};
+use jepsen::workload::WorkloadKind;
 use node::stream::LOG_FORMAT;
-use node_transfer::archive::MemoryArchive;
+use node_transfer::{archive::MemoryArchive, backup::Moment};
 use serde_json::Value;
 use sim::actor::Violation;
 use sim::cluster::Exemption;
 use sim::cluster::access::USER;
 
 use super::commands::{Command, UNLIMITED_MS};
-use super::{COMPARED, COPIER, FIDELITY, ISOLATION, UNDONE, client::Client, worker::Worker};
+use super::{COMPARED, COPIER, FIDELITY, ISOLATION, UNDONE, client::Client, connection::Server, worker::Worker};
 
 /// The streams that are compared. No writer deletes the first, so that the selection is never empty.
-const KEPT: [&str; 3] = ["kept/a", "kept/b", "kept/c"];
+pub(super) const KEPT: [&str; 3] = ["kept/a", "kept/b", "kept/c"];
 /// They change by themselves, so a transfer only has to complete beside them.
 const VOLATILE: [&str; 2] = ["expiring", "retained"];
+/// Longer than all jumps of the clocks in a round.
+const CENTURY_S: &str = "3153600000";
+/// The longest idle timeout. Only the jumps to the deadlines of clients add up to that.
 const YEAR_S: &str = "31536000";
+pub(super) const RETENTION_AGE: &str = "stream-retention-age";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -33,9 +38,23 @@ pub(super) enum Kind {
     Outdated,
 }
 
+/// What the commands select. With the last two, the destination is another cluster, except for an undeletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    Prefix,
+    Bucket,
+    Names,
+    /// Everything, with its subscriptions.
+    Cluster,
+}
+
 pub(super) struct Round {
     pub(super) client: Rc<Client>,
+    pub(super) title: String,
     pub(super) kind: Kind,
+    pub(super) scope: Scope,
+    pub(super) from: Server,
+    pub(super) to: Server,
     /// The prefixes, without their last slash.
     pub(super) source: String,
     pub(super) destination: String,
@@ -48,29 +67,58 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) fn new(client: Rc<Client>, number: u64, kind: Kind) -> Self {
-        let is_in_place = kind == Kind::Undelete;
-        let number = format!("{}{number}", if kind == Kind::Outdated { "outdated-" } else { "" });
+        use Scope::{Bucket, Cluster, Names, Prefix};
+        let (is_in_place, is_upgraded) = (kind == Kind::Undelete, client.cluster.log_format() == LOG_FORMAT);
+        let scope = match kind {
+            _ if !is_upgraded || kind == Kind::Outdated => Prefix,
+            Kind::Undelete => client.one_of(&[Prefix, Prefix, Names]),
+            Kind::Copy => client.one_of(&[Prefix, Bucket, Names, Names, Cluster]),
+            _ => client.one_of(&[Prefix, Prefix, Bucket, Names, Cluster, Cluster]),
+        };
+        let is_earlier = || !is_in_place && kind != Kind::Outdated && client.one_in(4);
+        let mut servers = [Server::Current; 2].map(|it| if is_earlier() { Server::Earlier } else { it });
+        if (kind, scope) == (Kind::Copy, Names) && !client.one_in(4) {
+            servers[0] = Server::Foreign;
+        }
+        let [source, destination] = match (kind, scope) {
+            (Kind::Undelete, _) => ["originals/"; 2],
+            (Kind::Outdated, _) => ["originals/outdated-", "copies/outdated-"],
+            (_, Prefix) => ["originals/", "copies/"],
+            _ => ["old-site-", "new-site-"],
+        };
         Self {
+            title: format!("{kind:?} {number} of {scope:?} between {servers:?}"),
             kind,
-            source: format!("originals/{number}"),
-            destination: format!("{}/{number}", if is_in_place { "originals" } else { "copies" }),
+            scope,
+            from: servers[0],
+            to: servers[1],
+            source: format!("{source}{number:02}"),
+            destination: format!("{destination}{number:02}"),
             token: if !is_in_place && client.one_in(3) { USER } else { COPIER },
             omitted: RefCell::default(),
-            is_upgraded: client.cluster.log_format() == LOG_FORMAT,
+            is_upgraded,
             client,
         }
     }
 
-    pub(super) async fn run(&self, number: u64) -> Result<(), Violation> {
-        if self.kind == Kind::Outdated {
-            return self.outdate().await;
+    pub(super) fn has_worker(&self) -> bool {
+        self.kind == Kind::Undelete || self.scope == Scope::Cluster
+    }
+
+    pub(super) async fn run(&self) -> Result<(), Violation> {
+        match self.kind {
+            Kind::Outdated if self.is_upgraded && self.client.one_in(4) => return self.import_old_data().await,
+            Kind::Outdated => return self.outdate().await,
+            _ => {}
         }
-        let (client, file) = (&*self.client, MemoryArchive::default());
+        let (client, format) = (&*self.client, self.client.one_of(&["tar", "tar", "gz", "zst"]));
+        let file = MemoryArchive::named(&format!("all.{format}"));
         let [sources, copies] = [&self.source, &self.destination].map(|to| KEPT.map(|name| format!("{to}/{name}")));
         let [expiring, retained] = VOLATILE.map(|name| format!("{}/{name}", self.source));
         // Two names just outside of the selection, and one within it that only a mirror may delete.
-        let mut others = vec![format!("{}-base", self.source), format!("{}-near", self.destination)];
-        others.extend((self.kind != Kind::Mirror).then(|| format!("{}/own", self.destination)));
+        let mut others = vec![beside(&self.source, "base"), beside(&self.destination, "near")];
+        let has_own = self.kind != Kind::Mirror && (self.scope == Scope::Prefix || client.one_in(3));
+        others.extend(has_own.then(|| format!("{}/own", self.destination)));
         join_all(others.iter().map(|path| client.create(path, "text/plain", &[]))).await;
         let untouched = self.versions(&others).await;
         let ttl = client.draw(1..10).to_string();
@@ -83,30 +131,36 @@ impl Round {
             Kind::Mirror => Command::Mirror,
             Kind::Archive | Kind::Undelete => Command::Export(&file),
         };
-        self.change(&sources, true).await;
+        // The offsets of another server are not preserved, so its streams must not be trimmed.
+        self.change(&sources, self.from != Server::Foreign).await;
+        // The streams so far lack this default, so their copies must not inherit it.
+        let has_bucket = matches!(self.scope, Scope::Bucket | Scope::Cluster);
+        if has_bucket {
+            let line = format!("PATCH /{}?resource=bucket", self.source);
+            client.send(&line, &[(RETENTION_AGE, CENTURY_S)], "").await;
+        }
+        let (cluster, mut worker) = (&client.cluster, None);
+        if self.has_worker() && !cluster.exempt_if(!self.is_upgraded, Exemption::ActorDuringUpgrade) {
+            worker = Some(Worker::subscribe(self).await);
+        }
         // A plain copy rejects a destination that is no prefix of its source.
         let may_remove = self.kind != Kind::Copy;
         if may_remove {
-            client
-                .create(&retained, "text/plain", &[("stream-retention-bytes", "40")])
-                .await;
+            let limit = ("stream-retention-bytes", "40");
+            client.create(&retained, "text/plain", &[limit]).await;
         }
         for _ in 0..client.draw(0..3) {
             let writers = join(self.change(&sources, may_remove), client.append(&retained, false));
             join(writers, self.pass(&command)).await;
         }
-        let mut worker = None;
-        if self.kind == Kind::Undelete
-            && !client
-                .cluster
-                .exempt_if(!self.is_upgraded, Exemption::ActorDuringUpgrade)
-        {
-            let worker = worker.insert(Worker::subscribe(client, number).await);
+        if let Some(worker) = &mut worker {
+            if self.kind == Kind::Mirror {
+                worker.reconfigure("changed").await;
+            }
             for _ in 0..client.draw(1..4) {
                 worker.work().await?;
-                client
-                    .append(&sources[client.draw(0..3) as usize], client.one_in(6))
-                    .await;
+                let path = &sources[client.draw(0..3) as usize];
+                client.append(path, client.one_in(6)).await;
             }
         }
 
@@ -114,26 +168,44 @@ impl Round {
         let read = self.versions(&sources).await;
         while !self.pass(&command).await {}
         self.expect_unchanged(&sources, &read, "it was read").await?;
-        // Earlier versions have no read that leaves the TTL alone.
-        if let Some(used) = last_use()
-            .await
-            .filter(|used| self.is_upgraded && Some(*used) != created)
-        {
+        // Only the copy route has a read that leaves the TTL alone.
+        let keeps_ttl = self.is_upgraded && self.from == Server::Current;
+        if let Some(used) = last_use().await.filter(|used| keeps_ttl && Some(*used) != created) {
             return self.fail(ISOLATION, &[&expiring], format!("its TTL was renewed at {used}"));
         }
         let mut undo = None;
         if self.kind == Kind::Undelete {
             let deleted = sources.iter().filter(|path| **path == sources[0] || !client.one_in(4));
-            undo = self
-                .delete(&Vec::from_iter(deleted.chain([&expiring, &retained])))
-                .await?;
+            let deleted = Vec::from_iter(deleted.chain([&expiring, &retained]));
+            undo = self.delete(&deleted, worker.as_mut()).await?;
+        } else if self.kind == Kind::Archive && self.scope != Scope::Cluster {
+            undo = self.open_backup(cluster.true_time_ms(), Moment::Latest).await?;
         }
         if matches!(command, Command::Export(_)) {
+            for _ in 0..3 {
+                let read = self.damage_archive(&file, format != "tar").await;
+                read.map_err(|failure| Violation::new(FIDELITY, failure.to_string()))?;
+            }
             command = undo.as_ref().map_or(Command::Import(&file), Command::Undo);
-            self.bring_back(&command, worker.as_mut()).await?;
+            if client.one_in(3) {
+                self.rehearse(&command, &copies, &expected).await?;
+            }
+            let worker = worker.as_mut().filter(|_| self.kind == Kind::Undelete);
+            self.bring_back(&command, worker).await?;
         }
         for ((source, copy), expected) in sources.iter().zip(&copies).zip(expected) {
             self.compare(&[source, copy], expected, client.observe(copy).await)?;
+        }
+        if has_bucket {
+            let line = format!("GET /{}?resource=bucket&consistency=linearizable", self.destination);
+            let bucket = client.send(&line, &[], "").await;
+            // An import gives a default only to a bucket that it creates.
+            if bucket.headers().contains_key(RETENTION_AGE) == (has_own && self.kind == Kind::Archive) {
+                return Err(Violation::new(FIDELITY, format!("wrong default retention: {bucket:?}")));
+            }
+        }
+        if let Some(old) = worker.take_if(|_| self.scope == Scope::Cluster) {
+            worker = old.moved(self).await?;
         }
 
         // Clients have moved to the copies. A repeated command may fail, but must keep their writes and positions.
@@ -145,6 +217,10 @@ impl Round {
         }
         let written = self.versions(&copies).await;
         self.attempt(&command, false, UNLIMITED_MS).await;
+        if self.kind != Kind::Undelete {
+            self.make_mistake().await?;
+            self.expect_unchanged(&sources, &read, "by mistake").await?;
+        }
         self.expect_unchanged(&copies, &written, "repeated").await?;
         if let Some(worker) = &mut worker {
             worker.drain(&copies).await?;
@@ -165,17 +241,18 @@ impl Round {
 
     /// Creates a stream or a fork with any options that outlast the round.
     async fn create(&self, path: &str) {
-        let (client, base) = (&self.client, format!("/v1/stream/{}-base", self.source));
+        let (client, base) = (&self.client, format!("/v1/stream/{}", beside(&self.source, "base")));
         let is_fork = client.one_in(5);
-        let lifetimes = [("stream-ttl", YEAR_S), ("stream-expires-at", "2999-01-01T00:00:00Z")];
+        let lifetimes = [("stream-ttl", CENTURY_S), ("stream-expires-at", "2999-01-01T00:00:00Z")];
+        let may_idle = !client.context.has_clients(WorkloadKind::DeadlineClients);
         let options = [
             (is_fork, ("stream-forked-from", &*base)),
             (client.one_in(2), client.one_of(&lifetimes)),
-            (client.one_in(3), ("stream-idle-timeout", YEAR_S)),
-            (client.one_in(4) && self.is_upgraded, ("stream-retention-age", YEAR_S)),
+            (client.one_in(3) && may_idle, ("stream-idle-timeout", YEAR_S)),
+            (client.one_in(4) && self.is_upgraded, (RETENTION_AGE, CENTURY_S)),
             // Three records.
             (
-                client.one_in(6) && self.is_upgraded && !is_fork,
+                client.one_in(6) && self.is_upgraded && !is_fork && self.from != Server::Foreign,
                 ("stream-start-offset", "39"),
             ),
             (client.one_in(12), ("stream-closed", "true")),
@@ -198,13 +275,29 @@ impl Round {
                 match client.draw(0..12) {
                     _ if client.state(path).await.is_none() => self.create(path).await,
                     0 | 1 if may_remove => client.trim(path).await,
-                    2 | 3 if may_remove && *path != paths[0] => client.delete(path).await,
+                    // A command fails if a stream that it names is missing.
+                    2 | 3 if may_remove && self.scope != Scope::Names && *path != paths[0] => client.delete(path).await,
                     _ => client.append(path, client.one_in(12)).await,
                 }
                 client.pause(0..40).await;
             }
         };
         join_all(paths.iter().map(change)).await;
+    }
+
+    /// A dry run of an import changes nothing, and the plan of an undo names each stream that will come back.
+    async fn rehearse(&self, command: &Command<'_>, copies: &[String], all: &[Option<Value>]) -> Result<(), Violation> {
+        let before = self.versions(copies).await;
+        self.attempt(command, true, UNLIMITED_MS).await;
+        for (at, after) in self.versions(copies).await.into_iter().enumerate() {
+            let is_named = |step: &String| step.contains(KEPT[at]);
+            let is_unplanned = matches!(command, Command::Undo(undo) if !undo.plan("").steps.iter().any(is_named));
+            if after != before[at] || is_unplanned && after.is_null() && all[at].is_some() {
+                let what = format!("it is {after} after a dry run; the plan lacks it: {is_unplanned}");
+                self.fail(ISOLATION, &[&copies[at]], what)?;
+            }
+        }
+        Ok(())
     }
 
     /// Repeats a command until it succeeds, while the worker takes every job that it can get.
@@ -223,9 +316,13 @@ impl Round {
         join(passes, work).await.1
     }
 
+    pub(super) fn is_faithful(&self) -> bool {
+        self.omitted.borrow().iter().all(|what| what.contains("subscription"))
+    }
+
     fn compare(&self, paths: &[&String], source: Option<Value>, copy: Option<Value>) -> Result<(), Violation> {
         let (cluster, mut parts) = (&self.client.cluster, vec!["content"]);
-        let is_faithful = self.omitted.borrow().iter().all(|what| what.contains("subscription"));
+        let is_faithful = self.is_faithful();
         if is_faithful && source.is_some() {
             self.client.context.count(COMPARED);
         }
@@ -248,11 +345,7 @@ impl Round {
             }
         }
         match parts.into_iter().find(|part| source[part] != copy[part]) {
-            Some(part) => self.fail(
-                FIDELITY,
-                paths,
-                format!("{part}: {} became {}", source[part], copy[part]),
-            ),
+            Some(it) => self.fail(FIDELITY, paths, format!("{it}: {} became {}", source[it], copy[it])),
             None => Ok(()),
         }
     }
@@ -275,16 +368,16 @@ impl Round {
 
     fn fail(&self, property: &'static str, paths: &[&String], what: String) -> Result<(), Violation> {
         let in_doubt = self.client.in_doubt.borrow();
-        let is_late = paths
-            .iter()
-            .any(|path| in_doubt.contains(&format!("/v1/stream/{path}")));
-        match self
-            .client
-            .cluster
-            .exempt_if(is_late, Exemption::TransferBeforeLateCreation)
-        {
+        let is_in_doubt = |path: &&String| in_doubt.contains(&format!("/v1/stream/{path}"));
+        let cluster = &self.client.cluster;
+        match cluster.exempt_if(paths.iter().any(is_in_doubt), Exemption::TransferBeforeLateCreation) {
             true => Ok(()),
             false => Err(Violation::new(property, format!("{paths:?}: {what}"))),
         }
     }
+}
+
+/// A stream outside of a prefix. Beside a bucket it would be in `_default`, which other clients list.
+fn beside(prefix: &str, suffix: &str) -> String {
+    format!("{prefix}-{suffix}").replace("-site-", "-neighbours/")
 }

@@ -128,7 +128,7 @@ exemptions! {
     ErasureBeforeLateWrite "erasure-before-late-write" 5%
         "A write with an unknown outcome may be stored after an erasure has begun. The next erasure must remove it.",
     TransferBeforeLateCreation "transfer-before-late-creation" 5%
-        "A PUT with an unknown outcome may create a stream again after it was deleted or has expired.",
+        "A request with an unknown outcome may create a stream again, or change a copied subscription, after later ones.",
     CopyWithWrongClocks "copy-with-wrong-clocks" 20%
         "With wrong clocks, a copy lowers a commit time that is in the future of its group, and raises one that decreases.",
     UndoWithoutBackup "undo-without-backup" 5%
