@@ -56,10 +56,14 @@ pub trait SourceStream {
     async fn snapshot(&mut self) -> Result<Option<(SnapshotInfo, Bytes)>, Failure>;
 
     /// With [`StreamInfo::writer`]: the next appends, of which the first is cut at `offset`. Empty only at the tail.
-    async fn appends(&mut self, offset: u64) -> Result<Vec<AppendInfo>, Failure>;
+    async fn appends(&mut self, _offset: u64) -> Result<Vec<AppendInfo>, Failure> {
+        Ok(Vec::new())
+    }
 
     /// With [`StreamInfo::writer`]: the first producers if `after` is empty, or those after a page's `next`.
-    async fn producers(&mut self, after: &str) -> Result<ProducerPage, Failure>;
+    async fn producers(&mut self, _after: &str) -> Result<ProducerPage, Failure> {
+        Ok(ProducerPage::default())
+    }
 
     /// What a server's listing shows of the opened state.
     fn version(&self) -> Option<&Version> {
