@@ -19,6 +19,7 @@
 //! | `fork-start` | with `fork_start`, wakes list all of a fork's own data, and none that it inherits |
 //! | `fence-monotonicity` | the fences of a subscription increase, also across its recreation and a restore |
 //! | `batch-order` | the items of one stream in `POST /v1/append` run in order, and each has one result whatever `wait_ms` is |
+//! | `producer-eviction` | a full stream forgets only the producers that it may, and stores no retry twice |
 
 mod attempt_model;
 mod attempts;
@@ -28,6 +29,7 @@ mod clocks;
 mod creators;
 mod ending_model;
 mod endings;
+mod evictions;
 mod follow;
 mod fork_start;
 mod imports;
@@ -53,8 +55,8 @@ use self::client::Client;
 use self::fork_start::Brancher;
 use self::records::{PERMANENT, is_json};
 use self::violation::{
-    BATCH_ORDER, CREATION, CheckError, CheckResult, ENDING, FOLLOW, FORK_START, IMPORT, ONE_ANSWER, PAGES, RESUMPTION,
-    SINCE, STATE_OFFSETS, TIMES,
+    BATCH_ORDER, CREATION, CheckError, CheckResult, ENDING, EVICTION, FOLLOW, FORK_START, IMPORT, ONE_ANSWER, PAGES,
+    RESUMPTION, SINCE, STATE_OFFSETS, TIMES,
 };
 use crate::execution::{Context, Feature};
 use crate::liveness::Needs;
@@ -72,7 +74,7 @@ pub(crate) static FEATURE: Feature = Feature {
 type Check = fn(&mut Client) -> LocalBoxFuture<'_, CheckResult>;
 
 /// The checks that must be conclusive after the run, with their properties.
-const FINAL_CHECKS: [(&str, Check); 10] = [
+const FINAL_CHECKS: [(&str, Check); 11] = [
     (SINCE, |client| client.check_new_time().boxed_local()),
     (RESUMPTION, |client| client.check_every_protection().boxed_local()),
     (FOLLOW, |client| client.follow_conclusively().boxed_local()),
@@ -83,6 +85,7 @@ const FINAL_CHECKS: [(&str, Check); 10] = [
     (ONE_ANSWER, |client| client.race_attempts().boxed_local()),
     (FORK_START, |client| client.branch_conclusively().boxed_local()),
     (BATCH_ORDER, |client| client.check_batch_order(false).boxed_local()),
+    (EVICTION, |client| client.exceed_producer_limit(false).boxed_local()),
 ];
 
 /// See the [module](self).
@@ -115,6 +118,8 @@ impl Actor for ExtendedReaders {
             self.take_turns(11, 500..3000, Client::race_attempts),
             self.take_turns(12, 500..3000, async |it| it.branch(&mut brancher).await),
             self.take_turns(13, 1000..5000, async |it| it.check_batch_order(true).await),
+            self.take_turns(14, 4000..15000, async |it| it.exceed_producer_limit(false).await),
+            self.take_turns(15, 4000..15000, async |it| it.exceed_producer_limit(true).await),
         ];
         let outages = self.observer.watch_outages(&self.context.state);
         try_join(try_join_all(clients), outages.map(Ok)).await?;

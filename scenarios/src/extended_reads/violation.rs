@@ -15,6 +15,7 @@ pub(super) const ONE_ANSWER: &str = "one-answer-per-response";
 pub(super) const FORK_START: &str = "fork-start";
 pub(super) const FENCES: &str = "fence-monotonicity";
 pub(super) const BATCH_ORDER: &str = "batch-order";
+pub(super) const EVICTION: &str = "producer-eviction";
 pub(super) const AT_MOST_ONCE: &str = "create-close-at-most-once";
 
 /// Why a check did not pass.

@@ -12,7 +12,7 @@
 //! depends on the log alone: it happens at the same entry on every node, and no other clock brings the stream back.
 //!
 //! The state of a producer is kept as long as its stream (protocol, 5.2.1, Producer State Cleanup: the stronger
-//! guarantee), up to [`PRODUCERS_MAX`]. Then [`Op::EvictProducer`] makes room for a new one.
+//! guarantee), up to a [`ProducerLimit`]. Then [`Op::EvictProducer`] makes room for a new one.
 
 use std::num::NonZeroU64;
 
@@ -26,7 +26,7 @@ use super::etag::Condition;
 use super::fork::{ForkChange, ForkIntent, ForkOp, Reference};
 use super::incarnation::IncarnationToken;
 use super::limits::{
-    CONTENT_TYPE_BYTES_MAX, NAME_BYTES_MAX, PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, PRODUCERS_MAX,
+    CONTENT_TYPE_BYTES_MAX, NAME_BYTES_MAX, PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, ProducerLimit,
     STREAM_SEQ_BYTES_MAX,
 };
 use super::name::StreamName;
@@ -46,6 +46,8 @@ pub struct StateRead<'a> {
     pub producer_state: Option<&'a ProducerState>,
     /// Whether that row's incarnation has evicted producers. Read only where `producer_state` is `None`.
     pub has_evicted_producers: bool,
+    /// How many producers a stream remembers.
+    pub producer_limit: ProducerLimit,
     /// For [`Op::Import`]: what that row's incarnation knows of each of its producers.
     pub imported_producers: &'a [Option<ProducerState>],
     /// For [`Op::EvictProducer`]: the producer that has been idle longest, and since when. Of several, the first by its
@@ -425,8 +427,8 @@ impl<'a> Evaluation<'a> {
     }
 
     fn record_producer(self, row: &mut StreamRow, tuple: Option<&ProducerTuple>) -> Option<ProducerState> {
-        let is_transient = self.options.lifecycle.is_transient;
-        tuple.map(|tuple| tuple.record(row, self.state.producer_state, is_transient, self.now_ms))
+        let (is_transient, limit) = (self.options.lifecycle.is_transient, self.state.producer_limit);
+        tuple.map(|tuple| tuple.record(row, self.state.producer_state, is_transient, limit, self.now_ms))
     }
 
     /// Appends to any JSON stream: all have the same framing.
@@ -444,9 +446,9 @@ impl<'a> Evaluation<'a> {
 
     /// Turns the check of an append that is no duplicate into its refusal, if it is to be refused.
     fn admit_producer(self, check: ProducerCheck, tuple: &ProducerTuple, row: &StreamRow) -> Result<(), Refusal> {
-        let received = tuple.seq;
+        let (received, limit) = (tuple.seq, self.state.producer_limit);
         let (is_unknown, options) = (self.state.producer_state.is_none(), self.options.lifecycle);
-        let may_be_forgotten = |age_s| row.lifecycle.cohorts.may_have_forgotten(age_s, self.now_ms);
+        let may_be_forgotten = |age_s| row.lifecycle.cohorts.may_have_forgotten(age_s, limit, self.now_ms);
         if is_unknown && options.retry_age_s.is_some_and(may_be_forgotten) {
             return Err(Refusal::ProducerEvicted { received });
         }
@@ -459,7 +461,7 @@ impl<'a> Evaluation<'a> {
             }
             ProducerCheck::Gap { expected } => Err(Refusal::Gap { expected, received }),
             ProducerCheck::MustStartAtZero => Err(Refusal::MustStartAtZero { received }),
-            ProducerCheck::Accept if needs_room && row.producers >= PRODUCERS_MAX => Err(Refusal::TooManyProducers),
+            ProducerCheck::Accept if needs_room && row.producers >= limit.0 => Err(Refusal::TooManyProducers),
             ProducerCheck::Accept | ProducerCheck::Duplicate(_) => Ok(()),
         }
     }
@@ -467,7 +469,7 @@ impl<'a> Evaluation<'a> {
     /// Makes room for a new producer, if there is none.
     fn evict_producer(self, evict: EvictProducer) -> Result<Transition, Refusal> {
         let row = self.state.row.ok_or(Refusal::NotFound)?;
-        if row.producers < PRODUCERS_MAX {
+        if row.producers < self.state.producer_limit.0 {
             return Ok(self.alive(row.clone()));
         }
         let is_idle = |since_ms: u64| since_ms.saturating_add(evict.idle_ms) <= self.now_ms;

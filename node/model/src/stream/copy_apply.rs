@@ -124,7 +124,10 @@ impl Evaluation<'_> {
                 closed: producer.closed,
                 transient: is_transient.then(|| TransientState {
                     earlier,
-                    ..row.lifecycle.cohorts.record(last, self.now_ms)
+                    ..row
+                        .lifecycle
+                        .cohorts
+                        .record(last, self.state.producer_limit, self.now_ms)
                 }),
             };
             changed.insert(producer.id.clone(), state);

@@ -29,6 +29,17 @@ pub const PRODUCER_NUMBER_MAX: u64 = (1 << 53) - 1;
 /// restarts should keep its id and raise its epoch.
 pub const PRODUCERS_MAX: u32 = 65_536;
 
+/// [`PRODUCERS_MAX`], or a smaller number that a test can reach. It decides outcomes and the keys of rows, so all
+/// that apply one log must use the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ProducerLimit(pub u32);
+
+impl Default for ProducerLimit {
+    fn default() -> Self {
+        Self(PRODUCERS_MAX)
+    }
+}
+
 /// Largest blob of a snapshot, in bytes, and the largest value of `http.max_snapshot`. Every replica stores it.
 pub const BLOB_BYTES_MAX: u64 = 1 << 30;
 

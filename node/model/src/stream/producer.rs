@@ -7,6 +7,7 @@
 use std::cmp::Ordering;
 
 use super::command::SequenceHeaders;
+use super::limits::ProducerLimit;
 use super::outcome::{LastAccepted, Refusal};
 use super::row::{Closing, ProducerState, ProducerTuple, StreamRow};
 
@@ -88,6 +89,7 @@ impl ProducerTuple {
         row: &mut StreamRow,
         last: Option<&ProducerState>,
         is_transient: bool,
+        limit: ProducerLimit,
         now_ms: u64,
     ) -> ProducerState {
         let is_transient = last.map_or(is_transient, |last| last.transient.is_some());
@@ -98,7 +100,7 @@ impl ProducerTuple {
             next: row.tail,
             used_ms: now_ms,
             closed: row.closed.is_some(),
-            transient: is_transient.then(|| row.lifecycle.cohorts.record(last, now_ms)),
+            transient: is_transient.then(|| row.lifecycle.cohorts.record(last, limit, now_ms)),
         }
     }
 }

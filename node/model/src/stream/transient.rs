@@ -1,12 +1,12 @@
 //! Transient producers: producers with a random id, of which a stream remembers only the recent ones.
 //!
-//! Their rows form *cohorts* of [`PRODUCERS_MAX`]. An append stores its producer in the current cohort. When that is
+//! Their rows form *cohorts* of [`ProducerLimit`]. An append stores its producer in the current cohort. When that is
 //! full, the previous one is deleted as one range. This approximates LRU eviction without a scan or a log entry.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use super::limits::PRODUCERS_MAX;
+use super::limits::ProducerLimit;
 use super::offset::Offset;
 use super::position::StreamPosition;
 use super::row::{Cohorts, OFFSETS, ProducerState, StreamRow, TransientState};
@@ -15,13 +15,13 @@ use super::row::{Cohorts, OFFSETS, ProducerState, StreamRow, TransientState};
 const RETRY_MARGIN_MS: u64 = 10_000;
 
 impl Cohorts {
-    fn current(self) -> u64 {
-        self.rows / u64::from(PRODUCERS_MAX)
+    fn current(self, limit: ProducerLimit) -> u64 {
+        self.rows / u64::from(limit.0)
     }
 
     /// The state of a producer after an append. `last` is its state before.
-    pub(super) fn record(&mut self, last: Option<&ProducerState>, now_ms: u64) -> TransientState {
-        let cohort = self.current();
+    pub(super) fn record(&mut self, last: Option<&ProducerState>, limit: ProducerLimit, now_ms: u64) -> TransientState {
+        let cohort = self.current(limit);
         let known = last.and_then(|last| Some((last.next, last.transient?)));
         let mut earlier = [Offset(0); OFFSETS - 1];
         if let Some((next, known)) = known {
@@ -30,7 +30,7 @@ impl Cohorts {
             earlier[0] = next;
         }
         self.rows += u64::from(known.is_none_or(|(_, known)| known.cohort != cohort));
-        if self.current() > cohort {
+        if self.current(limit) > cohort {
             let full_ms = std::mem::replace(&mut self.previous_full_ms, now_ms);
             self.forgotten_ms = self.forgotten_ms.max(full_ms);
         }
@@ -38,17 +38,17 @@ impl Cohorts {
     }
 
     /// Whether an append that was first sent `age_s` seconds ago may belong to a deleted cohort.
-    pub(super) fn may_have_forgotten(self, age_s: u32, now_ms: u64) -> bool {
+    pub(super) fn may_have_forgotten(self, age_s: u32, limit: ProducerLimit, now_ms: u64) -> bool {
         let sent_ms = now_ms.saturating_sub(u64::from(age_s) * 1000 + RETRY_MARGIN_MS);
         // A copy has also forgotten what its source had.
-        (self.current() >= 2 || self.forgotten_ms > 0) && sent_ms <= self.forgotten_ms
+        (self.current(limit) >= 2 || self.forgotten_ms > 0) && sent_ms <= self.forgotten_ms
     }
 
     /// The prefix of the row ids to delete, after an append that changed the cohorts from `before` to these.
     #[must_use]
-    pub fn obsolete_prefix(self, before: Self) -> Option<String> {
-        let obsolete = self.current().checked_sub(2)?;
-        (self.current() > before.current()).then(|| cohort_row_id(obsolete, ""))
+    pub fn obsolete_prefix(self, before: Self, limit: ProducerLimit) -> Option<String> {
+        let obsolete = self.current(limit).checked_sub(2)?;
+        (self.current(limit) > before.current(limit)).then(|| cohort_row_id(obsolete, ""))
     }
 }
 
@@ -101,11 +101,12 @@ impl StreamRow {
     pub fn find_producer<E>(
         &self,
         id: &str,
+        limit: ProducerLimit,
         get: impl Fn(&str) -> Result<Option<ProducerState>, E>,
     ) -> Result<Option<ProducerState>, E> {
         let cohorts = self.lifecycle.cohorts;
         if cohorts.rows > 0 {
-            for cohort in (0..=cohorts.current()).rev().take(2) {
+            for cohort in (0..=cohorts.current(limit)).rev().take(2) {
                 if let Some(found) = get(&cohort_row_id(cohort, id))? {
                     return Ok(Some(found));
                 }

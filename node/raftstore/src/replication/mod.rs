@@ -113,6 +113,7 @@ pub use salvage::{CorruptDirectory, Salvaged};
 pub use settings::Settings;
 pub use start::{Dependencies, OpenedGroups};
 pub use state_machine::copy_mark::copied_end;
+pub use state_machine::idle_producers::producer_limit;
 pub use state_machine::position::applied_index;
 pub use state_machine::subscriptions::SubscriptionSource;
 pub use survey::{CopyError, LogEnd, StoppedNode, StoppedReplica};

@@ -132,7 +132,7 @@ impl TestStream {
         let find = |id: &str| {
             let row = self.row.as_ref()?;
             let get = |id: &str| Ok::<_, ()>(self.producer_states.get(&(row.incarnation, id.to_owned())).copied());
-            row.find_producer(id, get).unwrap()
+            row.find_producer(id, ProducerLimit::default(), get).unwrap()
         };
         let producer_state = command.producer().and_then(|tuple| find(&tuple.id));
         let imported_producers = match &command.op {

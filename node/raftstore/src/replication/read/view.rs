@@ -16,7 +16,7 @@ use crate::replication::{
         error::ReadError,
         lookup::{CHUNKS, ChunkLookup, READ_BYTES},
     },
-    state_machine::{StateMachine, rows::next_key},
+    state_machine::{StateMachine, idle_producers::producer_limit, rows::next_key},
 };
 
 /// Chunks that are looked up at once to find the end of one append. Nearly all appends have a single chunk.
@@ -96,7 +96,7 @@ impl GroupView {
             return Ok(None);
         };
         let rows = self.machine.rows(&state);
-        let producer = row.find_producer(id, |id| state.producer(rows, row.incarnation, id))?;
+        let producer = row.find_producer(id, producer_limit(), |id| state.producer(rows, row.incarnation, id))?;
         Ok(Some((row, producer)))
     }
 

@@ -10,12 +10,13 @@ use net::rt::Quantum;
 use node_model::lock_labels;
 use node_model::stream::{
     BlobChange, Command, EVICTED_PRODUCERS, ForkOp, History, LOG_FORMAT_ENTRY_COUNTS, LogPosition, Op, Outcome,
-    PIECE_BYTES, PRODUCERS_MAX, ProducerState, RowChange, StateRead, StoredBody, StreamName, StreamPosition, StreamRow,
-    Transition, apply, copy::Imported,
+    PIECE_BYTES, ProducerState, RowChange, StateRead, StoredBody, StreamName, StreamPosition, StreamRow, Transition,
+    apply, copy::Imported,
 };
 
 use super::changes::{ChangedStream, Changes};
 use super::clip::{apply_carve, apply_clip};
+use super::idle_producers::producer_limit;
 use super::tiering::apply_tiered;
 use super::{GroupState, StateMachine, imports};
 use crate::keys::{Location, ObjectLocation};
@@ -189,12 +190,13 @@ impl StateMachine {
         command: &Command,
         log_position: LogPosition,
     ) -> io::Result<Transition> {
+        let producer_limit = producer_limit();
         let (mut producer_state, mut has_evicted_producers) = (None, false);
         if let (Some(row), Some(tuple)) = (row, command.producer()) {
             let producer = |id: &str| changes.producer(state, row.incarnation, id);
-            producer_state = row.find_producer(&tuple.id, producer)?;
+            producer_state = row.find_producer(&tuple.id, producer_limit, producer)?;
             // Only a full stream evicts, one producer at a time.
-            if producer_state.is_none() && tuple.seq > 0 && row.producers + 1 >= PRODUCERS_MAX {
+            if producer_state.is_none() && tuple.seq > 0 && row.producers + 1 >= producer_limit.0 {
                 has_evicted_producers = producer(EVICTED_PRODUCERS)?.is_some();
             }
         }
@@ -202,11 +204,11 @@ impl StateMachine {
         if let (Some(row), Op::Import(import)) = (row, &command.op) {
             let get = |id: &str| changes.producer(state, row.incarnation, id);
             for producer in &import.producers {
-                imported_producers.push(row.find_producer(&producer.id, get)?);
+                imported_producers.push(row.find_producer(&producer.id, producer_limit, get)?);
             }
         }
         let idlest = match (row, &command.op) {
-            (Some(row), Op::EvictProducer(_)) if row.producers >= PRODUCERS_MAX => {
+            (Some(row), Op::EvictProducer(_)) if row.producers >= producer_limit.0 => {
                 let idle = &mut state.caches.idle_producers;
                 idle.idlest(changes.rows, row.incarnation, log_position.last_now_ms)?
             }
@@ -225,6 +227,7 @@ impl StateMachine {
             row,
             producer_state: producer_state.as_ref(),
             has_evicted_producers,
+            producer_limit,
             imported_producers: &imported_producers,
             idlest: idlest.as_ref().map(|(since_ms, id)| (id.as_str(), *since_ms)),
             intent: intent.as_ref(),

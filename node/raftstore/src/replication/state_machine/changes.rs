@@ -14,6 +14,7 @@ use node_model::stream::{
 };
 use storage::index::Batch;
 
+use super::idle_producers::producer_limit;
 use super::last_producers::LastProducers;
 use super::rows::{PAGE, Rows};
 use super::state::GroupState;
@@ -230,7 +231,11 @@ impl<'a> Changes<'a> {
 
     /// Deletes the cohort of transient producers that an append has made obsolete, if there is one.
     pub(super) fn delete_obsolete_cohort(&mut self, old: &StreamRow, new: &StreamRow) {
-        if let Some(prefix) = new.lifecycle.cohorts.obsolete_prefix(old.lifecycle.cohorts) {
+        if let Some(prefix) = new
+            .lifecycle
+            .cohorts
+            .obsolete_prefix(old.lifecycle.cohorts, producer_limit())
+        {
             self.purged_producers.push(new.incarnation);
             let Rows { group, generation, .. } = self.rows;
             let range = KeyRange::producers_with_prefix(group, generation, new.incarnation, &prefix);

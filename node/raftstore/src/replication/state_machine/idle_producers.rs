@@ -6,7 +6,8 @@
 use std::collections::{BinaryHeap, VecDeque};
 use std::io;
 
-use node_model::stream::{EVICTED_PRODUCERS, ProducerState};
+use net::rt::Quantum;
+use node_model::stream::{EVICTED_PRODUCERS, PRODUCERS_MAX, ProducerLimit, ProducerState};
 
 use super::rows::Rows;
 
@@ -14,13 +15,20 @@ use crate::eviction::SizedLru;
 use crate::keys::{Key, KeyRange};
 
 /// Producers that are cached of a stream. A full one has 64 times as many.
-const PRODUCERS: usize = 1024;
+const PRODUCERS: Quantum = Quantum::new(1..=1024);
 
 /// Streams of a group whose producers are cached. With ids of usual length that is 1 MB.
 const STREAMS: usize = 16;
 
 /// Since when a producer is idle, in Unix milliseconds of the group's time, and its id. Sorts in the order of eviction.
 type Idle = (u64, String);
+
+/// How many producers a stream remembers. Unlike other quanta, it changes the responses to a client that exceeds it.
+#[must_use]
+pub fn producer_limit() -> ProducerLimit {
+    const LIMIT: Quantum = Quantum::new(16..=PRODUCERS_MAX as usize);
+    ProducerLimit(u32::try_from(LIMIT.get()).unwrap_or(PRODUCERS_MAX))
+}
 
 /// The producers that were idle longest, of some streams.
 pub(crate) struct IdleProducers {
@@ -32,7 +40,7 @@ pub(crate) struct IdleProducers {
 impl Default for IdleProducers {
     fn default() -> Self {
         Self {
-            producers_max: PRODUCERS,
+            producers_max: PRODUCERS.get(),
             streams: SizedLru::new(STREAMS),
         }
     }

@@ -33,7 +33,7 @@ pub(super) mod copy_mark;
 pub(super) mod digests;
 mod forks;
 pub(super) mod garbage;
-mod idle_producers;
+pub(super) mod idle_producers;
 mod imports;
 mod keep_log;
 mod last_producers;
