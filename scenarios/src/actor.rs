@@ -42,6 +42,8 @@ macro_rules! list {
             Eraser "eraser" "eraser" in erasure,
             /// Copies, mirrors, exports, imports and undeletes streams.
             Copier "copier" "copier" in transfers,
+            /// Salvages corrupted copies of nodes, and verifies damaged copies of the backup.
+            Inspector "inspector" "inspector" in inspector,
             /// Check paging, commit times, resumption and `/v1/follow`.
             ExtendedReaders "extended_readers" "extended readers" in extended_reads,
             /// Writers, workers and a webhook receiver.

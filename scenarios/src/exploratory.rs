@@ -55,6 +55,8 @@ scenarios! {
     "disk-corruption": "bit rot, misdirected writes, lost disks and IOPS limits; a majority of the disks stays intact";
     "corrupt-records": "different records are corrupted on all nodes, and repaired from the other replicas";
     "index-corruption": "rows in the indexes of one or two running nodes become unreadable, and the indexes are replaced";
+    "index-loss": "all nodes lose their indexes, and rebuild them from the backup";
+    "damaged-copies": "corrupted copies of nodes are salvaged, and damaged copies of the backup verified";
     "bad-sectors": "a page of a journal cannot be read, and is repaired from other replicas";
     "partial-replay": "nodes restart with a lagging index, and replay only the end of a journal that may have corrupt records";
     "majority-disk-corruption": "a majority of the disks is corrupted: the loss must be reported, and no stream appear truncated";

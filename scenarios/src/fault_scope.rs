@@ -115,7 +115,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::CorruptIndex(whom)
         | Fault::UnreadableIndex(whom)
         | Fault::UnreadableJournal(whom) => Scope::Records(whom),
-        Fault::CorruptTwoIndexes => Scope::Records(&Target::Everyone),
+        Fault::CorruptTwoIndexes | Fault::LoseAllIndexes => Scope::Records(&Target::Everyone),
         Fault::ReplaceDisk(_)
         | Fault::TruncateJournal(_)
         | Fault::LoseIndex(_)

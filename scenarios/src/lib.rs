@@ -40,6 +40,7 @@ mod extended_reads;
 mod fault_scope;
 mod features;
 mod finding;
+mod inspector;
 mod ledger;
 mod liveness;
 pub mod names;

@@ -30,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How much of its retention a time must have left to be restorable after the loss of a running cluster.
 const MARGIN_MS: u64 = 2000;
 
-type Checked<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(super) type Checked<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// The model.
 #[derive(Default)]
@@ -129,7 +129,7 @@ fn expect_backed_up(cluster: &Cluster, applied: &BTreeMap<u32, u64>, event: &str
 }
 
 /// Whether the cluster has a backup that no other program is deleting, and no diverged replica has written.
-fn has_intact_store(cluster: &Cluster) -> bool {
+pub(super) fn has_intact_store(cluster: &Cluster) -> bool {
     let has_lost_objects = !cluster.state().lifecycle.vanished.is_empty();
     cluster.has_backup() && !has_lost_objects && !cluster.may_have_diverged()
 }
@@ -332,7 +332,11 @@ async fn compare(
     Ok(())
 }
 
-async fn replay(cluster: &Cluster, store: &SimulatedColdStore, target: Target) -> Result<Extraction, RestoreError> {
+pub(super) async fn replay(
+    cluster: &Cluster,
+    store: &SimulatedColdStore,
+    target: Target,
+) -> Result<Extraction, RestoreError> {
     let (config, scratch) = (restore_arguments(cluster, None).0, cluster.scratch());
     Box::pin(Extraction::open(&config, scratch, store.mount(), target, &mut ())).await
 }
@@ -359,7 +363,7 @@ fn check_restarted_ttls(cluster: &Cluster, node: &Node, group: GroupId) {
 }
 
 /// The streams of a group. What forks inherit is omitted: a restore reconciles it with other groups.
-fn state_of(view: &GroupView, index: u64) -> Checked<GroupState> {
+pub(super) fn state_of(view: &GroupView, index: u64) -> Checked<GroupState> {
     let (mut streams, time_ms) = (Streams::new(), view.now_ms());
     view.each_stream(|name, row| {
         let start = row.base.as_ref().map_or(row.earliest, |it| it.offset.max(row.earliest));
@@ -378,7 +382,7 @@ fn state_of(view: &GroupView, index: u64) -> Checked<GroupState> {
 }
 
 /// Reads a stream and its snapshot, which verifies their checksums.
-async fn read_all(restored: &Extraction, name: &StreamName, row: &StreamRow) -> Checked {
+pub(super) async fn read_all(restored: &Extraction, name: &StreamName, row: &StreamRow) -> Checked {
     let mut offset = row.earliest;
     while offset < row.tail {
         offset = Offset(offset.0 + restored.read(name, row, offset).await?.len() as u64);

@@ -2,6 +2,7 @@
 //! [invariants](crate::invariant). [`watch`] runs those that hold at any time; the others hold once faults have ended.
 
 pub mod backup_history;
+pub mod backup_verification;
 pub mod chunks;
 pub mod cold;
 pub mod compaction;
@@ -11,6 +12,7 @@ pub mod duties;
 pub mod leaks;
 mod leases;
 pub(crate) mod members;
+pub mod salvage;
 pub mod watch;
 
 use std::collections::BTreeMap;

@@ -428,6 +428,10 @@ faults! { |cluster|
     CorruptTwoIndexes = "corrupt-two-indexes", healed by NOTHING, Procedure
         => cluster.operator().queue("corrupt two indexes", corrupt_index::corrupt_two_indexes);
 
+    /// All nodes stop, and lose their indexes. They rebuild them from the backup and their logs.
+    LoseAllIndexes = "lose-all-indexes", healed by NOTHING, Procedure
+        => cluster.operator().queue("lose all indexes", corrupt_index::lose_all_indexes);
+
     /// Every read of a row in the index of a running node fails, as on a bad sector. The node replaces the index.
     UnreadableIndex(target: Target) = "unreadable-index", healed by NOTHING, Procedure
         => cluster.operator().queue("make an index unreadable", |it| corrupt_index::make_index_unreadable(it, target.clone()));

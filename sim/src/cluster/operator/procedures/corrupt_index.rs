@@ -1,9 +1,12 @@
 //! A row of the index becomes unreadable while its node runs.
 
+use bytes::Bytes;
 use node::Node;
+use node::keys::Key;
 use storage::error::media_error;
 
 use super::membership::{delete_quarantine, expect_corrupt_data};
+use super::recovery::wait_for_backup;
 use crate::cluster::Cluster;
 use crate::cluster::fault::Target;
 use crate::cluster::operator::{Operator, Outcome, POLL, VOTERS, require};
@@ -48,6 +51,42 @@ pub(crate) async fn corrupt_two_indexes(operator: Operator) -> Outcome {
     let rows = [(ids[0], Symptom::Checksum), (ids[1], Symptom::ReadError)];
     corrupt_rows(&operator, &rows, true).await;
     Ok(())
+}
+
+/// All nodes are stopped as planned, and lose their indexes. What their logs lack is then only in the backup.
+pub(crate) async fn lose_all_indexes(operator: Operator) -> Outcome {
+    operator.require_backup()?;
+    operator.quiesce().await;
+    operator.scrub().await;
+    wait_for_backup(&operator).await;
+    let ids = operator.deployed();
+    for id in &ids {
+        delete_quarantine(&operator, *id).await;
+        operator.machine(*id).state().is_held = true;
+    }
+    ids.iter().for_each(|id| operator.stop(*id));
+    while operator.is_stopping() {
+        operator.sleep(POLL).await;
+    }
+    let marks = operator.state().applied_marks.clone();
+    let is_backed_up = operator.backup_gap(&marks).is_none();
+    // A state from the backup must end within the node's log, which the log of a released replica no longer does.
+    let is_release = |key: Bytes| matches!(Key::decode(&key), Ok(Key::Released { .. }));
+    let has_released = |id: u32| operator.machine(id).index.rows().into_keys().any(is_release);
+    let mut victims = operator.storage_nodes();
+    victims.retain(|id| is_backed_up && !has_released(*id));
+    for id in victims {
+        operator.machine(id).index.wipe();
+        operator.record_corruption();
+        expect_corrupt_data(&operator, id);
+    }
+    ids.iter().for_each(|id| operator.release(*id));
+    operator.settle().await;
+    // A node whose log ends before the state in the backup may have needed a quarantine.
+    for id in ids {
+        delete_quarantine(&operator, id).await;
+    }
+    require(is_backed_up, "the backup lacks the last entries")
 }
 
 async fn corrupt_rows(operator: &Operator, rows: &[(u32, Symptom)], is_only_fault: bool) {
