@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `subscription-model` | the responses to a single client follow from the API reference |
 //! | `webhook-signature-validity` | every key that signs a webhook is in the JWKS of every node |
+//! | `webhook-key-rotation` | concurrent rotations yield one new key, which their nodes publish |
 
 mod model;
 mod receiver;
@@ -21,14 +22,14 @@ use futures_util::future;
 use jepsen::subscriptions::{self, EarlyEnd, JOB_QUEUE, Options, Subscribers};
 use jepsen::transport::Transport;
 use net::rt;
-use node::stream::LOG_FORMAT_STORAGE;
 use node::stream::subscription::SubscriptionId;
+use node::stream::{LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS};
 use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 use tokio::sync::mpsc;
 
 use self::receiver::{MODEL_PATH, Receiver};
-use self::signatures::Signatures;
+use self::signatures::{Signatures, check_rotation};
 use self::single_client::SingleClient;
 use crate::actor::Actor::JobAttempts;
 use crate::execution::{Context, DEADLINE, Feature, STOPS_WITHIN};
@@ -136,6 +137,10 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
         }
     }
     let mut results = subscriptions::check(&history);
+    // First, because the key that has signed must outlast it. The clocks decide when a rotation is complete.
+    if cluster.has_right_clocks() && cluster.log_format() >= LOG_FORMAT_SUBSCRIPTIONS {
+        results.push(check_rotation(&*transport, state).await);
+    }
     let signatures = signatures.since_last_rollback(cluster);
     results.push(signatures.check(&*transport, state).await);
     // A cluster that has not converged cannot deliver its wakes, and that is reported as its cause.

@@ -1,18 +1,19 @@
 //! `webhook-signature-validity`: nodes race to create the cluster's signing key, and all must use and publish the one that won.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http::HeaderMap;
 use jepsen::transport::Transport;
 use jepsen::verdict::{CheckResult, Verdict};
 use jepsen::workload::RunState;
-use node::webhook::Jwks;
-use sim::cluster::Cluster;
+use node::webhook::{Jwks, Rotation};
+use sim::cluster::{Cluster, access};
 
 use crate::actor::{header, request};
-use crate::finding::result;
+use crate::finding::{holds_unless, result};
 use crate::lock;
 use crate::transport::DEADLINE;
 
@@ -79,6 +80,27 @@ impl Signatures {
         }
         Ok(())
     }
+}
+
+/// Rotates the key on all nodes at once. They must agree on one new key, and publish it.
+pub(super) async fn check_rotation(transport: &dyn Transport, state: &RunState) -> CheckResult {
+    let bearer = format!("Bearer {}", access::OPERATOR);
+    let rotate = async |node| {
+        let request = request("POST /cluster/rotate-webhook-key", &[("Authorization", &bearer)], "");
+        let response = transport.call(node, request, DEADLINE).await.ok()?;
+        let Rotation { kid, .. } = serde_json::from_slice(response.body()).ok()?;
+        let jwks = fetch_jwks(transport, node).await?;
+        Some((jwks.keys.iter().any(|key| key.kid == kid), kid))
+    };
+    let rotations = BTreeSet::from_iter(
+        join_all(state.present_nodes().into_iter().map(rotate))
+            .await
+            .into_iter()
+            .flatten(),
+    );
+    let is_wrong = rotations.len() > 1 || rotations.iter().any(|(is_published, _)| !is_published);
+    let because = format!("these are the new keys, and whether their nodes publish them: {rotations:?}");
+    holds_unless("webhook-key-rotation", is_wrong.then_some(because))
 }
 
 async fn fetch_jwks(transport: &dyn Transport, node: usize) -> Option<Jwks> {

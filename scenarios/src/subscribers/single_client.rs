@@ -13,6 +13,7 @@ use jepsen::transport::Transport;
 use jepsen::workload::RunState;
 use net::rng::RngStream;
 use node::stream::LOG_FORMAT_ATTEMPTS;
+use node::stream::subscription::{LINKS_PER_STREAM_MAX, WORKER_BYTES_MAX};
 use rand::RngExt;
 use serde_json::{Value, json};
 use sim::cluster::{Cluster, Exemption};
@@ -118,6 +119,7 @@ impl Round<'_, '_> {
         let (began_ns, rollbacks) = (transport.now_ns(), cluster.rollbacks().len());
         let ended = match loses_worker {
             true => self.lose_worker().await,
+            false if self.one_in(16) => self.exceed_link_limit().await,
             false => self.take_steps().await,
         };
         if let Err(Stop::Mismatch(because)) = ended {
@@ -188,6 +190,34 @@ impl Round<'_, '_> {
         Ok(())
     }
 
+    /// A request that names a stream with too many links must be undone as a whole, and must keep the earlier links.
+    async fn exceed_link_limit(&mut self) -> Step {
+        let ([full, other, earlier], created) = (self.paths(), json!({ "http": 201 }));
+        let body = |streams: &[&str]| json!({ "type": "pull-wake", "wake_stream": WAKE_STREAM, "streams": streams });
+        let rejected = error(409, "SUBSCRIPTION_LIMIT");
+        self.write_stream("PUT", WAKE_STREAM, &Value::Null, None).await?;
+        for number in 0..LINKS_PER_STREAM_MAX {
+            self.expect("PUT", &format!("-{number}"), &body(&[&full]), created.clone())
+                .await?;
+        }
+        self.expect("PUT", "", &body(&[&full, &other]), rejected.clone())
+            .await?;
+        self.expect("GET", "", &Value::Null, json!({ "http": 404 })).await?;
+        self.expect("PUT", "", &body(&[&earlier]), created).await?;
+        self.expect(
+            "POST",
+            "/streams",
+            &json!({ "streams": [full, other, earlier] }),
+            rejected,
+        )
+        .await?;
+        self.expect("GET", "", &Value::Null, json!({ "streams": [{ "path": earlier }] }))
+            .await?;
+        let claim = json!({ "worker": "w".repeat(WORKER_BYTES_MAX + 1) });
+        self.expect("POST", "/claim", &claim, error(400, "INVALID_REQUEST"))
+            .await
+    }
+
     /// Creates the streams, and then the subscription with these options.
     async fn create(&mut self, options: Value) -> Step {
         let (has_pattern, mut streams) = (!self.one_in(3), Vec::new());
@@ -201,10 +231,11 @@ impl Round<'_, '_> {
             link.is_explicit = is_explicit;
             link.acked = if options["start"] == "earliest" { 0 } else { link.tail };
         }
-        let pattern = has_pattern.then(|| format!("{}/*", self.id));
+        let bucket = if self.one_in(8) { "*" } else { "batches" };
+        let pattern = has_pattern.then(|| format!("{bucket}/{}/*", self.id));
         let wake_stream = options["webhook"].is_null().then_some(WAKE_STREAM);
         self.original = json!({
-            "type": "pull-wake", "wake_stream": wake_stream, "pattern": pattern.map(|it| format!("batches/{it}")),
+            "type": "pull-wake", "wake_stream": wake_stream, "pattern": pattern,
             "streams": streams, "lease_ttl_ms": 3 * LEASE_STEP_MS,
         });
         merge(&mut self.original, options);
