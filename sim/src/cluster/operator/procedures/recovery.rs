@@ -191,7 +191,8 @@ fn other_survivors(operator: &Operator, survivor: u32) -> BTreeSet<u32> {
         for group in 0..operator.shape().groups {
             let voters = operator.voters_of(group);
             let is_covered = voters.iter().any(|id| survivors.contains(id));
-            if operator.chance(if is_covered { 0.2 } else { 0.8 }) {
+            // Without a replica of any group, there is nothing to recover.
+            if operator.chance(if is_covered { 0.2 } else { 0.8 }) || group == 0 && !is_covered {
                 survivors.extend(operator.choose(&voters));
             }
         }
