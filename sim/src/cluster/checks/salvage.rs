@@ -10,9 +10,10 @@ use node::objects::{Options, Store};
 use node::replication::{CorruptDirectory, GroupView, Salvaged};
 use node::stream::{Offset, StreamName, group_of};
 use storage::index::Batch;
+use storage::journal::inspect::{Detail, inspect};
 
 use super::backup_history::Checked;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, chunks::segment_path};
 use crate::disk::SimulatedDisk;
 use crate::events::EventSink;
 use crate::index::SimulatedIndex;
@@ -80,6 +81,7 @@ pub async fn check_salvage(cluster: &Cluster) -> Checked {
         kinds.entry(kind).or_default().push(key);
     }
     let kinds = Vec::from_iter(kinds.into_values());
+    let last_batch = last_batch(&disk).await?;
     for copy in 1..=CORRUPT_COPIES {
         let keys = &kinds[cluster.draw(0..kinds.len())];
         let key = &keys[cluster.draw(0..keys.len())];
@@ -88,8 +90,8 @@ pub async fn check_salvage(cluster: &Cluster) -> Checked {
             .chance(0.3)
             .then(|| directory.disk.rot_somewhere("journal"))
             .flatten();
-        // That is indistinguishable from a torn write.
-        if flipped.as_ref().is_some_and(|(path, at)| disk.is_near_end(path, *at)) {
+        // Damage in the last batch is indistinguishable from a torn write.
+        if flipped.as_ref().is_some_and(|flipped| *flipped >= last_batch) {
             continue;
         }
         let compared = match salvage(cluster, &directory, Some(key)).await {
@@ -100,6 +102,19 @@ pub async fn check_salvage(cluster: &Cluster) -> Checked {
         compared.map_err(|error| format!("n{id} with the corrupt row {key:?} and bit {flipped:?}: {error}"))?;
     }
     Ok(())
+}
+
+/// The file and the offset at which the last batch of a journal begins.
+async fn last_batch(disk: &SimulatedDisk) -> Checked<(String, u64)> {
+    let report = inspect(disk.mount(), "journal", Detail::Segments).await?;
+    for segment in report.segments.iter().rev().map(|it| it.id) {
+        let report = inspect(disk.mount(), "journal", Detail::Records { segment }).await?;
+        let records = report.segments.into_iter().filter_map(|it| it.records).flatten();
+        if let Some(batch) = records.map(|record| record.batch).max() {
+            return Ok((segment_path(segment), batch.into()));
+        }
+    }
+    Ok((String::new(), 0))
 }
 
 fn compare(intact: &Archive, archive: &Archive, groups: u32) -> Checked {
