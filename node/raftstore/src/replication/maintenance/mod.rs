@@ -167,6 +167,14 @@ impl Maintenance {
 
     /// Does all steps once.
     pub(super) async fn round(&self) -> io::Result<()> {
+        if let Some(group) = self
+            .groups
+            .iter()
+            .find(|group| group.machine.state().is_ahead_of_rows())
+        {
+            let group = group.machine.group;
+            return Err(io::Error::other(format!("failed to store the state of group {group}")));
+        }
         self.sweep().await?;
         let usage = JournalUsage::measure(&self.journal, &self.groups);
         if usage.should_roll() && !self.journal.is_full() {

@@ -105,7 +105,10 @@ impl Salvaged {
                 Some(_) => Some(applied).filter(|next| *next >= first && is_certain),
                 None => forget_position(&rows, group).map(|()| None)?,
             };
-            let open = || open_stopped(log.clone(), rows.clone(), directory.cold.clone());
+            let open = || {
+                let opened = open_stopped(log.clone(), rows.clone(), directory.cold.clone());
+                opened.inspect(|machine| machine.state().expect_missing_rows())
+            };
             let machine = match next {
                 Some(next) => salvaged.replay(open, next).await?,
                 None => {

@@ -42,6 +42,8 @@ impl StateMachine {
         let (mut changes, mut changed) = (Changes::new(rows), BTreeMap::new());
         let mut results = Vec::with_capacity(entries.len());
         let mut has_only_appends = true;
+        // Every early return leaves a part of the batch in memory only.
+        let was_ahead = std::mem::replace(&mut state.is_ahead_of_rows, true);
         for entry in entries {
             let id = entry.log_id;
             let expected = state.applied_next();
@@ -86,6 +88,7 @@ impl StateMachine {
             results.push(ApplyResult(outcome));
         }
         changed.extend(self.write(state, changes)?);
+        state.is_ahead_of_rows = was_ahead;
         let is_maintenance_due = state.has_garbage() || self.is_flush_due(state);
         self.publish_applied(state);
         // The next entries then reuse this memory while it is still in the CPU's caches.

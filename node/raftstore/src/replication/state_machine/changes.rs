@@ -91,7 +91,9 @@ impl<'a> Changes<'a> {
             }
         }
         state.resident.backlog.observe(&self.batch);
-        self.rows.index.write(std::mem::take(&mut self.batch))
+        let written = self.rows.index.write(std::mem::take(&mut self.batch));
+        state.is_ahead_of_rows |= written.is_err();
+        written
     }
 
     /// Puts the rows of the objects and segments whose live bytes have changed.
@@ -124,13 +126,18 @@ impl<'a> Changes<'a> {
         match chunk.location {
             Location::Journal(position) => {
                 debug_assert!(
-                    u64::from(chunk.len) <= state.segments.bytes_in(position.segment),
+                    state.may_lack_rows || u64::from(chunk.len) <= state.segments.bytes_in(position.segment),
                     "{chunk:?} is released, but its segment has fewer live bytes"
                 );
                 self.release_live(state, position.segment, chunk.len.into(), 1);
                 state.freed_next = state.applied_next();
             }
             Location::Cold(location) => {
+                let object = state.tiers.objects().get(&location.object);
+                debug_assert!(
+                    state.may_lack_rows || object.is_some_and(|row| row.live >= chunk.len.into()),
+                    "{chunk:?} is released, but its object has fewer live bytes"
+                );
                 state.tiers.release(location.object, chunk.len.into());
                 self.objects.push(location.object);
             }

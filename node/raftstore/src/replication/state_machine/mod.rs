@@ -201,6 +201,8 @@ impl StateMachine {
             flushed: position.clone(),
             position,
             unflushed_bytes: 0,
+            is_ahead_of_rows: false,
+            may_lack_rows: false,
             resident: load_resident(rows)?,
             caches: RowCaches::new(limits.rows),
             segments,
@@ -422,7 +424,10 @@ impl StateMachine {
     pub(crate) fn flush_point(&self) -> AppliedPosition {
         let mut state = self.state();
         state.unflushed_bytes = 0;
-        state.position.clone()
+        match state.is_ahead_of_rows {
+            true => state.flushed.clone(),
+            false => state.position.clone(),
+        }
     }
 
     /// Notes that a flush that began after [`StateMachine::flush_point`] is done.

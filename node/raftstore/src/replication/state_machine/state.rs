@@ -32,6 +32,10 @@ pub(crate) struct GroupState {
     /// Bytes of the bodies applied or joined since the last flush began.
     pub(super) unflushed_bytes: usize,
     pub(super) freed_next: u64,
+    /// Whether a change has failed halfway. The node then ends, but other tasks run until it has.
+    pub(super) is_ahead_of_rows: bool,
+    /// Whether rows may be unreadable, so that the counters of segments and objects do not match the chunks.
+    pub(super) may_lack_rows: bool,
     pub(super) resident: ResidentRows,
     pub(super) caches: RowCaches,
     pub(super) segments: SegmentAccounting,
@@ -142,6 +146,16 @@ impl GroupState {
         &self.flushed
     }
 
+    /// Whether a failed change has left this state different from the index.
+    pub(crate) fn is_ahead_of_rows(&self) -> bool {
+        self.is_ahead_of_rows
+    }
+
+    /// Prepares for rows that a corrupt index has lost.
+    pub(crate) fn expect_missing_rows(&mut self) {
+        self.may_lack_rows = true;
+    }
+
     /// Whether anything was applied or joined that a crash would undo.
     pub(crate) fn has_unflushed(&self) -> bool {
         self.flushed.applied != self.position.applied || self.unflushed_bytes > 0
@@ -203,7 +217,7 @@ impl GroupState {
     }
 
     pub(super) fn needs_segment(&self, segment: u64) -> bool {
-        self.segments.bytes_in(segment) > 0 || self.is_pinned(segment)
+        self.segments.bytes_in(segment) > 0 || self.is_pinned(segment) || self.is_ahead_of_rows
     }
 
     /// The counts of pinned segments, retained incarnations, and cached rows beyond the limit. To find leaks.

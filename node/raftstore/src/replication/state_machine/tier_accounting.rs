@@ -200,10 +200,6 @@ impl TierAccounting {
 
     /// Counts bytes of an object that chunks no longer refer to.
     pub(super) fn release(&mut self, object: ObjectId, bytes: u64) {
-        debug_assert!(
-            self.objects.get(&object).is_some_and(|row| row.live >= bytes),
-            "{bytes} bytes of {object:?} are released, but fewer are live"
-        );
         if let Some(row) = self.objects.get_mut(&object) {
             row.live = row.live.saturating_sub(bytes);
         }

@@ -152,6 +152,17 @@ fn the_digest_of_a_log_is_the_same_in_all_versions() {
 }
 
 #[test]
+fn a_batch_that_has_failed_is_not_flushed_and_frees_no_segment() {
+    let commands = [0, 1, 2].map(|seq| append(1_000, "p", 0, seq));
+    with_log(Arc::new(MemoryIndex::new()), &commands, |machine, entries| {
+        // The first entry is applied in memory before the gap is noticed.
+        machine.apply(&[entries[0].clone(), entries[2].clone()]).unwrap_err();
+        assert_eq!(machine.flush_point().applied, None);
+        assert!(machine.needs_segment(u64::MAX));
+    });
+}
+
+#[test]
 fn an_entry_that_refers_to_an_object_changes_no_row_without_a_cold_store() {
     let object = ObjectId { term: 1, sequence: 0 };
     let run = TieredRun {
