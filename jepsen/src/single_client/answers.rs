@@ -22,6 +22,8 @@ const SOURCE_ERRORS: &[&str] = &[
     "fork_source_gone",
     "offset_beyond_tail",
     "offset_trimmed",
+    "bad_offset",
+    "fork_sub_offset_beyond_append",
     TYPE_MISMATCH,
 ];
 
@@ -407,13 +409,8 @@ impl World {
     /// Lets happen what only time decides, if the answer says that it has, and it may have.
     fn pass_time(&mut self, name: &Arc<str>, call: &Call, reply: &Reply, moment: &Moment<'_>) {
         let refused_source = match &call.action {
-            Action::Create(NewStream {
-                source: Some(source), ..
-            }) if reply.code.starts_with("fork_source_")
-                || reply.code.starts_with("offset_")
-                || reply.code == TYPE_MISMATCH =>
-            {
-                Some(&source.stream)
+            Action::Create(new) if reply.code == "fork_source_changed" || SOURCE_ERRORS.contains(&&*reply.code) => {
+                new.source.as_ref().map(|source| &source.stream)
             }
             _ => None,
         };
