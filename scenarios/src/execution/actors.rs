@@ -132,7 +132,8 @@ impl Execution {
             // Actors are not `Send`, and a simulation has one thread.
             let task = Fragile::new(Box::pin(self.spawn_actor(feature))).await?;
             // It may wait until progress is due, and for a request that describes why it is overdue.
-            tasks.push((task, feature.finishes_within + SETTLES_WITHIN + DEADLINE * 2));
+            let within = feature.finishes_within + SETTLES_WITHIN + DEADLINE * 2;
+            tasks.push((feature.name, task, within));
         }
         Ok(tasks)
     }

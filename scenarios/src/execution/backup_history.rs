@@ -8,7 +8,7 @@ use rand::RngExt;
 use sim::invariant::point_in_time_restore::NAME;
 
 use super::convergence::CONVERGES_WITHIN;
-use super::{Execution, lock};
+use super::{Execution, Task, lock};
 
 const RESTORE_EVERY: Duration = Duration::from_millis(700);
 const REQUEST_EVERY: Duration = Duration::from_secs(3);
@@ -38,10 +38,10 @@ impl Execution {
     }
 
     /// Starts a task that restores copies of the backup until the cluster has recovered.
-    pub(super) fn spawn_restores(&self) -> Option<JoinHandle<()>> {
+    pub(super) fn spawn_restores(&self) -> Option<Task> {
         let cluster = self.cluster.retains_backups().then(|| self.cluster.clone())?;
         let (record, state) = (self.record.clone(), self.state.clone());
-        Some(self.spawn_checked("restores", async move {
+        let task = self.spawn_checked("restores", async move {
             let began = Instant::now();
             while lock(&record).converged_after.is_none() && !state.is_stopped() {
                 // The cost of a restore grows with the data.
@@ -51,7 +51,9 @@ impl Execution {
                 cluster.check_random_restore().await;
             }
             Ok(())
-        }))
+        });
+        // The last round verifies, clones and replays the whole backup, with the latency of the store for each object.
+        Some(("the restore of a copy", task, Duration::from_secs(300)))
     }
 
     /// Stops a healthy cluster, and restores it to a time of its era and then to another; whether that succeeded.

@@ -99,8 +99,8 @@ impl Record {
     }
 }
 
-/// The task of a client or an actor, and how long it may continue after the stop signal.
-type Task = (JoinHandle<()>, Duration);
+/// The name and task of a client or an actor, and how long it may continue after the stop signal.
+type Task = (&'static str, JoinHandle<()>, Duration);
 
 pub(crate) type SharedRecord = Arc<Mutex<Record>>;
 
@@ -156,7 +156,7 @@ impl Execution {
             Either::Right((true, _))
         );
         let clients = std::mem::take(&mut lock(&self.record).clients);
-        tasks.extend(clients.into_iter().map(|client| (client, STOPS_WITHIN)));
+        tasks.extend(clients.into_iter().map(|client| ("a client", client, STOPS_WITHIN)));
         if has_recovered && self.finish(tasks).await && self.check_the_end(&mut manager).await {
             watch.abort();
             transitions.abort();
@@ -177,7 +177,7 @@ impl Execution {
 
     /// Starts the actors.
     async fn start_actors(&self) -> Result<Vec<Task>, Violation> {
-        for (task, _) in self.spawn_actors(Begins::Alone).await? {
+        for (_, task, _) in self.spawn_actors(Begins::Alone).await? {
             task.await.expect("the host of the clients stays up");
         }
         if let Some(cues) = self.cues.clone() {
@@ -185,7 +185,7 @@ impl Execution {
         }
         let mut tasks = self.spawn_actors(Begins::First).await?;
         lock(&self.record).faults_from_ns = self.control.now_ns();
-        tasks.extend(self.spawn_restores().map(|task| (task, STOPS_WITHIN)));
+        tasks.extend(self.spawn_restores());
         tasks.extend(self.spawn_actors(Begins::WithClients).await?);
         Ok(tasks)
     }
@@ -279,9 +279,12 @@ impl Execution {
 
     /// Waits for clients that were stopped; whether each ended in time.
     async fn finish(&self, tasks: Vec<Task>) -> bool {
-        for (task, within) in tasks {
+        for (name, task, within) in tasks {
             if rt::timeout(within, task).await.is_err() {
-                return self.fail("client-termination", "a client did not finish after it was stopped");
+                return self.fail(
+                    "client-termination",
+                    format!("{name} did not finish after it was stopped"),
+                );
             }
         }
         true
