@@ -12,7 +12,13 @@ use crate::execution::{Context, Feature};
 /// Each round replays all data several times, so there are few.
 const ROUNDS: usize = 3;
 
-pub(crate) static FEATURE: Feature = Feature::new("inspector", |context| Box::new(Inspector(context)));
+const SALVAGED: &str = "salvaged stream compared";
+const UNRESTORABLE: &str = "damaged backup failed to restore";
+
+pub(crate) static FEATURE: Feature = Feature {
+    rare_events: &[SALVAGED, UNRESTORABLE],
+    ..Feature::new("inspector", |context| Box::new(Inspector(context)))
+};
 
 struct Inspector(Context);
 
@@ -24,9 +30,13 @@ impl Actor for Inspector {
         for _ in (0..ROUNDS).take_while(|_| !state.is_stopped()) {
             cluster.sleep(Duration::from_millis(rng.random_range(1000..5000))).await;
             let salvaged = salvage::check_salvage(cluster).await;
-            salvaged.map_err(|error| Violation::new(salvage::NAME, error.to_string()))?;
+            if salvaged.map_err(|error| Violation::new(salvage::NAME, error.to_string()))? {
+                self.0.count(SALVAGED);
+            }
             let verified = backup_verification::check_verification(cluster).await;
-            verified.map_err(|error| Violation::new(backup_verification::NAME, error.to_string()))?;
+            if verified.map_err(|error| Violation::new(backup_verification::NAME, error.to_string()))? {
+                self.0.count(UNRESTORABLE);
+            }
         }
         Ok(())
     }

@@ -14,14 +14,15 @@ use crate::cold::SimulatedColdStore;
 /// The property.
 pub const NAME: &str = "verification-accuracy";
 
-/// Damages a copy of the store, if there is a backup, and compares the verdicts with a restore.
+/// Damages a copy of the store, if there is a backup, and compares the verdicts with a restore. Returns whether
+/// the restore failed, which the verdicts had to predict.
 ///
 /// # Errors
 /// The verdict that is wrong.
-pub async fn check_verification(cluster: &Cluster) -> Checked {
+pub async fn check_verification(cluster: &Cluster) -> Checked<bool> {
     let (config, target) = restore_arguments(cluster, None);
     let Some(id) = target.cluster.filter(|_| has_intact_store(cluster)) else {
-        return Ok(());
+        return Ok(false);
     };
     let store = cluster.copy_of_store().await;
     let damage = damage(cluster, &store, id.0).await?;
@@ -52,7 +53,7 @@ pub async fn check_verification(cluster: &Cluster) -> Checked {
         Err(error) if is_rehearsed => format!("the rehearsal finds nothing, but a restore fails: {error}"),
         _ if is_verified && !is_rehearsed => format!("the backup is verified, but the rehearsal yields {rehearsed:?}"),
         _ if store.objects().keys() != before => "the rehearsal has changed the store".into(),
-        _ => return Ok(()),
+        restored => return Ok(restored.is_err()),
     };
     Err(format!("with damage to {damage:?}, {wrong}").into())
 }

@@ -42,11 +42,11 @@ struct Archive {
     losses: Vec<String>,
 }
 
-/// Salvages copies of a random storage node, if its data is intact.
+/// Salvages copies of a random storage node, if its data is intact. Returns whether any stream was compared.
 ///
 /// # Errors
 /// What was returned wrongly, or lost silently.
-pub async fn check_salvage(cluster: &Cluster) -> Checked {
+pub async fn check_salvage(cluster: &Cluster) -> Checked<bool> {
     let nodes = cluster.storage_nodes();
     let machine = cluster.machine(nodes[cluster.draw(0..nodes.len())]);
     let store = cluster.copy_of_store().await.mount();
@@ -63,7 +63,7 @@ pub async fn check_salvage(cluster: &Cluster) -> Checked {
     let is_corrupt = cluster.is_damaged(machine.id) || cluster.state().corruption.machines.contains(&machine.id);
     let is_intact = is_consistent && !is_corrupt && machine.state().disk_fault.is_none();
     let (Some(id), Some(identity), true) = (cluster.state().clusters.id(), machine.state().identity, is_intact) else {
-        return Ok(());
+        return Ok(false);
     };
     cold.set_cluster(id);
     let mut directory = Directory {
@@ -81,7 +81,7 @@ pub async fn check_salvage(cluster: &Cluster) -> Checked {
         kinds.entry(kind).or_default().push(key);
     }
     let kinds = Vec::from_iter(kinds.into_values());
-    let last_batch = last_batch(&disk).await?;
+    let (last_batch, mut has_compared) = (last_batch(&disk).await?, false);
     for copy in 1..=CORRUPT_COPIES {
         let keys = &kinds[cluster.draw(0..kinds.len())];
         let key = &keys[cluster.draw(0..keys.len())];
@@ -100,8 +100,9 @@ pub async fn check_salvage(cluster: &Cluster) -> Checked {
         };
         let (id, key) = (machine.id, Key::decode(key)?);
         compared.map_err(|error| format!("n{id} with the corrupt row {key:?} and bit {flipped:?}: {error}"))?;
+        has_compared = intact.streams.values().any(Option::is_some);
     }
-    Ok(())
+    Ok(has_compared)
 }
 
 /// The file and the offset at which the last batch of a journal begins.
