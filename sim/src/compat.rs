@@ -189,6 +189,7 @@ moved_methods! {
     checks::convergence::pending_up_to(marks: &BTreeMap<u32, u64>) -> Option<String>;
     checks::convergence::placement_problem().await -> Option<String>;
     checks::convergence::unreplaced_voter() -> Option<String>;
+    checks::duties::reported_stalls() -> u64;
     checks::durability::check_durability().await;
     checks::leaks::leaked_fork_state() -> Option<String>;
     checks::leaks::leaked_subscription_state() -> Option<String>;
@@ -207,6 +208,13 @@ moved_methods! {
     operator::restore::restart_restored().await;
     operator::restore::restore_twice_at_once().await -> [Result<u64, String>; 2];
     operator::restore::restore_while_running().await -> Result<(), String>;
+}
+
+impl Cluster {
+    #[doc(hidden)]
+    pub async fn stored_files(&self) -> Files {
+        <[Files; 2]>::from(self.files_after(&Erasure::default()).await).concat()
+    }
 }
 
 macro_rules! methods_of_operator {

@@ -105,4 +105,6 @@ pub struct Faults {
     pub hang_after: Option<u32>,
     /// The most operations a second; others queue.
     pub per_second: Option<u32>,
+    /// Every operation fails.
+    pub gone: bool,
 }

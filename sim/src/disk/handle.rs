@@ -35,7 +35,7 @@ pub(super) enum OperationKind {
 }
 
 impl Mounted {
-    /// Reads or changes the disk, unless this incarnation has ended.
+    /// Reads or changes the disk, unless this incarnation has ended or the disk is gone.
     fn now<T>(&self, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.shared.lock();
         if state.incarnation != self.incarnation {
@@ -43,6 +43,9 @@ impl Mounted {
                 io::ErrorKind::NotConnected,
                 "this handle is of an earlier incarnation",
             ));
+        }
+        if state.faults.gone {
+            return Err(io::Error::other("the disk is gone"));
         }
         act(&mut state)
     }

@@ -186,6 +186,16 @@ fn a_frozen_disk_hangs_until_thawed_or_crashed() {
 }
 
 #[test]
+fn a_missing_disk_fails_until_it_is_back() {
+    let disk = disk(1);
+    let file = durable_file(&*disk.mount(), "a", b"x");
+    disk.change(|faults| faults.gone = true);
+    now(file.read_at(0, 1)).unwrap_err();
+    disk.repair();
+    assert_eq!(now(file.read_at(0, 1)).unwrap(), "x");
+}
+
+#[test]
 fn the_same_seed_gives_the_same_results() {
     let incarnation = |seed: u64| {
         let lines = Arc::new(Mutex::new(Vec::new()));
