@@ -22,10 +22,7 @@ macro_rules! exemptions {
             /// The name in reports.
             #[must_use]
             pub fn name(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $name,)*
-                    $(Self::$old => $old_name,)*
-                }
+                match self { $(Self::$variant => $name,)* $(Self::$old => $old_name,)* }
             }
 
             /// In how many runs of a hundred it may apply more often than the second number.
@@ -40,10 +37,7 @@ macro_rules! exemptions {
             /// Why it is not a violation.
             #[must_use]
             pub fn reason(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $reason,)*
-                    $(Self::$old)|* => "It no longer applies.",
-                }
+                match self { $(Self::$variant => $reason,)* $(Self::$old)|* => "It no longer applies." }
             }
         }
     };
@@ -66,11 +60,7 @@ exemptions! {
         "A server that retries a producer's append after a failover reports its own first attempt as a duplicate.",
     LateRenewal "late-renewal" 5%
         "A local read renews the TTL in the background, which is delayed while the group has no leader.",
-    ;
-    retired:
-    AmbiguousDuplicate "ambiguous-duplicate",
-    ForkSourceChanged "fork-source-changed",
-    BucketBusy "bucket-busy",
-    UnknownEtag "unknown-etag",
-    UnboundedClockError "unbounded-clock-error",
+    ; retired:
+    AmbiguousDuplicate "ambiguous-duplicate", ForkSourceChanged "fork-source-changed", BucketBusy "bucket-busy",
+    UnknownEtag "unknown-etag", UnboundedClockError "unbounded-clock-error",
 }

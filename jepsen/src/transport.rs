@@ -81,6 +81,13 @@ pub trait Pieces: Send {
     fn next(&mut self, patience: Duration) -> Fut<'_, Piece>;
 }
 
+/// A body that comes in one piece.
+impl Pieces for Option<Bytes> {
+    fn next(&mut self, _: Duration) -> Fut<'_, Piece> {
+        Box::pin(std::future::ready(self.take().map_or(Piece::End, Piece::Bytes)))
+    }
+}
+
 /// The result of waiting for a piece.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {

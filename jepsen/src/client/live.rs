@@ -156,15 +156,6 @@ mod tests {
     /// Responds to every request with these bytes.
     struct Fixed(String);
 
-    struct Once(Option<Bytes>);
-
-    impl Pieces for Once {
-        fn next(&mut self, _: Duration) -> Fut<'_, Piece> {
-            let piece = self.0.take().map_or(Piece::End, Piece::Bytes);
-            Box::pin(std::future::ready(piece))
-        }
-    }
-
     impl Transport for Fixed {
         fn call(
             &self,
@@ -181,7 +172,7 @@ mod tests {
             _: Request<Bytes>,
             _: Duration,
         ) -> Fut<'_, Result<http::Response<Box<dyn Pieces>>, TransportError>> {
-            let body: Box<dyn Pieces> = Box::new(Once(Some(self.0.clone().into())));
+            let body: Box<dyn Pieces> = Box::new(Some(Bytes::from(self.0.clone())));
             Box::pin(std::future::ready(Ok(http::Response::new(body))))
         }
 

@@ -60,11 +60,10 @@ impl Http {
     }
 }
 
-fn timed_out() -> TransportError {
-    TransportError {
-        sent: true,
-        why: "deadline".into(),
-    }
+/// The error of a request that may have arrived.
+fn lost(why: impl std::fmt::Display) -> TransportError {
+    let why = why.to_string();
+    TransportError { sent: true, why }
 }
 
 impl Transport for Http {
@@ -76,13 +75,10 @@ impl Transport for Http {
     ) -> Fut<'_, Result<Response<Bytes>, TransportError>> {
         let whole = async move {
             let (head, body) = self.send(node, request).await?.into_parts();
-            let body = body.collect().await.map_err(|error| TransportError {
-                sent: true,
-                why: error.to_string(),
-            })?;
+            let body = body.collect().await.map_err(lost)?;
             Ok(Response::from_parts(head, body.to_bytes()))
         };
-        Box::pin(async move { timeout(deadline, whole).await.unwrap_or_else(|_| Err(timed_out())) })
+        Box::pin(async move { timeout(deadline, whole).await.unwrap_or_else(|_| Err(lost("deadline"))) })
     }
 
     fn open(
@@ -94,7 +90,7 @@ impl Transport for Http {
         Box::pin(async move {
             let answer = timeout(deadline, self.send(node, request))
                 .await
-                .unwrap_or_else(|_| Err(timed_out()))?;
+                .unwrap_or_else(|_| Err(lost("deadline")))?;
             Ok(answer.map(|body| Box::new(Body(body)) as Box<dyn Pieces>))
         })
     }

@@ -48,20 +48,16 @@ pub struct Loss {
     pub names_lost: usize,
 }
 
+/// What [`PowerLoss::Any`] chooses from.
+pub(super) const WAYS: [PowerLoss; 6] = {
+    use PowerLoss::{LoseAll, LoseNothing, PerFile, Prefix, Sectors, Torn};
+    [LoseAll, LoseNothing, Prefix, Torn, PerFile, Sectors]
+};
+
 /// Leaves of the content what a power loss may leave.
 pub(super) fn power_loss(store: &mut Store, how: PowerLoss, rng: &mut RngStream) -> Loss {
     let how = match how {
-        PowerLoss::Any => {
-            let ways = [
-                PowerLoss::LoseAll,
-                PowerLoss::LoseNothing,
-                PowerLoss::Prefix,
-                PowerLoss::Torn,
-                PowerLoss::PerFile,
-                PowerLoss::Sectors,
-            ];
-            ways[rng.random_range(0..ways.len())]
-        }
+        PowerLoss::Any => WAYS[rng.random_range(0..WAYS.len())],
         how => how,
     };
     let mut loss = Loss::default();

@@ -19,16 +19,6 @@ use crate::engine::{Engine, Options};
 
 mod faults;
 
-const WAYS: [PowerLoss; 7] = [
-    PowerLoss::LoseAll,
-    PowerLoss::LoseNothing,
-    PowerLoss::Prefix,
-    PowerLoss::Torn,
-    PowerLoss::PerFile,
-    PowerLoss::Sectors,
-    PowerLoss::Any,
-];
-
 fn disk(seed: u64) -> SimulatedDisk {
     SimulatedDisk::new(&RngSource::from_seed(seed), EventSink::none()).with_timing(Timing::none())
 }
@@ -102,7 +92,7 @@ fn satisfies_the_contract() {
 #[test]
 fn satisfies_the_contract_of_power_losses() {
     for seed in 0..100 {
-        for how in WAYS {
+        for how in loss::WAYS.into_iter().chain([PowerLoss::Any]) {
             let disk = disk(seed);
             let crash = || {
                 disk.power_loss(how);

@@ -1,27 +1,15 @@
 //! Server-sent events: the answer to a catch-up read as one `data` event and one `control` event, after which the server ends it.
 
-use std::time::Duration;
-
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http::Response;
-use jepsen::transport::{Fut, Piece, Pieces};
-
-/// A body that comes in one piece.
-struct Once(Option<Bytes>);
-
-impl Pieces for Once {
-    fn next(&mut self, _: Duration) -> Fut<'_, Piece> {
-        let piece = self.0.take().map_or(Piece::End, Piece::Bytes);
-        Box::pin(std::future::ready(piece))
-    }
-}
+use jepsen::transport::Pieces;
 
 /// An answer in events; an error stays as it is.
 pub(crate) fn stream(answer: Response<Bytes>) -> Response<Box<dyn Pieces>> {
     let (mut head, body) = answer.into_parts();
     if head.status != 200 {
-        return Response::from_parts(head, Box::new(Once(Some(body))));
+        return Response::from_parts(head, Box::new(Some(body)));
     }
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
     let is_binary = header("Content-Type") == Some("application/octet-stream");
@@ -45,5 +33,5 @@ pub(crate) fn stream(answer: Response<Bytes>) -> Response<Box<dyn Pieces>> {
     } else {
         format!("event: data\ndata: {data}\n\n{control}")
     };
-    Response::from_parts(head, Box::new(Once(Some(events.into()))))
+    Response::from_parts(head, Box::new(Some(Bytes::from(events))))
 }
