@@ -12,7 +12,8 @@ use node_testkit::cluster::{EDGE, GROUPS, TestCluster, stream_in};
 use serde_json::{Value, json};
 
 use crate::access::{WRITER, jwt, with_rules};
-use crate::server::{Server, TEXT, code, header, with_config, with_server, within};
+use crate::server::{Server, TEXT, code, environment, header, with_config, with_server, within};
+use crate::three_nodes::{configs, end};
 
 fn request(items: Value) -> Vec<u8> {
     json!({"headers": {"content-type": "text/plain"}, "items": items})
@@ -275,5 +276,20 @@ fn a_rejected_request_stores_nothing_and_the_largest_one_fits() {
                 "{line}"
             );
         }
+    });
+}
+
+#[test]
+fn a_node_that_has_not_joined_reports_no_unfinished_upgrade() {
+    within(async {
+        let server = Server::start(configs(|_| {}).remove(2), environment()).await;
+        let (name, value) = ("stream-incarnation", "4503599627370496");
+        let headers = [TEXT[0], (name, value)];
+        let single = server.call("POST", "a", &headers, b"x");
+        let items = json!([{"stream": "a", "body": "x", "headers": {name: value}}]);
+        let (single, items) = futures_util::future::join(single, send(&server, "", &[], items)).await;
+        assert_eq!(code(&single), "no_leader");
+        assert_eq!(outcomes(items), ["no_leader"]);
+        end(vec![server]).await;
     });
 }

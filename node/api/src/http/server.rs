@@ -28,7 +28,7 @@ use super::{
     framing, gzip,
     handlers::{self, Context, Shared},
     headers::vary,
-    offsets,
+    offsets, refusal,
     request::{self, ApiRequest},
     response::{self, HttpResult},
     response_body::ResponseBody,
@@ -194,6 +194,7 @@ impl Http {
 
     /// Counts an error, and returns its response.
     fn failure(&self, error: ApiError) -> Response<ResponseBody> {
+        let error = refusal::unless_joining(error, &self.cx.node);
         self.cx.counts.rejected(error.status, error.code);
         response::error(error)
     }

@@ -16,7 +16,7 @@ use crate::http::{
     audit::{Action, AuditRecord},
     authorization::{Credentials, RequestContext, authorize, avoid_forbidden},
     errors::ApiError,
-    offsets,
+    offsets, refusal,
     request::{ApiRequest, Write},
     response,
     response_body::ResponseBody,
@@ -128,7 +128,8 @@ impl Items {
     }
 
     /// Counts an error, and returns the response that a single request would get.
-    fn failure(&self, mut error: ApiError) -> Response<ResponseBody> {
+    fn failure(&self, error: ApiError) -> Response<ResponseBody> {
+        let mut error = refusal::unless_joining(error, &self.cx.node);
         self.cx.counts.rejected(error.status, error.code);
         if self.qualified {
             offsets::qualify_error(&mut error);
