@@ -52,7 +52,10 @@ pub(crate) enum Scope<'a> {
 
 /// Whether a fault can delay the reads of one stream, but not those of another in its group.
 pub(crate) fn may_delay_reads(fault: &Fault) -> bool {
-    matches!(fault, Fault::SlowDisk { .. })
+    // These procedures impair a disk or the object store themselves.
+    use Fault::{ImpairLeader, RouteByReadiness, StallDuties, StallLeader};
+    matches!(fault, ImpairLeader | StallLeader | StallDuties | RouteByReadiness)
+        || matches!(fault, Fault::SlowDisk { .. })
         || matches!(
             scope(fault),
             Scope::ObjectStore | Scope::Records(_) | Scope::Nodes(_, Kind::Degraded)

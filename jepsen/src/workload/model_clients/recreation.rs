@@ -30,7 +30,8 @@ pub(super) struct Recreation {
 impl Recreation {
     /// Plans the recreation of a stream, unless it is too long or has a `+json` type.
     pub(super) fn of(name: &Arc<str>, old: &Stream, rng: &mut dyn Rng) -> Option<Self> {
-        if old.tail > LEN_MAX || has_json_suffix(&old.content_type) {
+        // A start offset of 1 gives a JSON stream a length that no message has.
+        if old.tail > LEN_MAX || old.tail == 1 && old.kind() == Kind::Json || has_json_suffix(&old.content_type) {
             return None;
         }
         let twin = NewStream {
@@ -122,6 +123,8 @@ mod tests {
             old.content_type = kind.content_type(&mut rng);
             old.tail = len;
             let mut recreation = Recreation::of(&"own-1-0".into(), &old, &mut rng).unwrap();
+            old.tail = 1;
+            assert!(kind != Kind::Json || Recreation::of(&"own-1-0".into(), &old, &mut rng).is_none());
             recreation.observe("old");
             recreation.observe("new");
             let requests: Vec<OwnCall> = std::iter::from_fn(|| recreation.next_request()).collect();
