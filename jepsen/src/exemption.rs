@@ -44,7 +44,7 @@ macro_rules! exemptions {
 }
 
 exemptions! {
-    RecoveryGrace "recovery-grace-period" 15%
+    RecoveryGrace "recovery-grace-period" 5%
         "A request may fail in the first 3 s of the recovery phase, for example on a stale connection.",
     AbortedRead "aborted-read" 5%
         "The server aborts a read if the data is deleted while it is being sent.",
@@ -52,7 +52,7 @@ exemptions! {
         "A live read gets a new record only after the earlier ones, which can take long if they have 64 KiB or more.",
     MissingPredecessor "missing-predecessor" 5%
         "An append waits for its predecessor again at each new leader, which can exceed the client's timeout.",
-    UpgradeUnfinished "upgrade-unfinished" 25%
+    UpgradeUnfinished "upgrade-unfinished" 5%
         "A new feature is unavailable while a node runs an older version.",
     StaleOffset "stale-offset" 10%
         "An offset from a deleted incarnation of a stream may point into the middle of a record.",
