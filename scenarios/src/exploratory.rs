@@ -1,4 +1,4 @@
-//! The scenarios by name. Each pins some rows of the [table](crate::table), and the seed draws the rest.
+//! The scenarios by name. Each pins some rows of the [table], and the seed draws the rest.
 
 use net::rng::RngSource;
 

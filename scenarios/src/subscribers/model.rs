@@ -1,6 +1,6 @@
 //! What the API reference promises about a subscription that has one client. Pure.
 //!
-//! The model interprets the JSON that the client sends, and returns a pattern for the response (see [`matches`]), in
+//! The model interprets the JSON that the client sends, and returns a pattern for the response (see [`matches()`]), in
 //! which the field `http` is the status. The server chooses the streams of a wake, so a wake is checked, not predicted.
 
 use std::collections::BTreeMap;
