@@ -285,16 +285,6 @@ fn a_deleted_source_is_gone_while_it_has_a_fork_and_free_afterwards() {
 }
 
 #[test]
-fn a_rejected_fork_offset_shows_that_the_name_is_free() {
-    for (offset, sub, code) in [(3, 0, "offset_beyond_tail"), (0, 3, "fork_sub_offset_beyond_append")] {
-        let mut play = Play::plain(&["ab"]);
-        play.given(B, create(expiring(2)), status(201, 0));
-        play.now_ms += 5000;
-        play.given(B, create(fork_at(Some(offset), sub)), refused(400, code));
-    }
-}
-
-#[test]
 fn a_producer_is_answered_by_its_numbers() {
     let mut play = Play::plain(&[]);
     play.given(A, numbered(0), accepted(200, 1, 0));

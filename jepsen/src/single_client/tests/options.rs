@@ -512,3 +512,15 @@ fn a_response_has_exactly_the_predicted_headers() {
         assert_eq!(Play::of_text().send(A, close, reply).is_ok(), is_valid, "{headers:?}");
     }
 }
+
+#[test]
+fn a_rejected_fork_offset_shows_that_the_name_is_free() {
+    for (offset, sub, code) in [(1, 0, "bad_offset"), (0, 2, "fork_sub_offset_beyond_append")] {
+        let mut play = Play::filled("application/json", &["11\n", "2\n"]);
+        play.given(B, create(expiring(2)), status(201, 0));
+        play.now_ms += 5000;
+        let mut fork = fork_at(Some(offset), sub);
+        fork.write.content_type = "application/json".into();
+        play.given(B, Action::Create(fork), refused(400, code));
+    }
+}
