@@ -6,7 +6,8 @@ use sim::fault::{Fault, Target};
 
 use super::{Nemesis, Round, in_rounds};
 
-/// Chooses procedures that apply to the cluster as the earlier ones have left it. Restores and forced recoveries `roll_back`.
+/// Chooses procedures that apply to the cluster as the earlier ones have left it.
+/// Without `roll_back`, there are no restores and no forced recoveries.
 pub(crate) fn procedures(shape: &Shape, roll_back: bool) -> Box<dyn Nemesis> {
     let (mut cluster, description) = (
         Cluster::of(shape, roll_back),
