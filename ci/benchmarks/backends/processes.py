@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from holdfast_server import start_server
+from holdfast_server._ports import reserve_port
 
 TEXT, JSON = "text/plain", "application/json"
 LANGUAGES = {"Node.js": ["node", "application.mjs"], "Python": [sys.executable, "application.py"]}
@@ -95,8 +96,12 @@ def server(name: str) -> Iterator[Server]:
             assert started.nodes[0].pid
             yield Server(started.nodes[0].pid, int(started.url.rpartition(":")[2]))
         return
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
+    with reserve_port() as port, peer(name, port) as process:
+        yield process
+
+
+@contextmanager
+def peer(name: str, port: int) -> Iterator[Server]:
     command = [os.environ[SYSTEMS[name].variable], "--port", str(port), *SYSTEMS[name].arguments]
     with (
         tempfile.TemporaryDirectory() as directory,

@@ -10,7 +10,6 @@ import itertools
 import json
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import threading
@@ -23,7 +22,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from holdfast_server._ports import reserve_port
+
 ROOT = Path(__file__).resolve().parents[3]
+RESERVED_PORTS = ExitStack()
 # Only ends a test that hangs.
 TIMEOUT = 300
 # Enough for all four groups to be likely to have one.
@@ -94,9 +96,7 @@ def until(what: str, is_met: Callable[[], object]) -> None:
 
 
 def free_addresses(count: int) -> list[str]:
-    with ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{listener.getsockname()[1]}" for listener in listeners]
+    return [f"127.0.0.1:{RESERVED_PORTS.enter_context(reserve_port())}" for _ in range(count)]
 
 
 def run(*command: str | Path) -> str:

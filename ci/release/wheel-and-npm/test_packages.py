@@ -6,7 +6,6 @@ import platform
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -16,6 +15,7 @@ from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
+from holdfast_server._ports import reserve_port
 
 COMMANDS = {"wheel": Path("venv/bin/holdfast").absolute(), "npm": Path("node_modules/.bin/holdfast").absolute()}
 
@@ -120,10 +120,14 @@ def test_the_packages_name_their_platform():
     assert manifest["cpu"] == ["x64" if platform.machine() == "x86_64" else "arm64"]
 
 
+@pytest.fixture
+def address():
+    with reserve_port() as port:
+        yield f"127.0.0.1:{port}"
+
+
 @pytest.mark.parametrize(("sent", "status"), [(signal.SIGTERM, 0), (signal.SIGINT, 0), (signal.SIGKILL, -9)])
-def test_serve_gets_signals(package, tmp_path, sent, status):
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
+def test_serve_gets_signals(package, tmp_path, address, sent, status):
     with running(COMMANDS[package], "serve", "--listen", address, "--data-dir", tmp_path / "data") as child:
         until(lambda: send(f"http://{address}", "PUT") == b"")
         child.send_signal(signal.SIGHUP)

@@ -1,8 +1,9 @@
 // Starts programs as a shell would, and reads the commands of a page.
 import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
+
+import { reservePort } from "./ports.mjs";
 
 const running = new Set();
 
@@ -49,13 +50,8 @@ export async function until(condition, seconds = 20) {
   throw new Error(`not true within ${seconds} s: ${condition}`);
 }
 
-export async function freePort() {
-  const server = createServer();
-  await new Promise((done) => server.listen(0, "127.0.0.1", done));
-  const { port } = server.address();
-  await new Promise((done) => server.close(done));
-  return port;
-}
+/** A port that stays free until this process exits. One that the kernel has assigned could go to any connection. */
+export const freePort = async () => (await reservePort()).port;
 
 /** The code blocks of a page, fenced or indented; with `heading`, only those of that section. */
 export function blocks(page, heading) {

@@ -16,7 +16,10 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
+from contextlib import ExitStack
 from pathlib import Path
+
+from holdfast_server._ports import reserve_port
 
 PROGRAM = os.environ["PROGRAM"]
 WORK = Path(os.environ["WORK"])
@@ -27,6 +30,7 @@ CERTIFICATE = WORK / "ca.pem"
 ACCESS = WORK / "access.toml"
 DISK_BYTES = 400 << 20
 MAX_BODY = 64 << 10
+RESERVED_PORTS = ExitStack()
 started = time.monotonic()
 
 
@@ -110,9 +114,7 @@ def check_manual(rules):
 
 
 def free_port():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
+    return RESERVED_PORTS.enter_context(reserve_port())
 
 
 def start(name, command):

@@ -1,9 +1,10 @@
 // Starts proxies in front of a node, with the configurations of docs/proxies.md: addresses and folders are replaced in its text.
 import { spawn } from "node:child_process";
 import { mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+
+import { freePort } from "../examples/programs.mjs";
 
 const work = resolve(process.env.CARGO_TARGET_DIR ?? "target", "proxies");
 const running = [];
@@ -32,14 +33,6 @@ export function folder(name) {
   rmSync(path, { recursive: true, force: true });
   mkdirSync(path, { recursive: true });
   return path;
-}
-
-async function freePort() {
-  const server = createServer();
-  await new Promise((done) => server.listen(0, "127.0.0.1", done));
-  const { port } = server.address();
-  await new Promise((done) => server.close(done));
-  return port;
 }
 
 /** Waits until a URL answers with this status. */

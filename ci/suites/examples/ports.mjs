@@ -1,0 +1,1 @@
+../../../packaging/npm/ports.js
