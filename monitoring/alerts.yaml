@@ -159,6 +159,18 @@ groups:
             end of its log.
           runbook: docs/operations.md#starting-and-stopping
 
+      - alert: HoldfastClockWrong
+        expr: abs(holdfast_clock_offset_seconds) > 5
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: The clock of node {{ $labels.instance }} is wrong
+          description: >-
+            It differs from the cluster's time by {{ $value | humanizeDuration }}. Correct it: if a majority of the clocks is ahead, streams
+            expire early.
+          runbook: docs/operations.md#clocks
+
       - alert: HoldfastFileDescriptors
         expr: process_open_fds{job=~"holdfast.*"} / process_max_fds > 0.8
         for: 10m

@@ -249,6 +249,30 @@ tests:
               description: >-
                 The previous process started 1h 0m 0s before the current one. If the restart was not planned, check the end of its log.
               runbook: docs/operations.md#starting-and-stopping
+  # One clock is ahead and one behind until they are corrected; a third is within the tolerance.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_clock_offset_seconds{job="holdfast",instance="a:4437"}', values: '0x4 32400x4 0x5' }
+      - { series: 'holdfast_clock_offset_seconds{job="holdfast",instance="b:4437"}', values: '0x4 -6x4 0x5' }
+      - { series: 'holdfast_clock_offset_seconds{job="holdfast",instance="c:4437"}', values: '4x15' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: HoldfastClockWrong, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: HoldfastClockWrong
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437" }
+            exp_annotations:
+              summary: The clock of node a:4437 is wrong
+              description: >-
+                It differs from the cluster's time by 9h 0m 0s. Correct it: if a majority of the clocks is ahead, streams expire early.
+              runbook: docs/operations.md#clocks
+          - exp_labels: { severity: ticket, job: holdfast, instance: "b:4437" }
+            exp_annotations:
+              summary: The clock of node b:4437 is wrong
+              description: >-
+                It differs from the cluster's time by 6s. Correct it: if a majority of the clocks is ahead, streams expire early.
+              runbook: docs/operations.md#clocks
+      - { eval_time: 12m, alertname: HoldfastClockWrong, exp_alerts: [] }
   # One node uses 90 % of its descriptors, another half.
   - interval: 1m
     input_series:

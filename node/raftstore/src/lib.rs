@@ -6,11 +6,13 @@
 //! | [`replication`] | Raft groups: consensus, log, state machine, snapshots |
 //! | [`objects`] | the object store client and its caches |
 //! | [`keys`] | the layout of the index |
+//! | [`coalesce`] | identical calls that share a response |
 //! | `ticks` | when background tasks wake |
 //! | `eviction` | the map behind the caches |
 
 #![allow(missing_docs, reason = "many items are public only for the layers above")]
 
+pub mod coalesce;
 mod eviction;
 pub mod keys;
 pub mod objects;

@@ -42,7 +42,7 @@ pub(super) async fn balance(service: Arc<Service>, lifecycle: Arc<Lifecycle>, mu
 }
 
 /// Transfers the groups that this node leads while its disk is stalled or nearly full, its object store is the wrong
-/// one, or other voters are fitter. Tells the others to transfer none to it.
+/// one, its clock is wrong, or other voters are fitter. Tells the others to transfer none to it.
 pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
     let every = service.config.raft.heartbeat;
     let mut watch = DiskStallDetector::new(&service.config.raft);
@@ -73,10 +73,12 @@ pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>)
         let was_full = last_full.is_some_and(|at| at.elapsed() < AFTER_FULL);
         // A leader that cannot read its log transfers leadership, and must not be given it back.
         let is_corrupt = service.groups.integrity().corrupt > 0;
+        let has_wrong_clock = service.groups.has_wrong_clock();
         // Its groups would be neither tiered nor backed up.
         let has_wrong_store = service.store_check.state().fault().is_some();
         let fitness = service.fitness.verdict();
         let notice = match state {
+            DiskState::Healthy if has_wrong_clock => DiskState::Recovering,
             DiskState::Healthy if was_full || is_corrupt || has_wrong_store || fitness.is_impaired => {
                 DiskState::Recovering
             }
@@ -101,7 +103,7 @@ pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>)
             for group in led_here.filter(|group| !service.leaders.quorum_lacks_space(*group)) {
                 service.groups.transfer_to_free_space(group, &unavailable);
             }
-        } else if has_wrong_store {
+        } else if has_wrong_store || has_wrong_clock {
             service.groups.transfer_to_healthy(&unavailable);
         } else if !fitness.successors.is_empty() {
             service.groups.transfer_to_one_of(&fitness.successors, &unavailable);

@@ -8,7 +8,6 @@ use node_coldstorage::backup::{answer_back_up, answer_backup_status};
 use node_controlplane::admin::answer_reach;
 use node_controlplane::operations::{Operations, answer_health};
 use node_dataplane::service::Service;
-use node_dataplane::service::clocks::encode_clock;
 use node_membership::peer::{Handler, Message, NotExecuted, Reply};
 use node_model::ids::{GroupId, MemberId};
 use node_raftstore::replication::RepairSource;
@@ -35,7 +34,6 @@ impl PeerRequests {
                 Message::Forward => service.writer.answer_forward(group, payload).await,
                 Message::Query => service.views.answer(group, payload).await,
                 Message::Wait => service.mirrors.answer(group, payload).await,
-                Message::Clock => Ok(encode_clock(&service)),
                 Message::Usage => usage_exchange::answer(&service, from, &payload),
                 Message::Revocations => service.revocations.answer(&payload).await,
                 Message::Notice => lifecycle.notices.answer(from, &payload),
@@ -58,6 +56,7 @@ impl PeerRequests {
                 | Message::PreVote
                 | Message::TransferLeader
                 | Message::Compare
+                | Message::Clock
                 | Message::Announce
                 | Message::Release
                 | Message::Refill

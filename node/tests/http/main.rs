@@ -32,6 +32,7 @@
 //! | `permissions`, `own_permissions` | exact names and templates; the permissions of a request's token |
 //! | `cluster` | three nodes that answer alike |
 //! | `placement`, `placement_live` | clusters with more nodes than replicas; live reads on a node without the replica |
+//! | `clocks` | clusters in which some clocks are wrong |
 //! | `full_disk` | a cluster in which some disks are full |
 //! | `races` | streams that are trimmed, deleted or recreated during a request |
 //! | `storage_faults`, `doubles` | requests and starts while the disk or the index fails; that storage |
@@ -47,6 +48,7 @@ mod batch;
 mod buckets;
 mod budgets;
 mod catch_up;
+mod clocks;
 mod cluster;
 mod cold_data;
 mod cold_traffic;

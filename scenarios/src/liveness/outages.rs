@@ -124,11 +124,13 @@ impl Outages {
     }
 }
 
-/// Whether balancing may choose this node to lead the group. Unless groups are spread, the nodes take turns until the members change.
+/// Whether balancing may choose this node to lead the group. Unless groups are spread, the nodes take turns until the members change
+/// or a clock has been wrong.
 fn may_be_preferred(node: u32, group: u32, shape: &Shape, impairments: &Impairments, at_ns: u64) -> bool {
     let is_ordered = impairments.ordered_from_ns.is_some_and(|ordered_ns| ordered_ns < at_ns);
     let has_changed = is_ordered || impairments.during(0..at_ns).any(|it| it.kind == Kind::Absent);
-    shape.is_spread() || has_changed || node == group % shape.nodes + 1
+    let has_wrong_clock = impairments.clocks.iter().any(|it| it.start < at_ns);
+    shape.is_spread() || has_changed || has_wrong_clock || node == group % shape.nodes + 1
 }
 
 /// The failover after this impairment of a leader, if it is the only fault, and lasts until the leader is replaced or the limit is exceeded.

@@ -11,6 +11,7 @@
 //! | [`mod@commit_durability`] | committed entries are on the synced disks of a majority of each voter set |
 //! | [`mod@flush_durability`] | what a node considers flushed survives every crash |
 //! | [`lease_safety`] | a leader serves reads only while a majority has promised to vote for no other node |
+//! | [`group_time_accuracy`] | one wrong clock does not advance the time of a group |
 //! | [`one_log_per_replica_id`] | a member always has the same data directory |
 //! | [`mod@match_index_accuracy`] | an entry that a leader considers replicated to a member is in that member's log |
 //! | [`mod@catch_up_before_promotion`] | a new replica has caught up before it votes |
@@ -48,6 +49,7 @@ pub mod erasure_completeness;
 pub mod fair_share;
 pub mod flush_durability;
 pub mod garbage_collection_liveness;
+pub mod group_time_accuracy;
 pub mod index_repair;
 pub mod lease_safety;
 pub mod log_term_monotonicity;

@@ -14,10 +14,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use net::rt::Instant;
 use node_dataplane::service::Service;
-use node_dataplane::service::clocks::clock_ahead_of;
 use node_model::ids::GroupId;
 use node_model::stream::ObjectId;
 use node_raftstore::objects::{
@@ -59,10 +57,10 @@ pub(crate) fn retained_from_now(service: &Service, group: GroupId) -> Purged {
 
 /// The earliest time on the clocks of the reachable nodes, so that one wrong clock does not expire the history.
 async fn slowest_clock_ms(service: &Service) -> u64 {
-    let own_ms = service.groups.wall_clock_ms();
-    let peers = service.peers.known().into_keys();
-    let offsets = join_all(peers.map(|peer| clock_ahead_of(service, peer))).await;
-    own_ms.saturating_add_signed(offsets.into_iter().flatten().fold(0, i64::min))
+    let clocks = service.groups.compare_clocks().await;
+    let slowest_ms = clocks.and_then(|clocks| clocks.readings.values().copied().min());
+    // Without a result, the period does not advance in this round.
+    slowest_ms.unwrap_or_default()
 }
 
 /// The period of a group, as the object store has it.

@@ -45,6 +45,11 @@ const METRICS: &[Metric<Node>] = metric_table! {
         |node| u8::from(node.journal().is_short_of_space());
     Gauge "holdfast_leader_impaired" "1 while the node avoids leadership, because its peers have a faster disk or a working object store."
         |node| u8::from(node.service.fitness.verdict().is_impaired);
+    Gauge "holdfast_clock_offset_seconds" "How far the node's clock is ahead of the cluster's time; absent before the first comparison." |node| {
+        let groups = &node.service.groups;
+        let ahead_ms = groups.clocks().and_then(|clocks| clocks.ahead_ms(groups.member_id()));
+        Samples::optional(ahead_ms.map(|ms| ms as f64 / 1000.0))
+    };
 
     Gauge "holdfast_journal_corrupt_records" "Corrupt records that are not yet repaired; a corrupt index counts as one."
         |node| node.integrity.corrupt;

@@ -10,11 +10,11 @@ use net::rt::{self, Backoff, Instant};
 use node_membership::peer::{Message, NotExecuted, PeerError, Peers};
 use node_model::ids::{GroupId, MemberId, NodeId};
 use node_policy::config::Config;
+use node_raftstore::coalesce::Coalescer;
 use node_raftstore::replication::{Groups, Leader, ReadIndexError};
 use tokio::sync::Semaphore;
 
 use super::{
-    coalesce::Coalescer,
     error::ReadError,
     outages::Outages,
     peer_reports::{FullPeers, LastPoll},
@@ -208,7 +208,7 @@ impl Leaders {
 
     async fn own_read_index(&self, group: GroupId, deadline: Instant) -> Result<ReadIndex, LeaderError> {
         let index = self.groups.read_index(group, deadline).await?;
-        let now_ms = self.groups.now_ms(group);
+        let now_ms = self.groups.read_time_ms(group, deadline).await?;
         Ok(ReadIndex { index, now_ms })
     }
 }

@@ -5,9 +5,8 @@
 //! | `leaders`, `reachability` | read indexes and barriers; groups that this node can't reach |
 //! | `peer_reach`, `quorum_loss` | whether peers reach those groups; whether this node or the cluster has the outage |
 //! | `catch_up`, `free_space` | whether this node is behind its groups; which groups can store appends |
-//! | `clocks` | how far the clock of a peer differs |
 //! | `outages`, `peer_reports`, `replica_states` | the state that those keep |
-//! | `view`, `coalesce` | reads of a group, on this node's replica or on a remote one; identical calls that share a response |
+//! | `view` | reads of a group, on this node's replica or on a remote one |
 //! | `write` | carries a command to the leader, with retries |
 //! | `log_format` | waits until all members can read a command |
 //! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
@@ -39,8 +38,6 @@
 
 pub mod buckets;
 pub mod catch_up;
-pub mod clocks;
-mod coalesce;
 pub mod copy;
 pub(crate) mod early_appends;
 pub mod error;

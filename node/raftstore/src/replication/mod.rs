@@ -12,6 +12,7 @@
 //! | start | `start`, `replay`, `truncation`, `recall`, `survey`, `copies`, `discard` | opens and starts the groups; limits what a start reads; detects a journal that lost its end; leaves an object store that is no longer configured; reads, repairs from and discards the replicas of stopped nodes |
 //! | all groups | `groups/` | [`Groups`], which the rest of the node calls |
 //! | tasks | `leadership/`, `membership/`, `placement/`, `maintenance/`, `repair/`, `divergence/` | heartbeats and elections; membership changes; arrival and release of replicas; flushes, purges, compaction and expiry; repair of corrupt bytes; detection of diverged replicas |
+//! | time | `clock/` | checks the wall clock against those of other nodes before it stamps a command |
 //! | one group | `group/` | an openraft instance: proposals, read index, requests of peers |
 //! | openraft's callbacks | `applier`, `network` | applies committed entries and installs Raft snapshots; sends messages |
 //! | Raft snapshots | `snapshot/` | sends and receives the state of a replica |
@@ -37,6 +38,7 @@
 
 mod adapter;
 mod applier;
+mod clock;
 mod cluster_info;
 mod copies;
 mod discard;
@@ -74,6 +76,7 @@ mod tests;
 mod transport;
 mod truncation;
 
+pub use clock::rule::{ClockComparison, ClusterTime};
 pub use cluster_info::{ClusterInfo, NoCluster};
 pub use copies::Copies;
 pub use discard::discard_replicas;

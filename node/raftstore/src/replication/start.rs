@@ -21,16 +21,17 @@ use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
 use crate::objects::Store;
 use crate::replication::{
     applier::FULL_DISK_PAUSE,
+    clock::CheckedClock,
     cluster_info::ClusterInfo,
     divergence::comparison::{self, Comparisons},
     duties::Duties,
     error::StartError,
     fatal::FatalLatch,
-    group::{Group, start_history},
+    group::Group,
     groups::{Groups, Shared},
     leadership::heartbeat,
     log::{GroupLog, codec::next_index, recovery::Recovery},
-    maintenance::{Maintenance, expiry},
+    maintenance::{Maintenance, expiry, history},
     monitored_index::Monitored,
     observer::Observer,
     placement::{self, announcements},
@@ -185,10 +186,12 @@ impl OpenedGroups {
         tracing::info!(groups = groups.len(), entries = self.entries, took = ?self.began.elapsed(), "groups recovered");
 
         let comparisons = Comparisons::new(self.repairer.transport.clone(), self.settings.raft.rpc_deadline);
+        let transport = self.repairer.transport.clone();
+        let clock = CheckedClock::new(self.clock, &self.settings, groups.clone(), transport);
         let mut shared = Shared {
             settings: self.settings,
             groups,
-            clock: self.clock,
+            clock: Arc::new(clock),
             disk: self.disk,
             index: self.index,
             journal,
@@ -285,13 +288,14 @@ fn spawn_tasks(shared: &Shared, is_verified: bool) -> Vec<rt::JoinHandle<()>> {
         rt::spawn("expiry", expiry::run(groups.clone(), shared.clock.clone(), ticks)),
         rt::spawn(
             "history",
-            start_history::run(groups.clone(), shared.clock.clone(), heartbeat, ticks),
+            history::run(groups.clone(), shared.clock.clone(), heartbeat, ticks),
         ),
         rt::spawn("heartbeats", heartbeat::run(groups.clone(), heartbeat, ticks)),
         rt::spawn(
             "digests",
             comparison::run(groups.clone(), shared.comparisons.clone(), heartbeat),
         ),
+        rt::spawn("clocks", shared.clock.clone().run(ticks)),
         rt::spawn("repairs", repairs.run()),
         rt::spawn("checkpoints", scrubber::repeat_checkpoints(journal.clone(), ticks)),
     ];
@@ -300,7 +304,7 @@ fn spawn_tasks(shared: &Shared, is_verified: bool) -> Vec<rt::JoinHandle<()>> {
     let placing = placement::task::run(groups.clone(), heartbeat, shared.flush_asked.clone());
     tasks.push(rt::spawn("placement", placing));
     if settings.journal.scrub_rate > 0 {
-        let resume_at_ms = (!is_verified).then(|| shared.clock.now_ms());
+        let resume_at_ms = (!is_verified).then(|| shared.clock.wall_ms());
         let scrubbing = scrubber::run(repairer.clone(), settings.journal.scrub_rate, resume_at_ms);
         tasks.push(rt::spawn("scrubber", scrubbing));
     }

@@ -4,6 +4,7 @@
 pub mod backup_history;
 pub mod backup_verification;
 pub mod chunks;
+mod clocks;
 pub mod cold;
 pub mod compaction;
 pub mod convergence;
@@ -37,6 +38,8 @@ pub(crate) struct State {
     absences: BTreeMap<(u32, u64), u64>,
     /// Whether this cluster has succeeded another, by a restore or a forced recovery.
     is_successor: bool,
+    /// Whether a node has led a group as its only voter, and so with a clock that no other confirms.
+    has_had_sole_voter: bool,
     /// When all nodes were lost, in Unix milliseconds, until the restore is complete.
     pub(crate) lost_ms: Option<u64>,
 }

@@ -9,6 +9,7 @@ use node::ids::GroupId;
 use node::replication::GroupStatus;
 
 use super::backup_history::record_group_state;
+use super::clocks::check_group_times;
 use super::cold::check_cold_store;
 use super::compaction::check_relocations;
 use super::durability::{check_disks, check_flushed};
@@ -99,6 +100,7 @@ fn observe_all(cluster: &Cluster) -> Result<(), Violation> {
         let groups = observe_groups(cluster, machine.id, incarnation, &node, statuses)?;
         record_level(&mut cluster.state().levels, machine.id, at_ns, &groups);
         check_leases(cluster, machine, &node)?;
+        check_group_times(cluster, &node)?;
         for &Observation { group, term, .. } in groups.iter().filter(|seen| seen.leads) {
             observe_span(SpanKind::Leads { group, term });
         }
@@ -127,6 +129,7 @@ fn observe_groups(
     node: &Node,
     groups: Vec<GroupStatus>,
 ) -> Result<Vec<Observation>, Violation> {
+    cluster.checks().has_had_sole_voter |= groups.iter().any(|it| leads(it) && it.voters.len() == 1);
     // No client sees what a forced recovery commits before it is complete, and after a power loss it is repeated in a higher term.
     if cluster.state().lifecycle.is_recovering && !node.status().membership.bootstrapped {
         cluster.exempt(Exemption::ForcedRecovery);

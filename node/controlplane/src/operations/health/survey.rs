@@ -5,17 +5,18 @@
 //! began, however busy the cluster is.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join, join_all, join3};
+use futures_util::future::{join_all, join3};
 use net::rt::{self, Instant};
 use node_dataplane::admin_api::{DiskCondition, DutyReport};
 use node_dataplane::service::Service;
 use node_membership::peer::{Message, NotExecuted};
 use node_model::ids::{GroupId, MemberId};
 use node_raftstore::objects::{Audit, ObjectAudit};
-use node_raftstore::replication::Leader;
+use node_raftstore::replication::{ClockComparison, Leader};
 use serde::{Deserialize, Serialize};
 
 use super::agreement::Configuration;
@@ -122,6 +123,8 @@ pub(super) struct Survey {
     pub(super) silent: BTreeSet<MemberId>,
     /// Why each of the others did not respond.
     pub(super) unreachable_reasons: BTreeMap<MemberId, String>,
+    /// The clocks of the members, as this node has compared them. That includes members of earlier versions.
+    pub(super) clocks: Option<Arc<ClockComparison>>,
 }
 
 /// One group, as its leader knows it, or else the most advanced member.
@@ -195,7 +198,8 @@ pub(super) async fn survey(operations: &Operations) -> Survey {
     };
     let peers = service.peers.known().into_keys();
     let theirs = peers.map(async |member| (member, fetch_report(service, member, &request).await));
-    let (own, theirs) = join(own_report(operations, &request), join_all(theirs)).await;
+    let comparing = rt::timeout(REPORT_TIMEOUT, service.groups.compare_clocks());
+    let (own, theirs, _) = join3(own_report(operations, &request), join_all(theirs), comparing).await;
     let (mut reports, mut unreachable_reasons) = (BTreeMap::new(), BTreeMap::new());
     for (member, report) in theirs {
         match report {
@@ -220,6 +224,7 @@ pub(super) async fn survey(operations: &Operations) -> Survey {
         reports,
         silent,
         unreachable_reasons,
+        clocks: service.groups.clocks(),
     }
 }
 

@@ -55,6 +55,7 @@ impl Cluster {
                 .collect(),
             silent: BTreeSet::new(),
             unreachable_reasons: std::collections::BTreeMap::new(),
+            clocks: None,
         };
         Self {
             survey,

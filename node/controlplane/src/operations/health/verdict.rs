@@ -213,9 +213,25 @@ fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
             .is_index_corrupt
             .then(|| "has a corrupt index: see docs/recovery.md#corruption".to_owned()),
         corrupt.map(|records| format!("has unrepaired corrupt records: {records}")),
+        wrong_clock(survey, node.member),
         behind.map(|groups| format!("has not caught up in {groups} (lag {lag})")),
     ];
     defects.into_iter().flatten().chain(diverged).collect()
+}
+
+/// The defect of a member whose clock differs from the cluster's time.
+fn wrong_clock(survey: &Survey, member: MemberId) -> Option<String> {
+    let clocks = survey.clocks.as_ref()?;
+    let error_ms = clocks.error_ms(member)?;
+    let seconds = (error_ms.unsigned_abs() + 500) / 1000;
+    let direction = if error_ms > 0 { "ahead of" } else { "behind" };
+    let reference = match clocks.time.is_agreed {
+        true => "the majority",
+        false => "the cluster's time, on which no majority agrees",
+    };
+    Some(format!(
+        "has a clock that is {seconds}s {direction} {reference}: see docs/operations.md#clocks"
+    ))
 }
 
 /// Pairs of members that both responded, of which the first cannot reach the second.

@@ -12,6 +12,7 @@ use node_membership::cluster::ClusterMembership;
 use node_membership::peer::{Message, PeerError};
 use node_model::ids::{GroupId, MemberId};
 use node_model::stream::History;
+use node_raftstore::coalesce::Coalescer;
 use node_raftstore::replication::{GroupView, Leader, LocalRead};
 use tokio::sync::Semaphore;
 
@@ -19,7 +20,7 @@ use super::{
     hedge::Hedged,
     wire::{self, Malformed},
 };
-use crate::service::{coalesce::Coalescer, error::ReadFailure, leaders::Leaders};
+use crate::service::{error::ReadFailure, leaders::Leaders};
 
 /// Lookups in flight to one replica. Like the next bound, it keeps readers from crowding out forwarded writes.
 const LOOKUPS_MAX: usize = 128;

@@ -1,5 +1,6 @@
 //! The voters of a group, and their progress as the leader sees it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -17,6 +18,13 @@ impl Group {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().voter_ids().collect()
+    }
+
+    /// The same as one set, or as two in a joint configuration.
+    pub(crate) fn voter_sets(&self) -> Vec<BTreeSet<MemberId>> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().get_joint_config().clone()
     }
 
     /// The voters in the order in which they should lead this group: another order for each group, so that leadership is spread.

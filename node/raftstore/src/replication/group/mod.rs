@@ -115,6 +115,8 @@ pub(crate) struct Group {
     pub(crate) pre_votes_until: LatestInstant,
     /// Until when this node starts no pre-vote, because that of another may be about to succeed.
     pub(crate) yields_until: LatestInstant,
+    /// Whether this node lets the other voters campaign first, because its clock is wrong.
+    pub(crate) campaigns_last: AtomicBool,
     /// Whether this node leads without a quorum, and sends no heartbeats for now.
     pub(crate) pauses_heartbeats: AtomicBool,
     /// When this replica last had a live or a local reader.
@@ -213,6 +215,7 @@ impl Group {
             timeouts: Timeouts::new(raft_settings),
             last_heard: LatestInstant::new(),
             pre_votes_until: LatestInstant::new(),
+            campaigns_last: AtomicBool::new(false),
             pauses_heartbeats: AtomicBool::new(false),
             yields_until: LatestInstant::new(),
             last_read: LatestInstant::new(),

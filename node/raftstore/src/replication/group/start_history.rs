@@ -4,38 +4,17 @@
 //! submitted. So every write to a new cluster has a commit time, and every incarnation token is checked against the last restore, while
 //! the entries of a backup are replayed with the row that they were first applied with.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
-use net::clock::Clock;
 use net::rt::{self, Instant};
 use node_model::stream::{Command, LOG_FORMAT_HISTORY, Op, Tiered};
 
-use super::{Group, Leader, propose::ProposeError};
-use crate::ticks::Ticks;
+use super::{Group, propose::ProposeError};
 
 /// How long one attempt waits for its outcome.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Starts the history of the groups that this node leads, also if they get no writes. Ends when all groups have a current one.
-pub(crate) async fn run(groups: Vec<Arc<Group>>, clock: Arc<dyn Clock>, interval: Duration, ticks: Ticks) {
-    loop {
-        ticks.wait(interval).await;
-        let due: Vec<_> = groups.iter().filter(|group| !group.has_current_history()).collect();
-        if due.is_empty() {
-            return;
-        }
-        let (clock, deadline) = (&*clock, Instant::now() + ATTEMPT_TIMEOUT);
-        let led = due
-            .into_iter()
-            .filter(|group| group.supports_history() && group.leader() == Leader::ThisNode);
-        // The next round repeats what has failed.
-        join_all(led.map(|group| group.start_history(clock, deadline))).await;
-    }
-}
+pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Group {
     /// Whether [`Group::start_history`] must succeed before this command is submitted.
@@ -49,7 +28,7 @@ impl Group {
     ///
     /// # Errors
     /// Never [`ProposeError::Unknown`]: the error is that of the command that waits, which is not submitted.
-    pub(crate) async fn start_history(&self, clock: &dyn Clock, deadline: Instant) -> Result<(), ProposeError> {
+    pub(crate) async fn start_history(&self, now_ms: u64, deadline: Instant) -> Result<(), ProposeError> {
         let starting = async {
             let _turn = self.history_start.turn.lock().await;
             if self.has_current_history() {
@@ -58,7 +37,7 @@ impl Group {
             let restores = self.machine.cluster.restores();
             let op = Op::StartHistory { restores };
             let command = Command::new(Tiered::placeholder_stream(), op, Bytes::new());
-            self.submit(&command, clock.now_ms()).await?.outcome().await.map(drop)
+            self.submit(&command, now_ms).await?.outcome().await.map(drop)
         };
         match rt::timeout_at(deadline.min(Instant::now() + ATTEMPT_TIMEOUT), starting).await {
             Ok(Err(ProposeError::Unknown(_))) | Err(rt::Elapsed) => Err(ProposeError::NotLeader),
@@ -66,7 +45,7 @@ impl Group {
         }
     }
 
-    fn supports_history(&self) -> bool {
+    pub(crate) fn supports_history(&self) -> bool {
         let cluster = &self.machine.cluster;
         // A restored log may be of a format that the new members have yet to negotiate.
         cluster.log_format() >= LOG_FORMAT_HISTORY
@@ -74,7 +53,7 @@ impl Group {
     }
 
     /// Whether the row exists and names the last restore.
-    fn has_current_history(&self) -> bool {
+    pub(crate) fn has_current_history(&self) -> bool {
         let (is_done, restores) = (&self.history_start.is_done, self.machine.cluster.restores());
         let history = || self.machine.state().history();
         if !is_done.load(Ordering::Relaxed) && history().is_some_and(|row| row.restores == restores) {

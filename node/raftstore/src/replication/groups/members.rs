@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use node_model::ids::{GroupId, MemberId};
-use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Groups;
 use crate::replication::membership::{MembersStatus, WantedMembers};
@@ -32,9 +31,7 @@ impl Groups {
         if !self.is_local(group) {
             return self.applied_members(group).0;
         }
-        let metrics = self.group(group).raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().get_joint_config().clone()
+        self.group(group).voter_sets()
     }
 
     /// The newest committed members of a group that this node has applied, or was told of: sets of voters, and all.

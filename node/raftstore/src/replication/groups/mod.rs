@@ -8,10 +8,12 @@
 //! | `transfer`, `members` | leadership transfers; membership changes |
 //! | `backup`, `restore`, `cross_group` | backups and restores; how groups refer to each other |
 //! | `subscriptions` | leak checks of subscriptions |
+//! | `clocks` | the time of a group; comparisons of clocks |
 //! | `scrub` | scrubs on demand |
 //! | `status`, `leftovers` | status and its changes; leak checks |
 
 pub(super) mod backup;
+mod clocks;
 mod cross_group;
 mod history;
 mod leftovers;
@@ -32,7 +34,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::{BoxFuture, join_all};
-use net::clock::Clock;
 use net::rt::{self, Either, Instant, Mutex};
 use node_membership::cluster::{ClusterMembership, GroupBootstrap};
 use node_model::ids::{GroupId, MemberId};
@@ -43,6 +44,7 @@ use storage::journal::Journal;
 use tokio::sync::{Notify, OnceCell};
 
 use crate::replication::{
+    clock::CheckedClock,
     divergence::{comparison::Comparisons, contradiction::Contradiction},
     duties::Duties,
     fatal::FatalLatch,
@@ -66,7 +68,7 @@ pub struct Groups {
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) groups: Vec<Arc<Group>>,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<CheckedClock>,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) index: Arc<dyn Index>,
     pub(crate) journal: Journal,
@@ -130,25 +132,15 @@ impl Groups {
         self.group(group).leading_term()
     }
 
-    /// The time that this node, as the leader of the group, would stamp on a command now, in Unix milliseconds.
-    #[must_use]
-    pub fn now_ms(&self, group: GroupId) -> u64 {
-        self.group(group).now_ms(self.shared.clock.now_ms())
-    }
-
-    /// This node's wall clock, in Unix milliseconds, to compare it with others. Commands are stamped with [`Groups::now_ms`].
-    #[must_use]
-    pub fn wall_clock_ms(&self) -> u64 {
-        self.shared.clock.now_ms()
-    }
-
     /// Proposes a command to a group that this node leads, stamped with its time, and waits for the outcome.
     ///
     /// # Errors
     /// When there is no outcome; see [`ProposeError`].
     pub async fn propose(&self, group: GroupId, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
-        let now_ms = self.shared.clock.now_ms();
-        self.group(group).propose(command, now_ms, deadline).await
+        let group = self.group(group);
+        let now_ms = self.shared.clock.stamp_ms(group, deadline).await;
+        let now_ms = now_ms.ok_or(ProposeError::NotLeader)?;
+        group.propose(command, now_ms, deadline).await
     }
 
     /// Submits a command to the log of a group that this node leads, stamped with its time. Commands submitted after this has returned come
@@ -157,12 +149,14 @@ impl Groups {
     /// # Errors
     /// When the log did not take it; see [`ProposeError`].
     pub async fn submit(&self, group: GroupId, command: &Command, deadline: Instant) -> Result<Proposal, ProposeError> {
-        let (group, clock) = (self.group(group), &*self.shared.clock);
+        let group = self.group(group);
+        let now_ms = self.shared.clock.stamp_ms(group, deadline).await;
+        let now_ms = now_ms.ok_or(ProposeError::NotLeader)?;
         if group.needs_history_before(command) {
             // Boxed to keep the future small.
-            Box::pin(group.start_history(clock, deadline)).await?;
+            Box::pin(group.start_history(now_ms, deadline)).await?;
         }
-        group.submit(command, clock.now_ms()).await
+        group.submit(command, now_ms).await
     }
 
     /// As [`GroupView::restores`], which is the same in all groups.

@@ -30,6 +30,7 @@ impl Groups {
                 let answer = self.shared.comparisons.answer(group, &payload).await;
                 return Ok(answer.map_err(RequestError::from)?);
             }
+            Message::Clock => return Ok(self.shared.clock.answer()),
             Message::Announce => {
                 announcements::receive(self.all(), &payload).map_err(RequestError::from)?;
                 return Ok(Vec::new());

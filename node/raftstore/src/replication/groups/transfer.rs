@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct Unavailable {
     /// They are shutting down, have ended, or their disks take no writes: they lead no group.
     pub gone: BTreeSet<MemberId>,
-    /// Their disks were stalled or nearly full not long ago, or have corrupt records: they lead only if there is no other node.
+    /// Their disks were stalled or nearly full not long ago, or have corrupt records, or their clocks are wrong: they lead only if there is no other node.
     pub recovering: BTreeSet<MemberId>,
     /// Their disks are nearly full: they lead only if a node that cannot lead at all has no other successor.
     pub full: BTreeSet<MemberId>,
@@ -34,7 +34,12 @@ impl Groups {
             *node != group.member_id && !unavailable.gone.contains(node) && group.is_up_to_date(*node, answer_age_max)
         });
         // `false` is less than `true`, and of equal ones the first is taken.
-        candidates.min_by_key(|node| (unavailable.full.contains(node), unavailable.recovering.contains(node)))
+        candidates.min_by_key(|node| (unavailable.full.contains(node), self.is_avoided(*node, unavailable)))
+    }
+
+    /// Whether a node leads only if no other can. One of an earlier version does not announce that its clock is wrong.
+    fn is_avoided(&self, node: MemberId, unavailable: &Unavailable) -> bool {
+        unavailable.recovering.contains(&node) || self.shared.clock.is_contradicted(node)
     }
 
     fn led_here(&self) -> impl Iterator<Item = &Arc<Group>> {
@@ -105,8 +110,10 @@ impl Groups {
 
     /// Transfers the groups that this node leads to members that are neither gone nor recovering, if there are any, without waiting.
     pub fn transfer_to_healthy(&self, unavailable: &Unavailable) {
+        let voters = self.led_here().flat_map(|group| group.voters());
+        let avoided = voters.filter(|voter| self.is_avoided(*voter, unavailable)).collect();
         self.give_up_leadership(&Unavailable {
-            gone: &unavailable.gone | &unavailable.recovering,
+            gone: &unavailable.gone | &avoided,
             ..Unavailable::default()
         });
     }
@@ -130,9 +137,9 @@ impl Groups {
             let Some(preferred) = group.voters_in_turn().first().copied() else {
                 continue;
             };
-            let is_available = [&unavailable.gone, &unavailable.recovering, &unavailable.full]
-                .iter()
-                .all(|nodes| !nodes.contains(&preferred));
+            let is_available = !unavailable.gone.contains(&preferred)
+                && !unavailable.full.contains(&preferred)
+                && !self.is_avoided(preferred, unavailable);
             if preferred != group.member_id && is_available && group.is_up_to_date(preferred, answer_age_max) {
                 group.transfer(preferred).await;
                 return true;

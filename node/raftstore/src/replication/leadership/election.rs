@@ -14,9 +14,12 @@
 //! Followers may have last heard the leader at different times, so their turns can coincide. Of two pre-votes that cross, that of the
 //! lower member id then succeeds, unless its log is shorter. A follower that receives one just before its own turn postpones that.
 //!
+//! A follower whose clock is wrong takes the last turn. It must still campaign, because it may be the only one with the longest log.
+//!
 //! A connection that breaks says nothing about the process. A follower that is wrong about it does no harm: it first asks whether
 //! it would get the votes (pre-vote), and voters that hear the leader refuse.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -94,6 +97,16 @@ impl ElectionTimer {
         first.max(last_attempt + pause)
     }
 
+    /// When all other followers of so many voters have had their first turn to replace the leader.
+    fn last_turn(&self, leader: LeaderKnowledge, last_heard: Instant, voters: usize) -> Instant {
+        let rank = voters.saturating_sub(1) as u32;
+        match leader {
+            LeaderKnowledge::Known => last_heard + self.timeouts.silence * 2,
+            LeaderKnowledge::Ended { .. } => self.next_attempt(LeaderKnowledge::Ended { rank }, last_heard),
+            LeaderKnowledge::Election | LeaderKnowledge::NeverHeard { .. } => last_heard,
+        }
+    }
+
     /// Asks for votes if it is time to, and sets when to check again.
     pub(crate) fn check(&mut self, group: &Group, now: Instant, next_heartbeat: Instant) {
         self.due = None;
@@ -105,7 +118,10 @@ impl ElectionTimer {
         let Some((leader, last_heard)) = group.leader_knowledge(last_heard) else {
             return;
         };
-        let turn = self.next_attempt(leader, last_heard);
+        let mut turn = self.next_attempt(leader, last_heard);
+        if group.campaigns_last.load(Ordering::Relaxed) {
+            turn = turn.max(self.last_turn(leader, last_heard, group.voters().len()));
+        }
         let mut next_attempt = group.yields_until.get().map_or(turn, |until| until.max(turn));
         if next_attempt <= now {
             if !group.ask_for_votes() {
@@ -204,6 +220,9 @@ mod tests {
         assert_eq!(wait(LeaderKnowledge::Ended { rank: 0 }), ms(1025));
         assert_eq!(wait(LeaderKnowledge::Ended { rank: 1 }), ms(1125));
         assert_eq!(wait(LeaderKnowledge::NeverHeard { rank: 1 }), ms(125));
+        let last = |leader| timer.last_turn(leader, last_heard, 3) - last_heard;
+        assert_eq!(last(LeaderKnowledge::Known), ms(3000));
+        assert_eq!(last(LeaderKnowledge::Ended { rank: 0 }), ms(1225));
         let split = wait(LeaderKnowledge::Election);
         assert!(split >= ms(1000) && split < ms(1500), "{split:?}");
     }

@@ -1,8 +1,7 @@
 //! Expiry: proposes what time makes due: the deletion of expired streams and bytes, or the close of idle streams.
 //!
-//! Only the leader does, by its own clock, and it decides nothing: the stream state machine checks the row again by the stamped time. So a
-//! leader with a slow clock, or an old leader, proposes in vain, and a stream that was used meanwhile stays. A leader whose clock is ahead
-//! makes the time of the whole group pass (docs/operations.md).
+//! Only the leader does, and it decides nothing: the stream state machine checks the row again by the stamped time. So a leader with a
+//! wrong estimate of that time, or an old leader, proposes in vain, and a stream that was used meanwhile stays.
 
 use std::io;
 use std::sync::Arc;
@@ -10,12 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use net::clock::Clock;
 use net::rt::{self, Instant, Mutex, Quantum};
 use node_model::stream::{Command, Op, Outcome, StreamName, StreamRow};
 
 use super::availability::{Availability, STALL};
-use crate::replication::group::{Group, Leader};
+use crate::replication::{
+    clock::CheckedClock,
+    group::{Group, Leader, propose::ProposeError},
+};
 use crate::ticks::Ticks;
 
 /// The pause between two rounds through all groups.
@@ -31,12 +32,12 @@ const PAUSE: Duration = Duration::from_millis(20);
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// Proposes what is due in the groups that this node leads. Ends if the index fails.
-pub(crate) async fn run(groups: Vec<Arc<Group>>, clock: Arc<dyn Clock>, ticks: Ticks) {
+pub(crate) async fn run(groups: Vec<Arc<Group>>, clock: Arc<CheckedClock>, ticks: Ticks) {
     let groups: Vec<_> = groups
         .into_iter()
         .map(|group| Expiry {
             group,
-            clock: &*clock,
+            clock: &clock,
             availability: Mutex::default(),
         })
         .collect();
@@ -64,7 +65,7 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, clock: Arc<dyn Clock>, ticks: T
 /// Expiry in one group.
 struct Expiry<'a> {
     group: Arc<Group>,
-    clock: &'a dyn Clock,
+    clock: &'a CheckedClock,
     availability: Mutex<Availability>,
 }
 
@@ -74,7 +75,7 @@ impl Expiry<'_> {
         let (group, clock) = (&self.group, self.clock);
         let mut after = None;
         while group.leader() == Leader::ThisNode {
-            let now_ms = group.now_ms(clock.now_ms());
+            let now_ms = group.now_ms(clock.estimate_ms());
             let due = group.machine.due_streams(after.as_ref(), now_ms, AT_ONCE.get())?;
             let proposals = due.iter().map(|(_, stream)| self.expire(stream, now_ms));
             let mut all_done = true;
@@ -138,7 +139,10 @@ impl Expiry<'_> {
     async fn propose(&self, stream: &StreamName, op: Op) -> bool {
         let (group, began) = (&self.group, Instant::now());
         let command = Command::new(stream.clone(), op, Bytes::new());
-        let result = group.propose(command, self.clock.now_ms(), began + DEADLINE).await;
+        let result = match self.clock.stamp_ms(group, began + DEADLINE).await {
+            Some(now_ms) => group.propose(command, now_ms, began + DEADLINE).await,
+            None => Err(ProposeError::NotLeader),
+        };
         if result.is_err() || began.elapsed() > STALL {
             self.sample(None);
         }

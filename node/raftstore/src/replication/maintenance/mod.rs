@@ -7,11 +7,13 @@
 //!
 //! Nothing is purged or freed before what replaces it is durable. Beside these rounds, `joining` merges the short
 //! chunks of idle streams, `compaction` empties segments that are mostly dead, and `expiry` proposes what time makes
-//! due in streams, with `availability` for idle timeouts. `usage` decides what is purged and compacted.
+//! due in streams, with `availability` for idle timeouts. `usage` decides what is purged and compacted. `history`
+//! starts the commit times of idle groups.
 
 mod availability;
 pub(super) mod compaction;
 pub(super) mod expiry;
+pub(super) mod history;
 pub(super) mod joining;
 mod pacing;
 mod purge;

@@ -14,7 +14,7 @@ use std::{
 use net::rt::{Mutex, MutexGuard};
 
 /// The calls in flight, by what they ask for.
-pub(super) struct Coalescer<K, V> {
+pub struct Coalescer<K, V> {
     slots: Mutex<Slots<K, V>>,
 }
 
@@ -60,7 +60,7 @@ impl<K, V> Coalescer<K, V> {
     }
 
     /// How many different calls are in flight.
-    pub(super) fn in_flight(&self) -> u64 {
+    pub fn in_flight(&self) -> u64 {
         self.slots().len() as u64
     }
 }
@@ -68,7 +68,7 @@ impl<K, V> Coalescer<K, V> {
 impl<K: Ord + Clone, V: Clone> Coalescer<K, V> {
     /// The result of a call for `key` that begins after this one: of `call`, or of another caller's. If a caller is dropped during its
     /// call, the next one makes its own.
-    pub(super) async fn share(&self, key: K, call: impl Future<Output = V>) -> V {
+    pub async fn share(&self, key: K, call: impl Future<Output = V>) -> V {
         let slot = self.enter(key.clone());
         let _caller = Caller { coalescer: self, key };
         let begun_before = slot.begun.load(Ordering::SeqCst);
