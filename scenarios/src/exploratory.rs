@@ -134,6 +134,7 @@ scenarios! {
         "a leader's disk stalls, a majority is down, a quarantine is denied, and the journal of a stopped node is inspected";
     "misconfiguration": "Raft timeouts and object stores differ between nodes; empty and stale nodes must not create a second history";
     "backup-loss": "objects vanish from the store, a supervisor restarts empty nodes, and a restored copy meets its original";
+    "cold-corruption": "a bit flips in the local object store or the S3 bucket, and the status names the stream until it is repaired";
     "shared-bucket": "a second single node starts beside a running one, but the replacement of a lost one waits for its restore";
     "corrupt-recovery": "a forced recovery, in some seeds from two directories with different corrupt records";
     "redeployment": "a renamed bootstrap node starts behind the Service of the cluster, and a node loses its access rules";

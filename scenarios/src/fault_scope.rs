@@ -145,6 +145,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::DropAccessRules
         | Fault::RecoverStaleNode(_)
         | Fault::ImpedeJoin
+        | Fault::CorruptObject
         | Fault::StartOlderCopy(_)
         | Fault::AdminDrill(_)
         | Fault::KillWhenHealthy(_)

@@ -102,6 +102,30 @@ pub(crate) async fn deletion(streams: usize) {
     report_windows("deletion-latency", before, &during);
 }
 
+/// While requested scrubs follow each other, on a node with so many streams of 5 MiB in its local object store.
+pub(crate) async fn scrub(streams: usize) {
+    let folder = tempfile::tempdir().expect("a directory");
+    // The background scrubber would already run during the first windows. It takes the same steps, with longer pauses.
+    let settings = "[cold]\nbackend = 'local'\n[journal]\nscrub_rate = '0B'\n";
+    let live = Live::new(processes::start(folder.path(), "data", 1, settings)).await;
+    let load = |connections, body| Load {
+        streams,
+        connections,
+        body,
+        ..Load::default()
+    };
+    live.send(load(2, 0), "PUT", streams).await;
+    live.send(load(2, 5 << 20), "POST", streams).await;
+    let (before, mut during) = (live.p99s_ms(5).await, Vec::new());
+    let start = |authority: &str, _| Request::post(format!("http://{authority}/cluster/scrub"));
+    for _ in 0..10 {
+        // A request during a pass starts another one after it.
+        load(1, 0).each(&processes::authorities(&live.servers), 1, start).await;
+        during.extend(live.p99s_ms(1).await);
+    }
+    report_windows("scrub-latency", before, &during);
+}
+
 fn report_windows(name: &str, before: Vec<f64>, during: &[f64]) {
     let (before, worst) = (median(before), during.iter().copied().fold(0.0, f64::max));
     report(

@@ -526,9 +526,9 @@ pub enum ScrubState {
     Idle,
     /// It is in progress.
     Running,
-    /// It has verified the whole journal.
+    /// It has verified all data.
     Finished(ScrubReport),
-    /// It could not verify the whole journal.
+    /// It could not verify all data.
     Failed {
         /// The cause.
         error: String,

@@ -46,7 +46,7 @@ impl PeerRequests {
                 Message::Fitness => Ok(service.fitness.answer(&payload).await),
                 Message::FindMark => service.store_check.answer(&payload).await,
                 Message::Erase => operations.erasures.answer(&payload),
-                Message::Scrub => service.scrubs.answer(&payload),
+                Message::Scrub => operations.scrubs.answer(&payload),
                 Message::ConfirmQuorum => match operations.confirm_quorum_without(from).await {
                     Ok(()) => Ok(Vec::new()),
                     Err(error) => Err(NotExecuted(error.to_string())),

@@ -31,6 +31,12 @@ pub(super) async fn shutdown(service: &Arc<Service>, listener: &Listener, lifecy
     listener.close();
     service.waiters.end();
     let began = Instant::now();
+    // A group that has failed can neither transfer its leadership nor finish its requests.
+    let drain = if service.groups.has_failed() {
+        Duration::ZERO
+    } else {
+        drain
+    };
     let reserved = match service.config.cold.has_backup() {
         true => LAST_BACKUP.min(drain / 4),
         false => Duration::ZERO,
@@ -86,7 +92,16 @@ pub(super) async fn shutdown(service: &Arc<Service>, listener: &Listener, lifecy
 
 /// Waits until the node must stop, and returns the reason.
 pub(super) async fn fatal(service: &Service, operations: &Operations, lifecycle: &Lifecycle) -> Ending {
-    let failed = async { Ending::from(FatalError::Replication(service.groups.fatal().await)) };
+    let failed = async {
+        let reason = service.groups.fatal().await;
+        // A write that meets a corrupt index leads to the same rebuild as a read does. Unless that has just failed, or
+        // the next process would not know of it: the node would then restart for ever.
+        let is_repairable = service.groups.integrity().is_index_corrupt && lifecycle.rebuild_pause.is_zero();
+        match is_repairable && service.groups.mark_index(true).await {
+            true => Ending::from(RestartReason::RebuildIndex),
+            false => Ending::from(FatalError::Replication(reason)),
+        }
+    };
     let asked = async {
         operations.must_restart().await;
         Ending::from(RestartReason::RollingRestart)

@@ -213,6 +213,8 @@ fn open_store(config: &Config, membership: &ClusterMembership, world: &Environme
             at_ms: world.clock.now_ms(),
         };
         store = store.owned_by(restore.map_or(0, |restore| restore.count), owner);
+    } else {
+        store = store.local();
     }
     let store = store.caching_on(world.disk.clone(), config.cold.disk_cache);
     if let Some(cluster) = status.cluster {

@@ -15,7 +15,7 @@ use node_raftstore::objects::{self, Store};
 use node_subscriptions::Subscriptions;
 
 use super::{
-    corrupt_index::restart_when_corrupt,
+    corrupt_index::{restart_when_corrupt, restart_when_segment_is_missing},
     error::{FatalError, RestartReason},
     leadership::{balance, repeat_notice, watch_disk},
     lifecycle::Lifecycle,
@@ -86,6 +86,8 @@ fn spawn_monitors(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>) {
         "index",
         restart_when_corrupt(service.clone(), lifecycle.clone()),
     );
+    let restarting = restart_when_segment_is_missing(service.clone(), lifecycle.clone());
+    spawn_until_shutdown(service, "segments", restarting);
     let shut_down = lifecycle.done.clone();
     let disk_space = control_tasks::monitor_disk_space(service);
     drop(rt::spawn("disk space", async move {

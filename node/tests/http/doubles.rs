@@ -155,6 +155,8 @@ pub(crate) struct FaultyStore {
     reads: RwLock<()>,
     /// Applies to the keys of puts and reads.
     pub(crate) unreachable: Marker,
+    /// The key and the offset of a byte on a bad sector.
+    pub(crate) bad_byte: Mutex<Option<(String, u64)>>,
     /// Applies to the keys of deletions.
     pub(crate) undeletable: Marker,
     /// Applies to the keys after which listings continue.
@@ -203,6 +205,10 @@ impl ColdStore for FaultyStore {
     }
 
     fn get_range(&self, key: &str, range: Range<u64>) -> Fut<'_, Result<Bytes, ColdError>> {
+        let bad_byte = self.bad_byte.lock().unwrap().clone();
+        if bad_byte.is_some_and(|(bad, offset)| bad == key && range.contains(&offset)) {
+            return Box::pin(async { Err(storage::error::media_error("bad sector").into()) });
+        }
         let (checked, reading) = (self.unreachable.check(key.as_bytes()), self.store.get_range(key, range));
         Box::pin(async move {
             checked?;

@@ -35,6 +35,7 @@
 //! | `clocks` | clusters in which some clocks are wrong |
 //! | `full_disk` | a cluster in which some disks are full |
 //! | `races` | streams that are trimmed, deleted or recreated during a request |
+//! | `scrub` | scrubs, and damaged data in the status |
 //! | `storage_faults`, `doubles` | requests and starts while the disk or the index fails; that storage |
 //! | `peer_requests`, `encryption` | invalid requests of peers; connections without TLS or a certificate |
 //! | `operations`, `recovery` | rejected operations; rejected recoveries and restores |
@@ -83,6 +84,7 @@ mod races;
 mod recovery;
 mod revocations;
 mod roots;
+mod scrub;
 mod shared_events;
 mod slow_uploads;
 mod snapshots;

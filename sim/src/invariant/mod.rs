@@ -23,6 +23,7 @@
 //! | [`at_most_one_cluster`] | at most one cluster is bootstrapped |
 //! | [`mod@quarantine_safety`] | a directory is quarantined only while a quorum has its data |
 //! | [`index_repair`] | a corrupt index is reported, and quarantined after one restart |
+//! | [`damage_reporting`] | known damage of cold data is in the status, with its stream |
 //! | [`readiness_accuracy`] | no request that some node could serve is lost to readiness |
 //! | [`mod@fair_share`] | a tenant within its share of a budget is served |
 //! | [`mod@garbage_collection_liveness`] | garbage is collected without a later deletion |
@@ -45,6 +46,7 @@ pub mod commit_durability;
 pub mod commit_immutability;
 pub mod compaction_thresholds;
 pub(crate) mod compression_deferral;
+pub mod damage_reporting;
 pub mod erasure_completeness;
 pub mod fair_share;
 pub mod flush_durability;

@@ -1,6 +1,6 @@
 //! Reads of records: from the queue while they aren't durable, then from the file.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
 
@@ -215,6 +215,9 @@ impl Shared {
             // The segment may have been freed meanwhile.
             match self.state().end_of(segment) {
                 None => JournalError::Freed { position },
+                Some(_) if error.kind() == io::ErrorKind::NotFound => {
+                    JournalError::damaged(segment, 0, "the segment file is missing, but was never freed")
+                }
                 Some(_) => JournalError::io("open", name, error),
             }
         })?;

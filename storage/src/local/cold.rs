@@ -22,7 +22,7 @@ use bytes::Bytes;
 use crate::{
     cold::{ColdStore, ObjectInfo, check_key},
     disk::Fut,
-    error::ColdError,
+    error::{ColdError, is_media_error, media_error},
     local::{
         folders::{create_durably, entries},
         read::{open_cached, read_cached, read_up_to},
@@ -240,9 +240,13 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
     synced.map_err(|error| at(folder, error))
 }
 
-/// Adds the path to an error.
+/// Adds the path to an error. A bad sector stays recognisable, although the error loses its `errno`.
 fn at(path: &Path, error: io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+    let message = format!("{}: {error}", path.display());
+    match is_media_error(&error) {
+        true => media_error(message),
+        false => io::Error::new(error.kind(), message),
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 //! | `wait` | the progress and the end of an operation |
 //! | `repeat` | requests for a state that the cluster already has |
 //! | `erase` | erasure of deleted data |
-//! | `scrub` | verification of all journals |
+//! | `scrub` | verification of all stored data |
 
 mod erase;
 mod init;
@@ -76,8 +76,12 @@ enum Command {
 enum ClusterCommand {
     /// Show nodes, groups, placement and fault tolerance. Exits with 0 only if all nodes are reachable, caught up and healthy.
     Status,
-    /// Verify the journals of all nodes, and repair corrupt records. Exits with 1 if corruption remains or a node was not verified.
+    /// Verify indexes, journals, cold data and the backup, and repair what has a copy. Exits with 1 if damage remains or
+    /// a part was not verified.
     Scrub {
+        /// Verify only the data directories, and read nothing from the S3 bucket.
+        #[arg(long)]
+        skip_s3: bool,
         /// Wait for the result, which is the default of this command.
         #[arg(long = "wait")]
         _wait: bool,
@@ -255,7 +259,7 @@ async fn execute(
                 false => Ok(()),
             };
         }
-        ClusterCommand::Scrub { .. } => return scrub::run(server, io).await,
+        ClusterCommand::Scrub { skip_s3, .. } => return scrub::run(server, skip_s3, io).await,
         ClusterCommand::RotateWebhookKey { wait } => return rotate_webhook_key(server, wait, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
         ClusterCommand::Replace { node, submission } => {

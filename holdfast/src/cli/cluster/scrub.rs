@@ -2,8 +2,8 @@
 
 use http::Request;
 use net::rt;
-use node::admin_api::{ClusterScrub, NodeScrub, ScrubState};
-use node::ids::NodeId;
+use node::admin_api::{ClusterScrub, NodeScrub, ScrubReport, ScrubState};
+use node::ids::{GroupId, NodeId};
 
 use super::{POLL_INTERVAL, get, parse, print_json, printable, show, size, table, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
@@ -14,8 +14,9 @@ const POLLS_WHILE_UNREACHABLE: u32 = 10;
 /// A scrub that ends within so many polls prints only its result.
 const QUIET_POLLS: u32 = 2;
 
-pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failure> {
-    let response = server.call(Request::post(url(server, "scrub")?), "").await;
+pub(super) async fn run(server: &Server, skip_s3: bool, io: &mut IoStreams) -> Result<(), Failure> {
+    let route = format!("{}?s3={}", url(server, "scrub")?, !skip_s3);
+    let response = server.call(Request::post(route), "").await;
     let mut body = response
         .map_err(|failure| failure.of_new_route("scrubbing"))?
         .into_body();
@@ -42,10 +43,34 @@ pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failu
         print_json(&body, io)?;
     } else {
         let rows = scrub.nodes.iter().map(|node| cells(node, started.contains(&node.node)));
-        io.print(table(rows.collect()).join("\n"))?;
+        let mut lines = table(rows.collect());
+        for (node, report) in reports(&scrub) {
+            let damage = report.damage.iter().map(|damage| printable(damage));
+            lines.extend(damage.map(|damage| format!("node {node}: {damage}")));
+        }
+        lines.extend(unverified_groups(&scrub));
+        io.print(lines.join("\n"))?;
         io.stdout.flush().map_err(Failure::local)?;
     }
     verdict(&scrub, &started)
+}
+
+fn reports(scrub: &ClusterScrub) -> impl Iterator<Item = (NodeId, &ScrubReport)> {
+    scrub.nodes.iter().filter_map(|NodeScrub { node, state }| match state {
+        ScrubState::Finished(report) => Some((*node, report)),
+        _ => None,
+    })
+}
+
+/// A message if the S3 bucket was included, but some groups had no leader that verifies it.
+fn unverified_groups(scrub: &ClusterScrub) -> Option<String> {
+    let skipped: Vec<&Vec<GroupId>> = reports(scrub)
+        .filter_map(|(_, it)| it.skipped_groups.as_ref())
+        .collect();
+    let by_all = skipped.first()?.iter();
+    let by_all = by_all.filter(|group| skipped.iter().all(|groups| groups.contains(group)));
+    let groups: Vec<String> = by_all.map(GroupId::to_string).collect();
+    (!groups.is_empty()).then(|| format!("the S3 bucket was not verified for these groups: {}", groups.join(", ")))
 }
 
 /// The nodes that have not finished, and why.
@@ -69,6 +94,7 @@ fn verdict(scrub: &ClusterScrub, started: &[NodeId]) -> Result<(), Failure> {
             ScrubState::Finished(report) if report.corrupt > 0 => {
                 "corrupt records that are not repaired yet, but a copy may exist"
             }
+            ScrubState::Finished(report) if !report.damage.is_empty() => "found that the backup is incomplete",
             _ => continue,
         };
         let message = format!("node {node} has {problem}: see docs/recovery.md#corruption");
@@ -80,7 +106,12 @@ fn verdict(scrub: &ClusterScrub, started: &[NodeId]) -> Result<(), Failure> {
             let message = format!("node {node} was not verified; run the scrub again when it is available");
             Err(Failure::refused("scrub_incomplete", message))
         }
-        None => Ok(()),
+        // During an upgrade, a leader of an earlier version verifies only its data directory, which is no failure.
+        None if reports(scrub).any(|(_, report)| report.skipped_groups.is_none()) => Ok(()),
+        None => unverified_groups(scrub).map_or(Ok(()), |message| {
+            let message = format!("{message}; run the scrub again when they have leaders");
+            Err(Failure::refused("scrub_incomplete", message))
+        }),
     }
 }
 
@@ -124,6 +155,21 @@ mod tests {
             waiting_for(nodes.iter()),
             "waiting for node 1, which is verifying its data; node 3, which is unreachable: connection refused"
         );
+    }
+
+    #[test]
+    fn every_group_must_be_verified_in_the_s3_bucket_unless_a_node_runs_an_earlier_version() {
+        let finished = |node, skipped: Value| json!({ "node": node, "state": "finished", "segments": 1, "bytes": 9, "found": 0, "repaired": 0, "corrupt": 0, "skipped_groups": skipped });
+        for (skipped, is_named, succeeds) in [
+            (json!([0]), false, true),
+            (json!([0, 1]), true, false),
+            (Value::Null, true, true),
+        ] {
+            let body = json!({ "nodes": [finished(1, json!([1])), finished(2, skipped)] });
+            let scrub = serde_json::from_value(body.clone()).unwrap();
+            assert_eq!(unverified_groups(&scrub).is_some(), is_named, "{body}");
+            assert_eq!(verdict(&scrub, &[NodeId(1), NodeId(2)]).is_ok(), succeeds, "{body}");
+        }
     }
 
     #[test]

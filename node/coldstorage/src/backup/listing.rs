@@ -92,6 +92,7 @@ impl Listing {
     }
 
     async fn of(store: &Store, cluster: u128, objects: Vec<ObjectInfo>, is_complete: bool) -> Result<Self, StoreError> {
+        let corrupt = store.damage().files();
         let (files, mut defects, suspects) = compute(move || {
             let (mut defects, mut suspects) = (BTreeMap::new(), Vec::new());
             for ObjectInfo { key, len, is_archived } in &objects {
@@ -99,6 +100,7 @@ impl Listing {
                     .zip(*len)
                     .is_some_and(|(nonce, len)| contradicts_len(nonce, len));
                 match len {
+                    _ if corrupt.contains(key) => drop(defects.insert(key.clone(), Defect::Truncated)),
                     _ if !(*is_archived || is_suspect || *len == Some(0)) || sections_in(cluster, key).is_none() => {}
                     _ if *is_archived => drop(defects.insert(key.clone(), Defect::Archived)),
                     Some(len @ 1..) => suspects.push((key.clone(), *len)),

@@ -9,6 +9,7 @@
 //! | `exchange`, `findings` | what these two tell each other; what the audit tells operators |
 //! | `follower` | keeps the log of a follower until its leader has backed it up |
 //! | `on_demand`, `status` | a verified backup on request; the messages that ask a leader about its backup |
+//! | `scrub` | verifies the contents of the files on request |
 //! | `format`, `section`, `nonce` | the format of the files and of their sections, and the order of their names |
 //! | `listing`, `chain` | lists the files; what can be restored, by their names |
 //! | `ownership` | which generation the files belong to |
@@ -31,6 +32,7 @@ mod ownership;
 mod period;
 pub mod restore;
 mod retention;
+mod scrub;
 mod section;
 mod status;
 mod worker;
@@ -42,5 +44,6 @@ pub(crate) use heartbeat::send_heartbeats;
 pub use on_demand::{BackupNowError, back_up_now, back_up_within};
 pub use period::retention_of;
 pub(crate) use retention::{GroupRetention, retained_from_now};
+pub use scrub::{BackupScrub, BackupScrubError, scrub_backup};
 pub use status::{answer_back_up, answer_backup_status};
 pub(crate) use worker::{back_up_before_stop, back_up_groups};

@@ -55,7 +55,7 @@ const METRICS: &[Metric<Node>] = metric_table! {
         |node| node.integrity.corrupt;
     Counter "holdfast_journal_corruptions_total" "Corrupt records detected." |node| node.integrity.found;
     Counter "holdfast_journal_repairs_total" "Corrupt records repaired from an intact copy." |node| node.integrity.repaired;
-    Counter "holdfast_scrub_bytes_total" "Journal bytes verified by scrubs." |node| node.integrity.scrubbed_bytes;
+    Counter "holdfast_scrub_bytes_total" "Bytes of the journal and of cold data verified by scrubs." |node| node.integrity.scrubbed_bytes;
     Counter "holdfast_scrub_passes_total" "Completed scrubs." |node| node.integrity.scrub_passes;
     Gauge "holdfast_scrub_age_seconds" "Time since the last completed scrub; absent before the first."
         |node| Samples::optional(node.integrity.since_last_pass.map(|age| age.as_secs_f64()));

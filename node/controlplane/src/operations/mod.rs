@@ -12,6 +12,7 @@
 //! | `feasibility` | whether an operation can finish, and what it does to fault tolerance |
 //! | `health/` | the state of all nodes and groups, and the verdict on it |
 //! | `erasure/` | removal of deleted data from all disks and objects |
+//! | `scrub` | verification of everything that the cluster stores, on request |
 //! | `restarts` | nodes that restart one after the other |
 //! | `unreachable` | why a member does not respond |
 //!
@@ -29,6 +30,7 @@ mod orders;
 mod planner;
 mod planning;
 mod restarts;
+mod scrub;
 mod store;
 mod unreachable;
 mod wanted;
@@ -53,6 +55,7 @@ pub use error::{AdminRequestRefused, Duty, Infeasible, RosterError};
 pub use health::{ClusterHealth, answer_health};
 pub use node_membership::cluster::roster::{AdminRequest, AdminRequestError, MoveReason, OperationState};
 pub use restarts::{RestartCheck, RestartCheckError};
+pub use scrub::{ScrubScope, Scrubs};
 
 // Former names.
 #[doc(hidden)]
@@ -68,6 +71,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Operations on the cluster, as one node sees them.
 pub struct Operations {
     pub erasures: Erasures,
+    pub scrubs: Arc<Scrubs>,
     service: Arc<Service>,
     clock: Arc<dyn Clock>,
     store: RosterStore,
@@ -112,6 +116,7 @@ impl Operations {
     pub fn new(service: Arc<Service>, clock: Arc<dyn Clock>) -> Self {
         Self {
             erasures: Erasures::new(service.clone()),
+            scrubs: Arc::new(Scrubs::new(service.clone())),
             store: RosterStore::new(service.clone()),
             service,
             clock,

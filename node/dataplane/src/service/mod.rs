@@ -23,7 +23,6 @@
 //! | `register` | versioned values in reserved streams |
 //! | `revocations` | static access tokens that are revoked in the whole cluster |
 //! | `reservations` | what requests hold |
-//! | `scrub` | scrubs that an operator requests |
 //! | `fitness` | whether other voters could lead better than this node |
 //! | `store_check` | whether this node, and those that ask to join, use the cluster's object store |
 //! | `tasks` | the background tasks of all parts |
@@ -66,7 +65,6 @@ mod replica_states;
 mod reservations;
 pub mod retention;
 pub mod revocations;
-pub(crate) mod scrub;
 pub(crate) mod snapshots;
 pub mod store_check;
 pub mod tasks;
@@ -105,7 +103,6 @@ use mirror::Mirrors;
 use quotas::Quotas;
 use reader::Reader;
 use revocations::Revocations;
-use scrub::Scrubs;
 use store_check::StoreCheck;
 use upload_ahead::Uploads;
 use view::Views;
@@ -136,7 +133,6 @@ pub struct Service {
     pub forks: Arc<Forks>,
     pub quotas: Arc<Quotas>,
     pub revocations: Arc<Revocations>,
-    pub scrubs: Arc<Scrubs>,
     pub store_check: Arc<StoreCheck>,
     pub fitness: Arc<FitnessMonitor>,
 }
@@ -207,11 +203,6 @@ impl Service {
             writer.clone(),
             buckets.clone(),
         ));
-        let scrubs = Arc::new(Scrubs::new(
-            base.groups.clone(),
-            base.peers.clone(),
-            base.shutdown.clone(),
-        ));
         Self {
             config,
             access: base.access,
@@ -234,7 +225,6 @@ impl Service {
             revocations,
             store_check,
             fitness,
-            scrubs,
         }
     }
 

@@ -90,7 +90,7 @@ messages! {
     /// Asks for a health report, or probes the connection.
     Health = 0x48, Urgent, "JSON, or empty for a probe" => "`MemberReport` as JSON, or empty for a probe";
     /// Asks for the state of a scrub.
-    Scrub = 0x49, Ordinary, "one byte, 1 to start a scrub first" => "`ScrubState` as JSON";
+    Scrub = 0x49, Ordinary, "1 to start a scrub first; another 1 to include the S3 bucket" => "`ScrubState` as JSON";
     /// Asks the receiver to back up the groups that it leads.
     BackUp = 0x58, Ordinary, "the number of entries of each group, as JSON" => "the groups whose backup has them, as JSON";
     /// Asks how far the groups that the receiver leads are backed up, and optionally for a verified backup.

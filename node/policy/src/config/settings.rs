@@ -366,8 +366,8 @@ settings! {
         /// Free space below which appends get 507; reads, deletes and trims continue. It is capped at an eighth of the disk size.
         /// 0B disables it. The default leaves space for some segments and the index.
         reserve: u64 = 256 * MIB, Size(0..=TIB), Local;
-        /// Bytes per second that the background scrubber reads from the index and the journal. 0B disables it; `holdfast cluster scrub`
-        /// still works.
+        /// Bytes per second that the background scrubber reads from the index, the journal and a local object store. 0B disables it;
+        /// `holdfast cluster scrub` still works.
         scrub_rate: u64 = 4 * MIB, Size(0..=TIB), Local;
         /// Idle time after which the short appends of a stream are rewritten contiguously, for faster reads and less
         /// disk space.

@@ -16,13 +16,13 @@ pub enum ColdReadError {
         because: String,
     },
     /// There is no such object: it was deleted by another program.
-    #[error("object {key} is missing from the object store; restore it from a copy of the S3 bucket")]
+    #[error("object {key} is missing from the object store; restore it from a copy of the object store")]
     Missing {
         /// The object.
         key: Arc<str>,
     },
     /// It is too short, or its bytes do not match their checksum. Never served.
-    #[error("object {key} is corrupt at byte {offset}; restore it from a copy of the S3 bucket")]
+    #[error("object {key} is corrupt at byte {offset}; restore it from a copy of the object store")]
     Damaged {
         /// The object.
         key: Arc<str>,

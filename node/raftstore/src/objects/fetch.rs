@@ -1,7 +1,7 @@
 //! Reads of runs: each is fetched, decompressed and verified once for all concurrent readers, and then cached.
 //!
 //! A request covers only the wanted runs, and adjacent ones share it. Runs that fail verification are fetched again; if
-//! the object itself is corrupt, that is logged, and they are never served.
+//! the object itself is corrupt, that is recorded, and they are never served.
 
 use std::io;
 use std::sync::Arc;
@@ -274,7 +274,10 @@ impl Store {
                 self.state().runs.blocks.settle(&block, len);
                 loaded
             };
-            let bytes = block.bytes.get_or_init(load).await.clone()?;
+            let bytes = match block.bytes.get_or_init(load).await.clone() {
+                Err(error) if self.is_damage(&error) => continue,
+                bytes => bytes?,
+            };
             let skipped = bytes.len().min((run.location.offset - block.range.start) as usize);
             let decoded = self.decode_runs(vec![run], bytes.slice(skipped..)).await;
             found[at] = decoded.ok().and_then(|mut decoded| decoded.pop()).flatten();
@@ -288,10 +291,28 @@ impl Store {
             return vec![Err(ColdReadError::NoCluster); runs.len()];
         };
         let key: Arc<str> = key_of(cluster, first.group, first.location.object).into();
-        let outcome = self.fill(&key, runs, &mut found).await;
+        let mut outcome = self.fill(&key, runs, &mut found).await;
+        // A bad sector fails the whole request, so each run gets its own.
+        if runs.len() > 1 && matches!(outcome, Err(ColdReadError::Damaged { .. })) {
+            outcome = Ok(());
+            for at in 0..runs.len() {
+                match self.fill(&key, &runs[at..=at], &mut found[at..=at]).await {
+                    Ok(()) | Err(ColdReadError::Damaged { .. }) => {}
+                    Err(error) => {
+                        outcome = Err(error);
+                        break;
+                    }
+                }
+            }
+        }
         let error = |run: &StoredRun| {
-            let (key, offset) = (key.clone(), run.location.offset);
-            outcome.clone().err().unwrap_or(ColdReadError::Damaged { key, offset })
+            let corrupt = ColdReadError::Damaged {
+                key: key.clone(),
+                offset: run.location.offset,
+            };
+            let error = outcome.clone().err().unwrap_or(corrupt);
+            self.observe(&key, run.range(), &error);
+            error
         };
         let results = runs.iter().zip(found);
         results.map(|(run, bytes)| bytes.ok_or_else(|| error(run))).collect()
@@ -315,9 +336,13 @@ impl Store {
             if let Some(corrupt) = found.iter().position(Option::is_none) {
                 let (offset, len) = (runs[corrupt].location.offset, runs[corrupt].len);
                 count(&self.traffic.damaged, 1);
-                tracing::warn!(%key, offset, len, "checksum mismatch in data from the object store");
-                if !refetch.should_retry(&[&response]) {
-                    tracing::error!(%key, offset, len, "object is corrupt");
+                let is_final = !refetch.should_retry(&[&response]);
+                match is_final {
+                    _ if self.damage().contains(key) => {}
+                    true => tracing::error!(%key, offset, len, "object is corrupt"),
+                    false => tracing::warn!(%key, offset, len, "checksum mismatch in data from the object store"),
+                }
+                if is_final {
                     break;
                 }
             }

@@ -10,6 +10,7 @@
 //! | `run`, `fetch`, `run_cache` | verified reads of runs, which share requests; the memory cache |
 //! | `blocks` | ranges of objects from which a copy reads many short streams |
 //! | `refetch` | when bytes that fail verification are fetched again |
+//! | `damage` | the objects in which reads have failed |
 //! | `calls` | put, list and delete, with retries |
 //! | `error` | the errors of all calls |
 //! | `blocking` | an adapter for stores whose calls block |
@@ -32,6 +33,7 @@ mod blocking;
 mod blocks;
 mod calls;
 mod claim;
+mod damage;
 mod discovery;
 mod disk_cache;
 mod envelope;
@@ -58,6 +60,7 @@ pub use audit::{Audit, Defect, ObjectAudit, RestorablePeriod};
 pub use blocking::Blocking;
 pub use calls::{PAGE, Put, upload_timeout};
 pub use claim::Owner;
+pub use damage::KnownDamage;
 pub(crate) use disk_cache::FOLDER as DISK_CACHE_FOLDER;
 pub use envelope::{BadObject, Kind};
 pub use error::{ColdReadError, StoreError};

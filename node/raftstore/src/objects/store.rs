@@ -18,11 +18,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use storage::cold::ColdStore;
 use storage::disk::Disk;
-use storage::error::ColdError;
+use storage::error::{ColdError, READ_ATTEMPTS, is_media_error};
 use tokio::sync::Semaphore;
 
 use super::audit::{Audit, ObjectAudit};
 use super::claim::OwnershipClaim;
+use super::damage::{KnownDamage, WHOLE};
 use super::disk_cache::DiskCache;
 use super::envelope::{BadObject, HEADER_BYTES, Kind, decode_head};
 use super::error::ColdReadError;
@@ -159,6 +160,9 @@ pub struct Store {
     /// The claim that is made before the first upload, if clusters are restored from here.
     pub(crate) ownership_claim: Option<OwnershipClaim>,
     pub(super) requests: Requests,
+    /// Whether it is in the data directory of this node.
+    is_local: bool,
+    damage: KnownDamage,
 }
 
 pub(crate) struct State {
@@ -206,6 +210,8 @@ impl Store {
             is_verified: AtomicBool::new(true),
             ownership_claim: None,
             requests: Requests::default(),
+            is_local: false,
+            damage: KnownDamage::default(),
         }
     }
 
@@ -214,6 +220,34 @@ impl Store {
     pub fn caching_on(mut self, disk: Arc<dyn Disk>, bytes: u64) -> Self {
         self.on_disk = Some(Arc::new(DiskCache::new(disk, bytes)));
         self
+    }
+
+    /// The same for a store in the data directory.
+    #[must_use]
+    pub fn local(self) -> Self {
+        Self { is_local: true, ..self }
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        self.is_local
+    }
+
+    /// What reads and scrubs have found damaged.
+    pub fn damage(&self) -> &KnownDamage {
+        &self.damage
+    }
+
+    /// Whether the error of a read shows that its object is damaged. A local store has no network whose outage could
+    /// explain a failure that outlasts all retries.
+    pub fn is_damage(&self, error: &ColdReadError) -> bool {
+        error.is_for_good() || self.is_local && matches!(error, ColdReadError::Unreachable { .. })
+    }
+
+    /// Records the damage that a failed read of this range shows, if any.
+    pub(super) fn observe(&self, key: &str, range: Range<u64>, error: &ColdReadError) {
+        if self.is_damage(error) {
+            self.damage.record(key, range, error);
+        }
     }
 
     /// Fetches, reads, decodes and disk cache writes in flight.
@@ -310,7 +344,8 @@ impl Store {
     /// When it cannot be read; see [`ColdReadError`].
     pub async fn directory(&self, key: &Arc<str>) -> Result<Directory, ColdReadError> {
         let decode = |_, encoded: &Bytes, crc32c| decode_head(encoded, crc32c);
-        self.head_of_either(OBJECT, FRAMED_OBJECT, key, decode).await
+        let directory = self.head_of_either(OBJECT, FRAMED_OBJECT, key, decode).await;
+        directory.inspect_err(|error| self.observe(key, WHOLE, error))
     }
 
     /// Counts a fetch that could not be decoded. Succeeds if it is to be repeated.
@@ -377,6 +412,7 @@ impl Store {
         // A large range takes a while on a slow or shared line: a second more for each MiB.
         let travel = Duration::from_micros((range.end - range.start).saturating_mul(1_000_000) >> 20);
         let mut backoff = retries(Instant::now() + self.options.patience + travel);
+        let mut media_errors = 0;
         loop {
             let because = match rt::timeout_at(backoff.deadline, self.hedged(key, &range)).await {
                 Ok(Ok(bytes)) => {
@@ -385,8 +421,23 @@ impl Store {
                 }
                 Ok(Err(ColdError::NotFound)) => {
                     count(&self.traffic.missing, 1);
-                    tracing::error!(%key, "object is missing");
+                    if !self.damage.contains(key) {
+                        tracing::error!(%key, "object is missing");
+                    }
                     return Err(ColdReadError::Missing { key: key.clone() });
+                }
+                // As in the journal and the index, a bad sector is corruption, and no outage that is worth waiting for.
+                Ok(Err(ColdError::Io(error))) if is_media_error(&error) => {
+                    media_errors += 1;
+                    if media_errors == READ_ATTEMPTS {
+                        count(&self.traffic.damaged, 1);
+                        if !self.damage.contains(key) {
+                            tracing::error!(%key, %error, "object is unreadable; check the disk");
+                        }
+                        let (key, offset) = (key.clone(), range.start);
+                        return Err(ColdReadError::Damaged { key, offset });
+                    }
+                    error.to_string()
                 }
                 Ok(Err(error)) => error.to_string(),
                 Err(rt::Elapsed) => "request timed out".to_owned(),

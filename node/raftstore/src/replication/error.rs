@@ -5,9 +5,10 @@ use std::io;
 use node_membership::peer::{Message, NotExecuted};
 use node_model::ids::{GroupId, NodeId};
 use node_model::stream::BadFormat;
-use storage::journal::JournalError;
+use storage::journal::{JournalError, Position};
 
 use crate::keys::LAYOUT_VERSION;
+use crate::replication::{damage::Damage, suspects::Suspects};
 
 /// Why a group no longer runs on this node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -154,15 +155,44 @@ pub enum StartError {
 impl StartError {
     /// Whether the data is damaged. It is not if it was written by another version, or its disk is not mounted.
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Journal(JournalError::Damaged { .. })) || self.is_index_damage()
+        self.damage().is_some()
     }
 
     /// Whether the index is damaged.
     pub fn is_index_damage(&self) -> bool {
+        self.damage() == Some(Damage::Index)
+    }
+
+    fn damage(&self) -> Option<Damage> {
         match self {
-            Self::IndexLost { .. } => true,
-            Self::Index(error) => error.kind() == io::ErrorKind::InvalidData,
-            _ => false,
+            Self::Journal(error) => Damage::of_journal(error),
+            Self::Records(error) => Damage::of_records(error),
+            Self::Index(error) | Self::Recall(error) => Damage::of(error),
+            Self::IndexLost { .. } => Some(Damage::Index),
+            Self::JournalLost | Self::Layout { .. } | Self::Group { .. } => None,
+        }
+    }
+
+    /// Names the damage that has failed a start, instead of the step that met it. Some steps keep only the text of an
+    /// error, as openraft does, so what the reads have recorded counts too.
+    pub(super) fn attributed(self, suspects: &Suspects) -> Self {
+        let corrupt_index = |error: String| Self::Index(io::Error::new(io::ErrorKind::InvalidData, error));
+        let (damage, is_index_corrupt) = (self.damage(), suspects.index.is_found());
+        match self {
+            Self::Recall(error) if damage == Some(Damage::Index) => Self::Index(error),
+            Self::Index(error) | Self::Recall(error) if damage.is_none() && is_index_corrupt => {
+                corrupt_index(error.to_string())
+            }
+            Self::Group { because, .. } if is_index_corrupt => corrupt_index(because),
+            Self::Group { group, because } => match suspects.corrupt_entry(group) {
+                Some(Position { segment, offset }) => Self::Journal(JournalError::Damaged {
+                    segment,
+                    offset,
+                    what: "an entry is corrupt, and no node has provided a copy".into(),
+                }),
+                None => Self::Group { group, because },
+            },
+            other => other,
         }
     }
 }

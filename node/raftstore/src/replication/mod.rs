@@ -19,7 +19,7 @@
 //! | access | `read/`, `transport/` | [`GroupView`] of rows and bytes; payloads and calls to peers |
 //! | state | `state_machine/` | the rows of a replica in the index |
 //! | log | `log/` | entries and votes, in the journal that all groups share |
-//! | base | `adapter/`, `cluster_info`, `duties`, `error`, `fatal`, `monitored_index`, `observer`, `settings`, `suspects`, `tail_cache` | types and runtime for openraft, and what several layers share |
+//! | base | `adapter/`, `cluster_info`, `damage`, `duties`, `error`, `fatal`, `monitored_index`, `observer`, `settings`, `suspects`, `tail_cache` | types and runtime for openraft, and what several layers share |
 //!
 //! Below `group/` there is no `Group`, so recovery, repair and recall work before openraft runs. Below `groups/` there is no [`Groups`]:
 //! a task is given the groups that it works on. A layer may add methods to a type of a lower one, which must not call them.
@@ -41,6 +41,7 @@ mod applier;
 mod clock;
 mod cluster_info;
 mod copies;
+mod damage;
 mod discard;
 mod divergence;
 mod duties;
@@ -84,7 +85,7 @@ pub use divergence::comparison::DivergedReplica;
 pub use duties::{Duties, Duty, DutyRecorder, DutyState};
 pub use erasure::chunks::{JournalEdits, MixedChunk};
 pub use erasure::segments::SegmentSummaries;
-pub use erasure::wait::{ErasureWait, ErasureWaiter, paced};
+pub use erasure::wait::{ErasureWait, ErasureWaiter};
 pub use error::{GroupError, ReadIndexError, StartError};
 pub use group::Leader;
 pub use group::locality::{LocalEpoch, LocalRead};
@@ -96,6 +97,7 @@ pub use groups::restore::{ReplayError, Restoration};
 pub use groups::status::{LeaderChanges, StatusChanges};
 pub use groups::transfer::Unavailable;
 pub use leadership::disk_stall::{DiskStallDetector, DiskState};
+pub use maintenance::pacing::paced;
 pub use membership::{MembersStatus, WantedMembers};
 pub use observer::{IgnoreChanges, Observer};
 pub use read::error::ReadError;
@@ -110,6 +112,7 @@ pub use read::view::{GroupView, RetentionGuard};
 pub use rebuild::{BackupStates, RebuildError, Refill, rebuild_index};
 pub use recall::LOCAL_COLD;
 pub use repair::exchange::RepairSource;
+pub use repair::losses::Losses;
 pub use repair::scrubber::{ScrubError, ScrubReport};
 pub use repair::startup::WithoutCopy;
 pub use salvage::{CorruptDirectory, Salvaged};

@@ -11,6 +11,8 @@ use storage::error::{READ_ATTEMPTS, is_media_error};
 use storage::index::{Batch, Index, Page, View};
 use tokio::sync::Notify;
 
+use crate::replication::damage::Damage;
+
 /// What is known about corruption of the index. Takes no lock, because the index is used under others.
 #[derive(Default)]
 pub(crate) struct IndexHealth {
@@ -38,7 +40,7 @@ impl IndexHealth {
     /// Records an error that indicates corruption.
     pub(crate) fn observe<T>(&self, result: io::Result<T>) -> io::Result<T> {
         result.inspect_err(|error| {
-            if error.kind() == io::ErrorKind::InvalidData && !self.is_found.swap(true, Ordering::AcqRel) {
+            if Damage::of(error) == Some(Damage::Index) && !self.is_found.swap(true, Ordering::AcqRel) {
                 tracing::error!(event = "data_damaged", %error, "index corruption detected; check the disk");
                 self.changed.notify_waiters();
             }

@@ -36,7 +36,15 @@ use crate::replication::{
     observer::Observer,
     placement::{self, announcements},
     recall::{ObjectReferences, leave_cold_store},
-    repair::{Repairer, donor::Donations, exchange::RepairSource, scrubber, startup::WithoutCopy, worker::Worker},
+    repair::{
+        Repairer,
+        donor::Donations,
+        exchange::RepairSource,
+        losses::{self, Reviews},
+        scrubber,
+        startup::WithoutCopy,
+        worker::Worker,
+    },
     replay::{self, Progress},
     settings::Settings,
     state_machine::{Limits, StateMachine, position::AppliedPosition},
@@ -106,12 +114,19 @@ impl OpenedGroups {
     /// If the data cannot be used, whatever other nodes have; see [`StartError`].
     pub fn open(settings: Settings, dependencies: Dependencies) -> BoxFuture<'static, Result<Self, StartError>> {
         // Boxed: an `async` function is compiled in the crate that polls it.
-        Box::pin(Self::recover(settings, dependencies))
+        Box::pin(async move {
+            let suspects = Arc::new(Suspects::default());
+            let opened = Self::recover(settings, dependencies, suspects.clone()).await;
+            opened.map_err(|error| error.attributed(&suspects))
+        })
     }
 
-    async fn recover(settings: Settings, mut dependencies: Dependencies) -> Result<Self, StartError> {
+    async fn recover(
+        settings: Settings,
+        mut dependencies: Dependencies,
+        suspects: Arc<Suspects>,
+    ) -> Result<Self, StartError> {
         let began = Instant::now();
-        let suspects = Arc::new(Suspects::default());
         let (inner, health) = (dependencies.index, suspects.index.clone());
         health.set_inherited(quarantine::is_index_marked(dependencies.disk.clone()).await?);
         dependencies.index = Arc::new(Monitored { inner, health });
@@ -131,6 +146,7 @@ impl OpenedGroups {
             scrubbing: tokio::sync::Mutex::default(),
             duties: Duties::default(),
             donations: Donations::default(),
+            reviews: Reviews::default(),
         };
         Ok(Self {
             settings,
@@ -175,7 +191,7 @@ impl OpenedGroups {
             // The caller may move the files.
             journal.close();
             let _ended = self.commit_loop.await;
-            return Err(error.into());
+            return Err(error.attributed(&self.repairer.suspects).into());
         }
         let meanwhile = future::join(
             replay::report_applied(&self.repairer.machines),
@@ -185,6 +201,7 @@ impl OpenedGroups {
         let groups = self.repairer.repair_during(starting, connect).await?.into_inner()?;
         tracing::info!(groups = groups.len(), entries = self.entries, took = ?self.began.elapsed(), "groups recovered");
 
+        let reviews = losses::resume(self.repairer.clone(), self.disk.clone()).await;
         let comparisons = Comparisons::new(self.repairer.transport.clone(), self.settings.raft.rpc_deadline);
         let transport = self.repairer.transport.clone();
         let clock = CheckedClock::new(self.clock, &self.settings, groups.clone(), transport);
@@ -207,7 +224,9 @@ impl OpenedGroups {
             tasks: Mutex::default(),
             commit_loop: Mutex::new(Some(self.commit_loop)),
         };
-        shared.tasks = Mutex::new(spawn_tasks(&shared, self.is_verified));
+        let mut tasks = spawn_tasks(&shared, self.is_verified);
+        tasks.push(rt::spawn("losses", reviews));
+        shared.tasks = Mutex::new(tasks);
         Ok(Groups {
             shared: Arc::new(shared),
         })
@@ -231,11 +250,7 @@ impl OpenedGroups {
                 .await;
                 groups.push(started.map_err(|error| {
                     let because = error.to_string();
-                    // openraft keeps only the text of an error.
-                    if self.repairer.suspects.index.is_found() {
-                        return StartError::Index(io::Error::new(io::ErrorKind::InvalidData, because));
-                    }
-                    StartError::Group { group, because }
+                    StartError::Group { group, because }.attributed(&self.repairer.suspects)
                 })?);
             }
             Ok(groups)

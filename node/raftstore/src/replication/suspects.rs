@@ -27,7 +27,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct IntegrityStatus {
     /// Corrupt records that are still needed, and not repaired yet. Adjacent records without valid headers count as one.
-    /// So does a corrupt index.
+    /// So do a corrupt index and a missing segment.
     pub corrupt: u64,
     /// Those of which every other node has responded that it has no intact copy.
     pub without_copy: u64,
@@ -98,6 +98,10 @@ struct Tracked {
     finder: Finder,
     /// Whether it is counted as found.
     is_confirmed: bool,
+    /// Whether an earlier process has found no copy of it.
+    is_inherited: bool,
+    /// The incarnations and blobs whose chunks the last attempt has left corrupt.
+    affected: BTreeSet<(GroupId, u64)>,
     last_outcome: Option<Outcome>,
     failures: u32,
     failed_at: Option<Instant>,
@@ -113,6 +117,8 @@ struct State {
     unreadable: BTreeMap<GroupId, Option<u64>>,
     /// For each group, the entry up to which its log is purged instead of repaired.
     abandoned: BTreeMap<GroupId, u64>,
+    /// The segments whose files are missing.
+    missing: BTreeSet<u64>,
     counters: IntegrityStatus,
     last_pass: Option<Instant>,
 }
@@ -125,6 +131,10 @@ pub(crate) struct Suspects {
     /// There is work for the worker.
     reported: Notify,
     attempted: Notify,
+    /// An attempt has left stream data corrupt that was not known to be.
+    lost: Notify,
+    /// A segment is missing.
+    segment_lost: Notify,
 }
 
 impl Suspects {
@@ -172,6 +182,8 @@ impl Suspects {
             suspect,
             finder,
             is_confirmed,
+            is_inherited: false,
+            affected: BTreeSet::new(),
             last_outcome: None,
             failures: 0,
             failed_at: None,
@@ -180,6 +192,15 @@ impl Suspects {
         tracked.insert(suspect.extent, new);
         self.reported.notify_one();
         Some(suspect.extent)
+    }
+
+    /// Reports what an earlier process has found no copy of. It counts as corrupt until an attempt shows otherwise.
+    pub(crate) fn inherit(&self, extent: Extent) {
+        let known = self.report(Suspect::bytes(None, extent), Finder::Start);
+        let mut state = self.state();
+        if let Some(tracked) = known.and_then(|known| state.tracked.get_mut(&known)) {
+            (tracked.is_confirmed, tracked.is_inherited) = (true, true);
+        }
     }
 
     /// Reports what a read has found, and waits for an attempt. Returns whether to read again.
@@ -289,6 +310,64 @@ impl Suspects {
         self.attempted.notify_waiters();
     }
 
+    /// Records whose chunks an attempt has left corrupt.
+    pub(crate) fn set_affected(&self, extent: Extent, affected: BTreeSet<(GroupId, u64)>) {
+        if let Some(tracked) = self.state().tracked.get_mut(&extent)
+            && tracked.affected != affected
+        {
+            tracked.affected = affected;
+            self.lost.notify_one();
+        }
+    }
+
+    /// The incarnations and blobs of a group that have corrupt chunks.
+    pub(crate) fn affected(&self, group: GroupId) -> BTreeSet<u64> {
+        let state = self.state();
+        let all = state.tracked.values().flat_map(|tracked| &tracked.affected);
+        all.filter(|(of, _)| *of == group).map(|(_, it)| *it).collect()
+    }
+
+    /// Waits until [`Suspects::affected`] may have changed.
+    pub(crate) async fn wait_for_loss(&self) {
+        self.lost.notified().await;
+    }
+
+    /// The suspects of which no node had a copy.
+    pub(crate) fn without_copy(&self) -> Vec<Extent> {
+        let state = self.state();
+        let lost = state.tracked.iter();
+        let lost = lost.filter(|(_, it)| it.is_inherited || it.last_outcome == Some(Outcome::NoCopy));
+        lost.map(|(extent, _)| *extent).collect()
+    }
+
+    /// Where an entry of a group is that an attempt has left corrupt.
+    pub(crate) fn corrupt_entry(&self, group: GroupId) -> Option<Position> {
+        let state = self.state();
+        let confirmed = state.tracked.values().filter(|tracked| tracked.is_confirmed);
+        let mut suspects = confirmed.map(|tracked| tracked.suspect);
+        let entry = suspects.find(|suspect| suspect.group == Some(group) && suspect.entry.is_some());
+        entry.map(|suspect| suspect.extent.from)
+    }
+
+    /// Records whether the file of a segment is missing.
+    pub(crate) fn set_missing(&self, segment: u64, is_missing: bool) {
+        let mut state = self.state();
+        if !is_missing {
+            state.missing.remove(&segment);
+        } else if state.missing.insert(segment) {
+            state.counters.found += 1;
+            tracing::error!(event = "data_damaged", segment, "a journal segment is missing");
+            self.segment_lost.notify_one();
+        }
+    }
+
+    /// Waits until a segment is missing.
+    pub(crate) async fn wait_for_missing(&self) {
+        while self.state().missing.is_empty() {
+            self.segment_lost.notified().await;
+        }
+    }
+
     /// Reports that followers of a group need something that this node cannot read.
     pub(crate) fn report_unreadable(&self, group: GroupId, entry: Option<u64>) {
         let mut state = self.state();
@@ -316,7 +395,7 @@ impl Suspects {
         let count = |holds: fn(&&Tracked) -> bool| state.tracked.values().filter(holds).count() as u64;
         let is_index_corrupt = self.index.is_corrupt();
         IntegrityStatus {
-            corrupt: count(|tracked| tracked.is_confirmed) + u64::from(is_index_corrupt),
+            corrupt: count(|tracked| tracked.is_confirmed) + u64::from(is_index_corrupt) + state.missing.len() as u64,
             without_copy: count(|tracked| tracked.last_outcome == Some(Outcome::NoCopy)),
             is_index_corrupt,
             found: state.counters.found + u64::from(self.index.is_found()),

@@ -13,9 +13,10 @@ use super::{Property, Target};
 use crate::cluster::Cluster;
 use crate::cluster::load::{greedy, overload};
 use crate::cluster::operator::procedures::{
-    admin_drill, availability, configuration, corrupt_index, empty_nodes, impairment, impeded_join, inspection,
-    membership, mistakes, neighbour, older_copy, other_store, outage, quarantine, readiness, recovery, redeployment,
-    second_history, self_repair, slow_network, stalled_duties, strangers, tiering, timeouts, vanished_objects,
+    admin_drill, availability, configuration, corrupt_index, corrupt_object, empty_nodes, impairment, impeded_join,
+    inspection, membership, mistakes, neighbour, older_copy, other_store, outage, quarantine, readiness, recovery,
+    redeployment, second_history, self_repair, slow_network, stalled_duties, strangers, tiering, timeouts,
+    vanished_objects,
 };
 use crate::cluster::operator::{admin_http, moves, operations};
 use crate::cluster::store_access::Denied;
@@ -474,6 +475,10 @@ faults! { |cluster|
     /// A lifecycle rule archives backup files or cold data. They must be superseded or reported.
     ArchiveObjects = "archive-objects", healed by NOTHING, Procedure
         => cluster.operator().queue("archive objects", |it| vanished_objects::lose_objects(it, node::objects::Defect::Archived));
+
+    /// A bit of cold data flips, in the local object store or the S3 bucket. Once it is known, the status must name the stream.
+    CorruptObject = "corrupt-object", healed by NOTHING, Procedure
+        => cluster.operator().queue("corrupt an object", corrupt_object::corrupt_object);
 
     /// A cluster that was restored from a copy of the S3 bucket gets the routes of the original, which must not exit.
     StartRestoredCopy = "start-restored-copy", healed by NOTHING, Procedure

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode, header, request::Parts};
 use http_body::Body;
 use node_coldstorage::backup::{BackupNowError, back_up_within};
-use node_controlplane::operations::{AdminRequestError, AdminRequestRefused, ErasureError};
+use node_controlplane::operations::{AdminRequestError, AdminRequestRefused, ErasureError, ScrubScope};
 use node_dataplane::admin_api::{Accepted, Acknowledged, AdminRequest, Checked, ClusterScrub};
 use node_dataplane::service::WriteError;
 use node_raftstore::replication::Unavailable;
@@ -19,6 +19,7 @@ use super::{context::Context, revocation, subscriptions};
 use crate::http::{
     body,
     errors::{ApiError, ErrorCode},
+    query,
     response::{self, HttpResult},
     routes::ClusterPath,
 };
@@ -56,9 +57,13 @@ pub(super) async fn cluster(
         }
         ClusterPath::Erasure => json!(operations.erasures.status().await.map_err(erasure_failed)?),
         ClusterPath::Scrub => {
-            let start = head.method == Method::POST;
-            let nodes = cx.node.scrubs.of_cluster(start).await;
-            let status = if start { StatusCode::ACCEPTED } else { StatusCode::OK };
+            let start = (head.method == Method::POST).then(|| scrub_scope(head)).transpose()?;
+            let nodes = operations.scrubs.of_cluster(start).await;
+            let status = if start.is_some() {
+                StatusCode::ACCEPTED
+            } else {
+                StatusCode::OK
+            };
             return Ok(response::json(status, &json!(ClusterScrub { nodes })));
         }
         ClusterPath::SetState(number, state) => {
@@ -100,6 +105,14 @@ pub(super) async fn cluster(
         }
     };
     Ok(response::json(StatusCode::OK, &answer))
+}
+
+fn scrub_scope(head: &Parts) -> Result<ScrubScope, ApiError> {
+    match query::parameters(&head.uri, ["s3"])?[0].as_deref() {
+        None | Some("false") => Ok(ScrubScope::Directories),
+        Some("true") => Ok(ScrubScope::Everything),
+        Some(_) => Err(ErrorCode::BadQuery.with_message("s3 must be true or false")),
+    }
 }
 
 async fn read_order(cx: &Context, head: &Parts, body: impl Body<Data = Bytes>) -> Result<AdminRequest, ApiError> {

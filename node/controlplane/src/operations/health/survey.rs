@@ -61,6 +61,8 @@ pub(super) struct MemberReport {
     pub(super) corrupt_records: Option<u64>,
     /// It also counts as one corrupt record, which earlier versions understand.
     pub(super) is_index_corrupt: bool,
+    /// The stream data that it cannot read, as clauses. It is no corrupt record: another replica may share the objects.
+    pub(super) losses: Vec<String>,
     pub(super) routes: Routes,
     pub(super) is_shutting_down: bool,
     /// Why it cannot use the object store.
@@ -341,6 +343,7 @@ async fn own_report(operations: &Operations, request: &Request) -> MemberReport 
         disk_bytes: journal.space().map(|space| space.total),
         corrupt_records: Some(integrity.corrupt),
         is_index_corrupt: integrity.is_index_corrupt,
+        losses: groups.losses().descriptions,
         routes,
         is_shutting_down: service.shutdown.is_begun() || journal.poisoned().is_some(),
         store_error: service.fitness.store_error(),

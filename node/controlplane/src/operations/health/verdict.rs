@@ -216,7 +216,8 @@ fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
         wrong_clock(survey, node.member),
         behind.map(|groups| format!("has not caught up in {groups} (lag {lag})")),
     ];
-    defects.into_iter().flatten().chain(diverged).collect()
+    let losses = report.losses.iter().map(|loss| format!("has unreadable data: {loss}"));
+    defects.into_iter().flatten().chain(losses).chain(diverged).collect()
 }
 
 /// The defect of a member whose clock differs from the cluster's time.

@@ -15,6 +15,7 @@ use crate::replication::recall::{LOCAL_COLD, retired_directories};
 const TOP_LEVEL: &[&str] = &[
     "access.required",
     "carried",
+    "data.corrupt",
     "identity",
     "identity.stopped",
     "index",

@@ -9,8 +9,9 @@ use node_model::ids::GroupId;
 use node_model::stream::subscription::{Delivery, Phase, RegistrationState, SubscriptionId, SubscriptionRow};
 use node_model::stream::{LOG_FORMAT_ATTEMPTS, Offset, Reference, StreamName, UNBOUNDED};
 
-use super::wait::{ErasureWait, ErasureWaiter, paced};
+use super::wait::{ErasureWait, ErasureWaiter};
 use crate::keys::{Key, KeyRange};
+use crate::replication::maintenance::pacing::paced;
 use crate::replication::read::view::GroupView;
 use crate::replication::state_machine::rows::{PAGE, next_key};
 

@@ -12,7 +12,8 @@ use node_model::ids::GroupId;
 use node_model::stream::{Command, Op, StreamName};
 use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord};
 
-use super::wait::{ErasureWait, ErasureWaiter, paced};
+use super::wait::{ErasureWait, ErasureWaiter};
+use crate::replication::maintenance::pacing::paced;
 use crate::replication::{adapter::types::Payload, groups::Groups, log::codec::decode_entry};
 
 /// Stream names in all cached summaries. Further segments are read again by each erasure.

@@ -88,15 +88,6 @@ impl<'a> ErasureWaiter<'a> {
     }
 }
 
-/// Performs bulk work, and then pauses four times as long, which leaves most of the time to requests.
-pub async fn paced<T>(work: impl Future<Output = T>) -> T {
-    let began = rt::Instant::now();
-    let result = work.await;
-    // A stalled disk or process is no work.
-    rt::sleep((began.elapsed() * 4).min(PAUSE_MAX * 5)).await;
-    result
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,7 +15,7 @@ pub(super) mod compaction;
 pub(super) mod expiry;
 pub(super) mod history;
 pub(super) mod joining;
-mod pacing;
+pub(super) mod pacing;
 mod purge;
 
 mod usage;

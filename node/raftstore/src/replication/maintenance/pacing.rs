@@ -18,6 +18,9 @@ const PAUSE_FACTOR: u32 = 4;
 /// The longest pause between two batches, since the disk may run short of space meanwhile. The remainder follows the pass.
 const BATCH_PAUSE_MAX: Duration = Duration::from_millis(500);
 
+/// The longest pause of [`paced`]: a stalled disk or process is no work.
+const BULK_PAUSE_MAX: Duration = Duration::from_secs(10);
+
 /// The pauses of one pass.
 pub(super) struct Pacing {
     paused_until: Instant,
@@ -58,6 +61,14 @@ impl Pacing {
     pub(super) fn is_pass_due(&self, now: Instant, is_short_of_space: bool) -> bool {
         is_short_of_space || now >= self.paused_until
     }
+}
+
+/// Performs bulk work, and then pauses four times as long, which leaves most of the time to requests.
+pub async fn paced<T>(work: impl Future<Output = T>) -> T {
+    let began = Instant::now();
+    let result = work.await;
+    rt::sleep((began.elapsed() * PAUSE_FACTOR).min(BULK_PAUSE_MAX)).await;
+    result
 }
 
 /// Maps items under the lock of a group, in short steps on a blocking thread. The lock is not fair, so requests get it

@@ -36,6 +36,7 @@ use crate::replication::{
         donor::Donations,
         exchange::RepairSource,
         intact::{clear_group, is_intact, read_group},
+        losses::Reviews,
     },
     replay,
     settings::Settings,
@@ -206,6 +207,7 @@ impl Rebuild {
             scrubbing: tokio::sync::Mutex::default(),
             duties: Duties::default(),
             donations: Donations::default(),
+            reviews: Reviews::default(),
         })));
         // Before any transfer: repeated attempts that cannot succeed would fill the journal.
         for (log, needed) in &lost {

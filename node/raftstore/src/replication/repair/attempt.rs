@@ -2,6 +2,7 @@
 //!
 //! An entry leaves the log only after its chunks are in the index, so in this order nothing that is needed is missed.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -78,16 +79,18 @@ impl Repairer {
             peers,
             ..Findings::default()
         };
-        let segment = suspect.extent.from.segment;
+        let (segment, mut affected) = (suspect.extent.from.segment, BTreeSet::new());
         for machine in &self.machines {
             if suspect.group.is_some_and(|group| group != machine.group) {
                 continue;
             }
             let is_intact = self.repair_entries(machine, suspect, &mut findings).await?;
             if !is_intact && machine.state().live_segments().any(|live| live == segment) {
-                self.repair_chunks(machine, suspect.extent, &mut findings).await?;
+                let incarnations = self.repair_chunks(machine, suspect.extent, &mut findings).await?;
+                affected.extend(incarnations.into_iter().map(|incarnation| (machine.group, incarnation)));
             }
         }
+        self.suspects.set_affected(suspect.extent, affected);
         Ok(findings)
     }
 
@@ -183,13 +186,14 @@ impl Repairer {
         Ok(())
     }
 
+    /// Returns the incarnations whose chunks may still be corrupt.
     async fn repair_chunks(
         &self,
         machine: &Arc<StateMachine>,
         extent: Extent,
         findings: &mut Findings,
-    ) -> io::Result<()> {
-        let generation = machine.state().generation();
+    ) -> io::Result<BTreeSet<u64>> {
+        let (generation, mut affected) = (machine.state().generation(), BTreeSet::new());
         let mut rest = Some(KeyRange::all_chunks(machine.group, generation));
         while let Some(range) = rest {
             let scanned = machine.clone();
@@ -208,12 +212,16 @@ impl Repairer {
             if !corrupt.is_empty() && !self.restore(machine.group, &corrupt, findings).await? {
                 findings.has_chunks = true;
                 findings.lacks_copy |= self.have_all_responded(findings);
+                affected.extend(corrupt.iter().filter_map(|wanted| match wanted.item {
+                    Item::Bytes { incarnation, .. } => Some(incarnation),
+                    Item::Entry { .. } => None,
+                }));
             }
         }
         if machine.state().generation() != generation {
             return Err(io::Error::other("a Raft snapshot was installed during the scan"));
         }
-        Ok(())
+        Ok(affected)
     }
 
     fn have_all_responded(&self, findings: &Findings) -> bool {

@@ -59,7 +59,7 @@ impl Repairer {
         let mut next = Some(Bytes::new());
         while let Some(from) = next {
             let scanning = scan(index.clone(), self.journal.clone(), from, pace.step_bytes(), is_deep);
-            let step = rt::offload(scanning).await.map_err(io::Error::other)??;
+            let step = pace.step(rt::offload(scanning)).await.map_err(io::Error::other)??;
             for (key, chunk) in step.doubtful {
                 self.check_reference(&key, chunk, &mut corrupt_segments).await?;
             }
@@ -159,9 +159,10 @@ pub(super) enum Target {
 }
 
 pub(super) async fn examine(journal: Journal, position: Position, chunk: ChunkRef) -> Result<Target, JournalError> {
-    let scrubbed = journal.scrub(Position { offset: 0, ..position }, u64::MAX).await?;
-    if !scrubbed.corruptions.is_empty() {
-        return Ok(Target::InCorruptSegment);
+    match journal.scrub(Position { offset: 0, ..position }, u64::MAX).await {
+        Ok(scrubbed) if scrubbed.corruptions.is_empty() => {}
+        Ok(_) | Err(JournalError::Damaged { .. }) => return Ok(Target::InCorruptSegment),
+        Err(error) => return Err(error),
     }
     // Twice, because a bit may flip in transit.
     for _ in 0..2 {

@@ -7,7 +7,8 @@
 //! | `worker` | makes the attempts of a running node; purges unreadable entries; transfers leadership |
 //! | `startup` | makes those until the groups have started, and decides whether they can |
 //! | `donor`, `intact` | for the rebuild of an index: sends the state of a group; finds out which groups are affected |
-//! | `scrubber`, `index_scrub`, `pace` | verify the journal and the index, in the background and on demand |
+//! | `scrubber`, `index_scrub`, `object_scrub`, `pace` | verify the journal, the index and cold data, in the background and on demand |
+//! | `losses`, `marks` | the damage that remains, and its streams; its record across restarts |
 //!
 //! Readers and the scrubber only report [suspects](super::suspects). One task repairs them, so that each is fetched once.
 
@@ -16,6 +17,9 @@ pub(super) mod donor;
 pub(super) mod exchange;
 mod index_scrub;
 pub(super) mod intact;
+pub(super) mod losses;
+mod marks;
+mod object_scrub;
 mod pace;
 pub(super) mod scrubber;
 pub(super) mod startup;
@@ -28,6 +32,7 @@ use std::time::Duration;
 use storage::journal::Journal;
 
 use crate::replication::{
+    damage::Damage,
     duties::Duties,
     state_machine::StateMachine,
     suspects::{Outcome, Suspect, Suspects},
@@ -47,6 +52,7 @@ pub(super) struct Repairer {
     pub(super) scrubbing: tokio::sync::Mutex<()>,
     pub(super) duties: Duties,
     pub(super) donations: donor::Donations,
+    pub(super) reviews: losses::Reviews,
 }
 
 impl Repairer {
@@ -54,6 +60,10 @@ impl Repairer {
     fn settle(&self, suspect: Suspect, result: io::Result<Outcome>) {
         let outcome = result.unwrap_or_else(|error| {
             tracing::warn!(%error, "journal repair failed; retrying");
+            // A segment that has no file cannot be rewritten.
+            if Damage::of(&error) == Some(Damage::Journal) {
+                self.suspects.set_missing(suspect.extent.from.segment, true);
+            }
             Outcome::Unknown
         });
         self.suspects.settle(suspect.extent, outcome);

@@ -1,10 +1,13 @@
-//! The rate limit of a scrub.
+//! The pace of a scrub.
 
 use std::time::Duration;
 
 use net::rt::{self, Quantum};
 
-use crate::replication::duties::{Duties, Duty};
+use crate::replication::{
+    duties::{Duties, Duty},
+    maintenance::pacing::paced,
+};
 
 /// The most bytes of one step. A step takes a second's worth of the rate, so that an idle node wakes rarely.
 const STEP_BYTES: Quantum = Quantum::new(8 << 10..=4 << 20);
@@ -16,6 +19,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pace {
     BytesPerSecond(u64),
+    /// No limit on the rate, but on the share of the time.
     Unlimited,
 }
 
@@ -24,6 +28,14 @@ impl Pace {
         match self {
             Self::BytesPerSecond(rate) => rate.min(STEP_BYTES.get_u64()),
             Self::Unlimited => STEP_BYTES.get_u64(),
+        }
+    }
+
+    /// Performs the reads of a step.
+    pub(super) async fn step<T>(self, work: impl Future<Output = T>) -> T {
+        match self {
+            Self::BytesPerSecond(_) => work.await,
+            Self::Unlimited => paced(work).await,
         }
     }
 

@@ -1,16 +1,17 @@
-//! Scrubber: verifies the index and the journal, so that corruption is repaired before a second copy fails.
+//! Scrubber: verifies the index, the journal and a local object store, so that corruption is repaired before a second copy fails.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt;
+use node_model::ids::GroupId;
 use serde::{Deserialize, Serialize};
 use storage::journal::{Journal, JournalError, Position, SegmentInfo};
 
 use super::Repairer;
 use super::pace::Pace;
-use crate::replication::{duties::Duty, suspects::Finder};
+use crate::replication::{damage::Damage, duties::Duty, suspects::Finder};
 use crate::ticks::Ticks;
 
 /// The pause between background passes, and after a start that has verified the whole journal.
@@ -19,8 +20,8 @@ const PASS_PAUSE: Duration = Duration::from_secs(30);
 /// How often the journal repeats its checkpoint while it is written to.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
 
-/// The result of one pass over a node's index and journal.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of one pass over a node's data.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubReport {
     /// Segments that were verified.
     pub segments: u64,
@@ -38,11 +39,17 @@ pub struct ScrubReport {
     /// Whether the index is corrupt.
     #[serde(default)]
     pub index_corrupt: bool,
+    /// What cannot be read or restored, as clauses that name the streams.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damage: Vec<String>,
+    /// If the scrub included the S3 bucket: the groups that this node did not lead, and so has left to others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skipped_groups: Option<Vec<GroupId>>,
 }
 
-/// A part of the index or the journal could not be verified.
+/// A part of the data could not be verified.
 #[derive(Debug, thiserror::Error)]
-#[error("the scrub is incomplete: {0}. Check the disk")]
+#[error("the scrub is incomplete: {0}")]
 pub struct ScrubError(io::Error);
 
 /// Scrubs again and again, at `rate` bytes per second. `resume_at_ms` is the wall clock, if the start has skipped segments: then the first
@@ -90,7 +97,12 @@ impl Repairer {
         self.scrub_from(0, Pace::Unlimited).await
     }
 
-    /// The same, beginning at segment `first`. The earlier ones come last.
+    /// Verifies the cold data of these groups, without a rate limit. Returns how many bytes it read.
+    pub(crate) async fn scrub_cold_data(&self, groups: &[GroupId]) -> Result<u64, ScrubError> {
+        self.scrub_objects(groups, Pace::Unlimited).await.map_err(ScrubError)
+    }
+
+    /// As [`Repairer::scrub`], beginning at segment `first`. The earlier ones come last.
     async fn scrub_from(&self, first: u64, pace: Pace) -> Result<ScrubReport, ScrubError> {
         let mut segments = self.journal.segments();
         segments.sort_by_key(|segment| segment.id < first);
@@ -105,6 +117,16 @@ impl Repairer {
                 Err(error) => first_error = first_error.or(Some(error)),
             }
             report.segments += 1;
+        }
+        // Requests to an S3 bucket cost money, and its provider keeps redundant copies.
+        if self.store().is_some_and(|store| store.is_local()) {
+            let groups: Vec<GroupId> = self.machines.iter().map(|machine| machine.group).collect();
+            match self.scrub_objects(&groups, pace).await {
+                Ok(bytes) => report.bytes += bytes,
+                // It is reported as such, and the next pass has a new index.
+                Err(_) if self.suspects.index.is_found() => {}
+                Err(error) => first_error = first_error.or(Some(ScrubError(error))),
+            }
         }
         if let Some(error) = first_error {
             duty.blocked(&error);
@@ -130,9 +152,16 @@ impl Repairer {
         let mut next = Some(0);
         while let Some(offset) = next.filter(|offset| *offset < end) {
             let journal = self.journal.clone();
-            let scrubbed = rt::offload(async move { journal.scrub(Position { segment, offset }, step).await }).await;
-            let scrubbed = scrubbed.unwrap_or(Err(JournalError::Closed));
-            let scrubbed = scrubbed.map_err(|error| ScrubError(io::Error::other(error)))?;
+            let scrubbing = rt::offload(async move { journal.scrub(Position { segment, offset }, step).await });
+            let scrubbed = match pace.step(scrubbing).await.unwrap_or(Err(JournalError::Closed)) {
+                // Corrupt records are part of the result, so this is about the whole file.
+                Err(error) if Damage::of_journal(&error).is_some() => {
+                    self.suspects.set_missing(segment, true);
+                    break;
+                }
+                scrubbed => scrubbed.map_err(|error| ScrubError(io::Error::other(error)))?,
+            };
+            self.suspects.set_missing(segment, false);
             for corruption in scrubbed.corruptions {
                 if let Some(extent) = self.suspects.report_corruption(corruption, Finder::Scrub) {
                     self.suspects.attempt_now(extent).await;

@@ -383,7 +383,9 @@ impl StateMachine {
         let mut row = state.caches.streams.get(name).cloned();
         if row.is_none() {
             let rows = self.rows(state);
-            row = rows.get(&rows.stream_key(name), StreamRow::decode)?.map(Arc::new);
+            // The index cannot tell that a row with a valid checksum is malformed.
+            let stored = rows.get(&rows.stream_key(name), StreamRow::decode);
+            row = self.log.suspects.index.observe(stored)?.map(Arc::new);
             if let Some(row) = &row {
                 state.caches.put_stream(name, row.clone());
             }

@@ -4,6 +4,7 @@ pub(crate) mod admin_drill;
 pub(crate) mod availability;
 pub(crate) mod configuration;
 pub(crate) mod corrupt_index;
+pub(crate) mod corrupt_object;
 pub(crate) mod empty_nodes;
 pub(crate) mod impairment;
 pub(crate) mod impeded_join;
