@@ -25,6 +25,7 @@ mod readings;
 mod reconfigure;
 mod recover;
 mod reload;
+mod remains;
 mod resources;
 mod restart;
 mod s3;
@@ -99,10 +100,10 @@ enum Command {
     Journal(JournalCommand),
     /// Prepare an empty data directory to restore or clone a cluster from its S3 backup.
     Restore(backup::RestoreArgs),
-    /// Force a stopped node to form a single-node cluster after a permanent loss of quorum. May lose acknowledged writes: use
-    /// --dry-run first.
+    /// Repair a node that cannot start, or force a stopped node to form a single-node cluster after a permanent loss of quorum. May
+    /// lose acknowledged writes: use --dry-run first.
     Recover(recover::RecoverArgs),
-    /// Save the intact streams of a stopped node with a corrupt index to an archive, and name the others. Changes no file of the node.
+    /// Export the intact streams of a stopped node to an archive, and name the others. Changes no file, so it suits a failing disk.
     Salvage(salvage::SalvageArgs),
     /// Update or verify the S3 backup of a cluster, and bring back deleted streams.
     #[command(subcommand)]

@@ -1,7 +1,6 @@
-//! `holdfast recover`: forced recovery after the permanent loss of a quorum.
+//! `holdfast recover`: repairs a node that cannot start, or forces a recovery after the permanent loss of a quorum.
 
 use std::{
-    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -11,10 +10,9 @@ use net::{clock::SystemClock, rng::RngSource, rt};
 use node::{
     config::{ColdBackend, Config},
     ids::GroupId,
-    recovery::{self, Directory, RecoveryError, Report, Request, Site},
+    recovery::{self, Action, Directory, RecoveryError, Report, Request, Site},
 };
-use storage::{index::Index, local::LocalDisk, memory::MemoryIndex};
-use storage_rocks::RocksIndex;
+use storage::{index::Index, local::LocalDisk};
 
 use crate::{
     Failure,
@@ -22,8 +20,10 @@ use crate::{
     cli::ConfirmArgs,
     no_runtime,
     ownership::Handover,
-    print, print_json, s3,
-    serve::{CLOSE_TIMEOUT, open_rocks},
+    print, print_json,
+    remains::{Remains, read_index},
+    s3,
+    serve::{CLOSE_TIMEOUT, open_even_if_corrupt},
     settings::{ConfigArgs, start_log},
     tls,
 };
@@ -36,7 +36,7 @@ pub(crate) struct RecoverArgs {
     /// Can be repeated.
     #[arg(long, value_name = "DIR")]
     from: Vec<PathBuf>,
-    /// Groups that start empty if no copy of them is found, separated by commas.
+    /// Groups that may be lost, separated by commas. They start empty if no copy of them is found.
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     accept_loss: Vec<u32>,
     /// Print the report as JSON.
@@ -61,6 +61,8 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     let others = args.from.iter().map(|path| open_other(path));
     let request = Request {
         dry_run: args.confirm.dry_run,
+        // A person is asked. A script must say so, because it may expect the refusal of earlier versions.
+        accepts_damage: args.confirm.yes || !args.accept_loss.is_empty() || crate::standard_streams().is_interactive,
         others: others.collect::<Result<_, _>>()?,
         accepted_losses: args.accept_loss.into_iter().map(GroupId).collect(),
     };
@@ -72,6 +74,13 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     print(format_args!("{report}\n"))?;
     if args.confirm.dry_run {
         return print("Dry run: nothing was changed.");
+    }
+    if report.action == Action::RepairFiles {
+        return print(format_args!(
+            "Start node {} with the same settings (`holdfast serve`). If its cluster has permanently lost its quorum, run this \
+             command again instead.",
+            report.node
+        ));
     }
     print(format_args!(
         "Start node {} with the same settings (`holdfast serve`) to complete the recovery. It then runs as a single-node cluster; to add \
@@ -114,16 +123,6 @@ fn open_other(path: &Path) -> Result<Directory, Failure> {
     })
 }
 
-/// The index of a data directory, for reading. Without one, the groups whose logs were never purged are still complete.
-fn read_index(directory: &Path) -> io::Result<Arc<dyn Index>> {
-    let folder = directory.join("index");
-    if !storage_rocks::has_index(&folder)? {
-        return Ok(Arc::new(MemoryIndex::new()));
-    }
-    let index = RocksIndex::open_read_only(&folder, &storage_rocks::Options::default())?;
-    Ok(Arc::new(index))
-}
-
 async fn prepare(config: &Config, request: Request, confirm: ConfirmArgs) -> Result<Report, Failure> {
     let directory = Path::new(&config.server.data_dir);
     // Opening it would create it.
@@ -132,21 +131,29 @@ async fn prepare(config: &Config, request: Request, confirm: ConfirmArgs) -> Res
     }
     // It locks the directory, so the node must be stopped.
     let disk = Arc::new(LocalDisk::open(directory).map_err(Failure::refused)?);
+    let remains = Remains::of(config);
     let cold = match config.cold.backend {
         ColdBackend::S3 if request.dry_run => Some(s3::open_read_only(&config.s3).await?),
         ColdBackend::S3 => Some(s3::open(&config.s3).await?),
-        ColdBackend::None | ColdBackend::Local => None,
+        ColdBackend::None | ColdBackend::Local => remains.local_store(),
     };
     let (own_config, index_folder) = (config.clone(), directory.join("index"));
     let site = Site {
         disk,
-        index: read_index(directory).map_err(|error| Failure::refused(RecoveryError::CorruptIndex(error)))?,
-        open_index: Box::new(move || Ok(Arc::new(open_rocks(&own_config, &index_folder)?) as Arc<dyn Index>)),
+        index: read_index(directory).map_err(Failure::refused)?,
+        open_index: Box::new(move || Ok(Arc::new(open_even_if_corrupt(&own_config, &index_folder)?) as Arc<dyn Index>)),
+        other_files: Box::new(remains),
         cold,
         encryption: tls::open(config, &mut Vec::new())?,
         rng: RngSource::from_os(),
         clock: Arc::new(SystemClock),
     };
-    let prepared = recovery::prepare(config, site, request, &mut ProgressReport::asking(confirm)).await;
+    let prepared = Box::pin(recovery::prepare(
+        config,
+        site,
+        request,
+        &mut ProgressReport::asking(confirm),
+    ))
+    .await;
     prepared.map_err(Failure::refused)
 }

@@ -311,11 +311,11 @@ fn local_cold_store(folder: &Path) -> Result<Arc<dyn ColdStore>, Failure> {
 }
 
 pub(crate) fn open_index(config: &Config, folder: &Path) -> Result<RocksIndex, Failure> {
-    open_rocks(config, folder).map_err(|error| index_failure(folder, &error))
+    RocksIndex::open_deferred(folder, &index_options(config)).map_err(|error| index_failure(folder, &error))
 }
 
-pub(crate) fn open_rocks(config: &Config, folder: &Path) -> io::Result<RocksIndex> {
-    RocksIndex::open_deferred(folder, &index_options(config))
+pub(crate) fn open_even_if_corrupt(config: &Config, folder: &Path) -> io::Result<RocksIndex> {
+    RocksIndex::open_even_if_corrupt(folder, &index_options(config))
 }
 
 fn index_options(config: &Config) -> storage_rocks::Options {

@@ -136,6 +136,7 @@ scenarios! {
     "backup-loss": "objects vanish from the store, a supervisor restarts empty nodes, and a restored copy meets its original";
     "cold-corruption": "a bit flips in the local object store or the S3 bucket, and the status names the stream until it is repaired";
     "shared-bucket": "a second single node starts beside a running one, but the replacement of a lost one waits for its restore";
+    "damaged-recovery": "a recovery rebuilds a directory whose journal is truncated, and keeps the old one";
     "corrupt-recovery": "a forced recovery, in some seeds from two directories with different corrupt records";
     "redeployment": "a renamed bootstrap node starts behind the Service of the cluster, and a node loses its access rules";
     "impeded-joins": "nodes join while all disks are below their reserve, and after another has failed while it joined";

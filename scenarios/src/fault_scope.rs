@@ -137,6 +137,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::Restore { .. }
         | Fault::RestartEmpty
         | Fault::ForceRecovery(_)
+        | Fault::RecoverDamaged(_)
         | Fault::Misconfigure(_)
         | Fault::ChangeTimeouts(_)
         | Fault::OtherStore(_)

@@ -12,6 +12,7 @@
 //! This crate doesn't know sockets, tasks or clocks: the caller drives its futures. Implementations with native dependencies are
 //! separate crates, `storage-rocks` and `storage-s3`.
 
+pub mod bad_sectors;
 pub mod checksum;
 pub mod cold;
 pub mod contract;

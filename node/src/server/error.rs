@@ -38,8 +38,8 @@ pub enum StartError {
     IndexRebuilt,
     /// The node cannot run with its index, and has failed to rebuild it.
     #[error(
-        "{cause}; it cannot be rebuilt: {reason}. Nor can the whole node be rebuilt: {denied}. Keep the data directory; \
-         `holdfast salvage` saves its intact streams to an archive"
+        "{cause}; it cannot be rebuilt: {reason}. Nor can the whole node be rebuilt: {denied}. Keep the data directory, \
+         and run `holdfast recover`"
     )]
     IndexUnusable {
         /// What is wrong with the index.

@@ -39,6 +39,7 @@
 //! | `storage_faults`, `doubles` | requests and starts while the disk or the index fails; that storage |
 //! | `peer_requests`, `encryption` | invalid requests of peers; connections without TLS or a certificate |
 //! | `operations`, `recovery` | rejected operations; rejected recoveries and restores |
+//! | `damage` | a flipped bit, a cut and a read error in each kind of file of an aged single node |
 //! | `admin` | health, metrics, shutdown |
 
 mod access;
@@ -57,6 +58,7 @@ mod compression;
 mod connections;
 mod content_encoding;
 mod copy;
+mod damage;
 mod doubles;
 mod duties;
 mod encryption;

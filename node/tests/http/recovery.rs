@@ -53,7 +53,8 @@ async fn recover(
     let site = Site {
         disk: own.disk.clone(),
         index: index.clone(),
-        open_index: Box::new(|| Ok(index)),
+        open_index: Box::new(move || Ok(index.clone())),
+        other_files: Box::new(()),
         cold: own.cold.clone().filter(|_| config.cold.backend == ColdBackend::S3),
         encryption: None,
         rng: RngSource::from_seed(1),
@@ -68,6 +69,7 @@ async fn recover(
         dry_run: false,
         others: others.iter().map(directory).collect(),
         accepted_losses: losses.iter().copied().map(GroupId).collect(),
+        accepts_damage: false,
     };
     Box::pin(recovery::prepare(config, site, request, &mut ())).await
 }
@@ -203,6 +205,44 @@ fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() 
 
         recover(&configs[2], three, &[], &[]).await.unwrap();
         rejects(config, one, &[three], &[], "only one of it and this node's directory").await;
+    });
+}
+
+#[test]
+fn a_damaged_member_fences_its_cluster_only_on_request() {
+    within(async {
+        let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
+        let mut servers = Vec::new();
+        for (config, node) in configs.iter().zip(&nodes) {
+            servers.push(Server::start(config.clone(), node.clone()).await);
+        }
+        write(&servers[0]).await;
+        for server in &servers {
+            until_status(server, "/v1/stream/a", 200).await;
+        }
+        end(servers).await;
+        let (config, node) = (&configs[0], &nodes[0]);
+
+        let identity = read(&*node.disk, "identity").await;
+        let file = node.disk.open("identity").await.unwrap();
+        file.write_at(90, vec![vec![identity[90] ^ 1].into()]).await.unwrap();
+        let report = recover(config, node, &[], &[]).await.unwrap();
+        assert_eq!(report.action, recovery::Action::RepairFiles);
+        assert_eq!(read(&*node.disk, "identity").await, identity);
+
+        node.disk.open("starts").await.unwrap().set_len(10).await.unwrap();
+        let error = recover(config, node, &[], &[]).await.unwrap_err().to_string();
+        assert!(error.contains("holdfast cluster replace 1"), "{error}");
+        assert_eq!(read(&*node.disk, "identity").await, identity);
+
+        recover(config, node, &[&nodes[1]], &[]).await.unwrap();
+        let server = Server::start(config.clone(), node.clone()).await;
+        until_status(&server, "/v1/stream/a", 200).await;
+        end(vec![server]).await;
+
+        nodes[2].disk.remove("identity").await.unwrap();
+        let error = recover(&configs[2], &nodes[2], &[], &[]).await.unwrap_err();
+        assert!(matches!(error, RecoveryError::MemberWithoutIdentity), "{error}");
     });
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use node::cluster::quarantine::INDEX_MARKER;
+use bytes::Bytes;
+use node::cluster::quarantine::{FOLDER, INDEX_MARKER};
 use node::ids::GroupId;
 use node::keys::Key;
 use node::replication::copied_end;
@@ -13,6 +14,7 @@ use super::Cluster;
 use super::chunks::{Contents, applied_in, segment_path};
 use super::machine::Machine;
 use crate::disk::at_once;
+use crate::engine::Down;
 
 /// Cuts the last segment of a stopped node at a chunk, so that it also loses an applied entry or a marked copy: the
 /// documented condition for its detection. Does nothing if there is no such chunk.
@@ -44,6 +46,42 @@ pub(super) fn truncate_journal(cluster: &Cluster, machine: &Machine) {
         let mut state = cluster.state();
         state.truncated.insert(machine.id);
         state.seen.rare.truncated += 1;
+    }
+}
+
+/// Cuts the last segment of a stopped node behind everything that its index refers to, so that only its length reveals
+/// the loss. Returns the contents of the segments that are left, unless the journal is corrupt already.
+pub(super) fn cut_unindexed_end(cluster: &Cluster, id: u32) -> Option<Vec<Bytes>> {
+    cluster.kill(id, Down::PowerLoss);
+    let (machine, disk) = (cluster.machine(id), &cluster.machine(id).disk);
+    let limit = end_of_index(cluster, machine)?;
+    let chunks = Contents::of(&machine.index.rows()).chunks.into_iter();
+    let chunks = chunks.filter_map(|(_, chunk)| Some((chunk.location.in_journal()?, u64::from(chunk.len))));
+    let ends = chunks.filter(|(at, _)| at.segment == limit.segment);
+    let end = ends.map(|(at, len)| at.offset + len).fold(limit.offset, u64::max);
+    let (path, len) = (segment_path(limit.segment), end + 8 + cluster.draw(0..2000));
+    // A segment that was begun on a full disk has no preallocated length.
+    let preallocated = disk.durable_range(&path, 56..60)?.as_ref().try_into().ok()?;
+    (len < u32::from_le_bytes(preallocated).into()).then(|| disk.truncate(&path, len))?;
+    let segments = disk
+        .durable_files()
+        .into_iter()
+        .filter(|path| path.starts_with("journal/"));
+    segments.map(|path| disk.durable_range(&path, 0..len)).collect()
+}
+
+/// Checks that a recovery has noticed the cut, and has kept every segment that it has replaced.
+pub(super) fn check_kept(cluster: &Cluster, id: u32, segments: &[Bytes]) {
+    let disk = &cluster.machine(id).disk;
+    let kept = Vec::from_iter(disk.durable_files().into_iter().filter(|path| path.starts_with(FOLDER)));
+    let has = |path: &String, bytes: &Bytes| disk.durable_range(path, 0..bytes.len() as u64).as_ref() == Some(bytes);
+    // The spare segment has only zeros.
+    let mut begun = segments
+        .iter()
+        .filter(|bytes| bytes.first().is_some_and(|byte| *byte != 0));
+    if !begun.all(|bytes| kept.iter().any(|path| has(path, bytes))) {
+        let because = format!("the recovery of n{id} has not kept its truncated journal in `{FOLDER}`");
+        cluster.report("damaged-data-retention", because);
     }
 }
 

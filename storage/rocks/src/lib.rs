@@ -199,9 +199,28 @@ impl RocksIndex {
     /// # Errors
     /// The other errors of [`RocksIndex::open`].
     pub fn open_even_if_corrupt(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
+        Self::even_if_corrupt(folder, options, Self::open_deferred)
+    }
+
+    /// The same, but changes no file: see [`RocksIndex::open_read_only`]. `None`: the folder has no index.
+    ///
+    /// # Errors
+    /// As [`RocksIndex::open_even_if_corrupt`].
+    pub fn read_even_if_corrupt(folder: &Path, options: &Options) -> io::Result<Option<RocksIndex>> {
+        if has_index(folder).is_ok_and(|has_index| !has_index) {
+            return Ok(None);
+        }
+        Self::even_if_corrupt(folder, options, Self::open_read_only).map(Some)
+    }
+
+    fn even_if_corrupt(
+        folder: &Path,
+        options: &Options,
+        open: fn(&Path, &Options) -> io::Result<RocksIndex>,
+    ) -> io::Result<RocksIndex> {
         let mut attempts = 1;
         loop {
-            match Self::open_deferred(folder, options) {
+            match open(folder, options) {
                 Err(error) if is_media_error(&error) && attempts < READ_ATTEMPTS => attempts += 1,
                 Err(error) if is_media_error(&error) || error.kind() == io::ErrorKind::InvalidData => {
                     let mut index = Self::of(None, folder, options);

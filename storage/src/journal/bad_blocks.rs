@@ -30,9 +30,26 @@ const BLOCK: u64 = 4096;
 /// With each is what repairs have written to it. A write makes a drive remap the sector, but if the block stays unreadable, that copy is
 /// served until the process exits.
 #[derive(Clone, Default)]
-pub(super) struct BadBlocks(Arc<Mutex<BTreeMap<Position, Option<Vec<u8>>>>>);
+pub(super) struct BadBlocks {
+    blocks: Arc<Mutex<BTreeMap<Position, Option<Vec<u8>>>>>,
+    /// Whether a bad block is never read again.
+    is_final: bool,
+}
 
 impl BadBlocks {
+    /// For a journal that is only read. Nothing repairs it, and a drive may take many seconds for each failure.
+    pub(super) fn without_retries() -> Self {
+        Self {
+            is_final: true,
+            ..Self::default()
+        }
+    }
+
+    /// Whether a range has a block that is not read again.
+    fn is_given_up(&self, segment: u64, range: &Range<u64>) -> bool {
+        self.is_final && self.blocks().range(overlapping(segment, range)).next().is_some()
+    }
+
     /// The same disk, on which the bad blocks of segments read as zeros and are recorded here.
     pub(super) fn masking(&self, inner: Arc<dyn Disk>) -> Arc<dyn Disk> {
         let bad = self.clone();
@@ -40,7 +57,7 @@ impl BadBlocks {
     }
 
     fn blocks(&self) -> MutexGuard<'_, BTreeMap<Position, Option<Vec<u8>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn forget(&self, segment: u64, range: Range<u64>) {
@@ -55,8 +72,12 @@ impl BadBlocks {
         let last = verified.last.as_ref();
         let (segment, end) = last.map_or((0, 0), |last| (last.id, last.end));
         let is_suspect = |block: &Position| {
-            // If readable zeros follow the last record, a later block of the segment was never written.
-            block.segment > segment || block.offset < end + RECORD_HEADER_LEN || verified.tail.is_some()
+            // If readable zeros follow the last record, no later block was ever written, in this segment or the next.
+            let is_next = match block.segment > segment {
+                true => last.is_none_or(|last| !last.is_open()),
+                false => block.offset < end + RECORD_HEADER_LEN,
+            };
+            is_next || verified.tail.is_some()
         };
         let blocks = self.blocks();
         let later = blocks.range(Position::new(segment, end / BLOCK * BLOCK)..);
@@ -165,16 +186,25 @@ impl MaskedFile {
 
     async fn read_in_block(&self, range: Range<u64>) -> io::Result<Bytes> {
         let len = (range.end - range.start) as usize;
-        for _ in 0..READ_ATTEMPTS {
+        let (segment, offset) = (self.segment, range.start / BLOCK * BLOCK);
+        let follows_bad = self.bad.is_given_up(segment, &(offset.saturating_sub(1)..offset));
+        let attempts = match self.bad.is_given_up(segment, &range) {
+            true => 0,
+            // Bad sectors come in runs, so this error is unlikely to be transient.
+            false if follows_bad => 1,
+            false => READ_ATTEMPTS,
+        };
+        for _ in 0..attempts {
             match self.inner.read_at(range.start, len).await {
                 Err(error) if is_media_error(&error) => {}
                 read => return read.inspect(|_| self.bad.forget(self.segment, range)),
             }
         }
-        let (segment, offset) = (self.segment, range.start / BLOCK * BLOCK);
         let mut blocks = self.bad.blocks();
         let repaired = blocks.entry(Position::new(segment, offset)).or_insert_with(|| {
-            tracing::error!(segment, offset, "a block of the journal is unreadable; check the disk");
+            if !follows_bad {
+                tracing::error!(segment, offset, "a block of the journal is unreadable; check the disk");
+            }
             None
         });
         let from = (range.start - offset) as usize;
@@ -192,6 +222,10 @@ impl File for MaskedFile {
 
     fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>> {
         Box::pin(async move {
+            let range = offset..offset.saturating_add(len as u64);
+            if self.bad.is_given_up(self.segment, &range) {
+                return self.read_blocks(offset, len).await;
+            }
             match self.inner.read_at(offset, len).await {
                 Err(error) if is_media_error(&error) => self.read_blocks(offset, len).await,
                 read => read.inspect(|bytes| self.bad.forget(self.segment, offset..offset + bytes.len() as u64)),

@@ -13,7 +13,8 @@ use super::{
     error::{JournalError, WithContext, is_full},
     format::{self, SegmentHeader, VERSION, link, padding},
     queue::{Content, JournalState, QueuedItem, Status},
-    recover::preallocate,
+    record::RecordKind,
+    recover::{Spare, preallocate},
 };
 use crate::disk::File;
 
@@ -27,21 +28,23 @@ pub struct CommitLoop {
     /// The chain of the current segment.
     chain: u32,
     current: Option<(u64, Arc<dyn File>)>,
-    /// The next segment's file, created in advance, and how many bytes of it are preallocated.
-    spare: Option<(u64, Arc<dyn File>, u64)>,
+    /// The durable length of the segment that was begun last, for its header.
+    preallocated: u64,
+    spare: Option<Spare>,
     /// The highest segment whose directory entry is durable.
     durable_name: u64,
 }
 
 impl CommitLoop {
-    pub(super) fn new(shared: Arc<Shared>, chain: u32) -> CommitLoop {
+    pub(super) fn new(shared: Arc<Shared>, chain: u32, spare: Option<Spare>) -> CommitLoop {
         // Recovery has synced the directory.
-        let durable_name = shared.state().durable.segment;
+        let durable_name = spare.as_ref().map_or(shared.state().durable.segment, |spare| spare.0);
         CommitLoop {
             shared,
             chain,
             current: None,
-            spare: None,
+            preallocated: 0,
+            spare,
             durable_name,
         }
     }
@@ -272,6 +275,8 @@ impl CommitLoop {
                 (file.context("open", name)?, false, self.shared.space.grows())
             }
             (Content::SegmentHeader { capacity, .. }, Some((spare, file, preallocated))) if *spare == segment => {
+                // The spare was synced with this length.
+                self.preallocated = *preallocated;
                 let mut is_preallocated = preallocated >= capacity;
                 if !is_preallocated && self.shared.space.can_preallocate(capacity - preallocated) {
                     let more = preallocate(&**file, *preallocated, *capacity).await;
@@ -281,6 +286,11 @@ impl CommitLoop {
             }
             (Content::SegmentHeader { capacity, .. }, _) => {
                 let (file, preallocated) = self.create(segment, *capacity).await?;
+                if preallocated > 0 {
+                    // Otherwise a crash could keep the header and lose the length, which would look like a truncation.
+                    file.sync().await.context("sync", name)?;
+                }
+                self.preallocated = preallocated;
                 (file, true, preallocated < *capacity)
             }
         };
@@ -334,12 +344,17 @@ impl CommitLoop {
                         previous: previous.segment,
                         previous_end: previous.offset as u32,
                         previous_chain: std::mem::take(&mut self.chain),
+                        preallocated: self.preallocated as u32,
                     };
                     out.copy(&header.encode());
                 }
                 Content::Record { header, payload } => {
                     let mut header = *header;
                     header.start = first.at.offset as u32;
+                    if let (RecordKind::End, Some((next, _, preallocated))) = (header.kind, &self.spare) {
+                        // The name and the length of the spare are durable, so recovery can tell if it loses them.
+                        header.group = if *next == header.index { *preallocated as u32 } else { 0 };
+                    }
                     let bytes = header.encode(seed, item.at.offset);
                     self.chain = link(self.chain, u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]));
                     out.copy(&bytes);

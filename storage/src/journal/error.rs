@@ -30,11 +30,7 @@ pub enum JournalError {
     /// Synced bytes are missing or have changed.
     #[error(
         "the journal is corrupt in segment {segment:016x} at byte {offset}: {what}. Acknowledged records may be \
-         lost, so the node cannot start. Leave it stopped and keep its data directory; in a cluster, a running \
-         quorum of the other nodes has every acknowledged record. Do not start it with an empty directory or an \
-         older copy, which would lack its votes and acknowledged writes. Only a copy made after the node last \
-         stopped is safe. Run `holdfast journal inspect` for details. On a single node, `holdfast salvage` saves \
-         the intact streams"
+         lost, so the node cannot start. Keep its data directory, and run `holdfast recover`"
     )]
     Damaged {
         /// The segment.

@@ -3,7 +3,7 @@
 //! ```text
 //! segment          header (64 bytes), then records, each at a multiple of 8, then zeros to the end of the file
 //! segment header   magic 8 | version u16 | 0 u16 | checkpoint end u32 | journal identity 16 | segment id u64
-//!                  | previous id u64 | previous end u32 | previous chain u32 | 0 u32 | crc u32
+//!                  | previous id u64 | previous end u32 | previous chain u32 | preallocated length u32 | crc u32
 //! record           header (40 bytes), payload, zeros up to a multiple of 8
 //! record header    crc u32 | payload crc u32 | payload length u32 | kind u8 | flags u8 | 0 u16 | group u32
 //!                  | batch start u32 | index u64 | term u64
@@ -18,6 +18,8 @@
 //!   previous one.
 //! - The batch start is where the write of the batch began that contains the record. It distinguishes an unfinished tail from
 //!   damage, see [`super::recover`].
+//! - The preallocated length is 0 if the disk was full. Versions up to 0.5.0 write 0 there, and ignore it.
+//! - The group of an `End` record is the preallocated length of the next segment if that was created in advance, and else 0.
 //!
 //! The segment header has this layout in all versions, so that an older program can distinguish a newer file from a torn one.
 
@@ -110,6 +112,8 @@ pub(super) struct SegmentHeader {
     pub(super) previous: u64,
     pub(super) previous_end: u32,
     pub(super) previous_chain: u32,
+    /// A length of the file that was durable before this header was written. No crash can leave a shorter file.
+    pub(super) preallocated: u32,
 }
 
 impl SegmentHeader {
@@ -123,6 +127,7 @@ impl SegmentHeader {
         out[40..48].copy_from_slice(&self.previous.to_le_bytes());
         out[48..52].copy_from_slice(&self.previous_end.to_le_bytes());
         out[52..56].copy_from_slice(&self.previous_chain.to_le_bytes());
+        out[56..60].copy_from_slice(&self.preallocated.to_le_bytes());
         let crc = crc32c::crc32c(&out[..60]);
         out[60..].copy_from_slice(&crc.to_le_bytes());
         out
@@ -142,6 +147,7 @@ impl SegmentHeader {
             previous: u64_at(bytes, 40),
             previous_end: u32_at(bytes, 48),
             previous_chain: u32_at(bytes, 52),
+            preallocated: u32_at(bytes, 56),
         })
     }
 }
@@ -284,6 +290,7 @@ mod tests {
             previous: 0,
             previous_end: 0,
             previous_chain: 0,
+            preallocated: 4096,
         };
         let good = head.encode();
         assert_eq!(SegmentHeader::decode(&good), Some(head));

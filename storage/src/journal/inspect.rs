@@ -132,20 +132,10 @@ const CHECKS_MAX: u32 = 20;
 /// # Errors
 /// Those of the disk. Damage isn't an error, but part of the report.
 pub async fn inspect(disk: Arc<dyn Disk>, folder: &str, detail: Detail) -> Result<Report, JournalError> {
-    let disk = super::bad_blocks::BadBlocks::default().masking(disk);
+    let disk = super::bad_blocks::BadBlocks::without_retries().masking(disk);
     let names = disk.list(folder).await.context("list", folder)?;
     let ids: BTreeSet<u64> = names.iter().filter_map(|name| format::segment_of(name)).collect();
-    let mut identity = None;
-    for &id in &ids {
-        let name = format::file_name(folder, id);
-        let Some(file) = unless_freed(disk.open(&name).await).context("open", &name)? else {
-            continue;
-        };
-        if let Some(header) = read_header(&*file).await.context("read", &name)? {
-            identity = Some(header.identity);
-            break;
-        }
-    }
+    let identity = identity_of(disk.clone(), folder).await?;
     let options = Options {
         identity: identity.unwrap_or_default(),
         ..Options::default()
@@ -177,7 +167,7 @@ pub async fn inspect(disk: Arc<dyn Disk>, folder: &str, detail: Detail) -> Resul
             let damage = format!(
                 "the journal is corrupt in segment {segment:016x} at byte {offset}: {what}. The node repairs this \
                  data from another replica if it is still needed; otherwise the corruption remains until the \
-                 segment is freed"
+                 segment is freed. If the node does not start, run `holdfast recover`"
             );
             (None, Vec::new(), Some(damage))
         }
@@ -192,6 +182,25 @@ pub async fn inspect(disk: Arc<dyn Disk>, folder: &str, detail: Detail) -> Resul
         unfinished,
         damage,
     })
+}
+
+/// The identity of the journal in a folder; `None` if no segment has a valid header. Calls the disk.
+///
+/// # Errors
+/// Those of the disk.
+pub async fn identity_of(disk: Arc<dyn Disk>, folder: &str) -> Result<Option<[u8; 16]>, JournalError> {
+    let disk = super::bad_blocks::BadBlocks::without_retries().masking(disk);
+    let names = disk.list(folder).await.context("list", folder)?;
+    for id in names.iter().filter_map(|name| format::segment_of(name)) {
+        let name = format::file_name(folder, id);
+        let Some(file) = unless_freed(disk.open(&name).await).context("open", &name)? else {
+            continue;
+        };
+        if let Some(header) = read_header(&*file).await.context("read", &name)? {
+            return Ok(Some(header.identity));
+        }
+    }
+    Ok(None)
 }
 
 /// Repeats a check until it finds no problem, or the same one twice. A running node writes and frees segments meanwhile, which
@@ -271,7 +280,7 @@ impl Segment {
             records.push(Line {
                 offset,
                 kind: header.kind,
-                group: header.group,
+                group: if header.kind.is_callers() { header.group } else { 0 },
                 index: header.index,
                 term: header.term,
                 payload_bytes: header.payload_len,

@@ -304,7 +304,7 @@ impl Journal {
             ));
             Ok(Opened {
                 journal: Journal(Arc::new(CloseOnDrop(shared.clone()))),
-                commit_loop: CommitLoop::new(shared, recovery.chain),
+                commit_loop: CommitLoop::new(shared, recovery.chain, recovery.spare),
                 fresh: recovery.fresh,
                 cut: recovery.tail,
             })
@@ -323,18 +323,40 @@ impl Journal {
         options: Options,
         visit: &mut (dyn FnMut(Scanned) + Send),
     ) -> Result<Journal, JournalError> {
-        let bad_blocks = BadBlocks::default();
+        Self::open_closed(disk, folder, options, OnCorruption::Report, visit).await
+    }
+
+    /// As [`Journal::open_read_only`], but whatever is missing of the files is a gap.
+    ///
+    /// # Errors
+    /// [`JournalError::Version`], [`JournalError::Foreign`], or those of the disk.
+    pub async fn open_remains(
+        disk: Arc<dyn Disk>,
+        folder: &str,
+        options: Options,
+        visit: &mut (dyn FnMut(Scanned) + Send),
+    ) -> Result<Journal, JournalError> {
+        Self::open_closed(disk, folder, options, OnCorruption::Skip, visit).await
+    }
+
+    async fn open_closed(
+        disk: Arc<dyn Disk>,
+        folder: &str,
+        options: Options,
+        on_corruption: OnCorruption,
+        visit: &mut (dyn FnMut(Scanned) + Send),
+    ) -> Result<Journal, JournalError> {
+        let bad_blocks = BadBlocks::without_retries();
         let disk = bad_blocks.masking(disk);
         let verifier = Verifier {
             disk: &disk,
             folder,
             options: &options,
-            on_corruption: OnCorruption::Report,
+            on_corruption,
         };
         let verified = verifier.verify(visit).await?;
         if let Some(block) = bad_blocks.may_hide_tail(&verified) {
-            let (extent, kind) = (Extent::new(block, 1), CorruptionKind::Gap);
-            visit(Scanned::Corrupt(Corruption { extent, kind }));
+            visit(Scanned::Corrupt(verify::gap_at(block.segment, block.offset)));
         }
         let at = verified
             .last

@@ -20,6 +20,9 @@
 //!
 //! - Invalid bytes in any segment but the last are damage.
 //! - A last segment without its whole first batch was never acknowledged and is deleted, unless a later batch or file exists.
+//! - A last segment that is shorter than its header says is damage: that length was synced before the header was written.
+//! - So is a missing or short file that the `End` of the previous segment announces. Such a file is never deleted, but zeroed.
+//! - Stray bytes in a file that was created in advance are not: the previous segment is still open, so it was never written to.
 //! - A missing file is damage, unless a record says that it was freed. A file that exists despite such a record is deleted.
 //!
 //! Damage is an error, unless the journal is opened for repair: see [`super::corruption`].
@@ -56,6 +59,9 @@ use crate::disk::{Disk, File};
 /// How many bytes are zeroed by one write.
 const ZEROS: usize = 1 << 20;
 
+/// The next segment, its file that was created in advance, and how many bytes of it are preallocated.
+pub(super) type Spare = (u64, Arc<dyn File>, u64);
+
 /// A repaired journal.
 pub(super) struct Recovery {
     pub(super) state: JournalState,
@@ -63,6 +69,7 @@ pub(super) struct Recovery {
     pub(super) chain: u32,
     pub(super) fresh: bool,
     pub(super) tail: Option<UnfinishedTail>,
+    pub(super) spare: Option<Spare>,
 }
 
 /// Verifies and repairs the journal in a folder, and passes its records to `visit`.
@@ -82,6 +89,10 @@ pub(super) async fn recover(
     write_corrections(verifier, bad_blocks, &verified.corrections).await?;
     let last = verified.last.as_ref();
     repair(verifier, last, &verified.obsolete, free_space).await?;
+    let spare = match last.filter(|last| last.announced > 0) {
+        Some(last) => Some(clear_announced(verifier, last, verified.tail.as_ref()).await?),
+        None => None,
+    };
     let mut tail = Tail {
         at: Position::new(0, 0),
         capacity: 0,
@@ -106,7 +117,32 @@ pub(super) async fn recover(
         chain: last.map_or(0, |last| last.chain),
         fresh: last.is_none(),
         tail: verified.tail,
+        spare,
     })
+}
+
+/// Zeroes the torn first batch of the segment that `last` has announced.
+async fn clear_announced(
+    verifier: &Verifier<'_>,
+    last: &LastSegment,
+    torn: Option<&UnfinishedTail>,
+) -> Result<Spare, JournalError> {
+    let (id, name) = (last.id + 1, verifier.name(last.id + 1));
+    let file = verifier.disk.open(&name).await.context("open", &name)?;
+    if let Some(torn) = torn {
+        debug_assert_eq!(torn.from, Position::new(id, 0), "a complete segment has no tail");
+        zero(&*file, 0, torn.bytes).await.context("write to", &name)?;
+        file.sync().await.context("sync", &name)?;
+    }
+    Ok((id, file, last.announced))
+}
+
+async fn zero(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
+    for at in (from..to).step_by(ZEROS) {
+        let zeros = Bytes::from(vec![0; ZEROS.min((to - at) as usize)]);
+        file.write_at(at, vec![zeros]).await?;
+    }
+    Ok(())
 }
 
 /// Verifies the journal in a folder without changing it. Returns the unfinished tail, if there is one, and the freed segments.
@@ -210,10 +246,7 @@ async fn repair(
         );
         for &(from, to) in &last.trailing.blocks {
             debug_assert!(from >= last.end, "recovery overwrites valid records with zeros");
-            for at in (from..to).step_by(ZEROS) {
-                let zeros = Bytes::from(vec![0; ZEROS.min((to - at) as usize)]);
-                file.write_at(at, vec![zeros]).await.context("write to", &name)?;
-            }
+            zero(&**file, from, to).await.context("write to", &name)?;
         }
         let seed = format::seed(&verifier.options.identity, last.id);
         let batch = last_batch(last, seed, &name).await?;

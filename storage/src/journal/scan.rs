@@ -175,6 +175,8 @@ pub(super) struct Trailing {
     pub(super) blocks: Vec<(u64, u64)>,
     /// The position of a record whose batch began later: it proves that the bytes before were synced.
     pub(super) proof: Option<u64>,
+    /// Whether there is any valid record header.
+    pub(super) has_records: bool,
 }
 
 impl Trailing {
@@ -210,9 +212,11 @@ pub(super) async fn scan_trailing(file: &dyn File, seed: u32, valid_end: u64) ->
             // Like records, `valid_end` and chunks begin at multiples of 8.
             for slot in (block..end).step_by(8) {
                 let offset = at + slot as u64;
-                if RecordHeader::decode(&bytes[slot..], seed, offset)
-                    .is_some_and(|(header, _)| u64::from(header.start) > valid_end)
-                {
+                let Some((header, _)) = RecordHeader::decode(&bytes[slot..], seed, offset) else {
+                    continue;
+                };
+                trailing.has_records = true;
+                if u64::from(header.start) > valid_end {
                     trailing.proof = Some(offset);
                     return Ok(trailing);
                 }

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
     sync::Arc,
 };
 
@@ -35,13 +34,29 @@ pub(super) struct LastSegment {
     pub(super) chain: u32,
     pub(super) checkpoint: Checkpoint,
     pub(super) trailing: Trailing,
+    /// The length of the file.
+    len: u64,
+    /// The length that its `End` record promises of the next file, or 0.
+    pub(super) announced: u64,
+}
+
+impl LastSegment {
+    /// Whether only zeros follow its records, where the next one would be.
+    pub(super) fn is_open(&self) -> bool {
+        self.invalid.is_some() && self.trailing.blocks.is_empty() && self.end + RECORD_HEADER_LEN <= self.len
+    }
 }
 
 /// The file with the highest number.
 enum Newest {
     Last(Box<LastSegment>),
-    /// The segment isn't begun, or its first batch is torn. With the end of the last byte that isn't zero.
-    Uncommitted(Option<u64>),
+    /// The segment isn't begun, or its first batch is torn.
+    Uncommitted {
+        /// The end of the last byte that isn't zero.
+        end: Option<u64>,
+        /// Whether it has a valid header of the segment or of a record.
+        is_begun: bool,
+    },
 }
 
 /// The verified content of a journal.
@@ -55,6 +70,8 @@ pub(super) struct Verified {
     pub(super) tail: Option<UnfinishedTail>,
     /// Corrupt bytes whose right value follows from a checksum.
     pub(super) corrections: Vec<Correction>,
+    /// Whether synced records after those of `last` may be lost. Only [`OnCorruption::Skip`] accepts that.
+    lacks_tail: bool,
 }
 
 /// What a scan does when it finds corrupt bytes.
@@ -65,6 +82,8 @@ pub(super) enum OnCorruption {
     Salvage,
     /// The same, even if no checkpoint follows them. Such bytes are reported once more at the end, as a gap.
     Report,
+    /// The same, and missing or truncated files are gaps, too. Such a journal must not be written to.
+    Skip,
 }
 
 pub(super) struct Verifier<'a> {
@@ -92,19 +111,25 @@ impl Verifier<'_> {
         let Some(&newest) = present.last() else {
             return Ok(verified);
         };
-        let last = match self.newest(newest).await? {
+        let last = match self.newest(newest, &mut verified).await? {
             Newest::Last(last) => Some(*last),
-            Newest::Uncommitted(end) => {
+            Newest::Uncommitted { end, is_begun } => {
                 verified.tail = end.map(|end| UnfinishedTail::new(newest, 0, end));
                 verified.obsolete.push(newest);
                 present.remove(&newest);
-                self.before(newest, end.is_some()).await?
+                self.before(newest, is_begun, &present, &mut verified).await?
             }
         };
         let Some(last) = last else {
             // The first segment ever isn't begun.
+            if verified.lacks_tail {
+                visit(Scanned::Corrupt(gap_at(newest, 0)));
+            }
             return Ok(verified);
         };
+        if last.announced > 0 {
+            self.check_announced(&last, newest, &mut verified).await?;
+        }
         if let Some(end) = last.trailing.end() {
             verified.tail = Some(UnfinishedTail::new(last.id, last.end, end));
         }
@@ -115,6 +140,8 @@ impl Verifier<'_> {
                     verified.obsolete.push(id);
                     present.remove(&id);
                 }
+                // The replay reports the gap in its place.
+                (false, false) if self.on_corruption == OnCorruption::Skip => {}
                 (false, false) => return Err(missing(id)),
             }
         }
@@ -216,52 +243,94 @@ impl Verifier<'_> {
         Ok(Some(header))
     }
 
-    async fn newest(&self, id: u64) -> Result<Newest, JournalError> {
+    /// Checks the file after a complete last segment that has announced it. It holds nothing, but is not obsolete.
+    async fn check_announced(
+        &self,
+        last: &LastSegment,
+        newest: u64,
+        verified: &mut Verified,
+    ) -> Result<(), JournalError> {
+        let id = last.id + 1;
+        if newest != id {
+            return self.lose_tail(verified, missing(id));
+        }
+        verified.obsolete.retain(|obsolete| *obsolete != id);
+        let len = self.open(id).await?.len().await.context("measure", self.name(id))?;
+        truncation(id, last.announced, len).map_or(Ok(()), |damage| self.lose_tail(verified, damage))
+    }
+
+    /// Fails with damage at the end of the journal, or records it if it is skipped.
+    fn lose_tail(&self, verified: &mut Verified, damage: JournalError) -> Result<(), JournalError> {
+        verified.lacks_tail = true;
+        match self.on_corruption {
+            OnCorruption::Skip => Ok(()),
+            _ => Err(damage),
+        }
+    }
+
+    async fn newest(&self, id: u64, verified: &mut Verified) -> Result<Newest, JournalError> {
         let file = self.open(id).await?;
         let Some(header) = self.header(id, &*file).await? else {
             let seed = format::seed(&self.options.identity, id);
             let trailing = scan_trailing(&*file, seed, 0).await;
             let trailing = trailing.context("read", self.name(id))?;
             if trailing.proof.is_some() && self.on_corruption != OnCorruption::Fail {
-                return Ok(Newest::Last(Box::new(self.scan(id, file).await?)));
+                return Ok(Newest::Last(Box::new(self.scan(id, file, None, verified).await?)));
             }
             check_unsynced(id, 0, "invalid segment header", &trailing)?;
-            return Ok(Newest::Uncommitted(trailing.end()));
+            let (end, is_begun) = (trailing.end(), trailing.has_records);
+            return Ok(Newest::Uncommitted { end, is_begun });
         };
-        let last = self.scan(id, file).await?;
+        let last = self.scan(id, file, Some(&header), verified).await?;
         if last.end < header.checkpoint_end.into() {
-            return Ok(Newest::Uncommitted(Some(last.trailing.end().unwrap_or(last.end))));
+            let end = Some(last.trailing.end().unwrap_or(last.end));
+            return Ok(Newest::Uncommitted { end, is_begun: true });
         }
         Ok(Newest::Last(Box::new(last)))
     }
 
-    /// The last segment, when the file after it isn't begun, or was `written` to but never acknowledged.
-    async fn before(&self, newest: u64, written: bool) -> Result<Option<LastSegment>, JournalError> {
-        let id = newest - 1;
-        if id == 0 {
-            return Ok(None);
+    /// The last segment, when nothing in the file after it was acknowledged. `present` are the earlier files.
+    async fn before(
+        &self,
+        newest: u64,
+        is_begun: bool,
+        present: &BTreeSet<u64>,
+        verified: &mut Verified,
+    ) -> Result<Option<LastSegment>, JournalError> {
+        if present.last().copied().unwrap_or(0) + 1 < newest {
+            self.lose_tail(verified, missing(newest - 1))?;
         }
-        let file = match self.open(id).await {
-            Err(JournalError::Io { error, .. }) if error.kind() == io::ErrorKind::NotFound => return Err(missing(id)),
-            other => other?,
-        };
-        let checkpoint_end = match self.header(id, &*file).await? {
+        let Some(&id) = present.last() else { return Ok(None) };
+        let file = self.open(id).await?;
+        let header = self.header(id, &*file).await?;
+        let checkpoint_end = match &header {
             Some(header) => header.checkpoint_end.into(),
             None if self.on_corruption == OnCorruption::Fail => return Err(followed(id, 0, "invalid segment header")),
             // Unknown, but the segment must have a valid record.
             None => SEGMENT_HEADER_LEN + 1,
         };
-        let last = self.scan(id, file).await?;
+        let has_bytes = verified.tail.is_some();
+        let last = self.scan(id, file, header.as_ref(), verified).await?;
+        // Bytes without any header behind an open segment are corruption of a file that holds nothing yet.
+        let is_stray = !is_begun && last.is_open() && self.on_corruption != OnCorruption::Fail;
         // The next file is created when the first batch of this segment is synced, and written to when all of it is.
-        match last.invalid {
-            Some(why) if written || last.end < checkpoint_end => Err(followed(id, last.end, why)),
-            _ => Ok(Some(last)),
+        if let Some(why) = last.invalid
+            && (has_bytes && !is_stray || last.end < checkpoint_end)
+        {
+            self.lose_tail(verified, followed(id, last.end, why))?;
         }
+        Ok(Some(last))
     }
 
     /// Scans a segment to the end of its records, and what follows. Recovery deletes that, so it is read twice: a bit error may
     /// have occurred during the read.
-    async fn scan(&self, id: u64, file: Arc<dyn File>) -> Result<LastSegment, JournalError> {
+    async fn scan(
+        &self,
+        id: u64,
+        file: Arc<dyn File>,
+        header: Option<&SegmentHeader>,
+        verified: &mut Verified,
+    ) -> Result<LastSegment, JournalError> {
         let mut last = self.scan_once(id, file.clone()).await?;
         if !last.trailing.blocks.is_empty() {
             let second = self.scan_once(id, file).await?;
@@ -269,7 +338,16 @@ impl Verifier<'_> {
                 last = second;
             }
         }
-        check_unsynced(id, last.end, last.invalid.unwrap_or_default(), &last.trailing)?;
+        // A complete segment has lost nothing. Neither has an open one, but its lost length proves a faulty copy or disk.
+        let is_harmless = last.invalid.is_none() || last.is_open() && self.on_corruption == OnCorruption::Skip;
+        if let Some(damage) = header.and_then(|header| truncation(id, header.preallocated.into(), last.len))
+            && !is_harmless
+        {
+            self.lose_tail(verified, damage)?;
+        }
+        if let Err(damage) = check_unsynced(id, last.end, last.invalid.unwrap_or_default(), &last.trailing) {
+            self.lose_tail(verified, damage)?;
+        }
         Ok(last)
     }
 
@@ -279,7 +357,7 @@ impl Verifier<'_> {
         let mut checkpoint = Checkpoint::default();
         let scanner = RecordScanner::new(&*file, &self.options.identity, id).await;
         let mut scanner = scanner.context("read", &name)?;
-        let mut sealed = false;
+        let (mut sealed, mut announced) = (false, 0);
         let (invalid, trailing) = loop {
             let record = match scanner.next().await.context("read", &name)? {
                 Step::Record(record) => record,
@@ -302,11 +380,13 @@ impl Verifier<'_> {
             };
             let header = &record.header;
             sealed = header.kind == RecordKind::Seal && u64::from(header.start) == record.offset;
-            if header.kind == RecordKind::Released {
-                apply(&mut checkpoint, &record);
+            match header.kind {
+                RecordKind::Released => apply(&mut checkpoint, &record),
+                RecordKind::End => announced = header.group.into(),
+                _ => {}
             }
         };
-        let (start, end, chain) = (scanner.start, scanner.offset, scanner.chain);
+        let (start, end, chain, len) = (scanner.start, scanner.offset, scanner.chain, scanner.file_len);
         Ok(LastSegment {
             id,
             file,
@@ -317,6 +397,8 @@ impl Verifier<'_> {
             chain,
             checkpoint,
             trailing,
+            len,
+            announced,
         })
     }
 
@@ -324,7 +406,7 @@ impl Verifier<'_> {
     async fn salvage(&self, id: u64, scanner: &mut RecordScanner<'_>) -> Result<Option<Salvaged>, JournalError> {
         match self.on_corruption {
             OnCorruption::Fail => Ok(None),
-            OnCorruption::Salvage | OnCorruption::Report => scanner.salvage(id).await.context("read", self.name(id)),
+            _ => scanner.salvage(id).await.context("read", self.name(id)),
         }
     }
 
@@ -343,16 +425,25 @@ impl Verifier<'_> {
         };
         // Number, end and chain of the previous segment, unless a gap has made its chain unknown.
         let mut previous = None;
+        let skips = self.on_corruption == OnCorruption::Skip;
+        let mut next = 1;
         for &id in present {
+            if skips && let Some(lost) = (next..id).find(|id| !last.checkpoint.freed.contains(*id)) {
+                replay.skipped(lost, 0);
+            }
+            next = id + 1;
             let name = self.name(id);
             let file = self.open(id).await?;
             let header = self.synced_header(id, &*file, &mut replay).await?;
-            if let (Some(header), Some(found @ (before, end, _))) = (header, previous)
+            if let (Some(header), Some(found @ (before, end, _))) = (&header, previous)
                 && before + 1 == id
                 && found != (header.previous, header.previous_end.into(), header.previous_chain)
             {
-                let what = "the end of the segment does not match the header of the next segment";
-                return Err(JournalError::damaged(before, end, what));
+                if !skips {
+                    let what = "the end of the segment does not match the header of the next segment";
+                    return Err(JournalError::damaged(before, end, what));
+                }
+                replay.skipped(before, end);
             }
             replay.coverage.begin_segment();
             let scanner = RecordScanner::new(&*file, &self.options.identity, id).await;
@@ -364,24 +455,33 @@ impl Verifier<'_> {
                     Step::Complete => break,
                     Step::Invalid(why) => {
                         let salvaged = self.salvage(id, &mut scanner).await?;
+                        if skips && salvaged.is_none() {
+                            has_gap = true;
+                            replay.skipped(id, scanner.offset);
+                            break;
+                        }
                         let salvaged = salvaged.ok_or_else(|| followed(id, scanner.offset, why))?;
                         has_gap |= matches!(salvaged, Salvaged::Gap(..));
                         replay.salvaged(id, salvaged);
                     }
                 }
             }
+            // Only zeros are missing here, which is worth a report but no reason to stay down.
+            if let Some(damage) = header.and_then(|header| truncation(id, header.preallocated.into(), scanner.file_len))
+                && self.on_corruption == OnCorruption::Fail
+            {
+                return Err(damage);
+            }
             previous = (!has_gap).then_some((id, scanner.offset, scanner.chain));
             replay.verified.segments.insert(id, Segment::new(scanner.offset));
         }
+        if replay.verified.lacks_tail {
+            replay.skipped(last.id, last.end);
+        }
         match replay.coverage.uncovered {
             None => {}
-            Some(at) if self.on_corruption == OnCorruption::Report => {
-                replay.corrupt(Corruption::new(
-                    at.segment,
-                    at.offset,
-                    at.offset + 1,
-                    CorruptionKind::Gap,
-                ));
+            Some(at) if skips || self.on_corruption == OnCorruption::Report => {
+                replay.corrupt(gap_at(at.segment, at.offset));
             }
             Some(at) => {
                 let what = "unreadable records may include a vote, and no checkpoint follows them";
@@ -460,6 +560,11 @@ impl Replay<'_> {
         }
     }
 
+    /// Reports that an unknown number of records is missing here.
+    fn skipped(&mut self, segment: u64, offset: u64) {
+        self.salvaged(segment, Salvaged::Gap(offset, offset + 1));
+    }
+
     fn corrected(&mut self, correction: Correction) {
         self.verified.corrections.push(correction);
         self.corrupt(correction.corruption());
@@ -505,6 +610,18 @@ fn check_unsynced(segment: u64, offset: u64, why: &str, trailing: &Trailing) -> 
         let what = format!("{why}, in data that was synced (proven by the record at byte {proof})");
         Err(JournalError::damaged(segment, offset, what))
     })
+}
+
+/// The damage of a file of `len` bytes, if it is shorter than it was preallocated.
+fn truncation(segment: u64, preallocated: u64, len: u64) -> Option<JournalError> {
+    (len < preallocated).then(|| {
+        let what = format!("the segment file is truncated, and has {len} of its {preallocated} bytes");
+        JournalError::damaged(segment, len, what)
+    })
+}
+
+pub(super) fn gap_at(segment: u64, offset: u64) -> Corruption {
+    Corruption::new(segment, offset, offset + 1, CorruptionKind::Gap)
 }
 
 fn followed(segment: u64, offset: u64, why: &str) -> JournalError {

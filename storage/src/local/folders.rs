@@ -55,6 +55,23 @@ pub fn move_folder(from: &Path, to: &Path) -> io::Result<()> {
     [to, from].into_iter().filter_map(Path::parent).try_for_each(sync)
 }
 
+/// Gives each file below `from` a second name below `to`, durably. That takes no space until the first is removed. Blocks.
+///
+/// # Errors
+/// If the file system has no hard links, or the folders are on different ones.
+#[expect(clippy::disallowed_methods, reason = "the implementation that the lint points to")]
+pub fn link_folder(from: &Path, to: &Path) -> io::Result<()> {
+    create_durably(to)?;
+    for entry in entries(from)? {
+        let link = to.join(entry.file_name());
+        match entry.file_type()?.is_dir() {
+            true => link_folder(&entry.path(), &link)?,
+            false => fs::hard_link(entry.path(), link)?,
+        }
+    }
+    sync(to)
+}
+
 /// The entries of a folder; none if it doesn't exist.
 #[expect(clippy::disallowed_methods, reason = "callers sort the names")]
 pub(super) fn entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {

@@ -8,5 +8,5 @@ mod read;
 pub use self::{
     cold::LocalColdStore,
     disk::{LocalDisk, LocalDiskError},
-    folders::move_folder,
+    folders::{link_folder, move_folder},
 };

@@ -86,8 +86,14 @@ fn golden() -> Arc<dyn Disk> {
 fn the_written_bytes_match_the_golden_files() {
     let disk = write();
     for (path, bytes) in GOLDEN {
+        // The files precede the preallocated length in the header, which earlier versions ignore.
+        let mut written = read(&disk, path);
+        assert_eq!(written[56..60], (written.len() as u32).to_le_bytes());
+        written[56..60].fill(0);
+        let crc = crc32c::crc32c(&written[..60]);
+        written[60..64].copy_from_slice(&crc.to_le_bytes());
         assert!(
-            read(&disk, path) == bytes,
+            written == bytes,
             "{path} is written differently: this is another version of the format"
         );
     }
@@ -140,6 +146,15 @@ fn the_golden_files_contain_the_expected_records() {
             .enumerate()
             .all(|(i, &byte)| byte == (i as u8).wrapping_mul(2))
     );
+}
+
+#[test]
+fn a_segment_without_a_preallocated_length_opens_with_any_length() {
+    let (disk, (path, bytes)) = (golden(), GOLDEN[1]);
+    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64 + 1;
+    let file = poll_once(disk.open(path)).unwrap().unwrap();
+    poll_once(file.set_len(end + 40)).unwrap().unwrap();
+    assert_eq!(open(disk).1, open(golden()).1);
 }
 
 /// For a new version of the format only: `cargo test -p storage journal_golden -- --ignored`.

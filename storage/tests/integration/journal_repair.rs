@@ -265,6 +265,106 @@ fn a_truncated_segment_prevents_a_start() {
     ));
 }
 
+/// The entries that a salvage finds, and whether it ends with a gap.
+fn remains(disk: &CrashDisk) -> (Vec<u64>, bool) {
+    let (mut entries, mut ends_with_gap) = (Vec::new(), false);
+    let mut visit = |scanned| {
+        ends_with_gap = matches!(scanned, Scanned::Corrupt(_));
+        if let Scanned::Record(record) = scanned {
+            entries.extend((record.kind == RecordKind::Entry).then_some(record.index));
+        }
+    };
+    let opened = poll_once(Box::pin(Journal::open_remains(
+        disk.disk(),
+        FOLDER,
+        options(),
+        &mut visit,
+    )));
+    opened.unwrap().unwrap();
+    (entries, ends_with_gap)
+}
+
+#[test]
+fn a_last_segment_that_is_shorter_than_its_preallocation_is_damaged() {
+    let locations = written().2;
+    let (third, end) = (locations[3].extent(), locations[5].extent().end);
+    // The length, the entries that are left, and whether more may be lost.
+    let table = [
+        (64, 0, true),
+        (third.from.offset, 3, true),
+        (third.end - 1, 3, true),
+        (end + 200, 6, false),
+    ];
+    for (len, left, is_loss) in table {
+        let (disk, ..) = written();
+        disk.with_bytes(FIRST, |bytes| bytes.truncate(len as usize));
+        let error = open_for_repair(&disk).unwrap_err();
+        assert!(error.to_string().contains("of its 4096 bytes"), "{len}: {error}");
+        assert_eq!(contents(&disk).len() as u64, len, "a failed start keeps the evidence");
+        assert_eq!(remains(&disk), ((0..left).collect(), is_loss), "{len}");
+    }
+}
+
+#[test]
+fn a_last_segment_that_was_created_in_advance_cannot_vanish_with_its_header() {
+    const SECOND: &str = "journal/0000000000000002.seg";
+    let damages: [fn(&CrashDisk); 3] = [
+        |disk| disk.with_bytes(SECOND, Vec::clear),
+        |disk| disk.with_bytes(SECOND, |bytes| bytes.truncate(30)),
+        |disk| disk.lose(SECOND),
+    ];
+    for damage in damages {
+        let (disk, mut driven, _) = written();
+        for index in [6, 7] {
+            driven.append(vec![entry(0, index, vec![1; 1800])]);
+            driven.drive();
+        }
+        driven.close();
+        damage(&disk);
+        let opened = open_for_repair(&disk);
+        assert!(
+            matches!(opened, Err(JournalError::Damaged { segment: 2, .. })),
+            "{opened:?}"
+        );
+        assert_eq!(remains(&disk), ((0..7).collect(), true));
+    }
+}
+
+#[test]
+fn a_salvage_continues_after_a_truncated_or_missing_segment() {
+    for is_missing in [false, true] {
+        let (disk, mut driven, locations) = written();
+        driven.journal.roll();
+        driven.append(vec![entry(0, 6, payload(6))]);
+        driven.drive();
+        driven.close();
+        match is_missing {
+            true => disk.lose(FIRST),
+            false => disk.with_bytes(FIRST, |bytes| bytes.truncate(locations[2].position.offset as usize)),
+        }
+        let expected = if is_missing { vec![6] } else { vec![0, 1, 6] };
+        assert_eq!(remains(&disk), (expected, false));
+    }
+}
+
+#[test]
+fn damage_to_a_segment_that_was_created_in_advance_does_not_prevent_a_start() {
+    const SPARE: &str = "journal/0000000000000002.seg";
+    let damages: [fn(&CrashDisk); 3] = [
+        |disk| disk.with_bytes(SPARE, |bytes| bytes[10] ^= 1),
+        |disk| disk.with_bytes(SPARE, |bytes| bytes.truncate(100)),
+        |disk| disk.with_bytes(SPARE, Vec::clear),
+    ];
+    for damage in damages {
+        let (disk, mut driven, _) = written();
+        driven.append(vec![entry(0, 6, vec![1; 2000])]);
+        driven.drive();
+        driven.close();
+        damage(&disk);
+        assert_eq!(open_for_repair(&disk).unwrap(), ((0..7).collect(), Vec::new()));
+    }
+}
+
 #[test]
 fn an_idle_journal_does_not_repeat_its_checkpoint() {
     let (_disk, mut driven, _) = written();

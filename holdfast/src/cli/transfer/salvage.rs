@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use net::clock::SystemClock;
-use node::replication::Salvaged;
+use node::{backup::restore::Progress, replication::Salvaged};
 use node_transfer::{Failure, Selection, Transfer, backup::Undo};
 
 use super::{summarize, target};
@@ -17,10 +17,11 @@ pub(crate) async fn save_salvaged(
     salvaged: Salvaged,
     file: &Path,
     json: bool,
+    progress: &mut dyn Progress,
     io: &mut IoStreams,
 ) -> Result<(), Failure> {
     let transfer = Transfer::new(Selection::All, Arc::new(SystemClock), StandardError::share(json, io));
-    let (undo, losses) = Undo::salvage(salvaged, &transfer).await?;
+    let (undo, losses) = Undo::salvage(salvaged, &transfer, progress).await?;
     target::write(file, None, undo.source(&transfer)?, &transfer, io).await?;
     for loss in &losses {
         transfer.report.fail(loss);

@@ -192,7 +192,8 @@ fn a_single_node_rebuilds_its_index_from_its_log() {
         dataset.extend(&cluster[1], "logged").await;
         cluster[1].stop();
         corrupt_tables(&cluster[1]);
-        cluster[1].offline("recover").await.assert(2, &["index", "corrupt"]);
+        let plan = cluster[1].offline("recover --dry-run").await;
+        plan.assert(0, &["the index is corrupt", "costs no stream data"]);
         cluster[1].start();
         cluster[1].admin("scrub").await;
         cluster[1].logs("replaced the corrupt index").await;
@@ -202,6 +203,58 @@ fn a_single_node_rebuilds_its_index_from_its_log() {
         // The former index has the names of deleted streams.
         let erase = "erase --yes --fail-on-remainder";
         cluster[1].admin(erase).await.assert(1, &["`damaged"]);
+    });
+}
+
+/// The other kinds of files, and read errors, are in `node/tests/http/damage.rs`.
+#[test]
+fn a_single_node_is_recovered_from_damage_to_any_file_of_its_index() {
+    run(async {
+        let mut cluster = Cluster::of(&[1]);
+        cluster.start(&[1]).await;
+        let mut dataset = Dataset::aged(&cluster).await;
+        cluster[1].stop();
+        let (data, aged) = (cluster[1].data_dir(), cluster.path("aged"));
+        directory::copy(&data, &aged);
+        for (kind, is_cut) in ["MANIFEST", "CURRENT", ".sst"]
+            .into_iter()
+            .flat_map(|it| [(it, false), (it, true)])
+        {
+            directory::copy(&aged, &data);
+            let files = index_files(&cluster[1], kind).into_iter();
+            let file = files.max_by_key(|file| fs::metadata(file).unwrap().len()).unwrap();
+            let mut bytes = fs::read(&file).unwrap();
+            let place = bytes.len() / 3;
+            match is_cut {
+                true => bytes.truncate(place),
+                false => bytes[place] ^= 4,
+            }
+            fs::write(&file, &bytes).unwrap();
+
+            let recovered = cluster[1].offline("recover --accept-loss 0,1,2,3 --json").await;
+            let report = recovered.assert(0, &["journal segments read"]).json();
+            if let Some(folder) = report["kept_in"].as_str() {
+                let kept = data.join(folder);
+                assert_eq!(
+                    fs::read(kept.join("index").join(file.file_name().unwrap())).unwrap(),
+                    bytes
+                );
+                assert_eq!(
+                    directory::files(&kept.join("cold")),
+                    directory::files(&aged.join("cold"))
+                );
+            }
+            cluster.start(&[1]).await;
+            cluster[1].admin("scrub").await.assert(0, &[]);
+            let has_all_groups = groups(&report).all(|group| group["source"] == "directory");
+            if has_all_groups && report["losses"].as_array().unwrap().is_empty() {
+                dataset.forget_etags();
+                dataset.verify(&cluster).await;
+            } else {
+                assert_eq!(kind, ".sst", "only tables hold rows: {report}");
+            }
+            cluster[1].stop();
+        }
     });
 }
 

@@ -8,6 +8,8 @@ use node_membership::identity::UniqueId;
 use node_model::ids::{GroupId, NodeId};
 use node_raftstore::replication::{CopyError, StartError};
 
+use super::report::{Report, list};
+
 /// Why a cluster is not recovered. The message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
@@ -17,15 +19,44 @@ pub enum RecoveryError {
     /// Its journal or index cannot be used.
     #[error(transparent)]
     Data(#[from] StartError),
-    /// Its index is corrupt, so the recovered node could not run.
+    /// It is damaged, and the other members may have everything.
     #[error(
-        "the index of this data directory is corrupt: {0}. Start the node, which rebuilds the index if its log, a peer or the \
-         backup suffices. Otherwise recover in the directory of another member, or run `holdfast salvage`"
+        "{damage}. The other nodes have the same groups, so nothing needs to be lost. Start them, and then this node, which \
+         is rebuilt from them. If it still does not start, move its data directory aside, start it with an empty one, and run \
+         `holdfast cluster replace {node}`. Only if their quorum is permanently lost, add their remaining directories with \
+         `--from DIR`, or continue from this one alone with `--accept-loss {list}`",
+        list = list(.groups)
     )]
-    CorruptIndex(io::Error),
+    DamagedMember {
+        /// What is damaged.
+        damage: String,
+        /// Its node.
+        node: NodeId,
+        /// The groups that would be recovered from it.
+        groups: Vec<GroupId>,
+    },
+    /// It has lost the file that names its cluster.
+    #[error(
+        "the file `identity` is lost, and this node has peers. Move its data directory aside, start it with an empty one, and \
+         run `holdfast cluster replace`. If the quorum is lost, recover in the directory of another member; if there is none, \
+         `holdfast salvage` exports the streams of this one"
+    )]
+    MemberWithoutIdentity,
+    /// The same, and the object store does not tell which cluster that is.
+    #[error(
+        "the file `identity` is lost, and the object store does not show which cluster this data directory belongs to; check \
+         `s3.bucket` and `s3.prefix`, or use `holdfast restore`"
+    )]
+    UnknownCluster,
+    /// A rebuild would lose data, and nobody has agreed to it.
+    #[error("{0}\nNothing was changed. To accept these losses, run the command at a terminal, or add `--yes`")]
+    Unconfirmed(Box<Report>),
+    /// Its damaged files cannot be set aside.
+    #[error("failed to keep the damaged files in the folder `damaged` of the data directory: {0}")]
+    Keep(io::Error),
     /// It holds nothing to recover.
     #[error(
-        "this data directory contains no cluster data, or its index is missing; set `server.data_dir` to the directory of a surviving member, or use \
+        "this data directory contains no cluster data; set `server.data_dir` to the directory of a surviving member, or use \
          `holdfast restore` if there is none"
     )]
     NoData,
@@ -59,7 +90,7 @@ pub enum RecoveryError {
     },
     /// The copies do not fit on the disk.
     #[error(
-        "copying the groups of the other directories requires {needed_mib} MiB of disk space, but only {free_mib} MiB are free; move \
+        "writing the recovered groups requires {needed_mib} MiB of disk space, but only {free_mib} MiB are free; move \
          this data directory to a larger disk"
     )]
     NoSpace {
@@ -69,7 +100,9 @@ pub enum RecoveryError {
         free_mib: u64,
     },
     /// The node was started after an interrupted `holdfast recover`.
-    #[error("`holdfast recover` was interrupted before it had copied all groups; run it again with the same arguments")]
+    #[error(
+        "`holdfast recover` was interrupted before it had written all groups; run it again with the same arguments"
+    )]
     Interrupted,
     /// Another member runs.
     #[error(
@@ -156,9 +189,4 @@ pub enum DirectoryError {
     /// It cannot be fenced.
     #[error("failed to mark it as a former member: {0}")]
     Fence(io::Error),
-}
-
-/// Groups as `--accept-loss` takes them.
-pub(super) fn list(groups: &[GroupId]) -> String {
-    groups.iter().map(GroupId::to_string).collect::<Vec<_>>().join(",")
 }

@@ -6,16 +6,34 @@ use node_coldstorage::backup::restore::{GroupFound, timestamp};
 use node_membership::identity::UniqueId;
 use node_model::ids::{GroupId, NodeId};
 use node_policy::decision_row::DecisionRow;
-use node_raftstore::replication::{EntryId, LogEnd};
+use node_raftstore::replication::{EntryId, LogEnd, Loss};
 use serde::Serialize;
 
-use super::error::list;
+/// What a recovery does, from the least destructive on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// It repairs files that hold no stream data. The node continues as the same member.
+    RepairFiles,
+    /// It makes the node the only member, with the journal and the index that it has.
+    Force,
+    /// The same with a new journal and index, which have what is intact of the damaged ones.
+    Rebuild,
+}
 
-/// The report on a forced recovery.
+/// The report on a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Report {
     /// Whether nothing was changed.
     pub dry_run: bool,
+    /// What is done.
+    pub action: Action,
+    /// What is wrong with the directory, in words.
+    pub damage: Vec<String>,
+    /// What that costs.
+    pub losses: Vec<Loss>,
+    /// The folder of the data directory that keeps what is replaced, if anything is.
+    pub kept_in: Option<String>,
     /// The cluster, which keeps its id.
     pub cluster: UniqueId,
     /// Its name.
@@ -146,7 +164,44 @@ impl GroupReport {
     }
 }
 
+/// Groups as `--accept-loss` takes them.
+pub(super) fn list(groups: &[GroupId]) -> String {
+    groups.iter().map(GroupId::to_string).collect::<Vec<_>>().join(",")
+}
+
 impl Report {
+    /// The groups that are recovered from the node's own directory.
+    pub(super) fn own_groups(&self) -> Vec<GroupId> {
+        let is_own = |group: &&GroupReport| group.source == Source::Directory && group.directory.is_none();
+        self.groups.iter().filter(is_own).map(|group| group.group).collect()
+    }
+
+    /// Whether a rebuild is known to lose anything.
+    pub(super) fn is_lossy_rebuild(&self) -> bool {
+        self.action == Action::Rebuild && (!self.losses.is_empty() || self.groups.iter().any(|group| group.lost > 0))
+    }
+
+    fn write_diagnosis(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for damage in &self.damage {
+            writeln!(f, "Damage: {damage}.")?;
+        }
+        match self.action {
+            Action::RepairFiles => writeln!(f, "Repair: only these files are written again. Nothing is lost.")?,
+            Action::Rebuild => writeln!(
+                f,
+                "Repair: a new journal and a new index get everything that is intact."
+            )?,
+            Action::Force => {}
+        }
+        if self.action == Action::Rebuild && !self.is_lossy_rebuild() {
+            writeln!(f, "The damage costs no stream data.")?;
+        }
+        // Names of streams may have control characters.
+        let printable = |loss: &Loss| loss.to_string().replace(char::is_control, "?");
+        (self.losses.iter()).try_for_each(|loss| writeln!(f, "Lost: {}.", printable(loss)))?;
+        (self.kept_in.iter()).try_for_each(|folder| writeln!(f, "Kept: what is replaced, in `{folder}`."))
+    }
+
     /// The groups of which there is no copy.
     #[must_use]
     pub fn lost_groups(&self) -> Vec<GroupId> {
@@ -162,6 +217,10 @@ impl fmt::Display for Report {
             write!(f, " ({})", self.cluster_name)?;
         }
         writeln!(f, ", from node {}", self.node)?;
+        self.write_diagnosis(f)?;
+        if self.action == Action::RepairFiles {
+            return f.write_str("The node remains the same member of its cluster.");
+        }
         let mut row = |[group, source, as_of, entry, term, unconfirmed]: [&str; 6]| {
             writeln!(
                 f,
@@ -184,7 +243,7 @@ impl fmt::Display for Report {
         }
         write!(
             f,
-            "May be lost: writes that other nodes acknowledged after these entries. Unconfirmed entries are kept, although their clients \
+            "May be lost: writes that were acknowledged after these entries. Unconfirmed entries are kept, although their clients \
              may have received no response.\nTTLs restart. Streams past their expiry time, and data past its retention, \
              expire at once."
         )?;

@@ -24,7 +24,7 @@ use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestorePlan, 
 
 /// The name of the file. Every data directory that was ever used has it.
 pub const NAME: &str = "identity";
-const FILE: TextFile = TextFile {
+pub(super) const FILE: TextFile = TextFile {
     name: NAME,
     new_name: "identity.new",
     magic: "holdfast identity ",
@@ -37,6 +37,8 @@ pub(super) const STOPPED: &str = "identity.stopped";
 pub(super) const STOP_REASON: &str = "stopped";
 /// The folder of the journal. The identity exists before any file in it.
 pub(super) const JOURNAL: &str = "journal";
+/// The folder in which a recovery writes the journal that replaces a damaged one.
+pub const NEW_JOURNAL: &str = "damaged/new-journal";
 
 /// The version of the file rises with the log format, although its fields stay the same. Earlier binaries do not check
 /// the field `log_format`, and would otherwise serve a directory whose rows they cannot read.
@@ -172,7 +174,7 @@ pub enum IdentityError {
     /// A later version of Holdfast wrote it.
     #[error(
         "this data directory was written by a newer version of Holdfast (identity format {found}; this version supports up to {known}); \
-         run that version or a later one"
+         run that version or a later one. If none has used it, run `holdfast recover`"
     )]
     Newer {
         /// The format's version in the file.
@@ -181,15 +183,16 @@ pub enum IdentityError {
         known: u32,
     },
     /// The file is damaged.
-    #[error(
-        "the file `identity` in the data directory is corrupt ({0}); restore it from a copy. The node cannot start safely without it"
-    )]
+    #[error("the file `identity` in the data directory is corrupt ({0}); run `holdfast recover`")]
     Damaged(String),
+    /// So is the file `starts`.
+    #[error("the file `starts` in the data directory is corrupt ({0}); run `holdfast recover`")]
+    DamagedStarts(String),
+    /// The journal and the index may not belong together.
+    #[error("`holdfast recover` was interrupted while it rebuilt the data directory; run it again")]
+    Rebuilding,
     /// The file is missing in a directory that has been used.
-    #[error(
-        "the data directory contains a journal but no file `identity`; restore that file from a copy. The node cannot start \
-         safely without it"
-    )]
+    #[error("the data directory contains a journal but no file `identity`; run `holdfast recover`")]
     Missing,
     /// The directory must not be started again.
     #[error(
@@ -357,6 +360,12 @@ impl From<Unreadable> for IdentityError {
             Unreadable::Damaged(how) => Self::Damaged(how),
         }
     }
+}
+
+/// Whether a recovery was interrupted before its new journal was in place.
+pub(super) async fn is_rebuilding(disk: &dyn Disk, identity: Option<&Identity>) -> io::Result<bool> {
+    let is_recovering = identity.is_some_and(|identity| identity.recovery.is_some());
+    Ok(is_recovering && !disk.list(NEW_JOURNAL).await?.is_empty())
 }
 
 /// Why a directory must not be started again, if so.

@@ -23,7 +23,7 @@ use tokio::sync::{Notify, OnceCell};
 
 use super::{
     MembershipSettings,
-    identity_file::{Identity, IdentityError},
+    identity_file::{Identity, IdentityError, is_rebuilding},
     join_requests::Admission,
     log_format::{FormatAgreement, LOG_FORMAT_MEMBERSHIP_CHANGES},
     object_stores::StoreName,
@@ -134,9 +134,22 @@ impl ClusterMembership {
         let files = disk.clone();
         let reading = rt::offload(async move {
             let stored = Identity::read(&*files).await?;
+            if is_rebuilding(&*files, stored.as_ref()).await? {
+                return Err(IdentityError::Rebuilding);
+            }
             Ok::<_, IdentityError>((stored, Starts::begin(&*files).await?))
         });
-        let (stored, mut starts) = reading.await.map_err(io::Error::other)??;
+        let (stored, starts) = reading.await.map_err(io::Error::other)??;
+        Self::with_files(disk, settings, stored, starts)
+    }
+
+    /// The membership of a directory whose files have this content.
+    pub(super) fn with_files(
+        disk: Arc<dyn Disk>,
+        settings: MembershipSettings,
+        stored: Option<Identity>,
+        mut starts: Starts,
+    ) -> Result<Self, IdentityError> {
         let earlier_promise = starts.promise();
         starts.set_promise(earlier_promise.max(settings.shared.promise()));
         let identity = match &stored {

@@ -24,6 +24,7 @@
 //! | `profiles` | zones and roles of the members, and the first roster |
 //! | `admission`, `join_requests` | what a node makes of the roster, and of nodes that ask to join; their state |
 //! | `recovery` | the identities of the directories of a forced recovery |
+//! | `small_files` | `identity` and `starts` for a recovery, which finds them damaged |
 //! | `carried_file` | what a restore or a forced recovery must not roll back |
 //! | `member_settings` | the settings of all members, for decisions that destroy data |
 //! | `quarantine` | quarantine of corrupt data, after which the node is rebuilt from its peers |
@@ -57,6 +58,7 @@ mod revocations_file;
 pub mod roster;
 mod settings;
 mod shared_settings;
+mod small_files;
 mod starts;
 mod startup;
 #[cfg(test)]
@@ -65,7 +67,7 @@ mod text_file;
 mod witnesses;
 
 pub use carried_file::Carried;
-pub use identity_file::{IdentityError, Mismatch, NAME as IDENTITY, PendingRecovery};
+pub use identity_file::{IdentityError, Mismatch, NAME as IDENTITY, NEW_JOURNAL, PendingRecovery};
 pub use join::{BootstrapError, GroupBootstrap, GroupError, Joined};
 pub use join_requests::JoinRequest;
 pub use membership::{ClusterMembership, MembershipStatus};
@@ -75,6 +77,7 @@ pub use rejection::{Excluded, Rejection, not_admitted};
 pub use revocations_file::revocations_in;
 pub use settings::MembershipSettings;
 pub use shared_settings::SharedSettings;
+pub use small_files::{InferredIdentity, SmallFiles};
 
 // Former name.
 #[doc(hidden)]

@@ -16,12 +16,12 @@ use net::rt;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 
-use super::text_file::TextFile;
+use super::{identity_file::IdentityError, text_file::TextFile};
 use crate::identity::UniqueId;
 
 /// The name of the file.
 pub(super) const NAME: &str = "starts";
-const FILE: TextFile = TextFile {
+pub(super) const FILE: TextFile = TextFile {
     name: NAME,
     new_name: "starts.new",
     magic: "holdfast starts ",
@@ -94,17 +94,9 @@ impl Starts {
     ///
     /// # Errors
     /// If the disk fails, or the file is damaged.
-    pub(super) async fn begin(disk: &dyn Disk) -> io::Result<Self> {
-        let mut starts: Self = match FILE.read(disk).await? {
-            None => Self::default(),
-            Some(Ok(starts)) => starts,
-            Some(Err(unreadable)) => {
-                let text = format!(
-                    "cannot read the file `starts` in the data directory ({unreadable}); restore it from a copy"
-                );
-                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-            }
-        };
+    pub(super) async fn begin(disk: &dyn Disk) -> Result<Self, IdentityError> {
+        let read = FILE.read(disk).await?.unwrap_or_else(|| Ok(Self::default()));
+        let mut starts: Self = read.map_err(|how| IdentityError::DamagedStarts(how.to_string()))?;
         let Start { count, token, .. } = starts.own;
         starts.own = Start {
             count: count + 1,

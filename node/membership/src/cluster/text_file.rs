@@ -11,9 +11,13 @@ use std::io;
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use storage::disk::Disk;
+use storage::error::{READ_ATTEMPTS, is_media_error};
 
 /// A longer file is none of these; bytes.
 pub(super) const LENGTH_MAX: u64 = 1 << 20;
+
+/// The longest file that is corrected from its checksum; bytes. The work grows with the square of the length.
+const CORRECTED_LENGTH_MAX: usize = 32 << 10;
 
 /// A kind of file.
 #[derive(Clone, Copy)]
@@ -52,11 +56,33 @@ impl TextFile {
             )))));
         }
         let length = usize::try_from(length).map_err(io::Error::other)?;
-        Ok(Some(match self.parse(&file.read_at(0, length).await?) {
-            // The error may have occurred on the way from the disk: only a second one means damage.
-            Err(_) => self.parse(&file.read_at(0, length).await?),
-            read => read,
-        }))
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let read = match file.read_at(0, length).await {
+                Err(error) if is_media_error(&error) => Err(Unreadable::Damaged(error.to_string())),
+                bytes => self.parse(&bytes?),
+            };
+            // The error may have occurred on the way from the disk: only a repeated one means damage.
+            if read.is_ok() || attempts == READ_ATTEMPTS {
+                return Ok(Some(read));
+            }
+        }
+    }
+
+    /// The content of an unreadable file and its stored bytes, if a single bit has flipped. For a file of `n` bytes with
+    /// other damage, a wrong content matches the checksum with a probability of `8 n / 2^32`.
+    pub(super) async fn correct<T: DeserializeOwned>(&self, disk: &dyn Disk) -> Option<(T, Bytes)> {
+        let file = disk.open(self.name).await.ok()?;
+        let stored = file.read_at(0, CORRECTED_LENGTH_MAX).await.ok()?;
+        let mut bytes = stored.to_vec();
+        let corrected = (0..bytes.len() * 8).find_map(|bit| {
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            let parsed = self.parse(&bytes).ok();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            parsed
+        });
+        Some((corrected?, stored))
     }
 
     /// Replaces the file, durably.
@@ -95,7 +121,7 @@ impl TextFile {
 }
 
 /// Writes and syncs a new file. One of that name can only be left from a crash, and is replaced.
-pub(super) async fn write_new(disk: &dyn Disk, name: &str, text: String) -> io::Result<()> {
+pub(super) async fn write_new(disk: &dyn Disk, name: &str, text: impl Into<Bytes>) -> io::Result<()> {
     let file = match disk.create(name).await {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             disk.remove(name).await?;
@@ -103,6 +129,6 @@ pub(super) async fn write_new(disk: &dyn Disk, name: &str, text: String) -> io::
         }
         file => file?,
     };
-    file.write_at(0, vec![Bytes::from(text)]).await?;
+    file.write_at(0, vec![text.into()]).await?;
     file.sync().await
 }

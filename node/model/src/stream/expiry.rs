@@ -106,4 +106,21 @@ impl StreamRow {
         self.earliest = below.max(self.earliest);
         is_changed
     }
+
+    /// For the recovery of a damaged replica: gives up the bytes outside of a range, which lies between two appends.
+    pub fn keep_only(&mut self, kept: std::ops::Range<Offset>) {
+        self.trim(kept.start);
+        if kept.end >= self.tail {
+            return;
+        }
+        self.tail = kept.end;
+        // Readers would take a closed stream for complete.
+        (self.closed, self.lifecycle.close_reason, self.lifecycle.closed_by) = (None, None, None);
+        self.marks.iter_mut().for_each(|mark| mark.end = mark.end.min(kept.end));
+        self.marks.dedup_by_key(|mark| mark.end);
+        self.marks.retain(|mark| mark.end > self.earliest);
+        self.snapshot.take_if(|snapshot| snapshot.offset > kept.end);
+        // An idle timeout applies again.
+        self.update_deadline_key();
+    }
 }

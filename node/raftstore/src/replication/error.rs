@@ -103,16 +103,11 @@ pub enum StartError {
     /// The journal is missing.
     #[error(
         "this node is a member of a cluster, but `journal` in its data directory is missing or empty. Restore \
-         that directory or mount its disk. If it is lost, leave this node stopped: starting without the journal \
-         would lose acknowledged writes"
+         that directory or mount its disk. If it is lost, run `holdfast recover`"
     )]
     JournalLost,
     /// The journal's records contradict each other.
-    #[error(
-        "the journal is inconsistent: {0}. Leave the node stopped and keep its data directory. In a cluster, the \
-         other nodes hold every acknowledged record as long as they have a quorum. Do not start this node empty \
-         or from an older copy"
-    )]
+    #[error("the journal is inconsistent: {0}. Keep the data directory, and run `holdfast recover`")]
     Records(#[from] BadFormat),
     /// The index failed.
     #[error("failed to access the index: {0}")]

@@ -115,14 +115,14 @@ pub use repair::exchange::RepairSource;
 pub use repair::losses::Losses;
 pub use repair::scrubber::{ScrubError, ScrubReport};
 pub use repair::startup::WithoutCopy;
-pub use salvage::{CorruptDirectory, Salvaged};
+pub use salvage::{CorruptDirectory, IndexRemains, Loss, Mended, Replacement, Salvaged};
 pub use settings::Settings;
 pub use start::{Dependencies, OpenedGroups};
 pub use state_machine::copy_mark::copied_end;
 pub use state_machine::idle_producers::producer_limit;
 pub use state_machine::position::applied_index;
 pub use state_machine::subscriptions::SubscriptionSource;
-pub use survey::{CopyError, LogEnd, StoppedNode, StoppedReplica};
+pub use survey::{CopyError, LogEnd, Steps, StoppedNode, StoppedReplica};
 pub use suspects::IntegrityStatus;
 pub use tail_cache::TailCache;
 #[cfg(test)]

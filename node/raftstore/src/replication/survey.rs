@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use net::rt;
 use node_model::ids::GroupId;
 use storage::disk::Disk;
@@ -39,6 +39,9 @@ use crate::replication::{
     truncation,
 };
 
+/// Receives the progress of a long task: what is counted, how many are done, and how many there are.
+pub type Steps<'a> = &'a mut (dyn FnMut(&str, u64, u64) + Send);
+
 /// The end of a replica.
 #[derive(Debug, Clone, Copy)]
 pub struct LogEnd {
@@ -58,8 +61,12 @@ pub struct StoppedNode {
     pub committed: BTreeMap<GroupId, u64>,
     /// Corrupt records that the node cannot correct by itself, whether or not they are needed.
     pub corrupt_records: u64,
-    logs: BTreeMap<GroupId, GroupLog>,
-    index: Arc<dyn Index>,
+    /// Whether the index of some group ends before its log begins.
+    pub lacks_rows: bool,
+    /// Whether the journal has no segment.
+    pub lacks_journal: bool,
+    pub(super) logs: BTreeMap<GroupId, GroupLog>,
+    pub(super) index: Arc<dyn Index>,
 }
 
 /// A replica of a stopped node.
@@ -93,8 +100,22 @@ impl StoppedNode {
         identity: [u8; 16],
         groups: u32,
     ) -> Result<Self, StartError> {
+        Self::open_reporting(disk, index, identity, groups, &mut |_, _, _| {}).await
+    }
+
+    /// The same, with reports of its progress.
+    ///
+    /// # Errors
+    /// As [`StoppedNode::open`].
+    pub async fn open_reporting(
+        disk: Arc<dyn Disk>,
+        index: Arc<dyn Index>,
+        identity: [u8; 16],
+        groups: u32,
+        steps: Steps<'_>,
+    ) -> Result<Self, StartError> {
         check_readable_layout(&*index)?;
-        let (journal, mut recovery, written_ms) = read_journal(disk, identity).await?;
+        let (journal, mut recovery, written_ms) = read_journal(disk, identity, Recovery::default(), steps).await?;
         if let Some(Position { segment, offset }) = recovery.final_gap() {
             // A node would not start with this journal either.
             let what = "unreadable records may include a vote, and no checkpoint follows them".into();
@@ -111,6 +132,8 @@ impl StoppedNode {
             ends: BTreeMap::new(),
             committed: BTreeMap::new(),
             corrupt_records: recovery.corruptions().iter().filter(is_loss).count() as u64,
+            lacks_rows: false,
+            lacks_journal: journal.segments().is_empty(),
             logs: BTreeMap::new(),
             index: Arc::new(ReadOnlyIndex(index)),
         };
@@ -131,6 +154,7 @@ impl StoppedNode {
                 };
                 node.ends.insert(group, end);
             }
+            node.lacks_rows |= !is_released && next_index(position.applied) < log.first;
             node.committed.insert(group, committed);
             node.logs.insert(group, GroupLog::new(group, journal.clone(), 0, log));
         }
@@ -184,16 +208,31 @@ fn last_entry(log: &GroupLogState, position: &AppliedPosition) -> Option<EntryId
 pub(super) async fn read_journal(
     disk: Arc<dyn Disk>,
     identity: [u8; 16],
+    mut recovery: Recovery,
+    steps: Steps<'_>,
 ) -> Result<(Journal, Recovery, BTreeMap<GroupId, u64>), StartError> {
     let options = journal::Options {
         identity,
         ..journal::Options::default()
     };
+    let (sender, mut progress) = tokio::sync::mpsc::unbounded_channel();
     let reading = rt::offload(async move {
-        let mut recovery = Recovery::default();
-        let mut written_ms = BTreeMap::new();
+        let (mut written_ms, is_salvage) = (BTreeMap::new(), recovery.is_salvage);
+        // The journal reports the error of a listing itself.
+        let files = disk.list("journal").await.unwrap_or_default().len() as u64;
+        // It fails only if the caller has given up.
+        let report = |done| sender.send((done, files)).unwrap_or_default();
+        let (mut segment, mut done) = (None, 0);
+        report(done);
         let mut visit = |scanned: Scanned| {
             recovery.visit_scanned(&scanned);
+            if let Scanned::Record(record) = &scanned
+                && let current = record.location.position.segment
+                && segment.replace(current).is_some_and(|previous| previous != current)
+            {
+                done += 1;
+                report(done);
+            }
             if let Scanned::Record(record) = scanned
                 && record.kind == RecordKind::Entry
                 && let Some(command) = decode_command(&record.payload).filter(|command| command.now_ms > 0)
@@ -201,10 +240,22 @@ pub(super) async fn read_journal(
                 written_ms.insert(GroupId(record.group), command.now_ms);
             }
         };
-        let opened = Journal::open_read_only(disk, "journal", options, &mut visit).await;
-        opened.map(|journal| (journal, recovery, written_ms))
+        let opened = match is_salvage {
+            true => Journal::open_remains(disk, "journal", options, &mut visit).await,
+            false => Journal::open_read_only(disk, "journal", options, &mut visit).await,
+        };
+        opened.map(|journal| {
+            report(files);
+            (journal, recovery, written_ms)
+        })
     });
-    Ok(reading.await.map_err(io::Error::other)??)
+    let reporting = async {
+        while let Some((done, files)) = progress.recv().await {
+            steps("journal segments read", done, files);
+        }
+    };
+    let (read, ()) = join(reading, reporting).await;
+    Ok(read.map_err(io::Error::other)??)
 }
 
 impl StoppedReplica {
@@ -317,7 +368,7 @@ impl Copies {
 }
 
 /// An index that ignores writes. Opening a replica would delete the rows of an incomplete Raft snapshot, which nothing reads.
-struct ReadOnlyIndex(Arc<dyn Index>);
+pub(super) struct ReadOnlyIndex(pub(super) Arc<dyn Index>);
 
 impl Index for ReadOnlyIndex {
     fn write(&self, _: Batch) -> io::Result<()> {

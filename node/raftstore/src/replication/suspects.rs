@@ -135,9 +135,19 @@ pub(crate) struct Suspects {
     lost: Notify,
     /// A segment is missing.
     segment_lost: Notify,
+    /// No worker repairs anything, so reads do not wait for it.
+    is_unattended: bool,
 }
 
 impl Suspects {
+    /// For the data of a stopped node.
+    pub(crate) fn unattended() -> Self {
+        Self {
+            is_unattended: true,
+            ..Self::default()
+        }
+    }
+
     #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.acquire()
@@ -205,7 +215,7 @@ impl Suspects {
 
     /// Reports what a read has found, and waits for an attempt. Returns whether to read again.
     pub(crate) async fn repair(&self, suspect: Suspect) -> bool {
-        let Some(extent) = self.report(suspect, Finder::Read) else {
+        let Some(extent) = self.report(suspect, Finder::Read).filter(|_| !self.is_unattended) else {
             return false;
         };
         // However many clients retry, they cause one attempt in this time.

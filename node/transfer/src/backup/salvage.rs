@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node::backup::restore::{History, PastStream, RestoreError};
+use node::backup::restore::{History, PastStream, Progress, RestoreError};
 use node::replication::Salvaged;
 use node::stream::{Offset, StreamName};
 
 use super::{Chosen, Moment, Undo};
 use crate::{Failure, Transfer, text::printable};
+
+const STEP: &str = "streams verified";
 
 impl Undo {
     /// Chooses the streams that can be read completely, and returns a failure for everything else. They are read once here, because an
@@ -15,14 +17,21 @@ impl Undo {
     ///
     /// # Errors
     /// If the streams cannot be listed.
-    pub async fn salvage(salvaged: Salvaged, transfer: &Transfer) -> Result<(Self, Vec<Failure>), Failure> {
+    pub async fn salvage(
+        salvaged: Salvaged,
+        transfer: &Transfer,
+        progress: &mut dyn Progress,
+    ) -> Result<(Self, Vec<Failure>), Failure> {
         let history = History::of_views(salvaged.views);
         let outdated = salvaged.outdated.into_iter().filter(|name| !name.is_reserved());
         let mut lost: BTreeMap<StreamName, String> = outdated
             .map(|name| (name, "its latest writes cannot be applied".to_owned()))
             .collect();
         let mut streams = Vec::new();
-        for stream in history.streams(&|name| !lost.contains_key(name)).map_err(corrupt)? {
+        let listed = history.streams(&|name| !lost.contains_key(name)).map_err(corrupt)?;
+        let count = listed.len() as u64;
+        for (done, stream) in (0..).zip(listed) {
+            progress.step(STEP, done, count);
             match read_whole(&history, &stream).await {
                 Ok(()) => streams.push(Chosen::new(stream)),
                 // The text of this variant speaks of a restore.
@@ -30,8 +39,9 @@ impl Undo {
                 Err(error) => drop(lost.insert(stream.name, error.to_string())),
             }
         }
+        progress.step(STEP, count, count);
         let named = lost.iter().map(|(name, reason)| format!("{}: {reason}", name.path()));
-        let mut losses: Vec<String> = named.chain(salvaged.losses).collect();
+        let mut losses: Vec<String> = named.chain(salvaged.losses.iter().map(ToString::to_string)).collect();
         let buckets = history.buckets().unwrap_or_else(|error| {
             losses.push(format!("the settings of buckets: {error}"));
             BTreeMap::new()

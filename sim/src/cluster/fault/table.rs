@@ -488,6 +488,10 @@ faults! { |cluster|
     ForceRecovery(target: Target) = "force-recovery", healed by NOTHING, Procedure
         => cluster.operator().queue("force a recovery", |it| recovery::force_recovery(it, target.clone()));
 
+    /// The same, but the journal of this node, which may be the only one, has lost its end. The recovery rebuilds it.
+    RecoverDamaged(target: Target) = "recover-damaged", healed by NOTHING, Procedure
+        => cluster.operator().queue("recover a damaged node", |it| recovery::recover(it, target.clone(), true));
+
     /// A node is started with a wrong configuration; it must exit without changing its files.
     Misconfigure(target: Target) = "misconfigure", healed by NOTHING, Procedure
         => cluster.operator().queue("start a misconfigured node", |it| mistakes::misconfigure(it, target.clone()));

@@ -86,7 +86,11 @@ pub(crate) fn refill_after(operator: &Operator, machine: &Machine, damage: impl 
 
 pub(super) async fn remove_set_aside(cluster: &Cluster, id: u32) -> io::Result<()> {
     let disk = cluster.machine(id).disk.mount();
-    for folder in [format!("{}/journal", quarantine::FOLDER), quarantine::FOLDER.into()] {
+    let mut folders = vec![format!("{}/journal", quarantine::FOLDER), quarantine::FOLDER.into()];
+    let files = cluster.machine(id).disk.durable_files();
+    let recovered = files.iter().filter(|path| path.starts_with("damaged/recovery-"));
+    folders.extend(recovered.filter_map(|path| Some(path.rsplit_once('/')?.0.to_owned())));
+    for folder in folders {
         for name in disk.list(&folder).await? {
             disk.remove(&format!("{folder}/{name}")).await?;
         }

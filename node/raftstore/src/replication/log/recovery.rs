@@ -10,11 +10,16 @@ use std::collections::BTreeMap;
 use node_model::ids::GroupId;
 use node_model::stream::BadFormat;
 use node_policy::decision_row::DecisionRow;
-use storage::journal::{Corruption, CorruptionKind, JournalError, Position, RecordKind, RecoveredRecord, Scanned};
+use storage::journal::{
+    Corruption, CorruptionKind, JournalError, Position, RecordKind, RecordLocation, RecoveredRecord, Scanned,
+};
 
 use super::codec::{body_len, decode_entry, decode_vote, next_index};
 use super::state::{GroupLogState, Slot};
 use crate::replication::adapter::types::{LogId, log_id};
+
+/// The most entries of a group that one gap is taken to hide. It bounds the memory of their slots.
+const HIDDEN_ENTRIES_MAX: u64 = 1 << 20;
 
 /// The logs of all groups, as far as the journal was read.
 #[derive(Default)]
@@ -29,9 +34,24 @@ pub(crate) struct Recovery {
     ends_with_gap: bool,
     /// By group: the latest gap that it has a later record than, and the index below which its entries are from before that gap.
     uncertain: BTreeMap<GroupId, (Position, u64)>,
+    /// Whether the entries that a gap hides get unreadable slots, so that the logs keep the entries on both sides.
+    pub(crate) is_salvage: bool,
 }
 
 impl Recovery {
+    /// For a journal that may lack any part, and whose logs are only read.
+    pub(crate) fn for_salvage() -> Self {
+        Self {
+            is_salvage: true,
+            ..Self::default()
+        }
+    }
+
+    /// The highest group that has a record.
+    pub(crate) fn last_group(&self) -> Option<GroupId> {
+        self.groups.keys().next_back().copied()
+    }
+
     /// Takes the next record, or corrupt bytes.
     pub(crate) fn visit_scanned(&mut self, scanned: &Scanned) {
         let corruption = match scanned {
@@ -78,6 +98,24 @@ impl Recovery {
         let known = self.uncertain.get(&group).filter(|(known, _)| *known == gap);
         let below = known.map_or(from, |(_, below)| from.min(*below));
         self.uncertain.insert(group, (gap, below));
+        if self.is_salvage {
+            self.add_hidden(group, from);
+        }
+    }
+
+    /// Fills a log with unreadable slots up to this index.
+    fn add_hidden(&mut self, group: GroupId, end: u64) {
+        let log = self.groups.entry(group).or_default();
+        let first = log.end().max(next_index(log.purged));
+        let slot = Slot {
+            term: log.last().map_or(0, |last| last.leader_id.term),
+            location: RecordLocation::NOWHERE,
+            body_len: 0,
+            ticket: 0,
+        };
+        if end.saturating_sub(first) <= HIDDEN_ENTRIES_MAX {
+            (first..end).for_each(|index| log.recover_entry(index, slot));
+        }
     }
 
     /// Purges the entries of a group that a gap has made uncertain. `applied` is the last entry that is flushed in the index. Returns
@@ -170,7 +208,6 @@ impl Recovery {
 #[cfg(test)]
 mod tests {
     use node_model::ids::MemberId;
-    use storage::journal::RecordLocation;
 
     use super::*;
     use crate::replication::{

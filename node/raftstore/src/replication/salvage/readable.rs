@@ -16,14 +16,15 @@ use crate::keys::Key;
 use crate::replication::holes::{END, after_hole, longest_page};
 use crate::replication::state_machine::rows::{PAGE, next_key};
 
-/// An index whose scans pass over holes.
+/// An index whose scans pass over holes. Clones share their changes.
+#[derive(Clone)]
 pub(super) struct ReadableRows {
     pub(super) original: Arc<dyn Index>,
     /// Its intact files alone. A row there may be outdated.
     intact: Arc<dyn Index>,
     /// Ascending.
     pub(super) holes: Vec<Range<Bytes>>,
-    changes: Mutex<Changes>,
+    changes: Arc<Mutex<Changes>>,
 }
 
 #[derive(Default)]
@@ -63,7 +64,7 @@ impl ReadableRows {
             original,
             intact,
             holes,
-            changes: Mutex::default(),
+            changes: Arc::default(),
         }
     }
 
@@ -84,6 +85,13 @@ impl ReadableRows {
             page = page.into_iter().filter_map(current).collect();
         }
         Ok((page, next.unwrap_or_else(|| Bytes::copy_from_slice(to))))
+    }
+}
+
+/// No snapshot, but nothing is changed any more when the rows are copied.
+impl View for ReadableRows {
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        Index::scan(self, from, to, limit)
     }
 }
 
@@ -143,12 +151,12 @@ impl Index for ReadableRows {
     }
 
     fn view(&self) -> io::Result<Box<dyn View>> {
-        Err(io::ErrorKind::Unsupported.into())
+        Ok(Box::new(self.clone()))
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
         let (mut last, mut from) = (None, Bytes::copy_from_slice(from));
-        while let Some(row) = self.scan(&from, to, PAGE.get())?.pop() {
+        while let Some(row) = Index::scan(self, &from, to, PAGE.get())?.pop() {
             from = next_key(&row.0);
             last = Some(row);
         }

@@ -94,6 +94,9 @@ fn a_node_does_not_start_with_a_journal_that_lacks_data_of_its_index() {
             node.stop(groups, false).await;
 
             truncate_within(&node.disk, lost).await;
+            // As a start of an earlier version leaves it. Only the index reveals the loss then.
+            let file = node.disk.open("journal/0000000000000001.seg").await.unwrap();
+            file.set_len(node.settings.journal.segment).await.unwrap();
             // Twice: the first attempt removes the incomplete record.
             for _ in 0..2 {
                 let refused = node.try_start().await.err().expect("a refusal");

@@ -82,15 +82,14 @@ fn corrupt_records_after_the_last_checkpoint_are_reported_and_prevent_a_forced_r
         assert_fails(stopped, "no checkpoint follows");
         let directory = CorruptDirectory {
             disk: Arc::new(disk),
-            index: node.index.clone(),
-            intact_files: Arc::new(MemoryIndex::new()),
+            index: IndexRemains::of(node.index.clone()),
             cold: None,
             identity,
-            groups,
+            groups: Some(groups),
         };
-        let Salvaged { views, losses, .. } = Box::pin(Salvaged::open(directory)).await.unwrap();
+        let Salvaged { views, losses, .. } = Box::pin(Salvaged::open(directory, &mut |_, _, _| {})).await.unwrap();
         assert!(views[0].row(&name("a")).unwrap().is_some());
-        assert!(losses.iter().any(|loss| loss.contains("journal")), "{losses:?}");
+        assert!(losses.iter().any(|loss| loss.what.contains("journal")), "{losses:?}");
     });
 }
 
@@ -127,13 +126,15 @@ fn a_truncated_journal_is_reported_and_prevents_a_forced_recovery() {
             };
             let directory = CorruptDirectory {
                 disk,
-                index: Arc::new(CorruptRange(in_later_generation(&*node.index), position)),
-                intact_files: Arc::new(MemoryIndex::new()),
+                index: IndexRemains::of(Arc::new(CorruptRange(in_later_generation(&*node.index), position))),
                 cold: None,
                 identity,
-                groups,
+                groups: Some(groups),
             };
-            let losses = Box::pin(Salvaged::open(directory)).await.unwrap().losses;
+            let losses = Box::pin(Salvaged::open(directory, &mut |_, _, _| {}))
+                .await
+                .unwrap()
+                .losses;
             assert_eq!(losses.len(), usize::from(is_truncated), "{losses:?}");
         });
     }
@@ -192,17 +193,16 @@ fn an_unreadable_row_beside_the_streams_is_replaced_or_reported() {
         ] {
             let directory = CorruptDirectory {
                 disk: Arc::new(node.disk.clone()),
-                index: Arc::new(CorruptRange(in_later_generation(&*node.index), corrupt)),
-                intact_files: Arc::new(MemoryIndex::new()),
+                index: IndexRemains::of(Arc::new(CorruptRange(in_later_generation(&*node.index), corrupt))),
                 cold: None,
                 identity: node.settings.identity,
-                groups: node.settings.groups,
+                groups: None,
             };
-            let Salvaged { views, losses, .. } = Box::pin(Salvaged::open(directory)).await.unwrap();
+            let Salvaged { views, losses, .. } = Box::pin(Salvaged::open(directory, &mut |_, _, _| {})).await.unwrap();
             let row = views[0].row(&name("a")).unwrap();
             assert_eq!(row.map(|row| row.tail), Some(Offset(40)), "{losses:?}");
             match expected {
-                Some(text) => assert!(losses.iter().any(|loss| loss.contains(text)), "{losses:?}"),
+                Some(text) => assert!(losses.iter().any(|loss| loss.what.contains(text)), "{losses:?}"),
                 None => assert!(losses.is_empty(), "{losses:?}"),
             }
         }

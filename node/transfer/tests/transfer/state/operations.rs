@@ -137,7 +137,8 @@ async fn recover(survivor: Deployment) -> Server {
     let site = Site {
         disk: own.disk.clone(),
         index: index.clone(),
-        open_index: Box::new(|| Ok(index)),
+        open_index: Box::new(move || Ok(index.clone())),
+        other_files: Box::new(()),
         cold: own.cold.clone(),
         encryption: None,
         rng: RngSource::from_seed(2),
@@ -147,6 +148,7 @@ async fn recover(survivor: Deployment) -> Server {
         dry_run: false,
         others: Vec::new(),
         accepted_losses: Default::default(),
+        accepts_damage: false,
     };
     recovery::prepare(&config(), site, request, &mut ()).await.unwrap();
     serve(own).await

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use node::config::{ColdBackend, Config, NodeRole};
+use node::config::{Config, NodeRole};
 use node::ids::GroupId;
 use node::keys::Key;
 use node::recovery::{self, Directory, Request, Site};
 
-use super::membership::{lose_index, retire};
+use super::membership::{delete_quarantine, lose_index, retire};
 use super::mistakes::{exits, install_on_outsider, keep_former_member};
 use crate::cluster::Cluster;
 use crate::cluster::checks::durability::durable_on;
@@ -19,6 +19,7 @@ use crate::cluster::operator::restore::{
     finish_restore, forget_members, lose_all, outcome, prepare_restore, record_rollback,
 };
 use crate::cluster::operator::{Operator, Outcome, VOTERS, require};
+use crate::cluster::truncation::{check_kept, cut_unindexed_end};
 use crate::engine::Down;
 
 /// How long nodes with corrupt data run before the operator gives them up: long enough to be quarantined.
@@ -107,12 +108,17 @@ async fn recover_superseded_member(operator: &Operator) {
 /// then each has a corrupt record that only the other has intact.
 pub(crate) async fn force_recovery(operator: Operator, target: Target) -> Outcome {
     require(operator.voters().len() > 1, "there is only one voter")?;
+    recover(operator, target, false).await
+}
+
+/// The same from a single directory, which may be that of a single node. If it `is_damaged`, it must be rebuilt.
+pub(crate) async fn recover(operator: Operator, target: Target, is_damaged: bool) -> Outcome {
     let mut survivor = operator.member_for(&target);
     if operator.role_of(survivor) == NodeRole::Edge {
         survivor = operator.any_of(operator.voters()).expect("there are several voters");
     }
     let config = operator.config(survivor);
-    if operator.chance(0.2) {
+    if operator.voters().len() > 1 && operator.chance(0.2) {
         recover_beside_running_members(&operator, survivor).await;
     }
     let mut backed_up = BTreeMap::new();
@@ -121,12 +127,14 @@ pub(crate) async fn force_recovery(operator: Operator, target: Target) -> Outcom
         wait_for_backup(&operator).await;
     }
     operator.scrub().await;
-    let others = other_survivors(&operator, survivor);
+    let mut others = other_survivors(&operator, survivor);
+    others.retain(|_| !is_damaged);
     lose_quorum(&operator, survivor, &others).await;
     let mut kept = backed_up;
     for id in [survivor].into_iter().chain(others.clone()) {
         operator.shut_down(id).await;
     }
+    let damaged = is_damaged.then(|| cut_unindexed_end(&operator, survivor)).flatten();
     for id in [survivor].into_iter().chain(others.clone()) {
         for (group, index) in committed_on(&operator, id).await {
             let best = kept.entry(group).or_default();
@@ -146,7 +154,7 @@ pub(crate) async fn force_recovery(operator: Operator, target: Target) -> Outcom
         recover_without_a_copy(&operator, survivor, &config, &arguments).await;
     }
     for group in groups {
-        if *kept.entry(group).or_default() == 0 {
+        if *kept.entry(group).or_default() == 0 || is_damaged {
             arguments.accepted_losses.insert(GroupId(group));
         }
     }
@@ -170,6 +178,10 @@ pub(crate) async fn force_recovery(operator: Operator, target: Target) -> Outcom
     }
     if operator.machine(survivor).disk.is_filled() {
         operator.machine(survivor).disk.repair();
+    }
+    if let Some(segments) = damaged {
+        check_kept(&operator, survivor, &segments);
+        delete_quarantine(&operator, survivor).await;
     }
     arguments.others.into_iter().for_each(|id| retire(&operator, id));
     if operator.role_of(survivor) != NodeRole::Storage {
@@ -328,12 +340,15 @@ async fn recover_on(
         dry_run: arguments.dry_run,
         others: arguments.others.iter().map(directory).collect(),
         accepted_losses: arguments.accepted_losses.clone(),
+        accepts_damage: true,
     };
+    let index = machine.index.clone();
     let site = Site {
         disk: environment.disk,
-        index: environment.index.clone(),
-        open_index: Box::new(move || Ok(environment.index)),
-        cold: environment.cold.filter(|_| config.cold.backend == ColdBackend::S3),
+        index: environment.index,
+        open_index: Box::new(move || Ok(index.mount())),
+        other_files: Box::new(()),
+        cold: environment.cold,
         encryption: None,
         rng: environment.rng,
         clock: environment.clock,
