@@ -65,6 +65,12 @@ pub(crate) fn load(config: &config::Access, sources: &mut Vec<Source>) -> Result
     Ok(access)
 }
 
+/// The rules for a command that needs only the names of tokens. They are empty if the file cannot be used here.
+pub(crate) fn readable_rules(config: &config::Access) -> Rules {
+    let read = |path: &String| Rules::parse(&crate::text_file::read(path.as_ref()).ok()?).ok();
+    config.rules.as_ref().and_then(read).unwrap_or_default()
+}
+
 /// Starts to fetch the key set, if `access.jwt_keys` is a URL.
 pub(crate) fn start(config: &config::Access, access: &Arc<Access>) {
     if let Some(url) = key_set_url(config) {

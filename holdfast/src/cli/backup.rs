@@ -145,7 +145,8 @@ impl ExtractArgs {
             transfer: &transfer,
             destination: target.archive.is_none().then_some(&remote),
         };
-        let undo = Undo::open(request, &mut *replay.progress).await?;
+        let mut undo = Undo::open(request, &mut *replay.progress).await?;
+        undo.rules = crate::access::readable_rules(&replay.config.access);
         let copy = async {
             let archive = target.archive.as_ref().map(|file| file.display().to_string());
             // An extract deletes nothing, so only the return of erased data is worth a question.

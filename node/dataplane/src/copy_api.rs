@@ -2,6 +2,8 @@
 //!
 //! A body with data is a *frame*: one line of JSON, and then bytes as a stream stores them.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use node_model::stream::{Lifetime, StreamName, StreamRow};
 use node_model::timestamp;
@@ -15,6 +17,13 @@ pub use node_model::stream::copy::{
 /// The longest first line of a frame. The most appends and producers fit, with the longest ids and numbers.
 pub const HEAD_BYTES_MAX: usize = 3 << 19;
 
+/// The request header that makes an import [conditional](crate::service::claim_order).
+pub const IF_UNMODIFIED: &str = "stream-if-unmodified";
+
+/// Revoked static tokens. A key is what `holdfast token revoke` takes: the SHA-256, or else the name. A value is the
+/// name, or empty if the rule file lacks the token.
+pub type RevokedTokens = BTreeMap<String, String>;
+
 /// The response to `GET /v1/copy`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
@@ -24,6 +33,9 @@ pub struct Capabilities {
     pub is_upgraded: bool,
     /// Whether the access token may import into the streams that it may append to.
     pub is_permitted: bool,
+    /// `None` up to version 0.5.0, and if there are any and the access token lacks the permission `metrics`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revoked_tokens: Option<RevokedTokens>,
 }
 
 /// The newest snapshot of a stream.

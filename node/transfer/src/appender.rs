@@ -1,12 +1,13 @@
 //! Appends the rest of a source to a stream, and reads it back.
 //!
 //! No write follows another client's data, and each can be repeated. With history, it names its offset on the copy
-//! route. Without, it is conditional on the `ETag` of the previous one, and has a producer: see [`crate::lineage`].
+//! route, and is conditional on there being no claim. Without, it is conditional on the `ETag` of the previous one, and
+//! has a producer: see [`crate::lineage`].
 
 use bytes::{Buf, Bytes};
 use futures_util::future::join3;
 use http::{Method, request::Builder};
-use node::copy_api::{self, CopySource, Import, ProducerPage};
+use node::copy_api::{self, CopySource, CopyStatus, IF_UNMODIFIED, Import, ProducerPage};
 
 use crate::{
     CHANGED, Failure, Report, SourceStream, StreamInfo,
@@ -28,6 +29,10 @@ pub(crate) struct Appender<'a> {
     created_ms: u64,
     tail: u64,
     etag: String,
+    /// Whether the next write with history demands that no client has written. The first one cannot if one had already.
+    is_conditional: bool,
+    /// Whether writes without history have a [`lineage::stream_seq`].
+    has_stream_seq: bool,
     /// Halved whenever the destination rejects a write for its size.
     write_bytes: usize,
     /// The size of the last single append that it has rejected.
@@ -57,6 +62,11 @@ impl<'a> Appender<'a> {
             },
             tail: stream.info.tail(),
             etag: stream.etag.clone(),
+            is_conditional: match stream.version().and_then(|version| version.origin) {
+                Some(origin) => origin.status != CopyStatus::Modified,
+                None => stream.info.writer.as_ref().is_none_or(|it| it.stream_seq.is_none()),
+            },
+            has_stream_seq: false,
             write_bytes: usize::MAX,
             rejected_bytes: usize::MAX,
             producers: ProducerPage::default(),
@@ -67,6 +77,12 @@ impl<'a> Appender<'a> {
     pub(crate) fn restart_retention(&mut self) {
         // The server lowers it to the present.
         self.created_ms = u64::MAX;
+    }
+
+    /// Makes a client's claim also stop the writes without history, unless the stream had one already.
+    pub(crate) fn yield_to_claims(&mut self) {
+        // A server without the copy route has no claims, and would not show that this `Stream-Seq` is no client's.
+        self.has_stream_seq = self.stream.version().is_some() && self.stream.info.stream_seq().is_none();
     }
 
     /// Asks a server without the copy route whether the last write was a copy from the source. The request repeats the
@@ -171,7 +187,8 @@ impl<'a> Appender<'a> {
                     .filter(|_| is_last && self.producers.next.is_none()),
             };
             let url = target::resource(&self.stream.url, "copy")?;
-            let request = || self.stream.request(Method::POST, &url);
+            let condition = self.is_conditional.then_some(true);
+            let request = || with(self.stream.request(Method::POST, &url), IF_UNMODIFIED, condition);
             self.send(&request, copy_api::encode(&import, &piece.data), end).await?
         } else {
             let body = if self.source.is_json() {
@@ -186,12 +203,13 @@ impl<'a> Appender<'a> {
             self.send(&request, body, end).await?
         };
         self.tail = end;
+        self.is_conditional = true;
         Ok(())
     }
 
     fn post(&self, epoch: u64, etag: &str) -> Builder {
-        self.stream
-            .request(Method::POST, &self.stream.url)
+        let seq = self.has_stream_seq.then(|| lineage::stream_seq(epoch));
+        with(self.stream.request(Method::POST, &self.stream.url), "stream-seq", seq)
             .header("producer-id", lineage::producer_id(self.source))
             .header("producer-epoch", epoch)
             .header("producer-seq", 0)
@@ -214,7 +232,7 @@ impl<'a> Appender<'a> {
             Ok(response) if number(response.headers(), "stream-next-offset").is_some_and(is_expected) => {
                 Ok(header(response.headers(), "etag").unwrap_or_default().to_owned())
             }
-            Err(failure) if failure.status() != Some(412) && failure.code() != "producer_fenced" => Err(failure),
+            Err(failure) if !is_lost_race(&failure) => Err(failure),
             _ => Err(conflict("another client changed the destination during the copy")),
         }
     }
@@ -236,6 +254,10 @@ async fn verify(stream: &ServerStream<'_>, end: u64, mut expected: Bytes) -> Res
         }
     }
     Ok(())
+}
+
+fn is_lost_race(failure: &Failure) -> bool {
+    failure.status() == Some(412) || matches!(failure.code(), "producer_fenced" | "stream_seq_conflict")
 }
 
 fn is_too_large(failure: &Failure) -> bool {

@@ -18,6 +18,7 @@ use std::{
     sync::Arc,
 };
 
+use node::access::Rules;
 use node::backup::restore::{History, PastStream, Progress, Scratch};
 use node::{config::Config, identity::UniqueId, stream::Retention, timestamp};
 use storage::cold::ColdStore;
@@ -68,6 +69,10 @@ pub struct Undo {
     /// The time at which the backup ends, or 0 if that is unknown. After a leader's clock was ahead, the cluster
     /// applies retention and expiry by this time, which the local clock has not reached.
     end_ms: u64,
+    /// Whether the destination is the cluster of the backup, and so has its revocations.
+    is_for_owner: bool,
+    /// The access rules of that cluster, if they are known. The backup has only the digests of revoked tokens.
+    pub rules: Rules,
 }
 
 struct Chosen {
@@ -101,6 +106,8 @@ impl Undo {
             buckets: BTreeMap::new(),
             revives_expired: true,
             end_ms: 0,
+            is_for_owner: false,
+            rules: Rules::default(),
         };
         if let Err(failure) = Box::pin(undo.choose(&request, progress)).await {
             undo.shutdown().await;

@@ -57,6 +57,8 @@ pub(crate) struct Comparison<'a, 'r> {
     pub(crate) info: &'a StreamInfo,
     pub(crate) existing: &'a mut ServerStream<'r>,
     pub(crate) mode: Mode,
+    /// Whether it is an import from a backup.
+    pub(crate) is_undo: bool,
     pub(crate) verify: bool,
     pub(crate) has_history: bool,
 }
@@ -85,8 +87,18 @@ impl Comparison<'_, '_> {
             self.verify,
         )
         .await?;
+        let lacks_data = relation == Relation::Prefix && self.lacks_data().await?;
+        if !matches!(relation, Relation::Differs(_)) && self.is_in_use(lacks_data) {
+            let remedy = match self.mode {
+                Mode::Import => "choose another name with --as",
+                _ => "choose another name",
+            };
+            return Err(conflict(format!(
+                "the destination is in use by another writer: {remedy}, or delete it"
+            )));
+        }
         match (relation, self.mode) {
-            (Relation::Prefix, _) => self.extension().await.map(Action::Extend),
+            (Relation::Prefix, _) => self.extension(lacks_data).await.map(Action::Extend),
             (Relation::Ahead, Mode::Import) => Ok(Action::Extend(Extension::default())),
             // Also with `--mirror`: clients have probably moved there already, or the direction is wrong.
             (Relation::Ahead, _) => Err(conflict(
@@ -102,9 +114,58 @@ impl Comparison<'_, '_> {
         }
     }
 
+    /// Whether a stream that agrees with the source as far as both go nevertheless belongs to another writer. That writer
+    /// would find the source's data before its own, and the source's producers would make its appends duplicates.
+    fn is_in_use(&self, lacks_data: bool) -> bool {
+        let (ours, theirs, origin) = (self.info, &self.existing.info, self.existing.origin);
+        let writers = ours.writer.as_ref().zip(theirs.writer.as_ref());
+        let has_no_client = lineage::sole_source(self.existing.version().and_then(|it| it.origin)).is_some();
+        if lacks_data && writers.is_some() && !has_no_client && theirs.stream_seq() > ours.stream_seq() {
+            return true;
+        }
+        // An interruption leaves a blank stream, or a copy.
+        if self.mode != Mode::Import || self.is_blank() || self.is_copy() {
+            return false;
+        }
+        let is_descendant = origin.is_some_and(|origin| Some(origin.source.incarnation) == ours.token());
+        // A restore and a copy with history change the incarnation, but not the time of creation.
+        let has_same_creation = writers.is_some_and(|(ours, theirs)| ours.created_at_ms == theirs.created_at_ms);
+        if !lacks_data {
+            // Nothing is written, but an undo must not pass another stream off as the deleted one.
+            let is_related = is_descendant || has_same_creation || ours.token() == theirs.token();
+            return self.is_undo && writers.is_some() && !is_related;
+        }
+        if lineage::sole_source(origin).is_some() {
+            return self.is_undo && !has_same_creation;
+        }
+        if !self.is_undo && (ours.token().is_none() || theirs.writer.is_none()) {
+            // With another server or an earlier version, this may be the result of an interrupted run.
+            return theirs.stream_seq().is_some();
+        }
+        // Only the stream itself is continued, after a restore to an earlier state that nobody has written to since.
+        let is_older = writers.is_some_and(|(ours, theirs)| theirs.last_write_at_ms < ours.last_write_at_ms);
+        is_descendant || !has_same_creation || !is_older
+    }
+
+    /// Whether a prefix of the source lacks data, or the close.
+    async fn lacks_data(&mut self) -> Result<bool, Failure> {
+        let (ours, theirs) = (self.info, &self.existing.info);
+        let has_more = match ours.tail_offset {
+            Some(tail) => tail > theirs.tail(),
+            None => !self.source.read(theirs.tail()).await?.is_empty(),
+        };
+        Ok(has_more || ours.closed != theirs.closed)
+    }
+
     /// Whether all its data has come from this incarnation of the source.
     fn is_copy(&self) -> bool {
         lineage::sole_source(self.existing.origin).is_some_and(|source| Some(source) == self.info.token())
+    }
+
+    /// Whether neither a client nor a copy has written to it. A producer without data has a claim, and so a `Stream-Seq`.
+    fn is_blank(&self) -> bool {
+        let theirs = &self.existing.info;
+        theirs.is_empty() && !theirs.closed && theirs.stream_seq().is_none() && self.status().is_none()
     }
 
     fn status(&self) -> Option<CopyStatus> {
@@ -130,8 +191,7 @@ impl Comparison<'_, '_> {
     fn obsolescence(&self) -> Option<&'static str> {
         let (ours, theirs) = (self.info, &self.existing.info);
         // A run that is interrupted before its first write leaves no origin.
-        let is_blank =
-            theirs.is_empty() && !theirs.closed && theirs.snapshot_offset.is_none() && self.status().is_none();
+        let is_blank = self.is_blank() && theirs.snapshot_offset.is_none();
         let has_same_settings = theirs.content_type == ours.content_type
             && theirs.retention == ours.retention
             && (theirs.ttl_seconds, &theirs.expires_at) == (ours.ttl_seconds, &ours.expires_at);
@@ -162,18 +222,13 @@ impl Comparison<'_, '_> {
     }
 
     /// What a prefix of the source lacks.
-    async fn extension(&mut self) -> Result<Extension, Failure> {
+    async fn extension(&mut self, data: bool) -> Result<Extension, Failure> {
         let (ours, theirs) = (self.info, self.existing.info.clone());
-        let has_more = match ours.tail_offset {
-            Some(tail) => tail > theirs.tail(),
-            None => !self.source.read(theirs.tail()).await?.is_empty(),
-        };
-        let data = has_more || ours.closed != theirs.closed;
         let source_origin = self.source.version().and_then(|version| version.origin);
         let is_original = ours.incarnation == theirs.incarnation
             || source_origin.is_some_and(|origin| Some(origin.source.incarnation) == theirs.token());
         // An interruption leaves an empty stream. One that others have written keeps its settings.
-        let is_blank = theirs.is_empty() && !theirs.closed && self.status().is_none() && !is_original;
+        let is_blank = self.is_blank() && !is_original;
         let is_own = self.is_copy() || is_blank || self.mode == Mode::Mirror;
         // A past state says nothing about how long its data is wanted now.
         let has_more_to_lose = self.mode == Mode::Import || theirs.earliest_offset < ours.earliest_offset;
@@ -199,9 +254,8 @@ impl Comparison<'_, '_> {
                 present.any(|one| one.id == wanted.id && (one.epoch, one.seq) >= (wanted.epoch, wanted.seq))
             };
             let settings = |info: &StreamInfo| {
-                info.writer
-                    .clone()
-                    .map(|writer| (writer.stream_seq, writer.idle_timeout_seconds))
+                let idle_timeout = info.writer.as_ref().map(|writer| writer.idle_timeout_seconds);
+                (info.stream_seq().map(str::to_owned), idle_timeout)
             };
             extension.writers = settings(ours) != settings(&theirs) || !wanted.producers.iter().all(is_present);
             extension.origin = match (self.source.version(), self.existing.version()) {

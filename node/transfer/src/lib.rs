@@ -14,6 +14,7 @@
 //! | `decision`, `relation` | what happens to an existing stream; how its data compares |
 //! | `subscriptions` | subscriptions and their positions |
 //! | `backup`, `erasure` | a backup as the source; the warning about erased data |
+//! | `revocations` | the warning about tokens that only the source has revoked |
 //! | `archive` | the archive as source and destination |
 //! | `state` | what restores and transfers do to each kind of state |
 //! | `messages` | JSON arrays, and the stored form of their messages |
@@ -34,6 +35,7 @@ mod pass;
 mod pieces;
 mod relation;
 mod report;
+mod revocations;
 pub mod selection;
 mod server_bucket;
 mod server_destination;

@@ -8,6 +8,8 @@ use node::copy_api::{CopyOrigin, CopySource, CopyStatus, Page};
 use crate::StreamInfo;
 
 const PRODUCER_PREFIX: &str = "holdfast-copy-";
+/// `!` is the lowest character with which the value of a header can begin.
+const SEQ_PREFIX: &str = "!!holdfast-copy-";
 
 /// The producer that copies `source` without history.
 pub(crate) fn producer_id(source: &StreamInfo) -> String {
@@ -20,6 +22,17 @@ pub(crate) fn producer_id(source: &StreamInfo) -> String {
 /// Its epoch for the write that leads to this state.
 pub(crate) fn epoch(tail: u64, is_closed: bool) -> u64 {
     tail + u64::from(is_closed)
+}
+
+/// The `Stream-Seq` for the write with this epoch. It sorts before those of clients, so the server rejects the write
+/// after a client's claim, and accepts any claim after the write.
+pub(crate) fn stream_seq(epoch: u64) -> String {
+    format!("{SEQ_PREFIX}{epoch:020}")
+}
+
+/// Whether it is a result of [`stream_seq`].
+pub(crate) fn is_own_stream_seq(seq: &str) -> bool {
+    seq.starts_with(SEQ_PREFIX)
 }
 
 /// The origin of a copy without history.
@@ -37,9 +50,11 @@ pub(crate) fn plain_origin(incarnation: u64, status: CopyStatus) -> CopyOrigin {
 /// The origin of a stream, by either kind of record.
 pub(crate) fn origin(page: &Page) -> Option<CopyOrigin> {
     let current = epoch(page.stream.tail_offset, page.stream.writer.closed);
+    // A claim moves neither the tail nor the producer. Only an import can have brought a client's `Stream-Seq` along.
+    let is_claimed = page.stream.version.origin.is_none() && StreamInfo::from(&page.stream).stream_seq().is_some();
     let plain = page.producers.producers.iter().filter_map(|producer| {
         let incarnation = producer.id.strip_prefix(PRODUCER_PREFIX)?.parse().ok()?;
-        let is_last = producer.epoch == current;
+        let is_last = producer.epoch == current && !is_claimed;
         Some(plain_origin(
             incarnation,
             if is_last {

@@ -3,13 +3,14 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, request::Builder};
-use node::copy_api::{AppendInfo, CopySource, ProducerPage, StreamState, Version, WriterState};
+use node::copy_api::{AppendInfo, CopySource, ProducerPage, RevokedTokens, StreamState, Version, WriterState};
 use node::stream::StreamName;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Failure, SubscriptionItem,
     client::response::{header, is_true},
+    lineage,
 };
 
 /// A server, an archive or a backup.
@@ -24,6 +25,16 @@ pub trait Source {
     /// The buckets among the items, if they are known in advance. An import creates them before their streams.
     fn buckets(&self) -> Result<Vec<BucketInfo>, Failure> {
         Ok(Vec::new())
+    }
+
+    /// The tokens that its cluster has revoked; `None` if they are unknown.
+    async fn revoked_tokens(&self) -> Result<Option<RevokedTokens>, Failure> {
+        Ok(None)
+    }
+
+    /// Whether it is a backup, whose streams may since have been replaced by others with their names.
+    fn is_backup(&self) -> bool {
+        false
     }
 }
 
@@ -262,6 +273,12 @@ impl StreamInfo {
     /// When it was created, or 0 if that is unknown. Retention by age counts from no earlier time.
     pub(super) fn created_ms(&self) -> u64 {
         self.writer.as_ref().map_or(0, |writer| writer.created_at_ms)
+    }
+
+    /// The last `Stream-Seq` of a client, if that is known.
+    pub(super) fn stream_seq(&self) -> Option<&str> {
+        let seq = self.writer.as_ref()?.stream_seq.as_deref();
+        seq.filter(|seq| !lineage::is_own_stream_seq(seq))
     }
 
     /// The incarnation token as a number.

@@ -48,7 +48,8 @@ impl<'a> Pass<'a> {
         mode: Mode,
     ) -> Result<Self, Failure> {
         let overlaps = transfer.selection.overlaps(&transfer.renamed);
-        if overlaps && target::base(from.url()) == target::base(to.url()) {
+        let has_one_url = target::base(from.url()) == target::base(to.url());
+        if overlaps && has_one_url {
             return Err(overlap());
         }
         let mut source = ServerSource::with_scope(from, transfer, Scope::of_copy(to, transfer).await?).await?;
@@ -63,6 +64,8 @@ impl<'a> Pass<'a> {
             is_mirror: mode == Mode::Mirror,
         };
         let survey = surveyor.survey().await?;
+        let clusters = from.capabilities().await?.zip(to.capabilities().await?);
+        source.is_destination = has_one_url || clusters.is_some_and(|(from, to)| from.cluster == to.cluster);
         let pass = Self {
             transfer,
             from,

@@ -5,7 +5,11 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
-use node::{config::roots::BUCKET_QUERY, copy_api::CopyStatus, stream::StreamName};
+use node::{
+    config::roots::BUCKET_QUERY,
+    copy_api::{CopyStatus, RevokedTokens},
+    stream::StreamName,
+};
 
 use crate::{
     BucketInfo, CHANGED, Copied, Destination, Failure, Limits, Notice, Remote, SnapshotInfo, SourceStream, StreamInfo,
@@ -14,7 +18,7 @@ use crate::{
     client::{remote::found, target},
     conflict,
     decision::{Action, Comparison, Extension, Mode},
-    lineage,
+    lineage, revocations,
     server_bucket::{ImportedBuckets, bucket_retention},
     server_stream::ServerStream,
     subscriptions::{SubscriptionItem, SubscriptionWriter},
@@ -40,6 +44,8 @@ pub(crate) struct ServerDestination<'a> {
     pub(crate) replaceable: BTreeSet<StreamName>,
     /// Empty, except for an import.
     pub(crate) buckets: ImportedBuckets,
+    /// Whether it is an import from a backup.
+    pub(crate) is_undo: bool,
     turn: Turn,
 }
 
@@ -59,6 +65,7 @@ impl<'a> ServerDestination<'a> {
             subscriptions: SubscriptionWriter::new(remote, transfer, mode == Mode::Mirror),
             replaceable: BTreeSet::new(),
             buckets: ImportedBuckets::default(),
+            is_undo: false,
             turn: Turn::default(),
         }
     }
@@ -131,6 +138,7 @@ impl<'a> ServerDestination<'a> {
             info: &opened.info,
             existing: &mut opened.stream,
             mode: self.mode,
+            is_undo: self.is_undo,
             verify: self.transfer.verify,
             has_history,
         };
@@ -252,7 +260,7 @@ impl<'a> ServerDestination<'a> {
                 )),
             };
         }
-        if stream.info.tail_offset > Some(stream.info.earliest_offset) {
+        if stream.info.tail_offset > Some(stream.info.earliest_offset) || stream.info.stream_seq().is_some() {
             return Err(Failure::refused(
                 CHANGED,
                 "another client is writing to the destination",
@@ -282,7 +290,8 @@ impl<'a> ServerDestination<'a> {
             && stream.info.token() == created
         {
             self.probe_origin(stream, info).await?;
-            if stream.info.tail() == info.earliest_offset || lineage::sole_source(stream.origin).is_some() {
+            let is_blank = stream.info.tail() == info.earliest_offset && stream.info.stream_seq().is_none();
+            if is_blank || lineage::sole_source(stream.origin).is_some() {
                 delete(stream).await?;
             }
         }
@@ -361,6 +370,9 @@ impl<'a> ServerDestination<'a> {
             if has_history && self.mode == Mode::Import && self.check_age(name, stream, source, info).await? {
                 appender.restart_retention();
             }
+            if self.mode == Mode::Import {
+                appender.yield_to_claims();
+            }
             appender.copy(source, turn).await?;
         }
         if let Some((snapshot, blob)) = snapshot {
@@ -413,6 +425,10 @@ impl<'a> ServerDestination<'a> {
 impl Destination for ServerDestination<'_> {
     fn is_atomic(&self) -> bool {
         false
+    }
+
+    async fn revoked_tokens(&self, tokens: Option<RevokedTokens>) -> Result<(), Failure> {
+        revocations::announce(tokens, self.remote, &self.transfer.report).await
     }
 
     async fn stream(&self, name: &StreamName, source: &mut dyn SourceStream) -> Result<Copied, Failure> {

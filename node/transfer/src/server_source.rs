@@ -1,11 +1,12 @@
 //! A server as the source of a transfer.
 
 use async_trait::async_trait;
-use node::stream::StreamName;
+use node::{copy_api::RevokedTokens, stream::StreamName};
 
 use crate::{
     Failure, Item, Remote, Selection, Source, Transfer,
     client::{remote::own_permissions, target},
+    revocations::{self, REVOCATIONS},
     server_destination::{HISTORY, SOURCE_LACKS_HISTORY},
     server_stream::ServerStream,
     subscriptions::{Scope, SubscriptionReader},
@@ -20,6 +21,8 @@ pub struct ServerSource<'a> {
     pub(crate) subscriptions: SubscriptionReader<'a>,
     /// It is made after the positions were read, so that the result of every acknowledged job is listed.
     pub(crate) survey: Option<Survey>,
+    /// Whether the destination is the same cluster, and so has the same revocations.
+    pub(crate) is_destination: bool,
     turn: Turn,
 }
 
@@ -38,6 +41,7 @@ impl<'a> ServerSource<'a> {
             transfer,
             subscriptions: SubscriptionReader::new(remote, transfer, scope),
             survey: None,
+            is_destination: false,
             turn: Turn::default(),
         })
     }
@@ -91,5 +95,22 @@ impl<'a> Source for ServerSource<'a> {
         };
         let stream = self.stream(&name)?;
         Ok(Some(Item::Stream(name, stream)))
+    }
+
+    async fn revoked_tokens(&self) -> Result<Option<RevokedTokens>, Failure> {
+        if self.is_destination {
+            return Ok(Some(RevokedTokens::new()));
+        }
+        // Named streams may be on any server of the protocol, which is sent no further request.
+        if matches!(self.transfer.selection, Selection::Names(_)) && self.remote.capabilities().await?.is_none() {
+            return Ok(None);
+        }
+        let tokens = revocations::of_server(self.remote).await?;
+        if tokens.is_none() {
+            let why = "listing them takes the permission `metrics` at the source. Another cluster with the same access \
+                       rules accepts the revoked tokens";
+            self.transfer.report.omit(REVOCATIONS, why);
+        }
+        Ok(tokens)
     }
 }

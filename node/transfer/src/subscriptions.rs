@@ -15,7 +15,7 @@ mod links;
 mod reader;
 mod writer;
 
-use node::stream::{Offset, StreamName, subscription::BATCH_MAX};
+use node::stream::{Offset, StreamName, copy::fingerprint, subscription::BATCH_MAX};
 use serde::{Deserialize, Serialize};
 
 use crate::{Selection, Transfer};
@@ -97,9 +97,27 @@ impl SubscriptionItem {
         positions.chunks(BATCH_MAX).map(page).collect()
     }
 
-    pub(crate) fn id(&self) -> &str {
+    /// The id of its subscription.
+    pub fn id(&self) -> &str {
         match self {
             Self::Definition(Definition { id, .. }) | Self::Positions { id, .. } => id,
+        }
+    }
+
+    /// Tells the subscription from others with its id.
+    pub(crate) fn created_at(&self) -> Option<&str> {
+        match self {
+            Self::Definition(definition) => definition.created_at.as_deref(),
+            Self::Positions { fences, .. } => Some(&fences.as_ref()?.created_at),
+        }
+    }
+
+    /// The fingerprint of its settings, under no stream; or the acknowledged offset of each of its streams.
+    pub(crate) fn parts(&self) -> Vec<(Option<StreamName>, u64)> {
+        let part = |position: &Position| Some((Some(position.stream()?), position.acked()?));
+        match self {
+            Self::Definition(definition) => vec![(None, fingerprint(&definition.settings))],
+            Self::Positions { streams, .. } => streams.iter().filter_map(part).collect(),
         }
     }
 

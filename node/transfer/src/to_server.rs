@@ -29,6 +29,7 @@ impl Transfer {
     /// Adds to `to` what it lacks of a past state: an archive or a backup.
     pub async fn import(&self, source: impl Source, to: &Remote) -> Result<(), Failure> {
         let mut destination = ServerDestination::new(to, self, Mode::Import);
+        destination.is_undo = source.is_backup();
         for bucket in source.buckets()? {
             if let Some(name) = self.selection.map_bucket(&bucket.name, &self.renamed) {
                 destination.buckets.insert(name, bucket.retention);

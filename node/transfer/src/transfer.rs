@@ -5,7 +5,7 @@ use std::{rc::Rc, sync::Arc};
 use async_trait::async_trait;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use net::clock::Clock;
-use node::stream::StreamName;
+use node::{copy_api::RevokedTokens, stream::StreamName};
 
 use crate::{
     BucketInfo, Console, Copied, Failure, Item, Report, Selection, Source, SourceStream, SubscriptionItem,
@@ -30,6 +30,10 @@ const ATTEMPTS_MAX: u32 = 8;
 pub trait Destination {
     /// Whether the failure of one stream makes the others useless.
     fn is_atomic(&self) -> bool;
+    /// Precedes the streams, with the result of [`Source::revoked_tokens`].
+    async fn revoked_tokens(&self, _tokens: Option<RevokedTokens>) -> Result<(), Failure> {
+        Ok(())
+    }
     /// Creates or updates a bucket.
     async fn bucket(&self, bucket: BucketInfo) -> Result<(), Failure>;
     /// Opens `source`, and stores it as `name`. It is called again if the source changes meanwhile.
@@ -85,6 +89,7 @@ impl Transfer {
 
     /// Passes the selected items of any source to any destination.
     pub async fn run(&self, mut source: impl Source, destination: &dyn Destination) -> Result<(), Failure> {
+        destination.revoked_tokens(source.revoked_tokens().await?).await?;
         let mut buckets = Vec::new();
         while let Some(item) = self.streams(&mut source, destination, &mut buckets).await? {
             self.subscription(item, destination).await?;

@@ -1,14 +1,15 @@
-//! Checks of archives that need no cluster: an update names the data that it drops, and damage is never imported.
+//! Checks of archives that need no cluster: an update names what it drops, and damage is never imported.
 
 use std::collections::BTreeMap;
 
 use node_transfer::archive::{Archive, ArchiveWriter, MemoryArchive, OnDamage};
-use node_transfer::{Failure, Item, Report, Source, SourceStream, StreamInfo};
+use node_transfer::{Failure, Item, Report, Selection, Source, SourceStream, StreamInfo, Transfer};
 
 use super::{DAMAGED, FIDELITY, ISOLATION, round::Round};
 use crate::finding::Excuse;
 
-/// By the name of a stream: its state, its data, and its other parts. Any other item is only a key.
+/// By the name of a stream: its state, its data, and its other parts. Any other item is only a key, whose first line
+/// is its name.
 type Items = BTreeMap<String, Option<(StreamInfo, Vec<u8>, String)>>;
 
 async fn items(mut archive: Archive) -> Result<Items, Failure> {
@@ -22,35 +23,71 @@ async fn items(mut archive: Archive) -> Result<Items, Failure> {
                 let rest = format!("{:?}", (appends, stream.producers("").await?, stream.snapshot().await?));
                 items.insert(name.path(), Some((info, data.into(), rest)))
             }
-            Item::Bucket(bucket) => items.insert(format!("{bucket:?}"), None),
-            Item::Subscription(item) => items.insert(format!("{item:?}"), None),
+            Item::Bucket(bucket) => items.insert(format!("bucket {}\n{bucket:?}", bucket.name), None),
+            Item::Subscription(item) => items.insert(format!("subscription {}\n{item:?}", item.id()), None),
         };
     }
     Ok(items)
 }
 
 impl Round {
-    /// Replaces an archive as `export --mirror` does, which must first name each stream whose data it drops.
+    /// Replaces an archive as `export --mirror` does, which must first name what it drops.
     pub(super) async fn replace_archive(&self, file: &MemoryArchive, writer: ArchiveWriter<'_>) -> Result<(), Failure> {
-        let (previous, (_, lost), is_rejected) = (file.bytes(), writer.lost()?, writer.check_nothing_lost().is_err());
+        let (previous, is_rejected) = (file.bytes(), writer.check_nothing_lost().is_err());
+        let lost = writer
+            .lost()?
+            .filter(|_| is_rejected)
+            .map(|it| it.names)
+            .unwrap_or_default();
         writer.finish()?;
         if previous.is_empty() {
             return Ok(());
         }
         let (client, new) = (&self.client, items(Archive::from_bytes(file.bytes())?).await?);
         for (name, old) in items(Archive::from_bytes(previous)?).await? {
-            // What a retention has deleted does not count as lost.
-            let Some((old, old_data, _)) = old.filter(|(old, ..)| old.retention == Default::default()) else {
-                continue;
+            let label = name.lines().next().unwrap_or_default();
+            let (is_named, now) = (
+                lost.iter().any(|it| it == label),
+                new.get(&name).and_then(Option::as_ref),
+            );
+            let is_wrong = match (&old, now) {
+                // Positions go with their streams, which are named instead.
+                (None, _) if name.contains("Positions") => false,
+                (None, _) => {
+                    !is_named
+                        && !new
+                            .keys()
+                            .any(|it| it.lines().next() == Some(label) && !it.contains("Positions"))
+                }
+                // What a retention has deleted does not count as lost.
+                (Some((old, ..)), _) if old.retention != Default::default() => false,
+                (Some((old, old_data, _)), Some((new, data, _)))
+                    if new.earliest_offset == old.earliest_offset && data.starts_with(old_data) =>
+                {
+                    is_named && new.incarnation == old.incarnation && new.writer.is_some() == old.writer.is_some()
+                }
+                _ => !is_named,
             };
-            let new = new.get(&name).and_then(Option::as_ref);
-            let is_kept = new.is_some_and(|(new, data, _)| {
-                new.earliest_offset == old.earliest_offset && data.starts_with(&old_data)
-            });
-            if is_kept == (is_rejected && lost.iter().any(|it| it.path() == name)) {
-                let because = format!("an export names {lost:?} as lost, and {name}: {old:?} became {new:?}");
+            if is_wrong {
+                let because = format!("an export names {lost:?} as lost, and {name}: {old:?} became {now:?}");
                 client.report(ISOLATION, because, client.context.now_ns(), Excuse::Never);
             }
+        }
+        Ok(())
+    }
+
+    /// Updates a copy of an archive with some of its streams, which drops its buckets and subscriptions.
+    pub(super) async fn narrow_archive(&self, file: &MemoryArchive) -> Result<(), Failure> {
+        let copy = MemoryArchive::default();
+        for selection in ["*", &format!("{}/kept/", self.source)] {
+            let transfer = Transfer::new(
+                Selection::parse(selection)?,
+                self.client.cluster.scratch().clock,
+                self.client.clone(),
+            );
+            let writer = ArchiveWriter::in_memory(&copy, &transfer.report)?;
+            transfer.run(Archive::from_bytes(file.bytes())?, &writer).await?;
+            self.replace_archive(&copy, writer).await?;
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::{FutureExt, future::join_all};
 use jepsen::transport::Transport;
 use net::rt;
+use node::access::Digest;
 use node_transfer::archive::{Archive, ArchiveWriter, MemoryArchive};
 use node_transfer::backup::{Moment, Undo, UndoRequest};
 use node_transfer::{Failure, Remote, Selection, ServerSource, Transfer};
@@ -15,7 +16,7 @@ use sim::cluster::access::READER;
 use super::connection::{Connection, Server};
 use super::round::{KEPT, Kind, Round, Scope};
 use super::worker::{Worker, subscription};
-use super::{COMPLETION, COPIER, INTERRUPTED, ISOLATION};
+use super::{COMPLETION, COPIER, FIDELITY, INTERRUPTED, ISOLATION};
 use crate::finding::Excuse;
 use crate::liveness::Needs;
 
@@ -52,15 +53,29 @@ impl Round {
         transfer
     }
 
+    fn is_move(&self) -> bool {
+        self.kind != Kind::Undelete && matches!(self.scope, Scope::Names | Scope::Cluster)
+    }
+
+    /// Before a move, revokes a token that its commands must then name.
+    pub(super) async fn revoke(&self) {
+        if self.is_move() && self.from == Server::Current {
+            let (digest, token) = (Digest::of("leaked").to_string(), format!("Bearer {COPIER}"));
+            let (headers, body) = ([("authorization", &*token)], format!(r#"{{"name":"{digest}"}}"#));
+            let response = self.client.send("POST /cluster/revoke-token", &headers, &body).await;
+            let is_everywhere = String::from_utf8_lossy(response.body()).contains(r#""pending":[]"#);
+            self.revoked.replace(is_everywhere.then_some(digest));
+        }
+    }
+
     /// The connections to the source and the destination.
     fn connections(&self) -> [Connection; 2] {
-        let is_move = self.kind != Kind::Undelete && matches!(self.scope, Scope::Names | Scope::Cluster);
         let connection = |url, token, server, name: &String| Connection {
             client: self.client.clone(),
             url,
             token,
             server,
-            alias: is_move.then(|| [self.source.clone(), name.clone()]),
+            alias: self.is_move().then(|| [self.source.clone(), name.clone()]),
         };
         // The positions of subscriptions need more than read access.
         let reader = if self.has_worker() { COPIER } else { READER };
@@ -145,6 +160,24 @@ impl Round {
         let remotes = self.connections().map(Connection::remote);
         let result = rt::timeout(limit, Box::pin(self.execute(command, &transfer, remotes))).await;
         self.omitted.borrow_mut().extend(transfer.report.totals().omitted);
+        // The token of a reader may not list the revocations, which the commands must say instead.
+        let is_announced = |digest: &String| {
+            let clue = if self.has_worker() {
+                digest
+            } else {
+                "revocations are omitted"
+            };
+            client.notices.borrow().iter().any(|notice| notice.contains(clue))
+        };
+        let is_stored = matches!(result, Ok(Ok(()))) && !matches!(command, Command::Export(_));
+        if is_stored && !self.revoked.borrow().iter().all(is_announced) {
+            let because = format!(
+                "{}: a revoked token is not named: {:?}",
+                self.title,
+                client.notices.borrow()
+            );
+            client.report(FIDELITY, because, client.context.now_ns(), Excuse::Never);
+        }
         result.ok()
     }
 

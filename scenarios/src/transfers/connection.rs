@@ -8,7 +8,7 @@ use http::{HeaderMap, Method, Response, request::Builder};
 use node_transfer::client::remote::{LINEARIZABLE, ResponseLimit};
 use node_transfer::client::target::with_query;
 use node_transfer::{Failure, Remote};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::client::Client;
 
@@ -57,7 +57,9 @@ impl node_transfer::Transport for Connection {
             Server::Earlier => path.starts_with("/v1/copy") || path.ends_with("/positions"),
             Server::Foreign => !path.starts_with("/v1/stream/") || path.contains("/__ds/"),
         };
-        if lacks_route {
+        // The status would show the revocations of the real cluster.
+        let is_other = self.alias.as_ref().is_some_and(|[shown, real]| shown != real);
+        if lacks_route || is_other && path == "/cluster/status" {
             return Err(Failure::response(404, &HeaderMap::new(), b"no such page"));
         }
         if self.server == Server::Foreign && request.method() == Method::GET {
@@ -83,10 +85,10 @@ impl node_transfer::Transport for Connection {
         if self.server == Server::Foreign {
             response.headers_mut().remove("stream-incarnation");
         }
-        if let Some([shown, real]) = self.alias.as_ref().filter(|[shown, real]| shown != real) {
+        if let Some([shown, real]) = self.alias.as_ref().filter(|_| is_other) {
             *response.body_mut() = replace(response.body(), real, shown);
             if let ("/v1/copy", Ok(mut capabilities)) = (&*path, serde_json::from_slice::<Value>(response.body())) {
-                capabilities["cluster"] = 1.into();
+                (capabilities["cluster"], capabilities["revoked_tokens"]) = (1.into(), json!({}));
                 *response.body_mut() = capabilities.to_string().into();
             }
         }

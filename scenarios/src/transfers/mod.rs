@@ -3,7 +3,7 @@
 //! | property | meaning |
 //! |---|---|
 //! | `transfer-fidelity` | after a successful command, a copy equals its source, except for reported omissions |
-//! | `transfer-isolation` | the source, its TTLs, unselected streams, and what only a copy has are unchanged |
+//! | `transfer-isolation` | the source, its TTLs, unselected or occupied streams, and what only a copy has are unchanged |
 //! | `transfer-job-continuity` | after an undeletion or a move, no acknowledged job is repeated, and none is skipped |
 //! | `transfer-completion` | a command fails only during faults; afterwards it succeeds, and the remaining jobs run |
 
@@ -11,6 +11,7 @@ mod archives;
 mod client;
 mod commands;
 mod connection;
+mod occupied;
 mod outdated;
 mod round;
 mod streams;
@@ -28,7 +29,8 @@ use sim::actor::{Actor, Violation};
 use sim::cluster::access;
 
 use self::client::Client;
-use self::round::{Kind, Round};
+use self::round::Kind::{self, Archive, Copy, Mirror, Occupied, Undelete};
+use self::round::Round;
 use crate::execution::Feature;
 use crate::liveness::Needs;
 
@@ -38,7 +40,7 @@ const COMPLETION: &str = "transfer-completion";
 
 /// How long the last round may take after the faults have ended. A failed job backs off for up to a minute.
 const FINISHES_WITHIN: Duration = Duration::from_secs(150);
-const KINDS: [Kind; 5] = [Kind::Undelete, Kind::Copy, Kind::Mirror, Kind::Undelete, Kind::Archive];
+const KINDS: [Kind; 6] = [Undelete, Copy, Mirror, Undelete, Archive, Occupied];
 
 const INTERRUPTED: &str = "copy interrupted";
 const COMPARED: &str = "faithful copy compared";
@@ -47,6 +49,7 @@ const KEPT_UNIQUE_DATA: &str = "outdated copy kept for its data";
 const RESUMED: &str = "jobs resumed after an undeletion";
 const MOVED: &str = "subscription moved to another cluster";
 const DAMAGED: &str = "damaged archive read";
+const OCCUPIED: &str = "name in use left alone";
 
 /// The token of a faithful copy, with every permission.
 const COPIER: &str = "of the copier";
@@ -56,7 +59,16 @@ pub(crate) static FEATURE: Feature = Feature {
     tokens,
     connections: 40,
     forks: true,
-    rare_events: &[INTERRUPTED, COMPARED, UNDONE, RESUMED, KEPT_UNIQUE_DATA, MOVED, DAMAGED],
+    rare_events: &[
+        INTERRUPTED,
+        COMPARED,
+        UNDONE,
+        RESUMED,
+        KEPT_UNIQUE_DATA,
+        MOVED,
+        DAMAGED,
+        OCCUPIED,
+    ],
     ..Feature::new("copier", |context| {
         Box::new(Copier {
             client: Rc::new(Client::new(context, "copier")),
@@ -111,7 +123,7 @@ impl Actor for Copier {
 }
 
 async fn run_rounds(client: &Rc<Client>, kinds: &[Kind]) -> Result<(), Violation> {
-    let (context, first) = (&client.context, client.draw(0..5) as usize);
+    let (context, first) = (&client.context, client.draw(0..6) as usize);
     for (number, &kind) in (0..).zip(kinds.iter().cycle().skip(first)) {
         // Long runs have longer pauses, which bounds their cost.
         client.pause(0..100 + 60 * number * number).await;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use futures_util::future::{join, join_all};
 use jepsen::workload::WorkloadKind;
 use node::stream::LOG_FORMAT;
-use node_transfer::{archive::MemoryArchive, backup::Moment};
+use node_transfer::{Failure, archive::MemoryArchive, backup::Moment};
 use serde_json::Value;
 use sim::actor::Violation;
 use sim::cluster::Exemption;
@@ -36,6 +36,8 @@ pub(super) enum Kind {
     Undelete,
     /// See [`super::outdated`].
     Outdated,
+    /// See [`super::occupied`].
+    Occupied,
 }
 
 /// What the commands select. With the last two, the destination is another cluster, except for an undeletion.
@@ -62,26 +64,35 @@ pub(super) struct Round {
     pub(super) token: &'static str,
     /// What any of its commands has reported as omitted.
     pub(super) omitted: RefCell<BTreeSet<&'static str>>,
+    /// The SHA-256 of a token that only the source has revoked.
+    pub(super) revoked: RefCell<Option<String>>,
     is_upgraded: bool,
 }
 
 impl Round {
     pub(super) fn new(client: Rc<Client>, number: u64, kind: Kind) -> Self {
         use Scope::{Bucket, Cluster, Names, Prefix};
-        let (is_in_place, is_upgraded) = (kind == Kind::Undelete, client.cluster.log_format() == LOG_FORMAT);
+        let is_upgraded = client.cluster.log_format() == LOG_FORMAT;
+        // Earlier log formats have no claims.
+        let kind = if kind == Kind::Occupied && !is_upgraded {
+            Kind::Undelete
+        } else {
+            kind
+        };
+        let (is_in_place, is_special) = (kind == Kind::Undelete, matches!(kind, Kind::Outdated | Kind::Occupied));
         let scope = match kind {
-            _ if !is_upgraded || kind == Kind::Outdated => Prefix,
+            _ if !is_upgraded || is_special => Prefix,
             Kind::Undelete => client.one_of(&[Prefix, Prefix, Names]),
             Kind::Copy => client.one_of(&[Prefix, Bucket, Names, Names, Cluster]),
             _ => client.one_of(&[Prefix, Prefix, Bucket, Names, Cluster, Cluster]),
         };
-        let is_earlier = || !is_in_place && kind != Kind::Outdated && client.one_in(4);
+        let is_earlier = || !is_in_place && !is_special && client.one_in(4);
         let mut servers = [Server::Current; 2].map(|it| if is_earlier() { Server::Earlier } else { it });
         if (kind, scope) == (Kind::Copy, Names) && !client.one_in(4) {
             servers[0] = Server::Foreign;
         }
         let [source, destination] = match (kind, scope) {
-            (Kind::Undelete, _) => ["originals/"; 2],
+            (Kind::Undelete | Kind::Occupied, _) => ["originals/"; 2],
             (Kind::Outdated, _) => ["originals/outdated-", "copies/outdated-"],
             (_, Prefix) => ["originals/", "copies/"],
             _ => ["old-site-", "new-site-"],
@@ -96,6 +107,7 @@ impl Round {
             destination: format!("{destination}{number:02}"),
             token: if !is_in_place && client.one_in(3) { USER } else { COPIER },
             omitted: RefCell::default(),
+            revoked: RefCell::default(),
             is_upgraded,
             client,
         }
@@ -109,7 +121,8 @@ impl Round {
         match self.kind {
             Kind::Outdated if self.is_upgraded && self.client.one_in(4) => return self.import_old_data().await,
             Kind::Outdated => return self.outdate().await,
-            _ => {}
+            Kind::Occupied => return self.undo_beside_writers().await,
+            _ => self.revoke().await,
         }
         let (client, format) = (&*self.client, self.client.one_of(&["tar", "tar", "gz", "zst"]));
         let file = MemoryArchive::named(&format!("all.{format}"));
@@ -127,7 +140,7 @@ impl Round {
         let created = last_use().await;
 
         let mut command = match self.kind {
-            Kind::Copy | Kind::Outdated => Command::Copy,
+            Kind::Copy | Kind::Outdated | Kind::Occupied => Command::Copy,
             Kind::Mirror => Command::Mirror,
             Kind::Archive | Kind::Undelete => Command::Export(&file),
         };
@@ -182,9 +195,10 @@ impl Round {
             undo = self.open_backup(cluster.true_time_ms(), Moment::Latest).await?;
         }
         if matches!(command, Command::Export(_)) {
+            let violation = |failure: Failure| Violation::new(FIDELITY, failure.to_string());
+            self.narrow_archive(&file).await.map_err(violation)?;
             for _ in 0..3 {
-                let read = self.damage_archive(&file, format != "tar").await;
-                read.map_err(|failure| Violation::new(FIDELITY, failure.to_string()))?;
+                self.damage_archive(&file, format != "tar").await.map_err(violation)?;
             }
             command = undo.as_ref().map_or(Command::Import(&file), Command::Undo);
             if client.one_in(3) {
@@ -317,7 +331,11 @@ impl Round {
     }
 
     pub(super) fn is_faithful(&self) -> bool {
-        self.omitted.borrow().iter().all(|what| what.contains("subscription"))
+        !self
+            .omitted
+            .borrow()
+            .iter()
+            .any(|what| what.contains("commit times") || what.contains("boundaries"))
     }
 
     fn compare(&self, paths: &[&String], source: Option<Value>, copy: Option<Value>) -> Result<(), Violation> {

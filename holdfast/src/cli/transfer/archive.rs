@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use node_transfer::{
     Failure, Notice, Plan, Selection, ServerSource, Transfer,
-    archive::{Archive, ArchiveWriter, OnDamage, is_stdin},
+    archive::{Archive, ArchiveWriter, Lost, OnDamage, is_stdin},
     erasure,
-    text::counted,
 };
 
 use super::{
@@ -25,7 +24,7 @@ pub(crate) struct ExportArgs {
     streams: String,
     #[arg(long, value_name = "FILE", help = NAMES_HELP, conflicts_with = "streams")]
     names: Option<PathBuf>,
-    /// Update an existing archive even if that drops data from it.
+    /// Update an existing archive even if that drops data, a subscription or a bucket from it.
     #[arg(long)]
     mirror: bool,
     #[command(flatten)]
@@ -64,12 +63,12 @@ impl ExportArgs {
                 .check_nothing_lost()
                 .map_err(|failure| failure.with_hint("to drop it, add --mirror"))?;
         }
-        let (count @ 1.., names) = archive.lost()? else {
+        let Some(Lost { counts, names }) = archive.lost()? else {
             return Ok(!self.confirm.dry_run);
         };
         let plan = Plan {
-            summary: format!("drop data of {} from {}", counted(count, "stream"), self.file.display()),
-            steps: names.iter().map(|name| name.path()).collect(),
+            summary: format!("drop data of {counts} from {}", self.file.display()),
+            steps: names,
         };
         self.confirm.approve_as(self.server.json, &plan, io)
     }

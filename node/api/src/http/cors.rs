@@ -21,7 +21,7 @@ const ALLOWED_HEADERS: HeaderValue = HeaderValue::from_static(
      stream-retention-age, stream-retention-bytes, stream-forked-from, stream-fork-offset, stream-fork-sub-offset, \
      stream-incarnation, stream-mode, stream-create, producer-id, producer-epoch, producer-seq, last-event-id, \
      stream-idle-timeout, stream-keep-alive, stream-close-reason, producer-transient, producer-retry-age, \
-     stream-start-offset, stream-snapshot-lost, stream-claim, stream-discard, prefer",
+     stream-start-offset, stream-snapshot-lost, stream-claim, stream-discard, stream-if-unmodified, prefer",
 );
 /// Most bytes of header names in the answer to a preflight. Browsers do not let pages send the headers beyond.
 const ALLOWED_BYTES_MAX: usize = 4096;

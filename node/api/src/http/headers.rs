@@ -18,6 +18,7 @@ pub(super) const STREAM_IDLE_TIMEOUT: HeaderName = HeaderName::from_static("stre
 pub(super) const STREAM_KEEP_ALIVE: HeaderName = HeaderName::from_static("stream-keep-alive");
 pub(super) const STREAM_CLAIM: HeaderName = HeaderName::from_static("stream-claim");
 pub(super) const STREAM_DISCARD: HeaderName = HeaderName::from_static("stream-discard");
+pub(super) const STREAM_IF_UNMODIFIED: HeaderName = HeaderName::from_static(node_dataplane::copy_api::IF_UNMODIFIED);
 pub(super) const PRODUCER_TRANSIENT: HeaderName = HeaderName::from_static("producer-transient");
 pub(super) const PRODUCER_RETRY_AGE: HeaderName = HeaderName::from_static("producer-retry-age");
 pub(super) const STREAM_SEQ: HeaderName = HeaderName::from_static("stream-seq");

@@ -10,6 +10,7 @@
 //! | `write` | carries a command to the leader, with retries |
 //! | `log_format` | waits until all members can read a command |
 //! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
+//! | `claim_order` | imports that must not follow a client's claim |
 //! | `reader`, `read`, `fork_chain` | plans reads, and fetches their bytes |
 //! | `window` | `tail`, `before` and `since`: which records a read covers |
 //! | `copy` | reads a stream with its appends and producers, without any effect |
@@ -37,6 +38,7 @@
 
 pub mod buckets;
 pub mod catch_up;
+pub mod claim_order;
 pub mod copy;
 pub(crate) mod early_appends;
 pub mod error;

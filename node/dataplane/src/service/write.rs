@@ -25,6 +25,7 @@ use node_model::stream::{
 use node_policy::config::WriteRouting;
 use node_raftstore::replication::{Leader, ProposeError};
 
+use super::claim_order::{ClaimOrder, Verdict};
 use super::{early_appends::EarlyAppends, error::WriteError, leaders::Leaders, upload_ahead::Uploads};
 use attempt::AttemptError;
 use retry::{Decision, RetryPolicy};
@@ -40,6 +41,7 @@ pub struct Writer {
     leaders: Arc<Leaders>,
     membership: ClusterMembership,
     early: EarlyAppends,
+    claims: ClaimOrder,
     uploads: Option<Uploads>,
     entropy: Arc<dyn Entropy>,
 }
@@ -53,6 +55,7 @@ impl Writer {
     ) -> Self {
         Self {
             early: EarlyAppends::new(leaders.config.http.max_inflight),
+            claims: ClaimOrder::new(leaders.groups.count()),
             leaders,
             membership,
             uploads,
@@ -257,6 +260,14 @@ impl Writer {
         let command = ahead.as_ref().map_or(command, |ahead| &ahead.command);
         let first_index = cfg!(debug_assertions).then(|| groups.view(group).applied_lower_bound());
         let submitted = match self.leaders.check_space(group, command, deadline).await {
+            Ok(()) if ClaimOrder::concerns(command) => {
+                let verdict = Box::pin(self.claims.admit(groups, group, command, deadline)).await;
+                let _lock = match verdict.map_err(AttemptError::NotStored)? {
+                    Verdict::Propose(lock) => lock,
+                    Verdict::Reject(outcome) => return Ok(outcome),
+                };
+                Box::pin(groups.submit(group, command, deadline)).await
+            }
             // Boxed, because its future is large and ends at once, while this one lasts until the commit.
             Ok(()) => Box::pin(groups.submit(group, command, deadline)).await,
             Err(error) => Err(error),

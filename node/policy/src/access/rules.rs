@@ -161,6 +161,16 @@ impl Rules {
             .map(|(digest, ..)| *digest)
     }
 
+    /// The name of each of these tokens, by its digest. It is empty if the rules lack the token.
+    #[must_use]
+    pub fn names_of(&self, tokens: &Revoked) -> BTreeMap<String, String> {
+        let name = |digest| match self.tokens.get(digest).map(|grant| &grant.account) {
+            Some(Account::Token(name)) => name.clone(),
+            _ => String::new(),
+        };
+        tokens.iter().map(|digest| (digest.to_string(), name(digest))).collect()
+    }
+
     /// Whether this is the only token with `operate` that is neither expired nor revoked.
     #[must_use]
     pub fn is_last_admin(&self, token: Digest, revoked: &Revoked, now_ms: u64) -> bool {

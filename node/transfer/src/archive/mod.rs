@@ -27,6 +27,7 @@ mod writer;
 
 pub use damage::OnDamage;
 pub use files::{is_stdin, is_stdout};
+pub use previous::Lost;
 pub use reader::Archive;
 pub use stream::ArchivedStream;
 pub use writer::{ArchiveWriter, MemoryArchive};

@@ -8,6 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use node::copy_api::RevokedTokens;
 
 use super::{
     damage::{OnDamage, is_damage},
@@ -136,6 +137,10 @@ impl Source for Archive {
         };
         self.next += 1;
         self.verified.load(*id).map(Some).map_err(Failure::local)
+    }
+
+    async fn revoked_tokens(&self) -> Result<Option<RevokedTokens>, Failure> {
+        Ok(self.verified.manifest.revoked_tokens.clone())
     }
 
     fn buckets(&self) -> Result<Vec<BucketInfo>, Failure> {

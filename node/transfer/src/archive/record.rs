@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
+use node::copy_api::RevokedTokens;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{damage::corrupt, extent::Extent, member::MemberId};
@@ -23,6 +24,9 @@ pub(super) struct Manifest {
     pub(super) id: Option<String>,
     /// When the export began; `None` if the data may be older than the archive.
     pub(super) exported_ms: Option<u64>,
+    /// Those of its source; `None` if they are unknown. Version 0.5.0 ignores them, whereas it would reject an item.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) revoked_tokens: Option<RevokedTokens>,
 }
 
 /// The first member of an item, apart from its seal.

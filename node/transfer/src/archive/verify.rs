@@ -198,7 +198,7 @@ fn read_manifest(index: &mut Index, scanned: io::Result<()>) -> io::Result<Manif
     };
     if let (Some(Err(error)), Some(_)) = (member.as_ref().map(Member::verified), index.get(MemberId::CHECKSUMS)) {
         index.damage.add(error)?;
-        manifest.exported_ms = None;
+        (manifest.exported_ms, manifest.revoked_tokens) = (None, None);
         // These may be the checksums of an archive inside a stream, so only seals count.
         if index.has_gap && manifest.id.is_some() {
             index.forget_checks();

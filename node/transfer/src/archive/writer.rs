@@ -11,7 +11,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use net::clock::{Clock, SystemClock};
-use node::stream::StreamName;
+use node::{copy_api::RevokedTokens, stream::StreamName};
 use ring::rand::{SystemRandom, generate};
 use serde::Serialize;
 
@@ -22,13 +22,13 @@ use super::{
     extent::{Extent, Spool},
     files::{self, Replacement},
     member::{ItemId, MemberId, Part},
-    previous::{Previous, continues, includes},
+    previous::{Lost, Previous, continues, includes, keeps_state},
     record::{Manifest, Record, StreamRecord, VERSION, line},
     tar_writer::TarWriter,
 };
 use crate::{
     BucketInfo, Copied, Destination, Failure, Report, SnapshotInfo, SourceStream, StreamInfo, SubscriptionItem,
-    conflict, pieces::Pieces, text::counted,
+    conflict, pieces::Pieces, revocations::REVOCATIONS,
 };
 
 /// Stands for a file in the simulator. Clones share their content.
@@ -86,6 +86,8 @@ pub struct ArchiveWriter<'a> {
     /// Where streams are spooled: they are read concurrently, but a member is contiguous.
     scratch: Option<PathBuf>,
     tar: RefCell<TarWriter<Output>>,
+    /// Until it is written, which waits for the revoked tokens.
+    manifest: RefCell<Option<Manifest>>,
     items: Cell<u32>,
     previous: Option<Previous>,
     report: &'a Report,
@@ -159,18 +161,19 @@ impl<'a> ArchiveWriter<'a> {
                 Output::Pipe(_) => (Some(std::env::temp_dir()), random_id()?, SystemClock.now_ms()),
                 Output::Memory(..) => (None, hex(&[0; 8]), 0),
             };
-            let mut tar = TarWriter::new(output, compression, Spool::new(scratch.as_deref()), time_ms)?;
-            let manifest = Extent::of_bytes(line(&Manifest {
+            let tar = TarWriter::new(output, compression, Spool::new(scratch.as_deref()), time_ms)?;
+            let manifest = Manifest {
                 version: VERSION,
                 id: Some(id.clone()),
                 exported_ms,
-            })?);
-            tar.add(MemberId::MANIFEST, &manifest, &sha256(&manifest)?)?;
+                revoked_tokens: None,
+            };
             Ok(Self {
                 name: name.to_owned(),
                 id,
                 scratch,
                 tar: RefCell::new(tar),
+                manifest: RefCell::new(Some(manifest)),
                 items: Cell::new(0),
                 previous: previous.map(Previous::new).transpose()?,
                 report,
@@ -179,29 +182,26 @@ impl<'a> ArchiveWriter<'a> {
         begin().map_err(write_failed(name))
     }
 
-    /// How many streams of the previous archive have data that this one lacks, and a bounded list of their names.
-    pub fn lost(&self) -> Result<(u64, Vec<StreamName>), Failure> {
-        self.previous
-            .as_ref()
-            .map_or(Ok((0, Vec::new())), Previous::lost)
-            .map_err(Failure::local)
+    /// What the previous archive has and this one lacks, if anything.
+    pub fn lost(&self) -> Result<Option<Lost>, Failure> {
+        let lost = self.previous.as_ref().map_or(Ok(None), Previous::lost);
+        lost.map_err(Failure::local)
     }
 
-    /// Fails if replacing the previous archive would lose data: it may be the only copy after a wrong deletion.
+    /// Fails if replacing the previous archive would lose anything: it may be the only copy after a wrong deletion.
     pub fn check_nothing_lost(&self) -> Result<(), Failure> {
-        let (count, names) = self.lost()?;
-        let Some(first) = names.first() else {
+        let Some(Lost { counts, names }) = self.lost()? else {
             return Ok(());
         };
         Err(conflict(format!(
-            "{} has data that the new archive would lack, in {} such as {first}: choose another file",
-            self.name,
-            counted(count, "stream")
+            "{} has data that the new archive would lack, in {counts} such as {}: choose another file",
+            self.name, names[0]
         )))
     }
 
     /// Completes the archive. A file is durable afterwards.
     pub fn finish(self) -> Result<(), Failure> {
+        self.begin(None).map_err(write_failed(&self.name))?;
         let finished = self.tar.into_inner().finish().and_then(|output| match output {
             Output::File(file) => file.commit(),
             Output::Pipe(mut pipe) => pipe.flush(),
@@ -213,12 +213,37 @@ impl<'a> ArchiveWriter<'a> {
         finished.map_err(write_failed(&self.name))
     }
 
+    /// Writes the manifest, unless that is done. It is the first member, so that a truncated archive has it.
+    fn begin(&self, mut tokens: Option<RevokedTokens>) -> io::Result<()> {
+        let Some(mut manifest) = self.manifest.take() else {
+            return Ok(());
+        };
+        // Revocations only grow, so even `--mirror` drops none. The earlier source may have known more names.
+        for (id, name) in self.previous.iter().filter_map(Previous::revoked_tokens).flatten() {
+            let known = tokens.get_or_insert_default().entry(id.clone()).or_default();
+            if known.is_empty() {
+                known.clone_from(name);
+            }
+        }
+        manifest.revoked_tokens = tokens;
+        let mut content = line(&manifest)?;
+        if content.len() as u64 > Part::Manifest.bytes_max() {
+            self.report.omit(REVOCATIONS, "there are too many for an archive");
+            manifest.revoked_tokens = None;
+            content = line(&manifest)?;
+        }
+        let content = Extent::of_bytes(content);
+        let checksum = sha256(&content)?;
+        self.tar.borrow_mut().add(MemberId::MANIFEST, &content, &checksum)
+    }
+
     /// Writes the members of the next item.
     fn add(&self, part: Part, item: impl Serialize, attachments: &[(Part, Extent)]) -> io::Result<()> {
         debug_assert!(
             attachments.is_sorted_by_key(|(part, _)| *part),
             "the reader checks the seal in this order"
         );
+        self.begin(None)?;
         self.items.set(self.items.get() + 1);
         let (directory, mut tar) = (ItemId::new(self.items.get()), self.tar.borrow_mut());
         let checksums = attachments
@@ -302,6 +327,10 @@ impl Destination for ArchiveWriter<'_> {
         true
     }
 
+    async fn revoked_tokens(&self, tokens: Option<RevokedTokens>) -> Result<(), Failure> {
+        self.begin(tokens).map_err(write_failed(&self.name))
+    }
+
     async fn stream(&self, name: &StreamName, source: &mut dyn SourceStream) -> Result<Copied, Failure> {
         let failed = write_failed(&self.name);
         let mut old = self
@@ -332,6 +361,7 @@ impl Destination for ArchiveWriter<'_> {
         let mut copied = Copied::Changed;
         if let (Some(previous), Some(old)) = (&self.previous, &old)
             && includes(&info, &data, old).map_err(failed)?
+            && keeps_state(&info, &old.record.info)
         {
             previous.mark_included(name);
             let has_same_producers = sha256(&old.producers).map_err(failed)? == sha256(&producers).map_err(failed)?;
@@ -354,10 +384,16 @@ impl Destination for ArchiveWriter<'_> {
     }
 
     async fn bucket(&self, bucket: BucketInfo) -> Result<(), Failure> {
+        if let Some(previous) = &self.previous {
+            previous.add_bucket(&bucket.name);
+        }
         self.add(Part::Bucket, bucket, &[]).map_err(write_failed(&self.name))
     }
 
     async fn subscription(&self, item: SubscriptionItem) -> Result<(), Failure> {
+        if let Some(previous) = &self.previous {
+            previous.add_subscription(&item);
+        }
         self.add(Part::Subscription, item, &[])
             .map_err(write_failed(&self.name))
     }

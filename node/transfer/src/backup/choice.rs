@@ -73,6 +73,7 @@ impl Undo {
             is_current,
         } = Coverage::open(request, since_ms).await?;
         self.end_ms = end_ms(&search);
+        self.is_for_owner = owner.is_some();
         let is_selected = surroundings(selection);
         let replay = search.replay(
             &mut self.history,
@@ -224,9 +225,9 @@ impl Undo {
         } else if !self.streams.is_empty() {
             report.warn("this is the latest backup; for the streams whose deletion it has, add --since or --at");
         }
-        if selection != renamed
-            && let Some(remote) = owner(request.destination, state.found.cluster.0).await?
-        {
+        let owner = owner(request.destination, state.found.cluster.0).await?;
+        self.is_for_owner = owner.is_some();
+        if let Some(remote) = owner.filter(|_| selection != renamed) {
             let existing = existing(remote, selection).await?;
             for chosen in &mut self.streams {
                 let survivor = self.history.survivor(&chosen.stream).map_err(unreadable)?;

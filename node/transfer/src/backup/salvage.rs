@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use node::backup::restore::{History, PastStream, Progress, RestoreError};
+use node::access::Rules;
 use node::replication::Salvaged;
 use node::stream::{Offset, StreamName};
 
@@ -62,6 +63,8 @@ impl Undo {
             buckets,
             revives_expired: false,
             end_ms: 0,
+            is_for_owner: false,
+            rules: Rules::default(),
         };
         Ok((undo, losses.iter().map(|loss| corrupt(printable(loss))).collect()))
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use bytes::Bytes;
 use node::backup::restore::PastStream;
-use node::copy_api::{AppendInfo, ProducerPage, StreamState};
+use node::copy_api::{AppendInfo, ProducerPage, RevokedTokens, StreamState};
 use node::stream::{Lifetime, Offset};
 
 use super::{Moment, Undo, some_of, unreadable};
@@ -17,6 +17,7 @@ use crate::{
 
 /// The items of an [`Undo`].
 pub struct BackupSource<'a> {
+    undo: &'a Undo,
     items: Box<dyn Iterator<Item = Item<BackupStream<'a>>> + 'a>,
     buckets: Vec<BucketInfo>,
 }
@@ -65,6 +66,7 @@ impl Undo {
             .chain(buckets.clone().into_iter().map(Item::Bucket))
             .chain(streams);
         Ok(BackupSource {
+            undo: self,
             items: Box::new(items),
             buckets,
         })
@@ -118,6 +120,19 @@ impl<'a> Source for BackupSource<'a> {
 
     fn buckets(&self) -> Result<Vec<BucketInfo>, Failure> {
         Ok(self.buckets.clone())
+    }
+
+    async fn revoked_tokens(&self) -> Result<Option<RevokedTokens>, Failure> {
+        if self.undo.is_for_owner {
+            return Ok(Some(RevokedTokens::new()));
+        }
+        // A corrupt register must not keep intact streams from being saved. The destination says that it is unknown.
+        let revoked = self.undo.history.revoked().await.ok();
+        Ok(revoked.map(|revoked| self.undo.rules.names_of(&revoked)))
+    }
+
+    fn is_backup(&self) -> bool {
+        true
     }
 }
 

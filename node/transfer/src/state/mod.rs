@@ -20,22 +20,34 @@ pub enum Operation {
     Recover,
     /// `holdfast backup extract`, into the cluster of the backup.
     Extract,
+    /// `holdfast backup extract --archive`, and `holdfast import` into another cluster.
+    ExtractAndImport,
     /// `holdfast stream copy '*' --subscriptions`, to another cluster.
     Copy,
+    /// The same with `--mirror`.
+    Mirror,
     /// `holdfast export`, and `holdfast import --subscriptions` into another cluster.
     ExportAndImport,
+    /// The same with `--salvage`, for the intact items of a damaged archive.
+    DamagedImport,
+    /// `holdfast salvage`, and `holdfast import` into another cluster.
+    SalvageAndImport,
 }
 
 impl Operation {
     /// The columns of the table, with their headings in the manual.
-    pub const ALL: [(Self, &str); 7] = [
+    pub const ALL: [(Self, &str); 11] = [
         (Self::Restore, "Restore"),
         (Self::RestoreToTime, "Restore to a time"),
         (Self::Clone, "Clone"),
         (Self::Recover, "Recover"),
         (Self::Extract, "Extract"),
+        (Self::ExtractAndImport, "Extract and import"),
         (Self::Copy, "Copy"),
+        (Self::Mirror, "Mirror"),
         (Self::ExportAndImport, "Export and import"),
+        (Self::DamagedImport, "Import of a damaged archive"),
+        (Self::SalvageAndImport, "Salvage and import"),
     ];
 }
 
@@ -90,39 +102,40 @@ macro_rules! table {
     };
 }
 
-// Columns: restore, restore to a time, clone, recover, extract, copy, export and import.
+// Columns: restore, restore to a time, clone, recover, extract, extract and import, copy, mirror, export and import,
+// import of a damaged archive, salvage and import.
 table! {
-    Data             [K K K K K K K] "Data, offsets and content type";
-    CommitTimes      [K K K K K K K] "Commit and creation times";
-    AppendBoundaries [K K K K K K K] "Append boundaries";
-    Closure          [K K K K K K K] "Closed state and close reason";
-    Producers        [K K K K K K K] "Producers and their epochs";
-    StreamSeq        [K K K K K K K] "`Stream-Seq`";
-    Snapshots        [K K K K K K K] "Snapshots";
-    SnapshotTimes    [K K K K R R R] "When a snapshot was published";
-    RetentionPolicy  [K K K K K K K] "Retention policies";
-    Timeouts         [K K K K K K K] "TTL, expiry time and idle timeout";
+    Data             [K K K K K K K K K K K] "Data, offsets and content type";
+    CommitTimes      [K K K K K K K K K K K] "Commit and creation times";
+    AppendBoundaries [K K K K K K K K K K K] "Append boundaries";
+    Closure          [K K K K K K K K K K K] "Closed state and close reason";
+    Producers        [K K K K K K K K K K K] "Producers and their epochs";
+    StreamSeq        [K K K K K K K K K K K] "`Stream-Seq`";
+    Snapshots        [K K K K K K K K K K K] "Snapshots";
+    SnapshotTimes    [K K K K R R R R R R R] "When a snapshot was published";
+    RetentionPolicy  [K K K K K K K K K K K] "Retention policies";
+    Timeouts         [K K K K K K K K K K K] "TTL, expiry time and idle timeout";
     // Nobody could use the stream in between, so that time must not count against it.
-    TtlCountdown     [R R R R R R R] "Time left of a TTL";
-    IdleCountdown    [R R R R R R R] "Time left of an idle timeout";
+    TtlCountdown     [R R R R R R R R R R R] "Time left of a TTL";
+    IdleCountdown    [R R R R R R R R R R R] "Time left of an idle timeout";
     // An offset may be assigned again to other data, and readers must be able to notice.
-    Incarnations     [R R R R R R R] "Incarnation tokens and entity tags";
-    Forks            [K K K K D D D] "Links from forks to their sources";
-    CopyOrigins      [K K K K R R R] "Which stream a copy was made from";
+    Incarnations     [R R R R R R R R R R R] "Incarnation tokens and entity tags";
+    Forks            [K K K K D D D D D D D] "Links from forks to their sources";
+    CopyOrigins      [K K K K R R R R R R R] "Which stream a copy was made from";
     // Bringing back streams changes nothing else.
-    Buckets          [K K K K C K K] "Buckets and their default retention";
-    Subscriptions    [K K K K C K K] "Subscriptions and their settings";
-    Provenance       [K K K K C R R] "When and by whom a bucket or subscription was created";
+    Buckets          [K K K K C K K K K K K] "Buckets and their default retention";
+    Subscriptions    [K K K K C D K K K K D] "Subscriptions and their settings";
+    Provenance       [K K K K C R R R R R R] "When and by whom a bucket or subscription was created";
     // Finished jobs stay finished, and unfinished ones run.
-    Positions        [K K K K K K K] "Acknowledged offsets and closes";
-    FailedAttempts   [K K K K D D D] "Failed attempts and parked streams";
-    Wakes            [D D D D C D D] "Wakes in flight and their leases";
+    Positions        [K K K K K D K K K K D] "Acknowledged offsets and closes";
+    FailedAttempts   [K K K K D D D D D D D] "Failed attempts and parked streams";
+    Wakes            [D D D D C D D D D D D] "Wakes in flight and their leases";
     // The source may still deliver, so the destination is paused.
-    Running          [K K D K C D D] "Running state of subscriptions";
+    Running          [K K D K C D D D D D D] "Running state of subscriptions";
     // A key that was rotated, or a token that was revoked, may have leaked.
-    WebhookKeys      [K C R K C C C] "Webhook signing keys";
-    Revocations      [K C C K C C C] "Revoked tokens";
+    WebhookKeys      [K C R K C C C C C C C] "Webhook signing keys";
+    Revocations      [K C C K C C C C C C C] "Revoked tokens";
     // Carrying it forward would claim that data is erased which the restore has brought back.
-    Erasure          [K K K K C C C] "Record of the last erasure";
-    ClusterId        [K K R K C C C] "Cluster id";
+    Erasure          [K K K K C C C C C C C] "Record of the last erasure";
+    ClusterId        [K K R K C C C C C C C] "Cluster id";
 }

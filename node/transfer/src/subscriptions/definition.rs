@@ -31,10 +31,13 @@ const SETTINGS: [&str; 10] = [
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Definition {
     pub(super) id: String,
-    settings: Map<String, Value>,
+    pub(super) settings: Map<String, Value>,
     /// The explicit ones.
     streams: Vec<String>,
     starts_at_earliest: bool,
+    /// Tells the subscription from others with its id. Archives of version 0.5.0 have it only with the positions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) created_at: Option<String>,
 }
 
 impl Definition {
@@ -48,6 +51,7 @@ impl Definition {
             settings: SETTINGS.into_iter().filter_map(setting).chain(webhook).collect(),
             streams: explicit.map(|position| position.path.clone()).collect(),
             starts_at_earliest: fields["start"] == "earliest",
+            created_at: fields["created_at"].as_str().map(str::to_owned),
         }
     }
 

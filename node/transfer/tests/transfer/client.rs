@@ -41,11 +41,13 @@ pub(crate) fn everything() -> Transfer {
 }
 
 pub(crate) fn transfer(selection: &str) -> Transfer {
-    Transfer::new(
-        Selection::parse(selection).unwrap(),
-        Arc::new(TestClock),
-        Rc::new(Notices::default()),
-    )
+    observed(selection).0
+}
+
+/// A transfer, and what it says.
+pub(crate) fn observed(selection: &str) -> (Transfer, Rc<Notices>) {
+    let (selection, notices) = (Selection::parse(selection).unwrap(), Rc::new(Notices::default()));
+    (Transfer::new(selection, Arc::new(TestClock), notices.clone()), notices)
 }
 
 struct TestTransport {
@@ -76,12 +78,15 @@ impl Transport for TestTransport {
     }
 }
 
-pub(crate) fn remote(server: &Server) -> Remote {
-    let transport = TestTransport {
+pub(crate) fn transport(server: &Server) -> impl Transport + use<> {
+    TestTransport {
         url: format!("http://{}", server.node.address()),
         client: Client::default(),
-    };
-    Remote::new(Box::new(transport), Rc::new(Notices::default()))
+    }
+}
+
+pub(crate) fn remote(server: &Server) -> Remote {
+    Remote::new(Box::new(transport(server)), Rc::new(Notices::default()))
 }
 
 /// Sends `METHOD PATH HEADER=VALUE…`, by default as JSON. A relative path names a stream.

@@ -5,7 +5,7 @@ use futures_util::{StreamExt, stream};
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
 use node_dataplane::copy_api::{self, Capabilities, HEAD_BYTES_MAX, Import};
-use node_dataplane::service::{Query, ReadFailure, copy::PageRequest, log_format, read::Reading};
+use node_dataplane::service::{Query, ReadFailure, claim_order, copy::PageRequest, log_format, read::Reading};
 use node_model::stream::{
     Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint,
 };
@@ -16,7 +16,9 @@ use super::{conditions, context::Context, submit::submit};
 use crate::http::{
     body::{Limits, Reservation},
     errors::{ApiError, ErrorCode},
-    headers::{self, DEFAULT_CONTENT_TYPE, NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, value},
+    headers::{
+        self, DEFAULT_CONTENT_TYPE, NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_IF_UNMODIFIED, STREAM_INCARNATION, value,
+    },
     json, refusal,
     response::{self, HttpResult},
     response_body::ResponseBody,
@@ -32,11 +34,14 @@ pub(super) async fn capabilities(cx: &Context, grant: Option<&Grant>) -> HttpRes
     };
     // Every import needs the permission to close, even for an open stream. A client without it copies with appends.
     let mut rights = [Right::Operate].into_iter().chain(cx.node.access.policy().close);
+    let revoked = cx.node.access.revoked();
+    let may_list = revoked.is_empty() || grant.is_none_or(|grant| grant.check(Right::Metrics, Target::Any).is_ok());
     let capabilities = Capabilities {
         // The id itself requires the permission `metrics`.
         cluster: fingerprint(&cluster.0),
         is_upgraded,
         is_permitted: grant.is_none_or(|grant| rights.all(|right| grant.check(right, Target::Any).is_ok())),
+        revoked_tokens: may_list.then(|| cx.node.access.rules().names_of(&revoked)),
     };
     Ok(response::json(StatusCode::OK, &json!(capabilities)))
 }
@@ -82,6 +87,7 @@ pub(super) async fn import(
     body: impl Body<Data = Bytes>,
 ) -> HttpResult {
     let expected = headers::incarnation(&head.headers)?;
+    let is_conditional = headers::flag(&head.headers, &STREAM_IF_UNMODIFIED, "Stream-If-Unmodified")?;
     conditions::require_attempts(cx).await?;
     let (import, data, mut held) = receive(cx, head, body).await?;
     let (row, position) = conditions::row(cx, &name, expected).await?;
@@ -98,7 +104,15 @@ pub(super) async fn import(
     command.options.incarnation = position.token;
     let if_none_match = headers::condition(&head.headers, &http::header::IF_NONE_MATCH)?;
     conditions::check_command(cx, if_none_match.as_ref(), &command).await?;
-    match submit(cx, head, quotas, &mut command).await? {
+    if is_conditional {
+        claim_order::make_conditional(&mut command);
+    }
+    // The leader decides, but one of version 0.5.0 ignores the condition.
+    let outcome = match claim_order::rejection(&row).filter(|_| is_conditional) {
+        Some(rejection) => rejection,
+        None => submit(cx, head, quotas, &mut command).await?,
+    };
+    match outcome {
         Outcome::Appended { position, .. } => {
             let mut response = response::at_position(StatusCode::NO_CONTENT, &position);
             let earliest = value(position.earliest);
@@ -107,7 +121,12 @@ pub(super) async fn import(
         }
         Outcome::Refused(Refusal::IfMatch { ref position }) => Err(ErrorCode::PreconditionFailed
             .with_message(format!(
-                "the stream does not end at offset {offset}; compare it with its source again"
+                "the stream does not end at offset {offset}{}; compare it with its source again",
+                if is_conditional {
+                    ", or a client has written to it"
+                } else {
+                    ""
+                }
             ))
             .with_position(position)),
         other => Err(response::unexpected_outcome("POST", &other)),

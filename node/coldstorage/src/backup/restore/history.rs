@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use node_model::ids::GroupId;
 use node_model::stream::{REGISTRY_GROUP, Retention, StreamName, StreamRow, group_of};
+use node_policy::access::Revoked;
 use node_raftstore::replication::{GroupView, Groups};
 
 use super::{RestoreError, registers};
@@ -181,6 +182,18 @@ impl History {
         let end = self.parts_of(stream.part.group).next_back().unwrap_or(&stream.part);
         let row = end.view.row(&stream.name)?;
         Ok(row.filter(|row| !row.is_tombstone && stream.is_incarnation(row)))
+    }
+
+    /// The tokens that were revoked at any time of it.
+    ///
+    /// # Errors
+    /// If their register cannot be read.
+    pub async fn revoked(&self) -> Result<Revoked, RestoreError> {
+        let mut revoked = Revoked::new();
+        for part in self.parts_of(self.group_of(&StreamName::revocations())) {
+            revoked.extend(registers::revoked_in(&part.view).await?);
+        }
+        Ok(revoked)
     }
 
     /// When the last erasure began, in Unix milliseconds.

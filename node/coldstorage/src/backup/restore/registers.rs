@@ -6,14 +6,17 @@ use node_dataplane::service::{register::Register, revocations::Stored};
 use node_membership::cluster::Carried;
 use node_model::stream::{Offset, StreamName, group_of};
 use node_policy::access::Revoked;
-use node_raftstore::replication::Groups;
+use node_raftstore::replication::{GroupView, Groups};
 use serde::Deserialize;
 
 use super::{FilledGroups, RestoreError};
 
 /// The value of a register, with its line break, if it has one.
 pub(super) async fn read(groups: &Groups, register: &StreamName) -> Result<Option<String>, RestoreError> {
-    let view = groups.view(group_of(register, groups.count()));
+    read_in(&groups.view(group_of(register, groups.count())), register).await
+}
+
+async fn read_in(view: &GroupView, register: &StreamName) -> Result<Option<String>, RestoreError> {
     let Some(row) = view.row(register).map_err(RestoreError::Index)? else {
         return Ok(None);
     };
@@ -30,7 +33,12 @@ pub(super) async fn read(groups: &Groups, register: &StreamName) -> Result<Optio
 
 /// The tokens in the register of revocations.
 pub(super) async fn revoked(groups: &Groups) -> Result<Revoked, RestoreError> {
-    match read(groups, &StreamName::revocations()).await? {
+    revoked_in(&groups.view(group_of(&StreamName::revocations(), groups.count()))).await
+}
+
+/// The same, in the group of that register.
+pub(super) async fn revoked_in(view: &GroupView) -> Result<Revoked, RestoreError> {
+    match read_in(view, &StreamName::revocations()).await? {
         Some(line) => Ok(serde_json::from_str::<Stored>(&line)?.sha256),
         None => Ok(Revoked::new()),
     }

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `handling` | compressed, piped, repacked, unpacked and linked archives |
 //! | `damage` | corrupt, truncated, invalid and oversized ones |
+//! | `updates` | what an update would drop |
 //! | `versions` | those of every release, imported and updated |
 
 #![expect(clippy::disallowed_methods, reason = "archives are files")]
 
 mod damage;
 mod handling;
+mod updates;
 mod versions;
 
 use std::{

@@ -38,8 +38,7 @@ pub(super) fn config() -> Config {
     config
 }
 
-/// An empty disk and an empty object store.
-pub(super) fn environment(seed: u64) -> Environment {
+pub(super) fn rules() -> Rules {
     let rights = &[
         Right::Read,
         Right::Append,
@@ -58,8 +57,13 @@ pub(super) fn environment(seed: u64) -> Environment {
         }
         .to_toml()
     });
+    Rules::parse(&rules.concat()).unwrap()
+}
+
+/// An empty disk and an empty object store.
+pub(super) fn environment(seed: u64) -> Environment {
     let access = Access::closed(None);
-    access.set_rules(Rules::parse(&rules.concat()).unwrap());
+    access.set_rules(rules());
     Environment {
         access: Arc::new(access),
         rng: RngSource::from_seed(seed),

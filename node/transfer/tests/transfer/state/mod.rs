@@ -3,13 +3,16 @@
 mod fixture;
 mod operations;
 mod probes;
+mod writers;
 
 use std::time::Duration;
 
 use net::rt;
+use node::access::Digest;
 use node_transfer::state::{Effect, Kind, Operation, stored_fields};
 use serde_json::Value;
 
+use crate::client::{observed, send_as};
 use fixture::Deployment;
 
 /// The effect that a value after an operation shows. `latest` is its value just before the operation, if the operation
@@ -30,7 +33,17 @@ async fn check_column(operation: Operation) {
     // The countdowns run for a while, so that a restart shows.
     rt::sleep(fixture::COUNTDOWN / 3).await;
     let began = rt::Instant::now();
-    let (server, latest) = Box::pin(operations::run(operation, source)).await;
+    let (mut transfer, notices) = observed("*");
+    transfer.subscriptions = true;
+    let (server, latest) = Box::pin(operations::run(operation, source, &transfer)).await;
+    let is_revived = send_as(&server, "revoked-early", "HEAD wakes", "").await.status() != 401;
+    let said = notices.0.take();
+    let digest = Digest::of("revoked-early").to_string();
+    assert_eq!(said.contains(&digest), is_revived, "{said}");
+    // Only a salvage has no access rules. The other token is revoked at every destination.
+    let has_name = is_revived && operation != Operation::SalvageAndImport;
+    assert_eq!(said.contains("revoked-early"), has_name, "{said}");
+    assert!(!said.contains("revoked-late"), "{said}");
     let result = probes::all(&server).await;
     let (ttl, idle) = probes::countdowns(&server, began).await;
 
@@ -81,8 +94,12 @@ columns! {
     a_clone_follows_the_table: Clone,
     a_recovery_follows_the_table: Recover,
     an_extract_follows_the_table: Extract,
+    an_extract_and_import_follow_the_table: ExtractAndImport,
     a_copy_follows_the_table: Copy,
+    a_mirror_follows_the_table: Mirror,
     an_export_and_import_follow_the_table: ExportAndImport,
+    the_import_of_a_damaged_archive_follows_the_table: DamagedImport,
+    a_salvage_and_import_follow_the_table: SalvageAndImport,
 }
 
 #[test]

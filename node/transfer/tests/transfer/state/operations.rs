@@ -2,30 +2,34 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use net::{clock::Clock, rng::RngSource, rt};
 use net_testkit::TestClock;
 use node::{
     backup::restore::{self, Request, Scratch, Target},
+    objects::{Options, Store},
     recovery::{self, Site},
+    replication::{CorruptDirectory, Salvaged},
     server::Environment,
 };
 use node_testkit::server::Server;
 use node_transfer::{
-    ServerSource,
-    archive::{Archive, ArchiveWriter, MemoryArchive},
+    Remote, ServerSource, Source, Transfer,
+    archive::{Archive, ArchiveWriter, MemoryArchive, OnDamage},
     backup::{Moment, Undo, UndoRequest},
     state::Operation,
 };
 use serde_json::Value;
 
 use super::{
-    fixture::{Deployment, change_all, change_cluster, config, environment, serve},
+    fixture::{self, Deployment, change_all, change_cluster, config, environment, serve},
     probes,
 };
-use crate::client::{call, everything, remote, transfer};
+use crate::client::{call, remote, transfer};
 
-/// Returns the node with the result; and the state that the operation could carry forward, if there is one.
-pub(super) async fn run(operation: Operation, source: Deployment) -> (Server, Vec<Value>) {
+/// Returns the node with the result; and the state that the operation could carry forward, if there is one. `all` is
+/// the transfer to another cluster.
+pub(super) async fn run(operation: Operation, source: Deployment, all: &Transfer) -> (Server, Vec<Value>) {
     let (server, store) = (&source.server, source.environment.cold.clone().unwrap());
     match operation {
         Operation::Restore => (Box::pin(restore(source, None)).await, Vec::new()),
@@ -55,31 +59,76 @@ pub(super) async fn run(operation: Operation, source: Deployment) -> (Server, Ve
             Box::pin(extract(&source, since_ms)).await;
             (source.server, latest)
         }
-        Operation::Copy => {
+        Operation::ExtractAndImport => {
+            let ((at_ms, _), extract) = (diverge(server).await, transfer("*"));
+            let mut undo = open_backup(&source, &extract, Moment::At(at_ms), None).await;
+            undo.rules = fixture::rules();
+            let file = write_archive(&extract, undo.source(&extract).unwrap()).await;
+            undo.shutdown().await;
+            stop(server).await;
+            import(all, Archive::from_bytes(file).unwrap()).await
+        }
+        Operation::Copy | Operation::Mirror => {
             let (destination, own) = other_cluster().await;
-            Box::pin(everything().copy(&remote(server), &remote(&destination)))
-                .await
-                .unwrap();
+            let (from, to) = (remote(server), remote(&destination));
+            if operation == Operation::Mirror {
+                call(&destination, "PUT chat/log", "0").await;
+                Box::pin(all.mirror(&from, &to, &mut |_| Ok(true))).await.unwrap();
+            } else {
+                Box::pin(all.copy(&from, &to)).await.unwrap();
+            }
             stop(server).await;
             (destination, own)
         }
-        Operation::ExportAndImport => {
-            let (file, export, from) = (MemoryArchive::default(), transfer("*"), remote(server));
-            let writer = ArchiveWriter::in_memory(&file, &export.report).unwrap();
-            export
-                .run(ServerSource::open(&from, &export).await.unwrap(), &writer)
-                .await
-                .unwrap();
-            writer.finish().unwrap();
+        Operation::ExportAndImport | Operation::DamagedImport => {
+            let (export, from) = (transfer("*"), remote(server));
+            let file = write_archive(&export, ServerSource::open(&from, &export).await.unwrap()).await;
             stop(server).await;
-            let (destination, own) = other_cluster().await;
-            everything()
-                .import(Archive::from_bytes(file.bytes()).unwrap(), &remote(&destination))
-                .await
-                .unwrap();
-            (destination, own)
+            if operation == Operation::ExportAndImport {
+                return import(all, Archive::from_bytes(file).unwrap()).await;
+            }
+            let checksums = file.windows(10).rposition(|name| name == b"SHA256SUMS").unwrap();
+            let archive = Archive::in_memory(file.slice(..checksums), OnDamage::Salvage).unwrap();
+            assert!(archive.report_damage(&export.report).is_err());
+            import(all, archive).await
         }
+        Operation::SalvageAndImport => import(all, Box::pin(salvage(source)).await).await,
     }
+}
+
+pub(super) async fn write_archive(transfer: &Transfer, source: impl Source) -> Bytes {
+    let file = MemoryArchive::default();
+    let writer = ArchiveWriter::in_memory(&file, &transfer.report).unwrap();
+    Box::pin(transfer.run(source, &writer)).await.unwrap();
+    writer.finish().unwrap();
+    file.bytes()
+}
+
+async fn import(all: &Transfer, archive: Archive) -> (Server, Vec<Value>) {
+    let (destination, own) = Box::pin(other_cluster()).await;
+    Box::pin(all.import(archive, &remote(&destination))).await.unwrap();
+    (destination, own)
+}
+
+async fn salvage(damaged: Deployment) -> Archive {
+    let (node, export) = (&damaged.server.node, transfer("*"));
+    let (status, groups) = (node.status().membership, node.groups().count());
+    stop(&damaged.server).await;
+    let Environment { disk, index, cold, .. } = damaged.environment;
+    let store = Store::new(cold.unwrap(), Options::of(&config().cold));
+    store.set_cluster(status.cluster.unwrap().0);
+    let directory = CorruptDirectory {
+        disk,
+        intact_files: index.clone(),
+        index,
+        cold: Some(Arc::new(store)),
+        identity: status.data.0.to_be_bytes(),
+        groups,
+    };
+    let salvaged = Salvaged::open(directory).await.unwrap();
+    let (undo, losses) = Undo::salvage(salvaged, &export).await.unwrap();
+    assert!(losses.is_empty(), "{losses:?}");
+    Archive::from_bytes(write_archive(&export, undo.source(&export).unwrap()).await).unwrap()
 }
 
 /// Changes everything. Returns a time before that, and the state after it.
@@ -154,18 +203,27 @@ async fn recover(survivor: Deployment) -> Server {
     serve(own).await
 }
 
-async fn extract(cluster: &Deployment, since_ms: u64) {
-    let (extract, config, remote) = (transfer("chat/"), config(), remote(&cluster.server));
+pub(super) async fn open_backup(
+    cluster: &Deployment,
+    transfer: &Transfer,
+    moment: Moment,
+    destination: Option<&Remote>,
+) -> Undo {
     let request = UndoRequest {
-        config: &config,
+        config: &config(),
         cold: cluster.environment.cold.clone().unwrap(),
         cluster: None,
         scratch: &|| Ok(scratch()),
-        transfer: &extract,
-        moment: Moment::DeletedSince(since_ms),
-        destination: Some(&remote),
+        transfer,
+        moment,
+        destination,
     };
-    let undo = Undo::open(request, &mut ()).await.unwrap();
+    Box::pin(Undo::open(request, &mut ())).await.unwrap()
+}
+
+async fn extract(cluster: &Deployment, since_ms: u64) {
+    let (extract, remote) = (transfer("chat/"), remote(&cluster.server));
+    let undo = open_backup(cluster, &extract, Moment::DeletedSince(since_ms), Some(&remote)).await;
     extract.import(undo.source(&extract).unwrap(), &remote).await.unwrap();
     undo.shutdown().await;
 }
