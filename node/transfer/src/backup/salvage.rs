@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node::backup::restore::{History, PastStream, Progress, RestoreError};
 use node::access::Rules;
+use node::backup::restore::{History, PastStream, Progress, RestoreError};
 use node::replication::Salvaged;
 use node::stream::{Offset, StreamName};
 
