@@ -1,4 +1,4 @@
-# Alert rules for Prometheus; docs/monitoring.md says what each means and what to do first.
+# Alert rules for Prometheus; docs/operations/monitoring.md says what each means and what to do first.
 # They expect one scrape job for each cluster, with a name that begins with "holdfast".
 # `severity` is "page" (wake somebody) or "ticket" (look at it on a working day). `runbook` is a page of the manual in this repository.
 groups:
@@ -14,7 +14,7 @@ groups:
           description: >-
             Prometheus has failed to scrape {{ $labels.instance }} for two minutes. Its groups may lose their quorum if another node
             fails.
-          runbook: docs/recovery.md#a-node-is-lost
+          runbook: docs/operations/recovery.md#a-node-is-lost
 
       # While a node is down, HoldfastNodeDown says enough.
       - alert: HoldfastPeerUnreachable
@@ -27,7 +27,7 @@ groups:
           description: >-
             All scrape targets are up, but {{ $labels.instance }} has no connection to node {{ $labels.peer }}. Either the network between
             them has failed, or that node is down and is not a scrape target.
-          runbook: docs/operations.md#when-a-leader-fails
+          runbook: docs/operations/operations.md#when-a-leader-fails
 
       # A leader that lost its majority still calls itself the leader, so HoldfastGroupWithoutLeader doesn't see it.
       # The share of connected peers is for nodes of earlier versions, in which every node has every group.
@@ -42,7 +42,7 @@ groups:
           summary: Node {{ $labels.instance }} cannot reach a quorum
           description: >-
             {{ $labels.instance }} is connected to too few voters of a group, whose writes and linearizable reads may fail.
-          runbook: docs/recovery.md#loss-of-a-quorum
+          runbook: docs/operations/recovery.md#loss-of-a-quorum
 
       - alert: HoldfastGroupWithoutLeader
         expr: max by (job, group) (holdfast_raft_leads) == 0
@@ -53,7 +53,7 @@ groups:
           summary: Group {{ $labels.group }} of {{ $labels.job }} has no leader
           description: >-
             Group {{ $labels.group }} has no leader, so writes to its streams fail. /readyz/cluster on any node reports the cause.
-          runbook: docs/operations.md#when-a-leader-fails
+          runbook: docs/operations/operations.md#when-a-leader-fails
 
       - alert: HoldfastReplicasDiffer
         expr: holdfast_raft_digest_differs > 0
@@ -64,7 +64,7 @@ groups:
           description: >-
             {{ $labels.instance }} and node {{ $labels.peer }} applied the same entries but have different states. Preserve the data
             directories of all nodes.
-          runbook: docs/recovery.md#two-histories
+          runbook: docs/operations/recovery.md#two-histories
 
       - alert: HoldfastReplicaBehind
         expr: >-
@@ -78,7 +78,7 @@ groups:
           description: >-
             {{ $labels.instance }} has not applied {{ $value }} entries that another node had applied ten minutes ago. Until it catches up,
             another node failure may make the group unavailable.
-          runbook: docs/monitoring.md#a-replica-lags-behind
+          runbook: docs/operations/monitoring.md#a-replica-lags-behind
 
       - alert: HoldfastLeadershipUnstable
         expr: max by (job, group) (changes(holdfast_raft_term[1h])) > 10
@@ -89,7 +89,7 @@ groups:
           description: >-
             The term of group {{ $labels.group }} changed {{ $value }} times in the last hour, and each election delays writes. Check for a
             slow disk, a slow network or CPU starvation.
-          runbook: docs/operations.md#when-a-leader-fails
+          runbook: docs/operations/operations.md#when-a-leader-fails
 
       - alert: HoldfastTwoNodes
         expr: max by (job) (count by (job, instance) (holdfast_peer_connected)) == 1
@@ -99,7 +99,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} has only two nodes
           description: The cluster loses its quorum if either node fails. Add a third node.
-          runbook: docs/clusters.md#add-a-node
+          runbook: docs/operations/clusters.md#add-a-node
 
       - alert: HoldfastPlacementUnsatisfied
         expr: max by (job) (holdfast_placement_unsatisfied) > 0
@@ -109,7 +109,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} cannot place its replicas as configured
           description: It has too few nodes or zones. `holdfast cluster status` says what is missing.
-          runbook: docs/monitoring.md#replicas-cannot-be-placed
+          runbook: docs/operations/monitoring.md#replicas-cannot-be-placed
 
       - alert: HoldfastMoveStalled
         expr: changes(holdfast_placement_received_bytes[15m]) == 0 and holdfast_placement_received_bytes
@@ -119,7 +119,7 @@ groups:
         annotations:
           summary: The move of group {{ $labels.group }} to node {{ $labels.instance }} makes no progress
           description: The move is not finished, and no data has arrived for 15 minutes.
-          runbook: docs/monitoring.md#replicas-cannot-be-placed
+          runbook: docs/operations/monitoring.md#replicas-cannot-be-placed
 
       - alert: HoldfastVersionsDiffer
         expr: count by (job) (count by (job, version) (holdfast_build_info)) > 1
@@ -131,7 +131,7 @@ groups:
           description: >-
             The nodes have been running {{ $value }} different versions for six hours. New log formats are enabled only when all nodes are
             upgraded.
-          runbook: docs/upgrading.md#rolling-restart
+          runbook: docs/operations/upgrading.md#rolling-restart
 
       - alert: HoldfastNotScraped
         expr: absent(up{job=~"holdfast.*"})
@@ -141,7 +141,7 @@ groups:
         annotations:
           summary: Prometheus is not scraping any Holdfast node
           description: No scrape job has a name that begins with "holdfast", so no other alert can fire.
-          runbook: docs/monitoring.md#scrape
+          runbook: docs/operations/monitoring.md#scrape
 
   - name: holdfast-node
     rules:
@@ -157,7 +157,7 @@ groups:
           description: >-
             The previous process started {{ $value | humanizeDuration }} before the current one. If the restart was not planned, check the
             end of its log.
-          runbook: docs/operations.md#starting-and-stopping
+          runbook: docs/operations/operations.md#starting-and-stopping
 
       - alert: HoldfastClockWrong
         expr: abs(holdfast_clock_offset_seconds) > 5
@@ -169,7 +169,7 @@ groups:
           description: >-
             It differs from the cluster's time by {{ $value | humanizeDuration }}. Correct it: if a majority of the clocks is ahead, streams
             expire early.
-          runbook: docs/operations.md#clocks
+          runbook: docs/operations/operations.md#clocks
 
       - alert: HoldfastFileDescriptors
         expr: process_open_fds{job=~"holdfast.*"} / process_max_fds > 0.8
@@ -180,7 +180,7 @@ groups:
           summary: Node {{ $labels.instance }} is running out of file descriptors
           description: >-
             {{ $value | humanizePercentage }} of its file descriptors are in use. At the limit, the node cannot accept connections.
-          runbook: docs/operations.md#connections
+          runbook: docs/operations/operations.md#connections
 
       # Relative to the lifetime: tools renew a certificate when a third is left. The fixed times are for nodes of earlier versions.
       - alert: HoldfastCertificateExpiring
@@ -195,7 +195,7 @@ groups:
         annotations:
           summary: The certificate of node {{ $labels.instance }} was not renewed
           description: It expires in {{ $value | humanizeDuration }}.
-          runbook: docs/monitoring.md#a-certificate-expires
+          runbook: docs/operations/monitoring.md#a-certificate-expires
 
       - alert: HoldfastCertificateLastDay
         expr: >-
@@ -209,7 +209,7 @@ groups:
         annotations:
           summary: The certificate of node {{ $labels.instance }} expires within a day
           description: It expires in {{ $value | humanizeDuration }}. After that, clients and peers reject connections to this node.
-          runbook: docs/monitoring.md#a-certificate-expires
+          runbook: docs/operations/monitoring.md#a-certificate-expires
 
       - alert: HoldfastConnectionLimit
         expr: increase(holdfast_connections_rejected_total{reason="limit"}[10m]) > 0
@@ -218,7 +218,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} is rejecting connections
           description: It has reached http.max_connections.
-          runbook: docs/operations.md#connections
+          runbook: docs/operations/operations.md#connections
 
       - alert: HoldfastLogLinesDropped
         expr: increase(holdfast_log_lines_dropped_total[15m]) > 0
@@ -228,7 +228,7 @@ groups:
           summary: Node {{ $labels.instance }} is dropping log lines
           description: >-
             About {{ $value | humanize }} lines were dropped in 15 minutes, because the consumer of the node's standard error is too slow.
-          runbook: docs/operations.md#log
+          runbook: docs/operations/operations.md#log
 
   - name: holdfast-disk
     rules:
@@ -240,7 +240,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} is rejecting appends because its disk is full
           description: Node {{ $labels.instance }} transfers leadership. Groups without a quorum of voters with free space reject appends with 507.
-          runbook: docs/operations.md#disks
+          runbook: docs/operations/operations.md#disks
 
       - alert: HoldfastDiskNearlyFull
         expr: holdfast_disk_free_bytes / holdfast_disk_size_bytes < 0.15
@@ -252,7 +252,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of the disk is free. The replicas of a group grow at the same rate, and it rejects appends
             when their disks are full.
-          runbook: docs/operations.md#disks
+          runbook: docs/operations/operations.md#disks
 
       - alert: HoldfastDiskFilling
         expr: holdfast_disk_free_bytes / holdfast_disk_size_bytes < 0.3
@@ -264,7 +264,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of the disk is free. Delete or trim streams, tier cold data to an object store, or enlarge the
             disk.
-          runbook: docs/operations.md#disks
+          runbook: docs/operations/operations.md#disks
 
       # The node exits soon after, so that a later scrape may find nothing.
       - alert: HoldfastJournalPoisoned
@@ -274,7 +274,7 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.instance }} failed
           description: A journal write or sync failed, and the node exits. Check the disk before you restart the node.
-          runbook: docs/recovery.md#a-node-is-lost
+          runbook: docs/operations/recovery.md#a-node-is-lost
 
       - alert: HoldfastCorruptionUnrepaired
         expr: holdfast_journal_corrupt_records > 0
@@ -284,7 +284,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} has corrupt records that it cannot repair
           description: No reachable replica has provided an intact copy of {{ $value }} records for five minutes.
-          runbook: docs/monitoring.md#a-journal-is-corrupt
+          runbook: docs/operations/monitoring.md#a-journal-is-corrupt
 
       - alert: HoldfastCorruptionFound
         expr: increase(holdfast_journal_corruptions_total[1h]) > 0
@@ -293,7 +293,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} has found corrupt records
           description: The node repairs them from other replicas, but the disk of {{ $labels.instance }} may be failing.
-          runbook: docs/monitoring.md#a-journal-is-corrupt
+          runbook: docs/operations/monitoring.md#a-journal-is-corrupt
 
       - alert: HoldfastDiskStalled
         expr: holdfast_journal_oldest_wait_seconds > 10
@@ -304,7 +304,7 @@ groups:
           summary: The disk of node {{ $labels.instance }} is stalled
           description: >-
             A write has been pending for {{ $value | humanizeDuration }}. The node transfers leadership if other nodes are available.
-          runbook: docs/operations.md#when-a-leader-fails
+          runbook: docs/operations/operations.md#when-a-leader-fails
 
       - alert: HoldfastSlowSyncs
         expr: histogram_quantile(0.99, rate(holdfast_journal_sync_seconds_bucket[10m])) > 1
@@ -314,7 +314,7 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.instance }} is slow
           description: The 99th percentile of sync latency exceeds one second, which delays appends.
-          runbook: docs/monitoring.md#a-node-is-overloaded
+          runbook: docs/operations/monitoring.md#a-node-is-overloaded
 
   - name: holdfast-requests
     rules:
@@ -331,7 +331,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of requests fail with a server-side error. See holdfast_http_rejections_total for the error
             codes.
-          runbook: docs/errors.md
+          runbook: docs/reference/errors.md
 
       # A series that wasn't there before has no increase yet.
       - alert: HoldfastServerFault
@@ -345,7 +345,7 @@ groups:
           description: >-
             "read_failed" indicates corrupt data on this node or in the object store, and "internal" indicates a bug. See the node's log for
             details.
-          runbook: docs/errors.md
+          runbook: docs/reference/errors.md
 
       - alert: HoldfastOverloaded
         expr: sum by (job, instance) (rate(holdfast_http_rejections_total{reason="backpressure"}[5m])) > 0
@@ -355,7 +355,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} is overloaded
           description: It has rejected {{ $value | humanize }} requests per second with 503 backpressure for ten minutes.
-          runbook: docs/monitoring.md#a-node-is-overloaded
+          runbook: docs/operations/monitoring.md#a-node-is-overloaded
 
       - alert: HoldfastSlowReads
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_http_first_byte_seconds_bucket{errand="read"}[5m]))) > 1
@@ -365,7 +365,7 @@ groups:
         annotations:
           summary: Reads from node {{ $labels.instance }} are slow
           description: The 99th percentile of the time to first byte exceeds one second.
-          runbook: docs/monitoring.md#a-node-is-overloaded
+          runbook: docs/operations/monitoring.md#a-node-is-overloaded
 
   - name: holdfast-cold-store
     rules:
@@ -378,7 +378,7 @@ groups:
           description: >-
             {{ $value | humanize }} reads by {{ $labels.instance }} in the last hour found objects that another program deleted or modified
             in the S3 bucket. Stop that program first.
-          runbook: docs/object-store.md#errors
+          runbook: docs/internals/object-store.md#errors
 
       - alert: HoldfastColdStoreFails
         expr: rate(holdfast_cold_failures_total[5m]) > 0
@@ -390,7 +390,7 @@ groups:
           description: >-
             Requests have failed at a rate of {{ $value | humanize }} per second for 15 minutes. Cold data cannot be read, and new data
             accumulates in the journal.
-          runbook: docs/cold.md#what-can-go-wrong
+          runbook: docs/operations/cold.md#what-can-go-wrong
 
       # Aggregated by cluster and over time, so that a change of leader does not reset `for`.
       - alert: HoldfastAuditFailed
@@ -401,7 +401,7 @@ groups:
         annotations:
           summary: The object store of {{ $labels.job }} has failed its audit
           description: Objects are missing, or the backup cannot be read or written. A restore may fail or lose data.
-          runbook: docs/object-store.md#audit
+          runbook: docs/internals/object-store.md#audit
 
       # Only leaders know how far their groups are backed up, and a new one doesn't while the cold store fails.
       - alert: HoldfastBackupBehind
@@ -415,7 +415,7 @@ groups:
           summary: The backup of group {{ $labels.group }} of {{ $labels.job }} is lagging
           description: >-
             {{ $value }} entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
-          runbook: docs/cold.md#what-can-go-wrong
+          runbook: docs/operations/cold.md#what-can-go-wrong
 
   - name: holdfast-duties
     rules:
@@ -428,7 +428,7 @@ groups:
         annotations:
           summary: The {{ $labels.duty }} of {{ $labels.job }} is overdue
           description: This background work makes no progress, or has found damage. `holdfast cluster status` names the cause.
-          runbook: docs/monitoring.md#a-duty-is-overdue
+          runbook: docs/operations/monitoring.md#a-duty-is-overdue
 
   - name: holdfast-subscriptions
     rules:
@@ -442,7 +442,7 @@ groups:
           summary: Subscriptions of {{ $labels.job }} cannot deliver their wakes
           description: >-
             Wakes have failed for 15 minutes, at present those of {{ $value }} subscriptions. Their data stays pending.
-          runbook: docs/monitoring.md#a-subscription-is-stuck
+          runbook: docs/operations/monitoring.md#a-subscription-is-stuck
 
       - alert: HoldfastSubscriptionBacklogOld
         expr: max by (job) (holdfast_subscription_backlog_age_seconds) > 1800
@@ -452,7 +452,7 @@ groups:
         annotations:
           summary: A subscription of {{ $labels.job }} does not work off its backlog
           description: Data has waited up to {{ $value | humanizeDuration }} for an acknowledgement. Its workers may be stopped or stuck, or its stream parked.
-          runbook: docs/monitoring.md#a-subscription-is-stuck
+          runbook: docs/operations/monitoring.md#a-subscription-is-stuck
 
       - alert: HoldfastWakesDelayed
         expr: max by (job) (holdfast_subscription_outbox_age_seconds) > 60
@@ -462,4 +462,4 @@ groups:
         annotations:
           summary: Appends in {{ $labels.job }} do not reach their subscriptions
           description: A stream change has waited {{ $value | humanizeDuration }} to be reported to the group of its subscription.
-          runbook: docs/monitoring.md#a-subscription-is-stuck
+          runbook: docs/operations/monitoring.md#a-subscription-is-stuck

@@ -18,7 +18,7 @@ tests:
               summary: Node b:4437 is unreachable
               description: >-
                 Prometheus has failed to scrape b:4437 for two minutes. Its groups may lose their quorum if another node fails.
-              runbook: docs/recovery.md#a-node-is-lost
+              runbook: docs/operations/recovery.md#a-node-is-lost
   # A link fails between two nodes that both answer Prometheus.
   - interval: 1m
     input_series:
@@ -37,7 +37,7 @@ tests:
               description: >-
                 All scrape targets are up, but a:4437 has no connection to node 2. Either the network between them has failed, or that node
                 is down and is not a scrape target.
-              runbook: docs/operations.md#when-a-leader-fails
+              runbook: docs/operations/operations.md#when-a-leader-fails
   # A peer is away because its node is down.
   - interval: 1m
     input_series:
@@ -62,7 +62,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 cannot reach a quorum
               description: a:4437 is connected to too few voters of a group, whose writes and linearizable reads may fail.
-              runbook: docs/recovery.md#loss-of-a-quorum
+              runbook: docs/operations/recovery.md#loss-of-a-quorum
   # One node reaches most peers but no quorum of a group; another reaches all quorums but few peers.
   - interval: 1m
     input_series:
@@ -79,7 +79,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 cannot reach a quorum
               description: a:4437 is connected to too few voters of a group, whose writes and linearizable reads may fail.
-              runbook: docs/recovery.md#loss-of-a-quorum
+              runbook: docs/operations/recovery.md#loss-of-a-quorum
   # One cluster lacks a zone, another one nothing.
   - interval: 1m
     input_series:
@@ -94,7 +94,7 @@ tests:
             exp_annotations:
               summary: Cluster holdfast cannot place its replicas as configured
               description: It has too few nodes or zones. `holdfast cluster status` says what is missing.
-              runbook: docs/monitoring.md#replicas-cannot-be-placed
+              runbook: docs/operations/monitoring.md#replicas-cannot-be-placed
   # One move stands still, one is slow, and one has finished.
   - interval: 1m
     input_series:
@@ -110,7 +110,7 @@ tests:
             exp_annotations:
               summary: The move of group 0 to node a:4437 makes no progress
               description: The move is not finished, and no data has arrived for 15 minutes.
-              runbook: docs/monitoring.md#replicas-cannot-be-placed
+              runbook: docs/operations/monitoring.md#replicas-cannot-be-placed
   # Group 1 loses its leader, group 0 is led by another node.
   - interval: 1m
     input_series:
@@ -127,7 +127,7 @@ tests:
             exp_annotations:
               summary: Group 1 of holdfast has no leader
               description: Group 1 has no leader, so writes to its streams fail. /readyz/cluster on any node reports the cause.
-              runbook: docs/operations.md#when-a-leader-fails
+              runbook: docs/operations/operations.md#when-a-leader-fails
   # A leader finds a replica with another state.
   - interval: 1m
     input_series:
@@ -141,7 +141,7 @@ tests:
             exp_annotations:
               summary: Node 3 has diverged from the leader of group 2
               description: a:4437 and node 3 applied the same entries but have different states. Preserve the data directories of all nodes.
-              runbook: docs/recovery.md#two-histories
+              runbook: docs/operations/recovery.md#two-histories
   # One replica stops applying, the other is a minute behind.
   - interval: 1m
     input_series:
@@ -159,7 +159,7 @@ tests:
               description: >-
                 c:4437 has not applied 100 entries that another node had applied ten minutes ago. Until it catches up, another node failure
                 may make the group unavailable.
-              runbook: docs/monitoring.md#a-replica-lags-behind
+              runbook: docs/operations/monitoring.md#a-replica-lags-behind
   # Group 0 elects every five minutes, group 1 twice.
   - interval: 1m
     input_series:
@@ -176,7 +176,7 @@ tests:
               description: >-
                 The term of group 0 changed 12 times in the last hour, and each election delays writes. Check for a slow disk, a slow
                 network or CPU starvation.
-              runbook: docs/operations.md#when-a-leader-fails
+              runbook: docs/operations/operations.md#when-a-leader-fails
   # A cluster of two nodes beside one of three and a single node.
   - interval: 1m
     input_series:
@@ -194,7 +194,7 @@ tests:
             exp_annotations:
               summary: Cluster holdfast has only two nodes
               description: The cluster loses its quorum if either node fails. Add a third node.
-              runbook: docs/clusters.md#add-a-node
+              runbook: docs/operations/clusters.md#add-a-node
   # One of two nodes is upgraded, and all of another cluster.
   - interval: 1m
     input_series:
@@ -212,7 +212,7 @@ tests:
               description: >-
                 The nodes have been running 2 different versions for six hours. New log formats are enabled only when all nodes are
                 upgraded.
-              runbook: docs/upgrading.md#rolling-restart
+              runbook: docs/operations/upgrading.md#rolling-restart
   # Only another program is scraped.
   - interval: 1m
     input_series:
@@ -226,7 +226,7 @@ tests:
             exp_annotations:
               summary: Prometheus is not scraping any Holdfast node
               description: No scrape job has a name that begins with "holdfast", so no other alert can fire.
-              runbook: docs/monitoring.md#scrape
+              runbook: docs/operations/monitoring.md#scrape
   # A node is scraped, though it is down.
   - interval: 1m
     input_series:
@@ -248,7 +248,7 @@ tests:
               summary: Node a:4437 has restarted
               description: >-
                 The previous process started 1h 0m 0s before the current one. If the restart was not planned, check the end of its log.
-              runbook: docs/operations.md#starting-and-stopping
+              runbook: docs/operations/operations.md#starting-and-stopping
   # One clock is ahead and one behind until they are corrected; a third is within the tolerance.
   - interval: 1m
     input_series:
@@ -265,13 +265,13 @@ tests:
               summary: The clock of node a:4437 is wrong
               description: >-
                 It differs from the cluster's time by 9h 0m 0s. Correct it: if a majority of the clocks is ahead, streams expire early.
-              runbook: docs/operations.md#clocks
+              runbook: docs/operations/operations.md#clocks
           - exp_labels: { severity: ticket, job: holdfast, instance: "b:4437" }
             exp_annotations:
               summary: The clock of node b:4437 is wrong
               description: >-
                 It differs from the cluster's time by 6s. Correct it: if a majority of the clocks is ahead, streams expire early.
-              runbook: docs/operations.md#clocks
+              runbook: docs/operations/operations.md#clocks
       - { eval_time: 12m, alertname: HoldfastClockWrong, exp_alerts: [] }
   # One node uses 90 % of its descriptors, another half.
   - interval: 1m
@@ -289,7 +289,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is running out of file descriptors
               description: 90% of its file descriptors are in use. At the limit, the node cannot accept connections.
-              runbook: docs/operations.md#connections
+              runbook: docs/operations/operations.md#connections
   # One certificate has six days left, another sixty.
   - interval: 1m
     input_series:
@@ -304,7 +304,7 @@ tests:
             exp_annotations:
               summary: The certificate of node a:4437 was not renewed
               description: It expires in 5d 22h 40m 0s.
-              runbook: docs/monitoring.md#a-certificate-expires
+              runbook: docs/operations/monitoring.md#a-certificate-expires
   # One certificate has half a day left, another six.
   - interval: 1m
     input_series:
@@ -319,7 +319,7 @@ tests:
             exp_annotations:
               summary: The certificate of node a:4437 expires within a day
               description: It expires in 11h 50m 0s. After that, clients and peers reject connections to this node.
-              runbook: docs/monitoring.md#a-certificate-expires
+              runbook: docs/operations/monitoring.md#a-certificate-expires
   # Certificates for 24 hours, one new and one with three hours left; and one for 90 days with 20 left.
   - interval: 1m
     input_series:
@@ -338,7 +338,7 @@ tests:
             exp_annotations:
               summary: The certificate of node b:4437 was not renewed
               description: It expires in 1h 40m 0s.
-              runbook: docs/monitoring.md#a-certificate-expires
+              runbook: docs/operations/monitoring.md#a-certificate-expires
       - eval_time: 80m
         alertname: HoldfastCertificateLastDay
         exp_alerts:
@@ -346,7 +346,7 @@ tests:
             exp_annotations:
               summary: The certificate of node b:4437 expires within a day
               description: It expires in 1h 40m 0s. After that, clients and peers reject connections to this node.
-              runbook: docs/monitoring.md#a-certificate-expires
+              runbook: docs/operations/monitoring.md#a-certificate-expires
   # A node reaches its connection limit. Failed handshakes do not count.
   - interval: 1m
     input_series:
@@ -361,7 +361,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is rejecting connections
               description: It has reached http.max_connections.
-              runbook: docs/operations.md#connections
+              runbook: docs/operations/operations.md#connections
   # One node drops lines, another did so long ago.
   - interval: 1m
     input_series:
@@ -376,7 +376,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is dropping log lines
               description: About 150 lines were dropped in 15 minutes, because the consumer of the node's standard error is too slow.
-              runbook: docs/operations.md#log
+              runbook: docs/operations/operations.md#log
   # One of two nodes refuses appends.
   - interval: 1m
     input_series:
@@ -391,7 +391,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is rejecting appends because its disk is full
               description: Node a:4437 transfers leadership. Groups without a quorum of voters with free space reject appends with 507.
-              runbook: docs/operations.md#disks
+              runbook: docs/operations/operations.md#disks
   # One node cannot repair two records; another repairs one within a minute.
   - interval: 1m
     input_series:
@@ -408,7 +408,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 has corrupt records that it cannot repair
               description: No reachable replica has provided an intact copy of 2 records for five minutes.
-              runbook: docs/monitoring.md#a-journal-is-corrupt
+              runbook: docs/operations/monitoring.md#a-journal-is-corrupt
       - { eval_time: 1m, alertname: HoldfastCorruptionFound, exp_alerts: [] }
       - eval_time: 8m
         alertname: HoldfastCorruptionFound
@@ -417,7 +417,7 @@ tests:
             exp_annotations:
               summary: Node b:4437 has found corrupt records
               description: The node repairs them from other replicas, but the disk of b:4437 may be failing.
-              runbook: docs/monitoring.md#a-journal-is-corrupt
+              runbook: docs/operations/monitoring.md#a-journal-is-corrupt
   # One disk has 10 % left, another 20 %.
   - interval: 1m
     input_series:
@@ -435,7 +435,7 @@ tests:
               summary: The disk of node a:4437 is nearly full
               description: >-
                 10% of the disk is free. The replicas of a group grow at the same rate, and it rejects appends when their disks are full.
-              runbook: docs/operations.md#disks
+              runbook: docs/operations/operations.md#disks
   # One disk has 20 % left, another 40 %.
   - interval: 1m
     input_series:
@@ -452,7 +452,7 @@ tests:
             exp_annotations:
               summary: The disk of node a:4437 is filling up
               description: 20% of the disk is free. Delete or trim streams, tier cold data to an object store, or enlarge the disk.
-              runbook: docs/operations.md#disks
+              runbook: docs/operations/operations.md#disks
   # A node reports the failure once and ends.
   - interval: 1m
     input_series:
@@ -467,7 +467,7 @@ tests:
             exp_annotations:
               summary: The disk of node a:4437 failed
               description: A journal write or sync failed, and the node exits. Check the disk before you restart the node.
-              runbook: docs/recovery.md#a-node-is-lost
+              runbook: docs/operations/recovery.md#a-node-is-lost
   # One disk stalls, another was slow once.
   - interval: 1m
     input_series:
@@ -482,7 +482,7 @@ tests:
             exp_annotations:
               summary: The disk of node a:4437 is stalled
               description: A write has been pending for 2m 30s. The node transfers leadership if other nodes are available.
-              runbook: docs/operations.md#when-a-leader-fails
+              runbook: docs/operations/operations.md#when-a-leader-fails
   # 2 % of one node's syncs take longer than a second, none of another's.
   - interval: 1m
     input_series:
@@ -503,7 +503,7 @@ tests:
             exp_annotations:
               summary: The disk of node a:4437 is slow
               description: The 99th percentile of sync latency exceeds one second, which delays appends.
-              runbook: docs/monitoring.md#a-node-is-overloaded
+              runbook: docs/operations/monitoring.md#a-node-is-overloaded
   # One node refuses every tenth request, the clients of another send bodies that are too large.
   - interval: 1m
     input_series:
@@ -521,7 +521,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 has a high error rate
               description: 10% of requests fail with a server-side error. See holdfast_http_rejections_total for the error codes.
-              runbook: docs/errors.md
+              runbook: docs/reference/errors.md
   # A first failure, a further one, and one of long ago.
   - interval: 1m
     input_series:
@@ -540,14 +540,14 @@ tests:
               description: >-
                 "read_failed" indicates corrupt data on this node or in the object store, and "internal" indicates a bug. See the node's log
                 for details.
-              runbook: docs/errors.md
+              runbook: docs/reference/errors.md
           - exp_labels: { severity: ticket, job: holdfast, instance: "b:4437", reason: read_failed }
             exp_annotations:
               summary: Node b:4437 is returning 500 read_failed
               description: >-
                 "read_failed" indicates corrupt data on this node or in the object store, and "internal" indicates a bug. See the node's log
                 for details.
-              runbook: docs/errors.md
+              runbook: docs/reference/errors.md
   # One node refuses for a quarter of an hour, another for a minute.
   - interval: 1m
     input_series:
@@ -563,7 +563,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is overloaded
               description: It has rejected 2 requests per second with 503 backpressure for ten minutes.
-              runbook: docs/monitoring.md#a-node-is-overloaded
+              runbook: docs/operations/monitoring.md#a-node-is-overloaded
   # 2 % of one node's reads take longer than a second; live reads may.
   - interval: 1m
     input_series:
@@ -582,7 +582,7 @@ tests:
             exp_annotations:
               summary: Reads from node a:4437 are slow
               description: The 99th percentile of the time to first byte exceeds one second.
-              runbook: docs/monitoring.md#a-node-is-overloaded
+              runbook: docs/operations/monitoring.md#a-node-is-overloaded
   # One node misses an object, another did so long ago.
   - interval: 1m
     input_series:
@@ -601,7 +601,7 @@ tests:
               description: >-
                 3 reads by a:4437 in the last hour found objects that another program deleted or modified in the S3 bucket. Stop that
                 program first.
-              runbook: docs/object-store.md#errors
+              runbook: docs/internals/object-store.md#errors
   # Calls of one node keep failing, another had one failure.
   - interval: 1m
     input_series:
@@ -618,7 +618,7 @@ tests:
               description: >-
                 Requests have failed at a rate of 1 per second for 15 minutes. Cold data cannot be read, and new data accumulates in the
                 journal.
-              runbook: docs/cold.md#what-can-go-wrong
+              runbook: docs/operations/cold.md#what-can-go-wrong
   # An object stays missing while the leader changes; another cluster rewrites its backup.
   - interval: 1m
     input_series:
@@ -634,7 +634,7 @@ tests:
             exp_annotations:
               summary: The object store of holdfast has failed its audit
               description: Objects are missing, or the backup cannot be read or written. A restore may fail or lose data.
-              runbook: docs/object-store.md#audit
+              runbook: docs/internals/object-store.md#audit
   # The backup of group 0 stops, and its new leader knows of none; that of group 1 is two minutes old.
   - interval: 1m
     input_series:
@@ -653,7 +653,7 @@ tests:
               summary: The backup of group 0 of holdfast is lagging
               description: >-
                 100 entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
-              runbook: docs/cold.md#what-can-go-wrong
+              runbook: docs/operations/cold.md#what-can-go-wrong
   # The backup stays overdue, except while a new leader's first period runs; tiering is overdue briefly.
   - interval: 1m
     input_series:
@@ -669,7 +669,7 @@ tests:
             exp_annotations:
               summary: The backup of holdfast is overdue
               description: This background work makes no progress, or has found damage. `holdfast cluster status` names the cause.
-              runbook: docs/monitoring.md#a-duty-is-overdue
+              runbook: docs/operations/monitoring.md#a-duty-is-overdue
   # Two subscriptions keep failing while their leader changes; in another cluster, one fails briefly.
   - interval: 1m
     input_series:
@@ -686,7 +686,7 @@ tests:
               summary: Subscriptions of holdfast cannot deliver their wakes
               description: >-
                 Wakes have failed for 15 minutes, at present those of 2 subscriptions. Their data stays pending.
-              runbook: docs/monitoring.md#a-subscription-is-stuck
+              runbook: docs/operations/monitoring.md#a-subscription-is-stuck
   # The outbox of one cluster is not drained; that of another is busy, but drained.
   - interval: 1m
     input_series:
@@ -701,7 +701,7 @@ tests:
             exp_annotations:
               summary: Appends in holdfast do not reach their subscriptions
               description: A stream change has waited 10m 0s to be reported to the group of its subscription.
-              runbook: docs/monitoring.md#a-subscription-is-stuck
+              runbook: docs/operations/monitoring.md#a-subscription-is-stuck
 
   # A backlog grows old in one cluster, and is worked off in time in another.
   - interval: 1m
@@ -717,4 +717,4 @@ tests:
             exp_annotations:
               summary: A subscription of holdfast does not work off its backlog
               description: Data has waited up to 40m 0s for an acknowledgement. Its workers may be stopped or stuck, or its stream parked.
-              runbook: docs/monitoring.md#a-subscription-is-stuck
+              runbook: docs/operations/monitoring.md#a-subscription-is-stuck

@@ -1,4 +1,4 @@
-// Calls the functions of one recipe of docs/patterns.md for test_patterns.py. pattern_driver.py is its counterpart.
+// Calls the functions of one recipe of docs/guides/patterns.md for test_patterns.py. pattern_driver.py is its counterpart.
 // Each line of the input is a function's name and arguments in JSON, and each line of the output is a result.
 import { appendFileSync, existsSync, writeFileSync } from "node:fs";
 import { createInterface } from "node:readline";

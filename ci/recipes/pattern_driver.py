@@ -1,4 +1,4 @@
-"""Calls the functions of one recipe of docs/patterns.md for test_patterns.py. pattern-driver.mjs is its counterpart.
+"""Calls the functions of one recipe of docs/guides/patterns.md for test_patterns.py. pattern-driver.mjs is its counterpart.
 
 Each line of the input is a function's name and arguments in JSON, and each line of the output is a result.
 """

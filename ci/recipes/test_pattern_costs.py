@@ -1,4 +1,4 @@
-"""Prints the precision and the costs that docs/patterns.md states. The gate does not run this.
+"""Prints the precision and the costs that docs/guides/patterns.md states. The gate does not run this.
 
 DOCS=$PWD/docs ci/with-clients recipes -m pytest -s test_pattern_costs.py
 """

@@ -1,4 +1,4 @@
-"""The recipes of docs/patterns.md in both languages, across killed processes and a killed leader.
+"""The recipes of docs/guides/patterns.md in both languages, across killed processes and a killed leader.
 
 They mostly wait for timeouts, so all six run at once on one cluster. A scenario is a generator of three phases: its
 preparation, the steps just before the leader is killed, and the rest. Each phase begins when all have ended the last.

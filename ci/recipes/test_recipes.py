@@ -1,4 +1,4 @@
-"""Each recipe of docs/model-sdks.md with each behaviour of a provider, judged by what a reader of the response gets."""
+"""Each recipe of docs/guides/model-sdks.md with each behaviour of a provider, judged by what a reader of the response gets."""
 
 import ast
 import asyncio

@@ -1,4 +1,4 @@
-"""Upgrades three nodes of an earlier release under load, as docs/upgrading.md describes, and restores their backups.
+"""Upgrades three nodes of an earlier release under load, as docs/operations/upgrading.md describes, and restores their backups.
 
     upgrade.py OLD NEW DIRECTORY
 
@@ -287,7 +287,7 @@ class Moment:
 
 
 def check_restore(cluster: Cluster, lengths: Mapping[str, range], absent: str, *arguments: str) -> None:
-    """Follows docs/backup.md#restore-a-lost-cluster."""
+    """Follows docs/operations/backup.md#restore-a-lost-cluster."""
     run(cluster.binary, "restore", "--yes", "--config", cluster.configs[0], *arguments)
     with cluster.running():
         assert cluster.send(0, "GET", absent).status == 404, f"{absent} exists"

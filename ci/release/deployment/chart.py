@@ -10,7 +10,7 @@ import yaml  # type: ignore[import-untyped]
 from statefulset import Pod, pods_of
 
 UNITS = {"Mi": 1 << 20, "Gi": 1 << 30, "G": 10**9}
-# See docs/sizing.md.
+# See docs/operations/sizing.md.
 FIXED_BYTES, READER_BYTES = 1280 << 20, 24 << 10
 
 

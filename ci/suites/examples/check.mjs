@@ -260,7 +260,7 @@ async function clients(node) {
     ["TanStack AI", "node tanstack.mjs", [/Say hello/, /"content": "hello"/]],
   ];
   for (const [heading, command, prints, live] of programs) {
-    await check(`${node.mode}: docs/clients.md, ${heading}`, async () => {
+    await check(`${node.mode}: docs/guides/clients.md, ${heading}`, async () => {
       const [install, code] = blocks(page, heading);
       await node.run(install, cwd).succeeds(90);
       await fetch(`${node.url}/v1/stream/chat/room`, { method: "DELETE", headers: node.headers });
@@ -276,7 +276,7 @@ async function clients(node) {
       await program.kill();
     });
   }
-  await check(`${node.mode}: docs/clients.md, shell and EventSource`, async () => {
+  await check(`${node.mode}: docs/guides/clients.md, shell and EventSource`, async () => {
     const [create, append, read, follow] = blocks(page, "Shell")[0].split("\n");
     await node.run(create.replace("curl", "curl -f"), cwd).succeeds();
     await node.run(append.replace("curl", "curl -f"), cwd).succeeds();
@@ -355,7 +355,7 @@ try {
       run({ "ai-answer": aiAnswer, ...(mode === "open" && { "docs/quickstart.md": quickstart }) }).then(runDue),
       run({ "shared-document": sharedDocument, "job-progress": jobProgress, chat: () => chat({ node, folder: example("chat"), open }) }),
       run({ "producer-consumer in Python": python, "producer-consumer in Rust": rust }),
-      run({ "docs/responses.md": () => responses({ node, guide: join(docs, "responses.md"), open, shows }) }),
+      run({ "docs/guides/responses.md": () => responses({ node, guide: join(docs, "responses.md"), open, shows }) }),
       clients(node),
     ]);
     await killAll();

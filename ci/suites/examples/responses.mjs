@@ -1,4 +1,4 @@
-// The code of docs/responses.md, and what that page says of `EventSource`, in Chromium.
+// The code of docs/guides/responses.md, and what that page says of `EventSource`, in Chromium.
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { writeFileSync } from "node:fs";

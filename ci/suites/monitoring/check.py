@@ -252,9 +252,9 @@ def metrics_in(expression):
 def check_metrics(expressions, nodes):
     """Each metric is served by a node, and listed in the API reference."""
     served = {name for node in nodes for name in re.findall(r"(?m)^# TYPE (\S+)", node.ask("/metrics"))}
-    documented = set(re.findall(r"(?m)^\| `((?:holdfast|process)_\w+)", Path("docs/metrics.md").read_text()))
+    documented = set(re.findall(r"(?m)^\| `((?:holdfast|process)_\w+)", Path("docs/reference/metrics.md").read_text()))
     used = set().union(*map(metrics_in, expressions))
-    for where, names in (("served by no node", served), ("not in docs/metrics.md", documented)):
+    for where, names in (("served by no node", served), ("not in docs/reference/metrics.md", documented)):
         if used - names:
             fail(f"metrics that monitoring/ uses are {where}: {', '.join(sorted(used - names))}")
     say(f"{len(used)} metrics in rules and dashboard exist and are documented")

@@ -4,7 +4,7 @@ Half of the requests are valid, half are not; and half go to a stream, bucket an
 
 - its status is 500, or it or the media type is not described for the operation,
 - its body or a header violates the schema, or a required header is missing,
-- it is an error without a message, or without a code that docs/errors.md lists for the status,
+- it is an error without a message, or without a code that docs/reference/errors.md lists for the status,
 - it lacks a header that every response has.
 
 The same seed makes the same requests. Prints a line for each operation, and `N passed, N failed`.
@@ -71,8 +71,8 @@ WEBHOOK = {"url": f"http://127.0.0.1:{receiver.server_port}/" if IS_LOCAL else "
 
 
 def documented_codes():
-    """(status, code) of each row of the table in docs/errors.md."""
-    with open("docs/errors.md", encoding="utf-8") as page:
+    """(status, code) of each row of the table in docs/reference/errors.md."""
+    with open("docs/reference/errors.md", encoding="utf-8") as page:
         errors = page.read().split("\n## Codes")[1]
     return {(int(status), code) for status, code in re.findall(r"^\| (\d{3}) \| `(\w+)`", errors, re.MULTILINE)}
 
@@ -166,7 +166,7 @@ def errors_in(operation, answer):
             yield f"an error without code and message: {shown}"
             return
         if (status, code) not in CODES or len(message) < 10:
-            yield f"docs/errors.md has no {status} {code}: {shown}"
+            yield f"docs/reference/errors.md has no {status} {code}: {shown}"
 
 
 def check_operation(operation, examples):

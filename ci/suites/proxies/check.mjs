@@ -254,7 +254,7 @@ async function check(name, test, ...given) {
 }
 
 try {
-  // The bucket in the examples of docs/proxies.md.
+  // The bucket in the examples of docs/operations/proxies.md.
   assert.equal((await call("PUT", `http://${upstream}/demo`)).status, 201);
   const checks = { events, longPoll, prefix, large, catchUp, operators, follow };
   await Promise.all(Array.from({ length: 256 }, (_, number) => create(`http://${upstream}/v1/stream/demo/many/${number}`)));

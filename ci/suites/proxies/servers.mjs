@@ -1,4 +1,4 @@
-// Starts proxies in front of a node, with the configurations of docs/proxies.md: addresses and folders are replaced in its text.
+// Starts proxies in front of a node, with the configurations of docs/operations/proxies.md: addresses and folders are replaced in its text.
 import { spawn } from "node:child_process";
 import { mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -48,16 +48,16 @@ async function answers(url, status) {
 
 /** The code blocks below a heading of the page. */
 function blocks(heading) {
-  const section = readFileSync("docs/proxies.md", "utf8").split(/^#{2,} /m).find((part) => part.startsWith(`${heading}\n`));
+  const section = readFileSync("docs/operations/proxies.md", "utf8").split(/^#{2,} /m).find((part) => part.startsWith(`${heading}\n`));
   const found = [...(section ?? "").matchAll(/^```.*\n([^]*?)^```$/gm)].map(([, block]) => block.trim());
-  if (!found.length) throw new Error(`docs/proxies.md shows no configuration below "${heading}"`);
+  if (!found.length) throw new Error(`docs/operations/proxies.md shows no configuration below "${heading}"`);
   return found;
 }
 
 /** Replaces words in a text, which must contain each of them. */
 function adapted(text, words) {
   for (const [word, other] of words) {
-    if (!text.includes(word)) throw new Error(`docs/proxies.md has no "${word}" where the test replaces it`);
+    if (!text.includes(word)) throw new Error(`docs/operations/proxies.md has no "${word}" where the test replaces it`);
     text = text.replaceAll(word, other);
   }
   return text;

@@ -13,7 +13,7 @@ interface Details {
  * An error response of the server, or a failure that the package has detected. `status` is 0 if there was no response.
  */
 export class HoldfastError extends FetchError {
-  /** A code of docs/errors.md, or one of those in this package's README. */
+  /** A code of docs/reference/errors.md, or one of those in this package's README. */
   readonly code: string;
 
   constructor(code: string, message: string, { status = 0, headers, json, url = "", cause }: Details = {}) {

@@ -1,4 +1,4 @@
-// Decides which requests may be repeated, as the table "Retries" in docs/errors.md does.
+// Decides which requests may be repeated, as the table "Retries" in docs/reference/errors.md does.
 import { isMisconfiguration } from "./diagnosis.js";
 import { type HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import { isJson } from "./message.js";

@@ -1,4 +1,4 @@
-//! The effect of each request, and its response: an executable form of `docs/api.md`.
+//! The effect of each request, and its response: an executable form of `docs/reference/api.md`.
 
 use std::sync::Arc;
 

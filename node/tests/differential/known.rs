@@ -1,4 +1,4 @@
-//! Accepted differences between Holdfast and the reference server, with their reasons. `docs/differences.md` is generated from
+//! Accepted differences between Holdfast and the reference server, with their reasons. `docs/reference/differences.md` is generated from
 //! this table.
 
 use std::fmt::Write;
@@ -198,7 +198,7 @@ pub(crate) const KNOWN: &[KnownDifference] = &[
         request: "a catch-up read",
         ours: "200 with `Stream-Cursor`",
         theirs: "without",
-        reason: "the cursor carries the [incarnation token](stream-identity.md) to the client's next request",
+        reason: "the cursor carries the [incarnation token](../guides/stream-identity.md) to the client's next request",
         explains: |case| case.only_ours("stream-cursor") && case.ours.status == 200 && case.step.live.is_none(),
     },
     KnownDifference {
@@ -259,7 +259,7 @@ pub(crate) const KNOWN: &[KnownDifference] = &[
     },
 ];
 
-/// The content of `docs/differences.md`.
+/// The content of `docs/reference/differences.md`.
 pub(crate) fn page() -> String {
     let mut page = String::from(HEAD);
     for known in KNOWN {
@@ -319,9 +319,9 @@ stored as sent, so a parameter changes none of them.
 | in the reference server, `/a` and `/v1/stream/a` are two streams | all roots serve the same streams |
 | both keep data in memory by default | data is always on disk; [`serve --temporary`](configuration.md#temporary-data) deletes it at exit |
 | `durable-streams-server` reads variables that start with `DS_` | they have no effect; the next rows name their replacements |
-| `DS_STORAGE__MODE`, `DS_STORAGE__DATA_DIR` | `--temporary` for the mode `memory`; `server.data_dir`. The stored files are incompatible: [copy the streams](copy.md) |
+| `DS_STORAGE__MODE`, `DS_STORAGE__DATA_DIR` | `--temporary` for the mode `memory`; `server.data_dir`. The stored files are incompatible: [copy the streams](../operations/copy.md) |
 | `DS_SERVER__PORT`, `DS_HTTP__STREAM_BASE_PATH`, `DS_HTTP__CORS_ORIGINS` | `server.listen`, `http.stream_roots`, `http.cors_origin` |
 | `DS_SERVER__LONG_POLL_TIMEOUT_SECS`, `DS_SERVER__SSE_RECONNECT_INTERVAL_SECS` | `http.long_poll_timeout`, `http.sse_lifetime` |
 | `DS_TLS__CERT_PATH`, `DS_TLS__KEY_PATH` | `tls.certificate`, `tls.key` |
-| `DS_LIMITS__MAX_MEMORY_BYTES`, `DS_LIMITS__MAX_STREAM_BYTES` | no equivalent; see [quotas](security.md#limits) and [retention](retention.md) |
+| `DS_LIMITS__MAX_MEMORY_BYTES`, `DS_LIMITS__MAX_STREAM_BYTES` | no equivalent; see [quotas](../operations/security.md#limits) and [retention](../guides/retention.md) |
 ";

@@ -1,5 +1,5 @@
 //! Differential test: random sequences of requests must get the same answers from Holdfast, the reference server, and the stream
-//! state machine alone. Accepted differences are listed in `known`, from which `docs/differences.md` is generated.
+//! state machine alone. Accepted differences are listed in `known`, from which `docs/reference/differences.md` is generated.
 //!
 //! `ci/differential/run` starts the reference server and this test. A failing sequence is shrunk to the fewest steps.
 //!
@@ -40,7 +40,7 @@ use step::Step;
 
 const USAGE: &str = "\
 usage: differential --reference URL [--seeds N] [--seed S] [URL of a Holdfast node; one in this process if absent]
-       differential --page     prints docs/differences.md
+       differential --page     prints docs/reference/differences.md
 `ci/differential/run` starts the reference server and this test.";
 
 /// The arguments.
@@ -60,9 +60,11 @@ fn main() -> ExitCode {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/differences.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/differences.md");
     if std::fs::read_to_string(page).ok() != Some(known::page()) {
-        eprintln!("docs/differences.md is outdated: run ci/differential/run --page >docs/differences.md");
+        eprintln!(
+            "docs/reference/differences.md is outdated: run ci/differential/run --page >docs/reference/differences.md"
+        );
         return ExitCode::FAILURE;
     }
     match rt::block_on(compare(options)) {

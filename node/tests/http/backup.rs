@@ -373,7 +373,7 @@ fn neither_a_restored_copy_nor_another_cluster_disturbs_the_original() {
     });
 }
 
-/// The rates in `docs/object-store.md`, with all intervals a hundredth of their defaults.
+/// The rates in `docs/internals/object-store.md`, with all intervals a hundredth of their defaults.
 #[test]
 fn an_idle_node_sends_the_documented_requests() {
     within(async {

@@ -8,12 +8,12 @@ image:
 
 cluster:
   name: streams
-  # Fixed at bootstrap. A cluster can use at most `groups` times `voters` storage nodes: see docs/scaling.md.
+  # Fixed at bootstrap. A cluster can use at most `groups` times `voters` storage nodes: see docs/operations/scaling.md.
   groups: 4
   # Applies at bootstrap. Afterwards, run `holdfast cluster set voters=N`.
   voters: 3
   # An existing Secret with the key `cluster-secret`, with which nodes authenticate each other. During a rotation
-  # (docs/tls.md), it also has the key `previous-cluster-secret`.
+  # (docs/operations/tls.md), it also has the key `previous-cluster-secret`.
   secretName: holdfast
 
 # Values of the node label `zoneLabel`. Each zone gets a StatefulSet, and the position of a zone determines the numbers of its nodes:
@@ -75,10 +75,10 @@ tls:
   secretName: ""
 
 access:
-  # An existing Secret with the key `access.toml`: see docs/security.md. Without access rules, every client may read and write everything.
+  # An existing Secret with the key `access.toml`: see docs/operations/security.md. Without access rules, every client may read and write everything.
   secretName: ""
 
-# Cold storage and continuous backup: see docs/cold.md. `bucket` enables them.
+# Cold storage and continuous backup: see docs/operations/cold.md. `bucket` enables them.
 # To keep earlier states of the backup, add `HOLDFAST_COLD_BACKUP_RETENTION: 7d` to `env`.
 s3:
   bucket: ""
@@ -104,7 +104,7 @@ ingress:
   paths: [/v1]
   # An existing Secret with the certificate of `host`.
   tlsSecretName: ""
-  # The controller must meet the requirements in docs/proxies.md, and connect with HTTPS if `tls.secretName` is set.
+  # The controller must meet the requirements in docs/operations/proxies.md, and connect with HTTPS if `tls.secretName` is set.
   annotations: {}
 
 # The numbers of nodes that `holdfast cluster remove` has removed. An upgrade that would stop any other node is rejected.

@@ -83,7 +83,7 @@ impl Liveness {
             && !self.may_be_stale_connection(event, node)
     }
 
-    /// Whether a request may wait before its deadline begins. See "Revocation" in `docs/access-rules.md`.
+    /// Whether a request may wait before its deadline begins. See "Revocation" in `docs/reference/access-rules.md`.
     pub(crate) fn may_wait_for_revocations(&self, event: &Event) -> bool {
         let recently = event.invoked.ns.saturating_sub(REVOCATIONS_WAIT)..event.invoked.ns;
         let mut downtimes = self.health.downtimes.iter().filter(|it| it.node == self.node_of(event));

@@ -180,7 +180,7 @@ impl BucketAddress {
             ),
             (_, "NotImplemented") | (501, _) => (
                 Unsupported,
-                "the object store does not support this request; see docs/cold.md for the requirements",
+                "the object store does not support this request; see docs/operations/cold.md for the requirements",
             ),
             (409, _) => (
                 ResourceBusy,

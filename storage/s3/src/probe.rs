@@ -192,8 +192,9 @@ impl S3ColdStore {
 
     fn unfit(&self, kind: io::ErrorKind, reason: &str) -> ColdError {
         let endpoint = &self.address.endpoint;
-        let text =
-            format!("the object store at {endpoint} must not be used: {reason}; see docs/cold.md for the requirements");
+        let text = format!(
+            "the object store at {endpoint} must not be used: {reason}; see docs/operations/cold.md for the requirements"
+        );
         cold_error(kind, text)
     }
 

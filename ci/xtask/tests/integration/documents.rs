@@ -1,5 +1,5 @@
-//! The documents match the code: docs/errors.md lists exactly the error codes that the server returns, each with its status, and
-//! docs/api.md the same routes as the OpenAPI description. All packages have one version.
+//! The documents match the code: docs/reference/errors.md lists exactly the error codes that the server returns, each with its status, and
+//! docs/reference/api.md the same routes as the OpenAPI description. All packages have one version.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -45,11 +45,11 @@ fn error_rows() -> Vec<String> {
 
 #[test]
 fn the_error_codes_of_the_server_are_documented() {
-    let page = text("docs/errors.md");
+    let page = text("docs/reference/errors.md");
     let errors = page
         .split("\n## Codes")
         .nth(1)
-        .expect("docs/errors.md has a section Codes");
+        .expect("docs/reference/errors.md has a section Codes");
     let documented: Vec<&str> = errors
         .lines()
         .skip_while(|line| !line.starts_with("|---"))
@@ -63,18 +63,18 @@ fn the_error_codes_of_the_server_are_documented() {
     assert_eq!(
         documented,
         error_rows(),
-        "docs/errors.md and node/api/src/http/errors.rs differ"
+        "docs/reference/errors.md and node/api/src/http/errors.rs differ"
     );
 }
 
 #[test]
 fn the_documented_routes_are_those_of_the_openapi_description() {
-    let api = text("docs/api.md");
+    let api = text("docs/reference/api.md");
     let table = api
         .split("\n## Routes")
         .nth(1)
         .and_then(|rest| rest.split("\n## ").next())
-        .expect("docs/api.md has a section Routes");
+        .expect("docs/reference/api.md has a section Routes");
     let mut in_api_md = BTreeSet::new();
     for line in table.lines() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
@@ -95,11 +95,11 @@ fn the_documented_routes_are_those_of_the_openapi_description() {
     let invented: Vec<_> = in_openapi.difference(&in_api_md).collect();
     assert!(
         missing.is_empty(),
-        "in docs/api.md and not in node/api/src/http/openapi.json: {missing:?}"
+        "in docs/reference/api.md and not in node/api/src/http/openapi.json: {missing:?}"
     );
     assert!(
         invented.is_empty(),
-        "in node/api/src/http/openapi.json and not in docs/api.md: {invented:?}"
+        "in node/api/src/http/openapi.json and not in docs/reference/api.md: {invented:?}"
     );
 }
 
@@ -157,10 +157,13 @@ fn the_log_events_of_the_server_are_documented() {
         logged_events(&root().join(directory), &mut logged);
     }
     assert!(logged.contains("leader_changed"), "no events were found in the sources");
-    let page = text("docs/metrics.md");
+    let page = text("docs/reference/metrics.md");
     let (_, table) = page.split_once("## Log events").expect("the section on log events");
     let first_cells = table.lines().filter_map(|row| row.split('|').nth(1));
     let documented: BTreeSet<String> = first_cells.flat_map(quoted).map(str::to_owned).collect();
     let missing: Vec<_> = logged.difference(&documented).collect();
-    assert!(missing.is_empty(), "docs/metrics.md lacks the log events {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "docs/reference/metrics.md lacks the log events {missing:?}"
+    );
 }

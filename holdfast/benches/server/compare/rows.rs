@@ -43,7 +43,7 @@ const REPLICATED: &[System] = &[
 /// `sync_interval` has no effect on reads.
 const REPLAYING: &[System] = &[Electric, Redis, JetStream(SyncInterval::Default, StreamEach)];
 
-/// The rows of `docs/performance.md`.
+/// The rows of `docs/reference/performance.md`.
 #[rustfmt::skip]
 static PUBLISHED: [Row; 12] = [
     row("one", "CPU per append, one node", OneNode, Appends { connections: 32 }, &[Electric, Redis]),

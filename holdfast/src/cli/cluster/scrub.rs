@@ -97,7 +97,7 @@ fn verdict(scrub: &ClusterScrub, started: &[NodeId]) -> Result<(), Failure> {
             ScrubState::Finished(report) if !report.damage.is_empty() => "found that the backup is incomplete",
             _ => continue,
         };
-        let message = format!("node {node} has {problem}: see docs/recovery.md#corruption");
+        let message = format!("node {node} has {problem}: see docs/operations/recovery.md#corruption");
         return Err(Failure::refused("corrupt", message));
     }
     let is_verified = |node: &NodeScrub| matches!(node.state, ScrubState::Finished(_)) && started.contains(&node.node);

@@ -1,4 +1,4 @@
-//! docs/erasure.md: one user's streams are erased from aged data.
+//! docs/operations/erasure.md: one user's streams are erased from aged data.
 
 use std::fs;
 

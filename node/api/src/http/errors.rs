@@ -3,7 +3,7 @@
 //! Every error body is JSON: `{"error":{"code":"stream_closed","message":"one sentence saying what to do",…fields}}`. The
 //! codes are stable: clients switch on them, so a code is never renamed and never gets a second meaning.
 //!
-//! [`ErrorCode`] defines each once, with the text of `docs/errors.md`, which `ci/xtask/tests/integration/documents.rs`
+//! [`ErrorCode`] defines each once, with the text of `docs/reference/errors.md`, which `ci/xtask/tests/integration/documents.rs`
 //! compares.
 
 use std::borrow::Cow;
@@ -211,7 +211,7 @@ error_codes! {
     RateLimited = 429 "rate_limited",
     /// the `quota` (`streams`, `stored`, `subscriptions` or `links`) of the token or bucket has reached its `limit`; nothing was stored: delete data, or raise the quota
     QuotaExceeded = 429 "quota_exceeded",
-    /// this node's replica is corrupt: use another node. If the message names an object in the object store, no node can read it: see docs/cold.md
+    /// this node's replica is corrupt: use another node. If the message names an object in the object store, no node can read it: see docs/operations/cold.md
     ReadFailed = 500 "read_failed",
     /// a bug in the server: check whether the request was executed
     Internal = 500 "internal",

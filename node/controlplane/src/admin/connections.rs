@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn metrics_are_documented() {
-        exposition::assert_documented(METRICS, include_str!("../../../../docs/metrics.md"));
+        exposition::assert_documented(METRICS, include_str!("../../../../docs/reference/metrics.md"));
     }
 
     #[test]

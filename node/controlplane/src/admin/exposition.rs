@@ -115,11 +115,14 @@ pub fn write<S>(page: &mut String, metrics: &[Metric<S>], source: &S) {
     }
 }
 
-/// For tests: checks that `page`, the text of `docs/metrics.md`, lists each metric of a table, and that help texts are one plain line.
+/// For tests: checks that `page`, the text of `docs/reference/metrics.md`, lists each metric of a table, and that help texts are one plain line.
 pub fn assert_documented<S>(metrics: &[Metric<S>], page: &str) {
     for Metric { name, help, .. } in metrics {
         let is_listed = page.contains(&format!("| `{name}`")) || page.contains(&format!("| `{name}{{"));
-        assert!(is_listed, "{name} is not in the table of metrics in docs/metrics.md");
+        assert!(
+            is_listed,
+            "{name} is not in the table of metrics in docs/reference/metrics.md"
+        );
         assert!(!help.contains(['\n', '\\']), "{name}: help is one plain line");
     }
 }

@@ -1,4 +1,4 @@
-//! `/metrics`: what a node measures besides its HTTP, as one table. `docs/metrics.md` lists the same names and labels, which keep
+//! `/metrics`: what a node measures besides its HTTP, as one table. `docs/reference/metrics.md` lists the same names and labels, which keep
 //! their meaning.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -293,6 +293,6 @@ mod tests {
 
     #[test]
     fn metrics_are_documented() {
-        exposition::assert_documented(METRICS, include_str!("../../../../docs/metrics.md"));
+        exposition::assert_documented(METRICS, include_str!("../../../../docs/reference/metrics.md"));
     }
 }

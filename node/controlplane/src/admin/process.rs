@@ -85,6 +85,6 @@ mod tests {
 
     #[test]
     fn metrics_are_documented() {
-        exposition::assert_documented(METRICS, include_str!("../../../../docs/metrics.md"));
+        exposition::assert_documented(METRICS, include_str!("../../../../docs/reference/metrics.md"));
     }
 }

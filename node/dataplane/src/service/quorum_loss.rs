@@ -47,14 +47,14 @@ impl QuorumLoss {
         match self {
             Self::Isolated => {
                 "The other nodes may still be serving: query one of them, and check this node's network. If they are permanently \
-                 lost, see docs/recovery.md#loss-of-a-quorum"
+                 lost, see docs/operations/recovery.md#loss-of-a-quorum"
             }
             Self::Partial => {
-                "Start or reconnect the missing nodes. If they are permanently lost, see docs/recovery.md#loss-of-a-quorum"
+                "Start or reconnect the missing nodes. If they are permanently lost, see docs/operations/recovery.md#loss-of-a-quorum"
             }
             Self::Total => {
                 "Start or reconnect the missing nodes. If they are permanently lost, the last resort is `holdfast recover`: see \
-                 docs/recovery.md#loss-of-a-quorum"
+                 docs/operations/recovery.md#loss-of-a-quorum"
             }
         }
     }

@@ -12,7 +12,7 @@ fn joined(doc: &[&str]) -> String {
     lines.join(" ")
 }
 
-/// The sections of `docs/configuration.md`.
+/// The sections of `docs/reference/configuration.md`.
 fn reference() -> String {
     let mut defaults = Config::default();
     defaults.cluster.get_or_insert_default();
@@ -36,7 +36,7 @@ fn reference() -> String {
 
 #[test]
 fn the_page_about_configuration_has_every_setting_as_in_the_table() {
-    let page = include_str!("../../../../docs/configuration.md");
+    let page = include_str!("../../../../docs/reference/configuration.md");
     let found = page.find("\n## [").map_or("", |begin| &page[begin..]);
     let reference = reference();
     let differs = reference
@@ -45,20 +45,20 @@ fn the_page_about_configuration_has_every_setting_as_in_the_table() {
         .find(|(expected, found)| expected != found);
     assert!(
         found == reference,
-        "the first difference: {differs:#?}\nReplace the sections of docs/configuration.md by these:\n{reference}"
+        "the first difference: {differs:#?}\nReplace the sections of docs/reference/configuration.md by these:\n{reference}"
     );
 }
 
 #[test]
 fn the_page_about_ursula_has_every_translated_name() {
-    let page = include_str!("../../../../docs/from-ursula.md");
+    let page = include_str!("../../../../docs/reference/from-ursula.md");
     let rows: Vec<(&str, &str)> = page
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split_once(" | "))
         .collect();
     for (name, meaning) in NAMES {
         let row = rows.iter().find(|(theirs, _)| theirs.contains(&format!("`{name}`")));
-        let (_, own) = row.unwrap_or_else(|| panic!("docs/from-ursula.md lacks `{name}`"));
+        let (_, own) = row.unwrap_or_else(|| panic!("docs/reference/from-ursula.md lacks `{name}`"));
         match meaning {
             Meaning::Setting(key) => assert!(own.starts_with(&format!("`{key}`")), "{name}: {own}"),
             Meaning::Nothing(_) => assert!(own.starts_with("none"), "{name}: {own}"),

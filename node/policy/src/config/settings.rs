@@ -1,6 +1,6 @@
 //! All settings: one table with the name, type, default, format, bounds, class and documentation of each.
 //!
-//! The file, the variables, the checks, `holdfast config check` and `docs/configuration.md` follow from it. A line
+//! The file, the variables, the checks, `holdfast config check` and `docs/reference/configuration.md` follow from it. A line
 //! `max_body: u64 = 32 * MIB, Size(KIB..=512 * MIB), Rolling;` defines the field `config.http.max_body` and the setting `http.max_body`,
 //! which is written as `"32MiB"`. A default that needs a reason has it in its documentation.
 

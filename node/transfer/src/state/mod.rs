@@ -1,4 +1,4 @@
-//! What each way of bringing data back does to each kind of state (docs/state.md).
+//! What each way of bringing data back does to each kind of state (docs/operations/state.md).
 //!
 //! The table is the specification. `stored` assigns every stored field to one of its rows, and the tests of this crate
 //! observe every cell on running nodes, and compare the manual with it.

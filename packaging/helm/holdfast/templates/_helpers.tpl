@@ -64,7 +64,7 @@ possible, and stay the same when the cluster is scaled, so that no pod restarts.
 {{/*
 The variables of a pod that follow from its `resources`, the `settings` and `env`, as a JSON object. `http.max_waiters` is as high as the memory limit
 permits: 1280 MiB are for the default caches and buffers, including those of the index, `http.max_read_memory` is for slow readers,
-and each live reader needs 24 KiB (docs/sizing.md). Each may have its own connection, and the margin in the 1280 MiB covers 10,000 further connections.
+and each live reader needs 24 KiB (docs/operations/sizing.md). Each may have its own connection, and the margin in the 1280 MiB covers 10,000 further connections.
 */}}
 {{- define "holdfast.variables" -}}
 {{- $variables := dict "HOLDFAST_LOG_FORMAT" "json" -}}
@@ -100,7 +100,7 @@ and each live reader needs 24 KiB (docs/sizing.md). Each may have its own connec
 {{- $nodes := mul (len (default list .Values.zones)) .Values.storage.replicasPerZone | default (int64 .Values.storage.replicas) -}}
 {{- $replicas := mul .Values.cluster.groups .Values.cluster.voters -}}
 {{- if gt $nodes $replicas -}}
-WARNING: {{ .Values.cluster.groups }} groups use only {{ $replicas }} of the {{ $nodes }} storage nodes. Only a new cluster can have a higher cluster.groups: see docs/scaling.md.
+WARNING: {{ .Values.cluster.groups }} groups use only {{ $replicas }} of the {{ $nodes }} storage nodes. Only a new cluster can have a higher cluster.groups: see docs/operations/scaling.md.
 {{- end -}}
 {{- end -}}
 

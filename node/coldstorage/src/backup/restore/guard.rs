@@ -23,7 +23,7 @@ pub(super) enum Obstacle {
     #[error(
         "the S3 bucket holds a backup of cluster {cluster}, so no new cluster is bootstrapped. Restart node {node} \
          with `cold.existing_backup = \"restore\"` to restore it, or with \"ignore\" to start empty; see \
-         docs/backup.md#restore-a-lost-cluster"
+         docs/operations/backup.md#restore-a-lost-cluster"
     )]
     Backup { cluster: UniqueId, node: NodeId },
     #[error(

@@ -147,7 +147,7 @@ fn jobs_warning(groups: &Groups, found: &Found) -> io::Result<Option<String>> {
         if view.now_ms() > oldest_ms && !view.subscriptions(|rows, _| rows.subscriptions(None, 1))?.is_empty() {
             return Ok(Some(format!(
                 "unless the cluster was stopped gracefully, jobs that were acknowledged after {} may lack their results; \
-                 see docs/backup.md#what-comes-back",
+                 see docs/operations/backup.md#what-comes-back",
                 timestamp(oldest_ms)
             )));
         }

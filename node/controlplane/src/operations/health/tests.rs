@@ -146,7 +146,7 @@ fn every_defect_of_a_voter_is_a_problem_and_costs_a_failure() {
     let table: [(Change, &str); 10] = [
         (
             |it| (it.report(3).corrupt_records, it.report(3).is_index_corrupt) = (Some(1), true),
-            "node 3 has a corrupt index: see docs/recovery.md#corruption",
+            "node 3 has a corrupt index: see docs/operations/recovery.md#corruption",
         ),
         (|it| it.stop(3), "node 3 is unreachable"),
         (

@@ -200,7 +200,7 @@ fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
         .filter(|other| survey.reports.contains_key(other));
     let diverged = diverged.map(|other| {
         let other = other.node();
-        format!("has diverged from node {other}: see docs/recovery.md#two-histories")
+        format!("has diverged from node {other}: see docs/operations/recovery.md#two-histories")
     });
     let defects = [
         report.is_shutting_down.then(|| "is shutting down".to_owned()),
@@ -211,7 +211,7 @@ fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
         disk.map(str::to_owned),
         report
             .is_index_corrupt
-            .then(|| "has a corrupt index: see docs/recovery.md#corruption".to_owned()),
+            .then(|| "has a corrupt index: see docs/operations/recovery.md#corruption".to_owned()),
         corrupt.map(|records| format!("has unrepaired corrupt records: {records}")),
         wrong_clock(survey, node.member),
         behind.map(|groups| format!("has not caught up in {groups} (lag {lag})")),
@@ -231,7 +231,7 @@ fn wrong_clock(survey: &Survey, member: MemberId) -> Option<String> {
         false => "the cluster's time, on which no majority agrees",
     };
     Some(format!(
-        "has a clock that is {seconds}s {direction} {reference}: see docs/operations.md#clocks"
+        "has a clock that is {seconds}s {direction} {reference}: see docs/operations/operations.md#clocks"
     ))
 }
 

@@ -1,9 +1,9 @@
-//! The recipes of docs/identity-providers.md, each with a token and a key set in the provider's format, and the examples of
-//! docs/security.md.
+//! The recipes of docs/operations/identity-providers.md, each with a token and a key set in the provider's format, and the examples of
+//! docs/operations/security.md.
 
 use super::*;
 
-const PAGE: &str = include_str!("../../../../../docs/identity-providers.md");
+const PAGE: &str = include_str!("../../../../../docs/operations/identity-providers.md");
 
 const USER: &str = "6f1d2c3b-0a4e-4b7f-9c58-2d7e8a9b0c1d";
 
@@ -198,7 +198,9 @@ fn firebase() {
 
 #[test]
 fn the_examples_of_the_security_page_load_without_warnings() {
-    let blocks = include_str!("../../../../../docs/security.md").split("```toml").skip(1);
+    let blocks = include_str!("../../../../../docs/operations/security.md")
+        .split("```toml")
+        .skip(1);
     let blocks: Vec<&str> = blocks.filter_map(|block| block.split("```").next()).collect();
     assert!(blocks.len() > 5);
     for block in blocks {

@@ -123,7 +123,7 @@ fn the_manual_has_the_table() {
     }
     table.push('\n');
     assert!(
-        include_str!("../../../../../docs/state.md").contains(&table),
-        "docs/state.md must have:{table}"
+        include_str!("../../../../../docs/operations/state.md").contains(&table),
+        "docs/operations/state.md must have:{table}"
     );
 }

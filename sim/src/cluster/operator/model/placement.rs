@@ -1,4 +1,4 @@
-//! The placement in a roster, and the rules that depend on it (`docs/scaling.md`).
+//! The placement in a roster, and the rules that depend on it (`docs/operations/scaling.md`).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Procedures that change the configuration: "Restart and upgrade" and "Add an object store" in `docs/operations.md`.
+//! Procedures that change the configuration: "Restart and upgrade" and "Add an object store" in `docs/operations/operations.md`.
 
 use node::config::ColdBackend;
 

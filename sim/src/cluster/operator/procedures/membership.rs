@@ -1,4 +1,4 @@
-//! Procedures that change the members: `docs/clusters.md`, and "A node is lost" in `docs/operations.md`.
+//! Procedures that change the members: `docs/operations/clusters.md`, and "A node is lost" in `docs/operations/operations.md`.
 
 use node::config::ColdBackend;
 use node::ids::NodeId;

@@ -1,4 +1,4 @@
-//! Procedures after the loss of a quorum, which may lose acknowledged writes: `docs/backup.md`.
+//! Procedures after the loss of a quorum, which may lose acknowledged writes: `docs/operations/backup.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! When data moves to the object store: the three limits in `docs/cold.md`.
+//! When data moves to the object store: the three limits in `docs/operations/cold.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
