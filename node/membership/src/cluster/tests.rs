@@ -811,7 +811,7 @@ fn a_directory_without_a_valid_identity_is_not_taken_for_an_empty_one() {
 fn a_corrupt_record_of_starts_is_not_taken_for_an_empty_one() {
     run(async {
         let [host, ..] = hosts().await;
-        super::text_file::write_new(&host.disk, super::starts::NAME, "corrupt".into())
+        super::text_file::write_new(&host.disk, super::starts::NAME, "corrupt")
             .await
             .unwrap();
         let error = host.start_with_failing_disk(usize::MAX).await.err().unwrap();

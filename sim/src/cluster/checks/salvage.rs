@@ -7,7 +7,7 @@ use bytes::Bytes;
 use node::ids::GroupId;
 use node::keys::Key;
 use node::objects::{Options, Store};
-use node::replication::{CorruptDirectory, GroupView, Salvaged};
+use node::replication::{CorruptDirectory, GroupView, IndexRemains, Salvaged};
 use node::stream::{Offset, StreamName, group_of};
 use storage::index::Batch;
 use storage::journal::inspect::{Detail, inspect};
@@ -155,21 +155,20 @@ async fn salvage(cluster: &Cluster, directory: &Directory, corrupt: Option<&Byte
         index
     });
     corrupt.into_iter().for_each(|key| index.corrupt_key(key.clone()));
-    let salvaged = Box::pin(Salvaged::open(CorruptDirectory {
+    let remains = CorruptDirectory {
         disk: directory.disk.mount(),
-        index: index.mount(),
-        intact_files: intact_files.mount(),
+        index: IndexRemains {
+            intact_files: intact_files.mount(),
+            ..IndexRemains::of(index.mount())
+        },
         cold: Some(directory.cold.clone()),
         identity: directory.identity,
-        groups: cluster.shape().groups,
-    }));
-    let Salvaged {
-        views,
-        outdated,
-        losses,
-    } = salvaged.await?;
+        groups: Some(cluster.shape().groups),
+    };
+    let salvaged = Box::pin(Salvaged::open(remains, &mut |_, _, _| {})).await?;
+    let losses = salvaged.losses.iter().map(ToString::to_string).collect();
     let mut streams = BTreeMap::new();
-    for view in views {
+    for view in salvaged.views {
         let mut names = Vec::new();
         view.each_stream(|name, row| {
             names.extend((!row.is_tombstone && !name.is_reserved()).then(|| name.clone()));
@@ -179,7 +178,7 @@ async fn salvage(cluster: &Cluster, directory: &Directory, corrupt: Option<&Byte
             streams.insert(name.clone(), read(&view, &name).await);
         }
     }
-    streams.extend(outdated.into_iter().map(|name| (name, None)));
+    streams.extend(salvaged.outdated.into_iter().map(|name| (name, None)));
     Ok(Archive { streams, losses })
 }
 

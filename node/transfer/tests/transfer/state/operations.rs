@@ -9,7 +9,7 @@ use node::{
     backup::restore::{self, Request, Scratch, Target},
     objects::{Options, Store},
     recovery::{self, Site},
-    replication::{CorruptDirectory, Salvaged},
+    replication::{CorruptDirectory, IndexRemains, Salvaged},
     server::Environment,
 };
 use node_testkit::server::Server;
@@ -119,14 +119,13 @@ async fn salvage(damaged: Deployment) -> Archive {
     store.set_cluster(status.cluster.unwrap().0);
     let directory = CorruptDirectory {
         disk,
-        intact_files: index.clone(),
-        index,
+        index: IndexRemains::of(index),
         cold: Some(Arc::new(store)),
         identity: status.data.0.to_be_bytes(),
-        groups,
+        groups: Some(groups),
     };
-    let salvaged = Salvaged::open(directory).await.unwrap();
-    let (undo, losses) = Undo::salvage(salvaged, &export).await.unwrap();
+    let salvaged = Box::pin(Salvaged::open(directory, &mut |_, _, _| {})).await.unwrap();
+    let (undo, losses) = Undo::salvage(salvaged, &export, &mut ()).await.unwrap();
     assert!(losses.is_empty(), "{losses:?}");
     Archive::from_bytes(write_archive(&export, undo.source(&export).unwrap()).await).unwrap()
 }
