@@ -132,7 +132,7 @@ impl SimulatedDisk {
     }
 
     /// What a power loss at this moment would certainly leave, on a healthy disk without latency or events, for
-    /// invariants. Preallocated files end before their zeros.
+    /// invariants.
     #[must_use]
     pub fn durable_snapshot(&self, rng: &RngSource) -> SimulatedDisk {
         let left = SimulatedDisk::new(rng, EventSink::none()).with_timing(Timing::none());

@@ -32,7 +32,13 @@ pub(super) fn truncate_journal(cluster: &Cluster, machine: &Machine) {
         false => candidates.choose(&mut *cluster.rng()),
     };
     if let Some(at) = chosen {
-        machine.disk.truncate(&segment_path(at.segment), at.offset);
+        let path = segment_path(at.segment);
+        let len = machine.disk.durable(&path).map_or(0, |bytes| bytes.len() as u64);
+        machine.disk.truncate(&path, at.offset);
+        // If zeros replace the end, only the index reveals the loss.
+        if cluster.chance(0.8) {
+            machine.disk.truncate(&path, len);
+        }
         // A rebuild of the index must not hide the loss, whichever row is corrupt.
         let variant = cluster.draw(0..4);
         if variant > 0 {

@@ -95,15 +95,13 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// What is certain to survive a power loss. Preallocated files end before their zeros.
+    /// What is certain to survive a power loss.
     pub(super) fn durable_snapshot(&self) -> Store {
         let left = |inode: &u64| {
             let file = self.inodes.get(inode)?;
-            let mut image = file.durable.clone();
-            image.set_len(image.end().min(image.len()));
             let left = Inode {
-                cached: image.clone(),
-                durable: image,
+                cached: file.durable.clone(),
+                durable: file.durable.clone(),
                 flips: file.flips.clone(),
                 ..Inode::default()
             };

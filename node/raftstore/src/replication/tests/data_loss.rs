@@ -81,6 +81,8 @@ pub(super) async fn truncate_within(disk: &dyn Disk, text: &str) {
     let bytes = file.read_at(0, file.len().await.unwrap() as usize).await.unwrap();
     let at = bytes.windows(text.len()).position(|it| it == text.as_bytes()).unwrap();
     file.set_len(at as u64 + 2).await.unwrap();
+    // As a start of an earlier version leaves it. Only the index reveals the loss then.
+    file.set_len(bytes.len() as u64).await.unwrap();
 }
 
 #[test]
@@ -94,9 +96,6 @@ fn a_node_does_not_start_with_a_journal_that_lacks_data_of_its_index() {
             node.stop(groups, false).await;
 
             truncate_within(&node.disk, lost).await;
-            // As a start of an earlier version leaves it. Only the index reveals the loss then.
-            let file = node.disk.open("journal/0000000000000001.seg").await.unwrap();
-            file.set_len(node.settings.journal.segment).await.unwrap();
             // Twice: the first attempt removes the incomplete record.
             for _ in 0..2 {
                 let refused = node.try_start().await.err().expect("a refusal");
