@@ -139,10 +139,9 @@ class Application:
     def start_node(self):
         *preparation, serve = NODE
         self.run(*preparation)
-        rules = re.fullmatch(r"HOLDFAST_ACCESS_RULES=(\S+) HOLDFAST_ACCESS_REQUIRED=true holdfast serve", serve)[1]
-        [self.node] = self.resources.enter_context(
-            start_server(settings={"access.rules": f"{self.directory}/{rules}"})
-        ).nodes
+        config = self.directory / re.fullmatch(r"holdfast serve --config (\S+)", serve)[1]
+        rules = self.directory / re.search(r'(?m)^rules = "(.*)"$', config.read_text())[1]
+        [self.node] = self.resources.enter_context(start_server(settings={"access.rules": str(rules)})).nodes
         self.env["HOLDFAST_URL"] = self.node.url
         self.relay_url, self.sent_by_server = self.resources.enter_context(recording_relay(self.node.url))
         self.run(*USERS)
@@ -252,7 +251,7 @@ def test_the_node_does_not_restart_without_its_access_rules(tmp_path):
     *preparation, serve = NODE
     with reserve_port() as port:
         env = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "HOLDFAST_SERVER_LISTEN": f"127.0.0.1:{port}"}
-        script = "\n".join([*preparation, f"exec env {serve}"])
+        script = "\n".join([*preparation, f"exec {serve}"])
 
         def is_serving():
             assert node.poll() is None
