@@ -22,7 +22,7 @@ from holdfast_server import start_server
 from holdfast import Holdfast, NotFound
 
 HERE = Path(__file__).parent
-PAGE = Path(os.environ["DOCS"], "patterns.md").read_text()
+PAGE = Path(os.environ["DOCS"], "guides/patterns.md").read_text()
 # The first line of a file is a comment with its name.
 FILES = {code.split()[1]: code for code in re.findall(r"^```(?:ts|python)\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)}
 DRIVERS = {"ts": ["node", HERE / "pattern-driver.mjs"], "py": [sys.executable, HERE / "pattern_driver.py"]}

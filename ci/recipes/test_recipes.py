@@ -1,4 +1,4 @@
-"""Each recipe of docs/guides/model-sdks.md with each behaviour of a provider, judged by what a reader of the response gets."""
+"""Each recipe of docs/guides/responses.md with each behaviour of a provider, judged by what a reader gets."""
 
 import ast
 import asyncio
@@ -18,7 +18,8 @@ from provider import ERROR, WORDS, Behaviour, Provider
 from holdfast import AsyncHoldfast, _finish_reasons
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```", re.DOTALL | re.MULTILINE)
-INTRODUCTION, *SECTIONS = Path(os.environ["DOCS"], "model-sdks.md").read_text().split("\n## ")
+GUIDE = Path(os.environ["DOCS"], "guides/responses.md").read_text()
+INTRODUCTION, *SECTIONS = GUIDE.partition("\n## Model SDKs\n")[2].partition("\n## ")[0].split("\n### ")
 CALLS = dict(BLOCK.findall(INTRODUCTION))
 RECIPES = {section.splitlines()[0]: block for section in SECTIONS for block in BLOCK.findall(section)}
 assert RECIPES, "the page has no recipes"

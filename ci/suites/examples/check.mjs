@@ -245,7 +245,7 @@ const rust = (node) => {
 };
 
 async function clients(node) {
-  const page = join(docs, "clients.md");
+  const page = join(docs, "guides/clients.md");
   const cwd = join(work, "programs");
   mkdirSync(cwd, { recursive: true });
   writeFileSync(join(cwd, "package.json"), "{}");
@@ -336,7 +336,7 @@ try {
   const selected = modes.flatMap((mode) => mode.split(" "));
   const env = { ...inherited, PATH: `${join(work, "bin")}:${inherited.PATH}` };
   const withOwnNodes = {
-    "per-user-streams": (folder) => perUserStreams({ folder, guide: join(docs, "per-user-streams.md"), env, open, shows }),
+    "per-user-streams": (folder) => perUserStreams({ folder, guide: join(docs, "guides/per-user-streams.md"), env, open, shows }),
     "webhook-receiver": (folder) => webhookReceiver({ folder, env }),
     "chat-workers": (folder) => chatWorkers({ folder, env }),
     "chat-recovery": () => chatRecovery({ root: join(docs, ".."), folder: example("chat-workers"), env }),
@@ -355,7 +355,7 @@ try {
       run({ "ai-answer": aiAnswer, ...(mode === "open" && { "docs/quickstart.md": quickstart }) }).then(runDue),
       run({ "shared-document": sharedDocument, "job-progress": jobProgress, chat: () => chat({ node, folder: example("chat"), open }) }),
       run({ "producer-consumer in Python": python, "producer-consumer in Rust": rust }),
-      run({ "docs/guides/responses.md": () => responses({ node, guide: join(docs, "responses.md"), open, shows }) }),
+      run({ "docs/guides/responses.md": () => responses({ node, guide: join(docs, "guides/responses.md"), open, shows }) }),
       clients(node),
     ]);
     await killAll();

@@ -20,8 +20,9 @@ const ROLES = {
 
 /** @param {{node: object, guide: string, open: Function, shows: Function}} options */
 export async function responses({ node, guide, open, shows }) {
-  const code = blocks(guide);
-  const pageScript = code.pop();
+  // ci/recipes/run tests the recipes for model SDKs, which follow these sections.
+  const code = ["Ask and answer", "Fail with a message", "Stop"].flatMap((heading) => blocks(guide, heading));
+  const [pageScript] = blocks(guide, "EventSource");
   const commands = Object.entries(ROLES).map(([role, rights]) => {
     return `export ${role}=$(holdfast token create ${role.toLowerCase()} ${rights} --file access.toml)`;
   });

@@ -1,7 +1,10 @@
-"""Runs the shell examples of the user guides unmodified, and compares their output with the documented output.
+"""Runs the examples of the user guides unmodified, and compares their output with the documented output.
 
-The `sh` blocks of a guide run in order, in one shell and an empty directory. Every command must succeed. A `text` block
-that directly follows an `sh` block is its expected standard output.
+    check.py SERVER NODE_MODULES [PAGE…]
+
+The examples of a guide run in order, in one shell and an empty directory. They are its `sh` blocks, and its `js` blocks
+that begin with an import, which are complete programs. Every command must succeed. A `text` block that directly follows
+an example is its expected standard output. A program runs twice, as after a crash, and must print the same both times.
 """
 
 import contextlib
@@ -19,7 +22,8 @@ DOCS = Path(__file__).resolve().parents[3] / "docs"
 PORTS = range(4437, 4442)
 TIMEOUT_SECONDS = 120
 START_NODE = "holdfast serve 2>node.log &\nuntil holdfast health; do kill -0 $!; sleep 0.1; done\n"
-EXAMPLE = re.compile(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```\n)?", re.MULTILINE | re.DOTALL)
+EXAMPLE = re.compile(r"^```(sh|js(?=\nimport ))\n(.*?)^```\n(?:\n```text\n(.*?)^```\n)?", re.MULTILINE | re.DOTALL)
+RUN_PROGRAM = "cat >example.mjs <<'END'\n{}END\nnode example.mjs\n"
 
 
 @dataclass(frozen=True)
@@ -34,22 +38,24 @@ class Guide:
         text = (DOCS / self.page).read_text(encoding="utf-8")
         if self.section:
             text = text.partition(f"\n## {self.section}\n")[2].partition("\n## ")[0]
-        return EXAMPLE.findall(text)
+        examples: list[tuple[str, str]] = []
+        for language, code, expected in EXAMPLE.findall(text):
+            examples += [(code, expected)] if language == "sh" else [(RUN_PROGRAM.format(code), expected)] * 2
+        return examples
 
 
 GUIDES = (
-    Guide("forks.md"),
-    Guide("reading.md"),
-    Guide("follow.md"),
-    Guide("snapshots.md"),
-    Guide("retention.md"),
-    Guide("erasure.md"),
-    Guide("copy.md"),
-    Guide("subscriptions.md"),
-    Guide("backup.md", "Back up a single node"),
-    Guide("clusters.md", "Three nodes on one machine"),
-    Guide("clusters.md", "A secured cluster"),
-    Guide("scaling.md", "Example"),
+    Guide("guides/forks.md"),
+    Guide("guides/reading.md"),
+    Guide("guides/snapshots.md"),
+    Guide("guides/retention.md"),
+    Guide("guides/subscriptions.md"),
+    Guide("operations/erasure.md"),
+    Guide("operations/copy.md"),
+    Guide("operations/backup.md", "Back up a single node"),
+    Guide("operations/clusters.md", "Three nodes on one machine"),
+    Guide("operations/clusters.md", "A secured cluster"),
+    Guide("operations/clusters.md", "Example of adding a node"),
 )
 
 
@@ -94,8 +100,11 @@ def check(guide: Guide, directory: Path, environment: dict[str, str]) -> str | N
     return None
 
 
-def main(binary: Path) -> int:
-    """Checks all guides, and returns the exit code."""
+def main(binary: Path, node_modules: Path, pages: list[str]) -> int:
+    """Checks the guides on these pages, or else all, and returns the exit code."""
+    if unknown := set(pages) - {guide.page for guide in GUIDES}:
+        sys.exit(f"not among the pages that check.py lists: {', '.join(sorted(unknown))}")
+    guides = [guide for guide in GUIDES if not pages or guide.page in pages]
     for port in PORTS:
         # The examples would reach another server instead of their own.
         with socket.socket() as probe:
@@ -106,10 +115,11 @@ def main(binary: Path) -> int:
                 sys.exit(f"the examples need port {port}: {error.strerror}")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("HOLDFAST")}
     failed = 0
-    for guide in GUIDES:
+    for guide in guides:
         with tempfile.TemporaryDirectory() as name:
             directory = Path(name)
             (directory / "holdfast").symlink_to(binary)
+            (directory / "node_modules").symlink_to(node_modules)
             failure = check(guide, directory, inherited | {"PATH": f"{directory}:{inherited['PATH']}"})
             if failure:
                 failed += 1
@@ -118,9 +128,9 @@ def main(binary: Path) -> int:
                     print(f"--- {log.name}\n{log.read_text(errors='replace')[-2000:]}")
             else:
                 print(f"passed  docs/{guide.page}")
-    print(f"guides: {len(GUIDES) - failed} passed, {failed} failed")
+    print(f"guides: {len(guides) - failed} passed, {failed} failed")
     return 1 if failed else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(Path(sys.argv[1]).resolve(strict=True)))
+    sys.exit(main(Path(sys.argv[1]).resolve(strict=True), Path(sys.argv[2]).resolve(strict=True), sys.argv[3:]))

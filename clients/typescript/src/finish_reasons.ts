@@ -1,4 +1,4 @@
-// Decides from a provider's finish reason whether its answer is whole. docs/guides/model-sdks.md has the table.
+// Decides from a provider's finish reason whether its answer is whole. docs/guides/responses.md has the table.
 import { HoldfastError } from "./error.js";
 
 /** Only failures are listed, because servers have their own names for a normal end, such as `eos` or `end_turn`. */

@@ -1,4 +1,4 @@
-"""Decides from a provider's finish reason whether its answer is whole. docs/guides/model-sdks.md has the table."""
+"""Decides from a provider's finish reason whether its answer is whole. docs/guides/responses.md has the table."""
 
 from ._errors import HoldfastError
 
