@@ -8,7 +8,9 @@ import { urls } from "./cluster.mjs";
 
 it("runs the README's program as shown", () => {
   const blocks = [...readFileSync(new URL("README.md", import.meta.url), "utf8").matchAll(/^```js\n(.*?)^```/gms)];
-  const input = blocks.map(([, code]) => code).join("").replace("http://127.0.0.1:4437", urls[0]);
+  const program = blocks.map(([, code]) => code).join("");
+  // Its subscription outlasts it, and must not match the streams of other tests.
+  const input = program.replace("http://127.0.0.1:4437", urls[0]).replaceAll("chats/", "readme/");
   const output = execFileSync(process.execPath, ["--input-type=module"], { input, cwd: import.meta.dirname, encoding: "utf8" });
-  assert.equal(output.replaceAll("\n", ""), "Hello, world");
+  assert.equal(output, "Hello, world\n");
 });

@@ -26,8 +26,8 @@ function compile(code, urls) {
   const body = code
     .replace(/^import (\{[^}]*\}) from (".*");/gm, "const $1 = await load($2);")
     .replace(/^export /gm, "")
-    // The section provides an output that outlasts the faults.
-    .replace(/^const modelOutput = .*/m, "")
+    // The section provides a model whose output outlasts the faults.
+    .replace(/^const generate = .*/m, "")
     .replace(/http:\/\/(?:127\.0\.0\.1|localhost):(\d+)/g, (_, port) => urls[port - 4437]);
   return (scope, expression = "") =>
     new AsyncFunction("scope", "load", `with (scope) {\n${body}\nreturn ${expression};\n}`)(scope, load);
@@ -51,8 +51,8 @@ export class Readmes {
         assert.equal(run.length - 1, section.blocks, `sections.mjs must run every block of ${section.name}`);
         const holdfast = new Holdfast({ urls, retryMs: DEADLINE_MS });
         const context = { cluster, urls, holdfast, ticks: () => this.#ticks(), ready: () => (section.isReady = true) };
-        // Both READMEs write the same response.
-        const own = (code) => (path === "README.md" ? code.replaceAll("answers/", "readme/") : code);
+        // Both READMEs use the same bucket.
+        const own = (code) => (path === "README.md" ? code.replaceAll("chats/", "readme/") : code);
         section.done = run(context, ...blocks[heading].map((code) => compile(own(code), urls))).catch((cause) => {
           throw new Error(`${section.name} has failed`, { cause });
         });

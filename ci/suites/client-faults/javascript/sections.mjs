@@ -64,12 +64,19 @@ async function despiteErrorPages(call) {
 
 export const SECTIONS = {
   "README.md": {
-    async "Resume an AI response"(context, backend, page) {
-      const model = scriptedModel(context);
-      let shown = "";
-      const console = { log(value) { shown += value; context.ready(); } };
-      await Promise.all([backend({ modelOutput: model.output }), page({ holdfast: context.holdfast, console })]);
-      assert.equal(shown, model.text);
+    async "A resumable AI chat"(context, backend, page) {
+      let model;
+      function generate() {
+        model = scriptedModel(context, context.ready);
+        return model.output;
+      }
+      const { shutdown, worker } = await backend({ generate }, "{ shutdown, worker }");
+      const logged = [];
+      await page({ holdfast: context.holdfast, shutdown, worker, console: { log: (line) => logged.push(line) } });
+      const { values, outcome } = await context.cluster.read("readme-answers/ann/question-1");
+      assert.deepEqual(logged, [values.join("")]);
+      // The faults can use up the attempts.
+      if (outcome !== "failed") assert.deepEqual([logged, outcome], [[model.text], "complete"]);
     },
   },
 
