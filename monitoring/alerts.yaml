@@ -27,7 +27,7 @@ groups:
           description: >-
             All scrape targets are up, but {{ $labels.instance }} has no connection to node {{ $labels.peer }}. Either the network between
             them has failed, or that node is down and is not a scrape target.
-          runbook: docs/operations/operations.md#when-a-leader-fails
+          runbook: docs/operations/clusters.md#when-a-leader-fails
 
       # A leader that lost its majority still calls itself the leader, so HoldfastGroupWithoutLeader doesn't see it.
       # The share of connected peers is for nodes of earlier versions, in which every node has every group.
@@ -53,7 +53,7 @@ groups:
           summary: Group {{ $labels.group }} of {{ $labels.job }} has no leader
           description: >-
             Group {{ $labels.group }} has no leader, so writes to its streams fail. /readyz/cluster on any node reports the cause.
-          runbook: docs/operations/operations.md#when-a-leader-fails
+          runbook: docs/operations/clusters.md#when-a-leader-fails
 
       - alert: HoldfastReplicasDiffer
         expr: holdfast_raft_digest_differs > 0
@@ -89,7 +89,7 @@ groups:
           description: >-
             The term of group {{ $labels.group }} changed {{ $value }} times in the last hour, and each election delays writes. Check for a
             slow disk, a slow network or CPU starvation.
-          runbook: docs/operations/operations.md#when-a-leader-fails
+          runbook: docs/operations/clusters.md#when-a-leader-fails
 
       - alert: HoldfastTwoNodes
         expr: max by (job) (count by (job, instance) (holdfast_peer_connected)) == 1
@@ -157,7 +157,7 @@ groups:
           description: >-
             The previous process started {{ $value | humanizeDuration }} before the current one. If the restart was not planned, check the
             end of its log.
-          runbook: docs/operations/operations.md#starting-and-stopping
+          runbook: docs/operations/deploy.md#starting-and-stopping
 
       - alert: HoldfastClockWrong
         expr: abs(holdfast_clock_offset_seconds) > 5
@@ -169,7 +169,7 @@ groups:
           description: >-
             It differs from the cluster's time by {{ $value | humanizeDuration }}. Correct it: if a majority of the clocks is ahead, streams
             expire early.
-          runbook: docs/operations/operations.md#clocks
+          runbook: docs/operations/clusters.md#clocks
 
       - alert: HoldfastFileDescriptors
         expr: process_open_fds{job=~"holdfast.*"} / process_max_fds > 0.8
@@ -180,7 +180,7 @@ groups:
           summary: Node {{ $labels.instance }} is running out of file descriptors
           description: >-
             {{ $value | humanizePercentage }} of its file descriptors are in use. At the limit, the node cannot accept connections.
-          runbook: docs/operations/operations.md#connections
+          runbook: docs/operations/deploy.md#connections
 
       # Relative to the lifetime: tools renew a certificate when a third is left. The fixed times are for nodes of earlier versions.
       - alert: HoldfastCertificateExpiring
@@ -218,7 +218,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} is rejecting connections
           description: It has reached http.max_connections.
-          runbook: docs/operations/operations.md#connections
+          runbook: docs/operations/deploy.md#connections
 
       - alert: HoldfastLogLinesDropped
         expr: increase(holdfast_log_lines_dropped_total[15m]) > 0
@@ -228,7 +228,7 @@ groups:
           summary: Node {{ $labels.instance }} is dropping log lines
           description: >-
             About {{ $value | humanize }} lines were dropped in 15 minutes, because the consumer of the node's standard error is too slow.
-          runbook: docs/operations/operations.md#log
+          runbook: docs/operations/monitoring.md#log
 
   - name: holdfast-disk
     rules:
@@ -240,7 +240,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} is rejecting appends because its disk is full
           description: Node {{ $labels.instance }} transfers leadership. Groups without a quorum of voters with free space reject appends with 507.
-          runbook: docs/operations/operations.md#disks
+          runbook: docs/operations/deploy.md#disks
 
       - alert: HoldfastDiskNearlyFull
         expr: holdfast_disk_free_bytes / holdfast_disk_size_bytes < 0.15
@@ -252,7 +252,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of the disk is free. The replicas of a group grow at the same rate, and it rejects appends
             when their disks are full.
-          runbook: docs/operations/operations.md#disks
+          runbook: docs/operations/deploy.md#disks
 
       - alert: HoldfastDiskFilling
         expr: holdfast_disk_free_bytes / holdfast_disk_size_bytes < 0.3
@@ -264,7 +264,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of the disk is free. Delete or trim streams, tier cold data to an object store, or enlarge the
             disk.
-          runbook: docs/operations/operations.md#disks
+          runbook: docs/operations/deploy.md#disks
 
       # The node exits soon after, so that a later scrape may find nothing.
       - alert: HoldfastJournalPoisoned
@@ -284,7 +284,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} has corrupt records that it cannot repair
           description: No reachable replica has provided an intact copy of {{ $value }} records for five minutes.
-          runbook: docs/operations/monitoring.md#a-journal-is-corrupt
+          runbook: docs/operations/recovery.md#corruption
 
       - alert: HoldfastCorruptionFound
         expr: increase(holdfast_journal_corruptions_total[1h]) > 0
@@ -293,7 +293,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} has found corrupt records
           description: The node repairs them from other replicas, but the disk of {{ $labels.instance }} may be failing.
-          runbook: docs/operations/monitoring.md#a-journal-is-corrupt
+          runbook: docs/operations/recovery.md#corruption
 
       - alert: HoldfastDiskStalled
         expr: holdfast_journal_oldest_wait_seconds > 10
@@ -304,7 +304,7 @@ groups:
           summary: The disk of node {{ $labels.instance }} is stalled
           description: >-
             A write has been pending for {{ $value | humanizeDuration }}. The node transfers leadership if other nodes are available.
-          runbook: docs/operations/operations.md#when-a-leader-fails
+          runbook: docs/operations/clusters.md#when-a-leader-fails
 
       - alert: HoldfastSlowSyncs
         expr: histogram_quantile(0.99, rate(holdfast_journal_sync_seconds_bucket[10m])) > 1
@@ -378,7 +378,7 @@ groups:
           description: >-
             {{ $value | humanize }} reads by {{ $labels.instance }} in the last hour found objects that another program deleted or modified
             in the S3 bucket. Stop that program first.
-          runbook: docs/internals/object-store.md#errors
+          runbook: docs/operations/cold.md#errors
 
       - alert: HoldfastColdStoreFails
         expr: rate(holdfast_cold_failures_total[5m]) > 0
@@ -401,7 +401,7 @@ groups:
         annotations:
           summary: The object store of {{ $labels.job }} has failed its audit
           description: Objects are missing, or the backup cannot be read or written. A restore may fail or lose data.
-          runbook: docs/internals/object-store.md#audit
+          runbook: docs/operations/cold.md#audit
 
       # Only leaders know how far their groups are backed up, and a new one doesn't while the cold store fails.
       - alert: HoldfastBackupBehind

@@ -37,7 +37,7 @@ tests:
               description: >-
                 All scrape targets are up, but a:4437 has no connection to node 2. Either the network between them has failed, or that node
                 is down and is not a scrape target.
-              runbook: docs/operations/operations.md#when-a-leader-fails
+              runbook: docs/operations/clusters.md#when-a-leader-fails
   # A peer is away because its node is down.
   - interval: 1m
     input_series:
@@ -127,7 +127,7 @@ tests:
             exp_annotations:
               summary: Group 1 of holdfast has no leader
               description: Group 1 has no leader, so writes to its streams fail. /readyz/cluster on any node reports the cause.
-              runbook: docs/operations/operations.md#when-a-leader-fails
+              runbook: docs/operations/clusters.md#when-a-leader-fails
   # A leader finds a replica with another state.
   - interval: 1m
     input_series:
@@ -176,7 +176,7 @@ tests:
               description: >-
                 The term of group 0 changed 12 times in the last hour, and each election delays writes. Check for a slow disk, a slow
                 network or CPU starvation.
-              runbook: docs/operations/operations.md#when-a-leader-fails
+              runbook: docs/operations/clusters.md#when-a-leader-fails
   # A cluster of two nodes beside one of three and a single node.
   - interval: 1m
     input_series:
@@ -248,7 +248,7 @@ tests:
               summary: Node a:4437 has restarted
               description: >-
                 The previous process started 1h 0m 0s before the current one. If the restart was not planned, check the end of its log.
-              runbook: docs/operations/operations.md#starting-and-stopping
+              runbook: docs/operations/deploy.md#starting-and-stopping
   # One clock is ahead and one behind until they are corrected; a third is within the tolerance.
   - interval: 1m
     input_series:
@@ -265,13 +265,13 @@ tests:
               summary: The clock of node a:4437 is wrong
               description: >-
                 It differs from the cluster's time by 9h 0m 0s. Correct it: if a majority of the clocks is ahead, streams expire early.
-              runbook: docs/operations/operations.md#clocks
+              runbook: docs/operations/clusters.md#clocks
           - exp_labels: { severity: ticket, job: holdfast, instance: "b:4437" }
             exp_annotations:
               summary: The clock of node b:4437 is wrong
               description: >-
                 It differs from the cluster's time by 6s. Correct it: if a majority of the clocks is ahead, streams expire early.
-              runbook: docs/operations/operations.md#clocks
+              runbook: docs/operations/clusters.md#clocks
       - { eval_time: 12m, alertname: HoldfastClockWrong, exp_alerts: [] }
   # One node uses 90 % of its descriptors, another half.
   - interval: 1m
@@ -289,7 +289,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is running out of file descriptors
               description: 90% of its file descriptors are in use. At the limit, the node cannot accept connections.
-              runbook: docs/operations/operations.md#connections
+              runbook: docs/operations/deploy.md#connections
   # One certificate has six days left, another sixty.
   - interval: 1m
     input_series:
@@ -361,7 +361,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is rejecting connections
               description: It has reached http.max_connections.
-              runbook: docs/operations/operations.md#connections
+              runbook: docs/operations/deploy.md#connections
   # One node drops lines, another did so long ago.
   - interval: 1m
     input_series:
@@ -376,7 +376,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is dropping log lines
               description: About 150 lines were dropped in 15 minutes, because the consumer of the node's standard error is too slow.
-              runbook: docs/operations/operations.md#log
+              runbook: docs/operations/monitoring.md#log
   # One of two nodes refuses appends.
   - interval: 1m
     input_series:
@@ -391,7 +391,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 is rejecting appends because its disk is full
               description: Node a:4437 transfers leadership. Groups without a quorum of voters with free space reject appends with 507.
-              runbook: docs/operations/operations.md#disks
+              runbook: docs/operations/deploy.md#disks
   # One node cannot repair two records; another repairs one within a minute.
   - interval: 1m
     input_series:
@@ -408,7 +408,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 has corrupt records that it cannot repair
               description: No reachable replica has provided an intact copy of 2 records for five minutes.
-              runbook: docs/operations/monitoring.md#a-journal-is-corrupt
+              runbook: docs/operations/recovery.md#corruption
       - { eval_time: 1m, alertname: HoldfastCorruptionFound, exp_alerts: [] }
       - eval_time: 8m
         alertname: HoldfastCorruptionFound
@@ -417,7 +417,7 @@ tests:
             exp_annotations:
               summary: Node b:4437 has found corrupt records
               description: The node repairs them from other replicas, but the disk of b:4437 may be failing.
-              runbook: docs/operations/monitoring.md#a-journal-is-corrupt
+              runbook: docs/operations/recovery.md#corruption
   # One disk has 10 % left, another 20 %.
   - interval: 1m
     input_series:
@@ -435,7 +435,7 @@ tests:
               summary: The disk of node a:4437 is nearly full
               description: >-
                 10% of the disk is free. The replicas of a group grow at the same rate, and it rejects appends when their disks are full.
-              runbook: docs/operations/operations.md#disks
+              runbook: docs/operations/deploy.md#disks
   # One disk has 20 % left, another 40 %.
   - interval: 1m
     input_series:
@@ -452,7 +452,7 @@ tests:
             exp_annotations:
               summary: The disk of node a:4437 is filling up
               description: 20% of the disk is free. Delete or trim streams, tier cold data to an object store, or enlarge the disk.
-              runbook: docs/operations/operations.md#disks
+              runbook: docs/operations/deploy.md#disks
   # A node reports the failure once and ends.
   - interval: 1m
     input_series:
@@ -482,7 +482,7 @@ tests:
             exp_annotations:
               summary: The disk of node a:4437 is stalled
               description: A write has been pending for 2m 30s. The node transfers leadership if other nodes are available.
-              runbook: docs/operations/operations.md#when-a-leader-fails
+              runbook: docs/operations/clusters.md#when-a-leader-fails
   # 2 % of one node's syncs take longer than a second, none of another's.
   - interval: 1m
     input_series:
@@ -601,7 +601,7 @@ tests:
               description: >-
                 3 reads by a:4437 in the last hour found objects that another program deleted or modified in the S3 bucket. Stop that
                 program first.
-              runbook: docs/internals/object-store.md#errors
+              runbook: docs/operations/cold.md#errors
   # Calls of one node keep failing, another had one failure.
   - interval: 1m
     input_series:
@@ -634,7 +634,7 @@ tests:
             exp_annotations:
               summary: The object store of holdfast has failed its audit
               description: Objects are missing, or the backup cannot be read or written. A restore may fail or lose data.
-              runbook: docs/internals/object-store.md#audit
+              runbook: docs/operations/cold.md#audit
   # The backup of group 0 stops, and its new leader knows of none; that of group 1 is two minutes old.
   - interval: 1m
     input_series:

@@ -1,4 +1,4 @@
-# Three nodes on one machine, for a trial: the loss of a machine takes all three. First build the image as docs/install.md says.
+# Three nodes on one machine, for a trial: the loss of a machine takes all three. First build the image as docs/operations/deploy.md says.
 #   docker compose --file packaging/compose.yaml up --detach
 #   curl localhost:4437/readyz/cluster
 name: holdfast

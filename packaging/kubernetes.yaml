@@ -1,4 +1,4 @@
-# Three nodes in Kubernetes 1.28 or newer, each on a machine of its own. First build the image as docs/install.md says, push it to
+# Three nodes in Kubernetes 1.28 or newer, each on a machine of its own. First build the image as docs/operations/deploy.md says, push it to
 # your registry, and write its name below.
 #   kubectl create secret generic holdfast --from-literal cluster-secret="$(openssl rand -hex 32)"
 #   kubectl apply --filename packaging/kubernetes.yaml

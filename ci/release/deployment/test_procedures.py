@@ -1,4 +1,4 @@
-"""The procedures of docs/install.md, with running nodes."""
+"""The procedures of docs/operations/kubernetes.md, with running nodes."""
 
 import contextlib
 import os

@@ -77,7 +77,7 @@ pub const STEPS: &[Step] = &[
     Step::new("console", "the console, in a browser", |shell| script(shell, "ci/suites/console/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .installs(&["ci/suites/console/run install"]),
     Step::new("packages", "packages under systemd, and containers", |shell| script(shell, "ci/release/deployment/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .only_in_full(&["ci/package", "ci/release/deployment/", "packaging/", "Dockerfile", "docs/operations/sizing.md", "docs/operations/tls.md"]).installs(&["ci/build/prepare packages", "ci/package install", "ci/release/deployment/debian"]),
+        .only_in_full(&["ci/package", "ci/release/deployment/", "packaging/", "Dockerfile", "docs/operations/sizing.md", "docs/operations/security.md"]).installs(&["ci/build/prepare packages", "ci/package install", "ci/release/deployment/debian"]),
     Step::new("kubernetes", "the Helm chart and the manifest on a real control plane", |shell| script(shell, "ci/release/deployment/control-plane")).needs(SERVER).after(&["packages"]).in_background()
         .only_in_full(&["ci/release/deployment/", "packaging/"]).installs(&["ci/release/deployment/control-plane install"]),
     Step::new("server-packages", "the wheel and the npm package of the server, and their test helpers", |shell| script(shell, "ci/release/wheel-and-npm/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()

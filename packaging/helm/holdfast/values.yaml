@@ -1,6 +1,6 @@
 # Keep your values in a file, and pass it to every `helm upgrade`: with --set alone, all other values return to these defaults.
 image:
-  # Build the image as docs/install.md says, and push it to your registry.
+  # Build the image as docs/operations/deploy.md says, and push it to your registry.
   repository: registry.example.org/holdfast
   # Default: the chart's appVersion.
   tag: ""
@@ -8,12 +8,12 @@ image:
 
 cluster:
   name: streams
-  # Fixed at bootstrap. A cluster can use at most `groups` times `voters` storage nodes: see docs/operations/scaling.md.
+  # Fixed at bootstrap. A cluster can use at most `groups` times `voters` storage nodes: see docs/operations/clusters.md#number-of-groups.
   groups: 4
   # Applies at bootstrap. Afterwards, run `holdfast cluster set voters=N`.
   voters: 3
   # An existing Secret with the key `cluster-secret`, with which nodes authenticate each other. During a rotation
-  # (docs/operations/tls.md), it also has the key `previous-cluster-secret`.
+  # (docs/operations/security.md#rotate-the-cluster-secret), it also has the key `previous-cluster-secret`.
   secretName: holdfast
 
 # Values of the node label `zoneLabel`. Each zone gets a StatefulSet, and the position of a zone determines the numbers of its nodes:
@@ -27,7 +27,7 @@ storage:
   # The number of nodes in each zone. To lower either number, see `removedNodes`.
   replicasPerZone: 1
   volume:
-    # To enlarge existing volumes, see docs/install.md.
+    # To enlarge existing volumes, see docs/operations/kubernetes.md#enlarge-volumes.
     size: 50Gi
     # With zones, the class needs `volumeBindingMode: WaitForFirstConsumer`.
     storageClassName: ""

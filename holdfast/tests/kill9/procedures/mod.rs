@@ -1,4 +1,5 @@
-//! The procedures of docs/operations/clusters.md, docs/operations/operations.md and docs/operations/backup.md, as an operator performs them.
+//! The procedures of docs/operations/clusters.md, docs/operations/recovery.md and docs/operations/backup.md, as
+//! an operator performs them.
 //!
 //! Each test ages a cluster, chains several procedures on it, and checks after each that every node serves every byte.
 //! `cluster` configures and operates nodes, `dataset` ages and verifies data,

@@ -100,7 +100,7 @@ and each live reader needs 24 KiB (docs/operations/sizing.md). Each may have its
 {{- $nodes := mul (len (default list .Values.zones)) .Values.storage.replicasPerZone | default (int64 .Values.storage.replicas) -}}
 {{- $replicas := mul .Values.cluster.groups .Values.cluster.voters -}}
 {{- if gt $nodes $replicas -}}
-WARNING: {{ .Values.cluster.groups }} groups use only {{ $replicas }} of the {{ $nodes }} storage nodes. Only a new cluster can have a higher cluster.groups: see docs/operations/scaling.md.
+WARNING: {{ .Values.cluster.groups }} groups use only {{ $replicas }} of the {{ $nodes }} storage nodes. Only a new cluster can have a higher cluster.groups: see docs/operations/clusters.md#number-of-groups.
 {{- end -}}
 {{- end -}}
 

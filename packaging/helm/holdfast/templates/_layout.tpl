@@ -34,7 +34,7 @@ StatefulSets and bootstrap an empty cluster, or stop nodes that are still voters
     {{- $volume := (get $.Values $set.role).volume -}}
     {{- $isSameSize := eq (include "holdfast.bytes" $claim.resources.requests.storage) (include "holdfast.bytes" $volume.size) -}}
     {{- if not (and $isSameSize (eq (get $claim "storageClassName") (get $volume "storageClassName"))) -}}
-      {{- fail (printf "%s.volume differs from the volume claim template of the StatefulSet %s (size %v, storageClassName %q). %s. To enlarge the volumes, see docs/install.md" $set.role $set.name $claim.resources.requests.storage (get $claim "storageClassName") $advice) -}}
+      {{- fail (printf "%s.volume differs from the volume claim template of the StatefulSet %s (size %v, storageClassName %q). %s. To enlarge the volumes, see docs/operations/kubernetes.md#enlarge-volumes" $set.role $set.name $claim.resources.requests.storage (get $claim "storageClassName") $advice) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}

@@ -204,7 +204,7 @@ fn the_examples_of_the_security_page_load_without_warnings() {
     let blocks: Vec<&str> = blocks.filter_map(|block| block.split("```").next()).collect();
     assert!(blocks.len() > 5);
     for block in blocks {
-        let sections = ["[access]", "[http]", "[subscriptions]"];
+        let sections = ["[access]", "[http]", "[subscriptions]", "[tls]"];
         let access = if sections.iter().any(|section| block.contains(section)) {
             configured(&block.replace("version = 1", ""), "")
         } else {

@@ -1,4 +1,5 @@
-//! Procedures that change the configuration: "Restart and upgrade" and "Add an object store" in `docs/operations/operations.md`.
+//! Procedures that change the configuration: `docs/operations/upgrading.md#rolling-restart` and
+//! `docs/operations/cold.md#add-an-object-store`.
 
 use node::config::ColdBackend;
 

@@ -1,4 +1,4 @@
-//! Procedures that change the members: `docs/operations/clusters.md`, and "A node is lost" in `docs/operations/operations.md`.
+//! Procedures that change the members: `docs/operations/clusters.md` and `docs/operations/recovery.md#a-node-is-lost`.
 
 use node::config::ColdBackend;
 use node::ids::NodeId;
