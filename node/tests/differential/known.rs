@@ -1,5 +1,5 @@
-//! Accepted differences between Holdfast and the reference server, with their reasons. `docs/reference/differences.md` is generated from
-//! this table.
+//! Accepted differences between Holdfast and the reference server, with their reasons. A part of
+//! `docs/reference/other-servers.md` is generated from this table.
 
 use std::fmt::Write;
 
@@ -259,7 +259,7 @@ pub(crate) const KNOWN: &[KnownDifference] = &[
     },
 ];
 
-/// The content of `docs/reference/differences.md`.
+/// The generated part of `docs/reference/other-servers.md`.
 pub(crate) fn page() -> String {
     let mut page = String::from(HEAD);
     for known in KNOWN {
@@ -278,7 +278,7 @@ pub(crate) fn page() -> String {
 }
 
 const HEAD: &str = "\
-# Differences from the reference server
+## Differences from the reference server
 
 Holdfast responds like the reference server of the Durable Streams Protocol (npm `@durable-streams/server` 0.3.7), except in these cases.
 
@@ -297,21 +297,21 @@ These are implementation-specific:
 - how data is divided into events, and their ids,
 - the headers of extensions, such as `Stream-Incarnation` and `Stream-Offset`.
 
-The reference server always adds `headers.offset` to State Protocol events; Holdfast does so [with `http.state_offsets`](api.md#state-protocol-offsets).
+The reference server always adds `headers.offset` to State Protocol events; Holdfast does so [with `http.state_offsets`](api-streams.md#state-protocol-offsets).
 
 Holdfast percent-decodes the path of a stream, and the reference server does not. So `%2F` is a slash here, and the stream at `a%3Ab` is `a:b` in a subscription.
 
 The reference server does not support `If-Match`.
 
-A read with `cursor` but no position gets 400 `missing_offset`, [unless cursors carry offsets](from-ursula.md#cursors). The reference server returns the whole stream.
+A read with `cursor` but no position gets 400 `missing_offset`, [unless cursors carry offsets](#cursors). The reference server returns the whole stream.
 
 Both servers are less strict than the protocol about the `Content-Type` of a repeated create and of an append: they ignore parameters.
 `fetch` adds `charset=UTF-8` to every text, so a page could otherwise not append to a stream that was created as `text/plain`. Bytes are
 stored as sent, so a parameter changes none of them.
 
-## Paths and storage
+### Paths and storage
 
-`durable-streams-server` is a server of the protocol in Rust. [Ursula](from-ursula.md) has its own page.
+`durable-streams-server` is a server of the protocol in Rust. [Ursula](#migrating-from-ursula) has its own section.
 
 | other server | Holdfast |
 |---|---|

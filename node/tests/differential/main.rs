@@ -1,5 +1,6 @@
 //! Differential test: random sequences of requests must get the same answers from Holdfast, the reference server, and the stream
-//! state machine alone. Accepted differences are listed in `known`, from which `docs/reference/differences.md` is generated.
+//! state machine alone. Accepted differences are listed in `known`, which generates a part of
+//! `docs/reference/other-servers.md`.
 //!
 //! `ci/differential/run` starts the reference server and this test. A failing sequence is shrunk to the fewest steps.
 //!
@@ -40,7 +41,7 @@ use step::Step;
 
 const USAGE: &str = "\
 usage: differential --reference URL [--seeds N] [--seed S] [URL of a Holdfast node; one in this process if absent]
-       differential --page     prints docs/reference/differences.md
+       differential --page     prints the generated part of docs/reference/other-servers.md
 `ci/differential/run` starts the reference server and this test.";
 
 /// The arguments.
@@ -60,11 +61,9 @@ fn main() -> ExitCode {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/differences.md");
-    if std::fs::read_to_string(page).ok() != Some(known::page()) {
-        eprintln!(
-            "docs/reference/differences.md is outdated: run ci/differential/run --page >docs/reference/differences.md"
-        );
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/other-servers.md");
+    if !std::fs::read_to_string(page).is_ok_and(|text| text.contains(&known::page())) {
+        eprintln!("docs/reference/other-servers.md is outdated: ci/differential/run --page prints its generated part");
         return ExitCode::FAILURE;
     }
     match rt::block_on(compare(options)) {

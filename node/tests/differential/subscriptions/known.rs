@@ -1,4 +1,4 @@
-//! Accepted differences in subscriptions, from which their section of `docs/reference/differences.md` is generated.
+//! Accepted differences in subscriptions, from which their section of `docs/reference/other-servers.md` is generated.
 
 use std::fmt::Write;
 
@@ -238,7 +238,7 @@ pub(super) const KNOWN: &[KnownDifference] = &[
     },
 ];
 
-/// The section of `docs/reference/differences.md`.
+/// The section of `docs/reference/other-servers.md`.
 pub(crate) fn section() -> String {
     let mut section = String::from(HEAD);
     for known in KNOWN {
@@ -255,7 +255,7 @@ pub(crate) fn section() -> String {
 }
 
 const HEAD: &str = "
-## Subscriptions
+### Subscriptions
 
 | request | Holdfast | reference server | reason |
 |---|---|---|---|
