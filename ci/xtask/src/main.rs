@@ -39,6 +39,7 @@ enum Task {
     /// Test the simulator with the seeded bugs in scenarios/planted/.
     Planted(planted::Arguments),
     /// Measure how many mechanical mutations of the product the simulator detects.
+    #[command(long_about = mutants::HELP)]
     Mutants(mutants::Arguments),
     /// List the functions and error branches of `node` that the simulator does not reach.
     #[command(long_about = coverage::HELP)]

@@ -31,6 +31,37 @@ use trial::{Programs, Trial};
 /// How many tests run in parallel for each job. They wait most of the time.
 const TESTS_PER_JOB: usize = 3;
 
+/// The long help of the command.
+pub const HELP: &str = "\
+Measure how many mechanical mutations of the product the simulator detects, and how many all tests do.
+
+A mutant negates or forces a condition, flips a boolean literal, swaps `&&` and `||`, `==` and `!=`, `<` and `<=`, `>`
+and `>=`, or `min` and `max`, removes a `+ 1` or `- 1`, or drops a call or an assignment. Tests, constants, the
+arguments of macros (including logging and assertions), branches that only log, and the strictness of comparisons with
+a clock are not mutated. A mutant that does not compile is replaced by the next one of the seed.
+
+A mutant passes through three stages, until one kills it:
+1. Seeds of `swarm` and of every other scenario. They first run without a mutant: that baseline must violate no
+   property, and records how often each run reaches each mutant. A mutant is tried only in the runs that reach it.
+2. Further seeds, of the two scenarios that reach it most.
+3. The unit, HTTP and journal tests that reach it, beginning with those that reach the fewest other mutants.
+
+Verdicts:
+  killed      a run violated a property, crashed, or needed more CPU time than --timeout; or a test failed twice. An
+              inconclusive check does not count
+  survived    every run and test that it was tried in has passed
+  unreached   no run or test reaches it, or its operands never make a difference
+  equivalent  not killed, and listed with a reason in ci/xtask/src/mutants/equivalent.toml
+
+The detection rate is the share of killed mutants among those that are not equivalent; unreached mutants count as
+missed. The rate of the simulator counts the first two stages. With 100 mutants, the 95 % confidence interval of a rate
+is about 10 points either way. A smaller budget, such as `--swarm-seeds 10 --scenario-seeds 1 --survivor-seeds 4`,
+gives an estimate sooner.
+
+The report and the simulator are in target/mutants/. Repeating a command with unchanged sources resumes it, also with a
+larger budget. To replay a mutant, run `MUTANT=K target/mutants/…/sim run NAME --seed N`, where K is its line in
+sample.txt, counted from 0.";
+
 /// The command line.
 #[derive(clap::Args)]
 pub struct Arguments {
