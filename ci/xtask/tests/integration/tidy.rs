@@ -9,6 +9,7 @@
 
 mod imports;
 mod layers;
+mod links;
 mod locks;
 mod paths;
 mod state;
