@@ -1,7 +1,7 @@
 //! `holdfast bucket …`: lists, creates, updates and deletes buckets.
 
 use clap::{Args, Subcommand};
-use http::Request;
+use http::{Request, StatusCode, Uri};
 use node::config::roots::BUCKET_QUERY;
 
 use super::{
@@ -9,10 +9,11 @@ use super::{
     client::Server,
     confirm::{DryRunArgs, preview},
     failure::Failure,
+    kind,
     listing::{self, Listing},
-    manage,
+    manage::{self, Done},
     retention::{RetentionArgs, RetentionChange},
-    target,
+    retry, target,
 };
 
 /// Arguments of `holdfast bucket`.
@@ -67,15 +68,15 @@ impl BucketCommand {
         let result = match self {
             Self::List(names) => listing::buckets(&server, names, io).await,
             Self::Create { bucket, retention } => {
-                let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
-                manage::create(&server, &target, || retention.add_to(Request::put(&target)), io).await
+                let target = locate(&server, &bucket).await?;
+                create(&server, &target, &retention, io).await
             }
             Self::Update { bucket, retention } => {
-                let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
+                let target = locate(&server, &bucket).await?;
                 retention.send(&server, &target, io).await
             }
             Self::Delete { bucket, plan } => {
-                let target = target::bucket(&server.url, &bucket, BUCKET_QUERY)?;
+                let target = locate(&server, &bucket).await?;
                 if plan.dry_run {
                     let action = format!("delete the bucket {bucket} at {}, if it is empty", server.url);
                     return preview(&server, action, None, io).await;
@@ -85,4 +86,24 @@ impl BucketCommand {
         };
         result.map_err(Failure::of_buckets)
     }
+}
+
+/// The URL of a bucket, unless a stream is there.
+async fn locate(server: &Server, bucket: &str) -> Result<Uri, Failure> {
+    let url = target::bucket(&server.url, bucket, BUCKET_QUERY)?;
+    kind::require_no_stream(server, &url).await?;
+    Ok(url)
+}
+
+async fn create(server: &Server, url: &Uri, retention: &RetentionArgs, io: &mut IoStreams) -> Result<(), Failure> {
+    let response = retry::call(server, || retention.add_to(Request::put(url)), io).await?;
+    if !kind::is_stream(response.headers()) {
+        return Done::of_put(response.status()).report(server, url, response.headers(), io);
+    }
+    // Only the response shows that the server has no buckets here, so the empty stream is deleted again.
+    if response.status() == StatusCode::CREATED {
+        let deleted = retry::call(server, || Request::delete(url), io).await;
+        deleted.map_err(|failure| failure.after("the server created a stream instead of a bucket"))?;
+    }
+    Err(kind::not_a_bucket(url))
 }

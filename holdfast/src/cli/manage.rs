@@ -106,7 +106,7 @@ pub(super) async fn peek(server: &Server, request: Builder) -> Result<Result<Res
     }
 }
 
-/// Creates a stream or a bucket.
+/// Creates a stream.
 pub(super) async fn create(
     server: &Server,
     target: &Uri,

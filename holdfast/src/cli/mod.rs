@@ -8,6 +8,7 @@
 //! | `follow` | live reads of several streams on one connection |
 //! | `source`, `printer` | the position of a read; its output |
 //! | `manage`, `bucket`, `retention`, `listing` | create, update, close, delete, inspect and list streams and buckets |
+//! | `kind` | checks that a URL is a stream, or a bucket, before a command acts on it |
 //! | `transfer`, `remove` | copy, export and import; delete by prefix |
 //! | `remote`, `console`, `notices` | the transport of those commands; their progress; shared standard error |
 //! | `confirm` | the plan, `--dry-run` and the question before data is deleted or replaced |
@@ -43,6 +44,7 @@ mod follow;
 mod health;
 mod hints;
 mod input;
+mod kind;
 mod listing;
 mod manage;
 mod nodes;
@@ -437,6 +439,7 @@ impl StreamCommand {
     async fn execute(self, server: Server, source_token: Option<String>, io: &mut IoStreams) -> Result<(), Failure> {
         if let Some(stream) = self.stream() {
             server.token_scope.warn_if_outside(stream, io);
+            kind::require_stream(&server, stream, io).await?;
         }
         let target = |stream: &str| target::stream(&server.url, stream);
         match self {

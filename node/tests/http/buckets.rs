@@ -322,3 +322,50 @@ fn a_put_that_was_meant_for_a_stream_creates_no_bucket() {
         }
     });
 }
+
+#[test]
+fn a_request_that_takes_a_bucket_for_a_stream_gets_the_remedy() {
+    with_server(async |server: &Server| {
+        let (age, incarnation) = ("stream-retention-age", ("stream-incarnation", "0123456789abcdef"));
+        assert_eq!(
+            server.call_at("PUT", "/audit", &[(age, "600")], b"").await.status(),
+            201
+        );
+        let table: [(&str, &str, &[_], u16, &str); 12] = [
+            ("GET", "/audit?offset=-1", &[], 400, "not_a_stream"),
+            ("GET", "/audit?consistency=local&live=sse", &[], 400, "not_a_stream"),
+            ("GET", "/audit?tail=10", &[], 400, "not_a_stream"),
+            ("GET", "/other?offset=now", &[], 400, "not_a_stream"),
+            ("DELETE", "/audit", &[incarnation], 400, "not_a_stream"),
+            ("PATCH", "/audit", &[incarnation, (age, "1")], 400, "not_a_stream"),
+            (
+                "PATCH",
+                "/audit",
+                &[("stream-ttl", "1"), (age, "1")],
+                400,
+                "not_a_stream",
+            ),
+            ("POST", "/audit", &TEXT, 405, "method_not_allowed"),
+            (
+                "POST",
+                "/audit",
+                &[("stream-closed", "true")],
+                405,
+                "method_not_allowed",
+            ),
+            ("PUT", "/audit", &TEXT, 409, "bucket_exists"),
+            ("GET", "/other", &[], 404, "bucket_not_found"),
+            ("DELETE", "/other", &[], 404, "bucket_not_found"),
+        ];
+        for (method, target, headers, status, expected) in table {
+            let response = server.call_at(method, target, headers, b"").await;
+            let found = (response.status().as_u16(), code(&response));
+            assert_eq!(found, (status, expected.to_owned()), "{method} {target}");
+            let remedy = format!("/v1/stream{}", target.split('?').next().unwrap());
+            let body = String::from_utf8_lossy(response.body());
+            assert!(body.contains(&remedy), "{method} {target}: {body}");
+        }
+        let unchanged = server.call_at("GET", "/audit?unknown=1", &[], b"").await;
+        assert_eq!(header(unchanged.headers(), age), "600");
+    });
+}

@@ -4,6 +4,7 @@ mod archive;
 mod cluster;
 mod compact;
 mod input;
+mod kinds;
 mod limits;
 mod proxy;
 mod reads;

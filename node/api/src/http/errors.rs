@@ -41,7 +41,7 @@ error_codes! {
     BadBucket = 400 "bad_bucket",
     /// a query parameter is repeated, is not UTF-8, or has an invalid value
     BadQuery = 400 "bad_query",
-    /// `PUT /{bucket}` has a body or a stream header: create the stream at `/v1/stream/{path}`
+    /// a request for `/{bucket}` has a body, header or parameter that only a stream takes: use `/v1/stream/{path}`
     NotAStream = 400 "not_a_stream",
     /// the offset is malformed, or is inside a message of a JSON stream
     BadOffset = 400 "bad_offset",
@@ -273,6 +273,12 @@ impl ApiError {
     /// Adds a field beside code and message.
     pub(crate) fn with_field(mut self, name: &'static str, value: impl Into<Value>) -> Self {
         self.fields.push((name, value.into()));
+        self
+    }
+
+    /// Adds a remedy to the message.
+    pub(super) fn with_remedy(mut self, remedy: &str) -> Self {
+        self.message = format!("{}; {remedy}", self.message).into();
         self
     }
 

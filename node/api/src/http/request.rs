@@ -25,7 +25,7 @@ use node_model::stream::{StreamName, subscription::SubscriptionId};
 use node_policy::config::Config;
 
 pub(super) use batch::{Batch, BatchOptions, InvalidItem, Item, ItemRules};
-pub(super) use buckets::{BucketRequest, not_a_stream};
+pub(super) use buckets::{BucketRequest, not_a_stream, stream_remedy};
 pub(super) use follow::{FollowMode, FollowOptions, FollowRequest, too_many_positions, too_many_streams};
 pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};
 pub(super) use snapshots::SnapshotRequest;

@@ -41,6 +41,8 @@ struct ErrorResponse {
     /// The object `error` of the body.
     fields: Value,
     retry_after: Option<Duration>,
+    /// The header `Allow`.
+    allowed_methods: Option<String>,
     /// The server lacks earlier appends of the same producer.
     is_gap: bool,
 }
@@ -161,6 +163,10 @@ impl Failure {
                 status,
                 fields,
                 retry_after: retry_after(headers),
+                allowed_methods: headers
+                    .get("allow")
+                    .and_then(|methods| methods.to_str().ok())
+                    .map(str::to_owned),
                 is_gap: status == 409 && headers.contains_key("producer-expected-seq"),
             })),
         }
@@ -197,6 +203,11 @@ impl Failure {
     /// The delay that the server asks for.
     pub fn retry_after(&self) -> Option<Duration> {
         self.error_response()?.retry_after
+    }
+
+    /// The methods that the URL supports, separated by commas, if the response lists them.
+    pub fn allowed_methods(&self) -> Option<&str> {
+        self.error_response()?.allowed_methods.as_deref()
     }
 
     /// Explains the 404 of a route that earlier versions lack.

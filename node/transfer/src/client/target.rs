@@ -127,7 +127,7 @@ pub fn bucket(server: &str, bucket: &str, suffix: &str) -> Result<Uri, Failure> 
     // With a slash, the URL would name a stream.
     if name.is_empty() || name.contains('/') {
         return Err(Failure::misused(format!(
-            "invalid bucket name {bucket:?}: it must be one path segment"
+            "invalid bucket name {bucket:?}: it must be one path segment; for a stream, use `holdfast stream`"
         )));
     }
     let server = checked_base(server)?;

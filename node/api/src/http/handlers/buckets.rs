@@ -10,7 +10,7 @@ use crate::http::{
     body,
     errors::{ApiError, ErrorCode},
     lifetime, refusal,
-    request::{BucketRequest, not_a_stream},
+    request::{BucketRequest, not_a_stream, stream_remedy},
     response::{self, HttpResult},
     response_body::ResponseBody,
     routes::bucket_of,
@@ -28,7 +28,7 @@ pub(super) async fn bucket(
         BucketRequest::Get { local } => {
             let looked = cx.node.buckets.look(bucket, local, cx.deadline()).await;
             let Some((streams, retention)) = looked.map_err(refusal::read_failed)? else {
-                return Err(refusal::bucket_not_found());
+                return Err(with_stream_remedy(refusal::bucket_not_found(), bucket));
             };
             return Ok(bucket_response(StatusCode::OK, bucket, streams, retention));
         }
@@ -52,7 +52,16 @@ pub(super) async fn bucket(
         }
         BucketRequest::Delete => cx.node.buckets.delete(bucket, cx.deadline()).await,
     };
-    outcome_response(outcome.map_err(|error| refusal::write_failed(error, head))?)
+    let outcome = outcome.map_err(|error| refusal::write_failed(error, head))?;
+    outcome_response(outcome).map_err(|error| with_stream_remedy(error, bucket))
+}
+
+/// Explains the errors that a client gets if it takes `/{bucket}` for a stream, and nothing in its request shows that.
+fn with_stream_remedy(error: ApiError, bucket: &str) -> ApiError {
+    match error.code {
+        "bucket_not_found" | "bucket_exists" | "bucket_not_empty" => error.with_remedy(&stream_remedy(bucket)),
+        _ => error,
+    }
 }
 
 /// The response to a deletion, or to another command that changed nothing.
