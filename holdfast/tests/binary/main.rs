@@ -4,6 +4,7 @@
     reason = "the test uses files and processes, and belongs to no node"
 )]
 
+mod access;
 mod audit;
 mod bursts;
 mod demo;

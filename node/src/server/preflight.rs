@@ -20,6 +20,7 @@ async fn open_membership(
 ) -> Result<(ClusterMembership, Peers), IdentityError> {
     let membership = ClusterMembership::open(disk, MembershipSettings::of(config)).await?;
     membership.declare(config);
+    membership.record_access_rules(&config.access).await;
     // Not this node's `http.max_body`: it must accept the entries of a leader with a higher limit.
     let body_max = usize::try_from(BODY_MAX).unwrap_or(usize::MAX);
     let options = PeerOptions {

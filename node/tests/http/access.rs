@@ -13,7 +13,7 @@ use node::{
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
 
-use crate::server::{Server, TEXT, code, environment, header, with_environment, with_server, within};
+use crate::server::{Server, TEXT, code, environment, header, serve, with_environment, with_server, within};
 
 pub(crate) use node_testkit::cluster::OPERATOR;
 
@@ -403,4 +403,22 @@ fn a_node_that_others_can_reach_without_rules_or_secrets_has_warnings() {
             server.node.shutdown(Duration::ZERO).await;
         });
     }
+}
+
+#[test]
+fn the_status_of_a_node_warns_that_it_has_lost_its_access_rules() {
+    within(async {
+        let protected = ruled("");
+        let open = Environment {
+            access: Arc::default(),
+            ..protected.clone()
+        };
+        let with_rules = |config: &mut Config| config.access.rules = Some("access.toml".to_owned());
+        serve(protected, with_rules, async |_: &Server| {}).await;
+        let status = async |server: &Server| server.call_at("GET", "/cluster/status", &[], b"").await;
+        let status = serve(open, |_| {}, status).await;
+        let status: serde_json::Value = serde_json::from_slice(status.body()).expect("JSON");
+        let warning = status["warnings"][0].as_str().unwrap_or_default();
+        assert!(warning.contains("has run with access rules"), "{status}");
+    });
 }

@@ -29,7 +29,7 @@ use serde_json::{Value, json};
 
 pub use process::{ProcessFigures, ProcessSource};
 pub use ready::{answer_reach, ready_cluster, ready_local, ready_serving, unready_reasons};
-pub(crate) use warnings::expiry_warnings;
+pub(crate) use warnings::cluster_warnings;
 pub use warnings::{credential_warnings, warnings};
 
 /// The answer of an endpoint: whether all is well, and the body.

@@ -23,10 +23,15 @@ const TOKEN_WARNINGS_MAX: usize = 5;
 /// How often the credentials of a running node are checked.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+const LOST_ACCESS_RULES: &str = "this node has run with access rules, and now has none: every client can read, modify \
+    and delete all streams; configure the rules again and set access.required = true, or confirm this with \
+    access.required = false";
+
 /// The warnings about this node.
 pub fn warnings(service: &Service) -> Vec<String> {
     let encryption = service.encryption.as_deref();
-    let mut warnings = Vec::from_iter(exposure(&service.config, encryption));
+    let mut warnings = Vec::from_iter(lost_access_rules(service));
+    warnings.extend(exposure(&service.config, encryption));
     let now_ms = service.groups.wall_clock_ms();
     warnings.extend(credential_warnings(&service.access, encryption, now_ms));
     warnings
@@ -43,8 +48,19 @@ pub fn credential_warnings(access: &Access, encryption: Option<&dyn Encryption>,
     warnings
 }
 
+/// The warnings about this node that the status of the whole cluster also has.
+pub(crate) fn cluster_warnings(service: &Service) -> Vec<String> {
+    let lost = lost_access_rules(service);
+    lost.into_iter().chain(expiry_warnings(service)).collect()
+}
+
+fn lost_access_rules(service: &Service) -> Option<String> {
+    let is_lost = service.membership.has_lost_access_rules();
+    is_lost.then(|| LOST_ACCESS_RULES.to_owned())
+}
+
 /// The warnings about the credentials of this node that expire soon.
-pub(crate) fn expiry_warnings(service: &Service) -> Vec<String> {
+fn expiry_warnings(service: &Service) -> Vec<String> {
     expiries(
         &service.access,
         service.encryption.as_deref(),

@@ -106,6 +106,8 @@ pub(super) struct Observed {
     pub(super) store: Option<StoreName>,
     /// Whether this start has put its mark there.
     pub(super) is_marked: bool,
+    /// See [`ClusterMembership::has_lost_access_rules`].
+    pub(super) has_lost_access_rules: bool,
     /// This node's zone and role.
     pub(super) profile: Profile,
     /// Its `cluster.voters`.

@@ -13,6 +13,7 @@
 //! | `identity_file`, `text_file` | the file `identity` in the data directory; the form of such files |
 //! | `revocations_file` | this node's copy of the revoked access tokens |
 //! | `starts` | tells a data directory from an older copy of it |
+//! | `access_rules` | whether a node has lost the access rules of an earlier start |
 //! | `handshake_result` | the rules by which a node accepts or rejects another one; pure |
 //! | `extension` | what a handshake carries besides the hello |
 //! | `exclusion`, `rejection` | stops a node that can no longer be a member; the errors of such nodes |
@@ -34,6 +35,7 @@
 //! | `log_format` | negotiation of the format of commands in the log |
 //! | `settings`, `shared_settings` | the node's settings; comparison of those that all members should share |
 
+mod access_rules;
 mod admission;
 mod carried_file;
 mod discovery;

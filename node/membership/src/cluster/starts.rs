@@ -74,6 +74,9 @@ pub(super) struct Starts {
     /// The longest promise that a start of this node may still be bound by, in milliseconds: see `promises`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     promise_ms: Option<u64>,
+    /// Whether this node is expected to have access rules: see `access_rules`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) had_access_rules: bool,
 }
 
 /// What a node makes of a start that another one shows.

@@ -11,7 +11,7 @@ use node_model::ids::NodeId;
 use node_policy::config::{NodeRole, is_conflict};
 use serde::{Deserialize, Serialize};
 
-use crate::admin::expiry_warnings;
+use crate::admin::cluster_warnings;
 
 /// What a member reports of its configuration.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -22,8 +22,9 @@ pub(super) struct Configuration {
     store: Option<StoreState>,
     /// Why it rejects nodes that ask to join.
     not_admitted: BTreeMap<NodeId, String>,
-    /// Its warnings about credentials that expire soon.
-    expiring: Vec<String>,
+    /// Its warnings about lost access rules, and about credentials that expire soon.
+    #[serde(rename = "expiring")]
+    warnings: Vec<String>,
 }
 
 impl Configuration {
@@ -41,7 +42,7 @@ impl Configuration {
             settings,
             store: needs_store.then(|| service.store_check.state()),
             not_admitted: service.membership.not_admitted(),
-            expiring: expiry_warnings(service),
+            warnings: cluster_warnings(service),
         }
     }
 }
@@ -58,7 +59,7 @@ pub(super) fn disagreements(members: &BTreeMap<NodeId, &Configuration>) -> Disag
     let mut found = Disagreements::default();
     stores(members, &mut found);
     settings(members, &mut found);
-    expiries(members, &mut found);
+    own_warnings(members, &mut found);
     let not_admitted: BTreeMap<&NodeId, &String> = members.values().flat_map(|it| &it.not_admitted).collect();
     found.problems.extend(not_admitted.into_values().cloned());
     found
@@ -83,10 +84,10 @@ fn stores(members: &BTreeMap<NodeId, &Configuration>, found: &mut Disagreements)
     }
 }
 
-fn expiries(members: &BTreeMap<NodeId, &Configuration>, found: &mut Disagreements) {
+fn own_warnings(members: &BTreeMap<NodeId, &Configuration>, found: &mut Disagreements) {
     let mut by_warning: BTreeMap<&String, Vec<NodeId>> = BTreeMap::new();
     for (node, configuration) in members {
-        for warning in &configuration.expiring {
+        for warning in &configuration.warnings {
             by_warning.entry(warning).or_default().push(*node);
         }
     }
