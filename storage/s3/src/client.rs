@@ -60,7 +60,7 @@ pub(super) fn build(options: &S3Options, mut config: config::Builder) -> io::Res
         config = config.region(Region::new(region.clone()));
     }
     if let Some(endpoint) = &options.endpoint {
-        config = config.endpoint_url(endpoint);
+        config = config.endpoint_url(base_url(endpoint));
     }
     if config.clone().build().region().is_none() {
         if options.endpoint.is_none() {
@@ -93,6 +93,12 @@ pub(super) fn build(options: &S3Options, mut config: config::Builder) -> io::Res
         .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired);
     Ok(Client::from_conf(config.build()))
+}
+
+/// The endpoint with one final slash. Without it, the SDK joins the name of the bucket to the last segment of a path.
+fn base_url(endpoint: &str) -> String {
+    let without_fragment = endpoint.split('#').next().unwrap_or_default();
+    format!("{}/", without_fragment.trim_end().trim_end_matches('/'))
 }
 
 fn http_client(roots: TrustStore) -> io::Result<SharedHttpClient> {

@@ -13,7 +13,7 @@ pub struct S3Options {
     /// The region, as `eu-central-1`. `None`: that of the standard chain. If there is none but an endpoint, `us-east-1`, which most
     /// other stores ignore.
     pub region: Option<String>,
-    /// The address of a store other than AWS: `https://host:port` or `http://host:port`.
+    /// The address of a store other than AWS: `https://host:port` or `http://host:port`, optionally with a path.
     pub endpoint: Option<String>,
     /// Whether the bucket is part of the path (`host/bucket/key`) instead of the host name (`bucket.host/key`). Most other stores
     /// than AWS need it. Default: no.
@@ -75,6 +75,8 @@ impl S3Options {
             OptionsError::BucketName(self.bucket.clone())
         } else if !endpoint.starts_with("http://") && !endpoint.starts_with("https://") {
             OptionsError::Endpoint(endpoint.to_owned())
+        } else if endpoint.contains('?') {
+            OptionsError::EndpointWithQuery
         } else if self.access_key_id.is_some() != self.secret_access_key.is_some() {
             OptionsError::IncompleteAccessKey
         } else if self.session_token.is_some() && self.access_key_id.is_none() {
@@ -104,6 +106,9 @@ pub enum OptionsError {
     /// The endpoint has no HTTP scheme.
     #[error("invalid S3 endpoint {0:?}: it must begin with http:// or https://")]
     Endpoint(String),
+    /// The endpoint has a query, which fails every request. It is not shown, because it may be a signature.
+    #[error("invalid S3 endpoint: it takes no query; remove the `?` and what follows")]
+    EndpointWithQuery,
     /// Only one of the access key id and the secret is set.
     #[error("set both the access key id and the secret access key, or neither to use the default credential chain")]
     IncompleteAccessKey,
@@ -170,9 +175,10 @@ mod tests {
     #[test]
     fn invalid_options_are_errors_that_name_the_problem() {
         type Spoil = fn(&mut S3Options);
-        let cases: [(Spoil, &str); 7] = [
+        let cases: [(Spoil, &str); 8] = [
             (|o| o.bucket = String::new(), "invalid S3 bucket name"),
             (|o| o.endpoint = Some("host:9000".to_owned()), "must begin with http"),
+            (|o| o.endpoint = Some("http://host/?a=b".to_owned()), "takes no query"),
             (|o| o.access_key_id = Some("id".to_owned()), "set both"),
             (|o| o.secret_access_key = Some("s".to_owned().into()), "set both"),
             (

@@ -42,6 +42,29 @@ fn pieces() -> Vec<Bytes> {
 }
 
 #[tokio::test]
+async fn the_bucket_is_below_the_path_of_the_endpoint() {
+    for (path, expected) in [
+        ("/", "/bucket/a"),
+        ("/storage/v1/s3", "/storage/v1/s3/bucket/a"),
+        ("/storage/v1/s3/", "/storage/v1/s3/bucket/a"),
+        ("/s3// ", "/s3/bucket/a"),
+        ("/s3#top", "/s3/bucket/a"),
+    ] {
+        // With an IP address, the SDK also puts the bucket into the path if it is asked not to.
+        for path_style in [true, false] {
+            let fake = ScriptedStore::new(|_, _| answer("200 OK", "etag: \"x\"\r\n", "")).await;
+            let options = S3Options {
+                endpoint: fake.options().endpoint.map(|endpoint| endpoint + path),
+                path_style,
+                ..fake.options()
+            };
+            open(options).await.put_if_absent("a", pieces()).await.unwrap();
+            assert_eq!(fake.requests()[0].path(), expected, "{path:?}, {path_style}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_put_is_conditional_and_has_a_checksum_in_its_headers() {
     let fake = ScriptedStore::new(|_, _| answer("200 OK", "etag: \"x\"\r\n", "")).await;
     open(fake.options()).await.put_if_absent("a/b", pieces()).await.unwrap();
