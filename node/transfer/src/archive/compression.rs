@@ -6,6 +6,7 @@ use std::{
 };
 
 use flate2::{read::MultiGzDecoder, write::GzEncoder};
+use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Compression {
@@ -21,11 +22,9 @@ type Format = (
     Result<Compression, &'static str>,
 );
 
-const FORMATS: [Format; 11] = [
+const FORMATS: [Format; 10] = [
     (b"\x1f\x8b", &["gz", "tgz"], Ok(Compression::Gzip)),
     (b"\x28\xb5\x2f\xfd", &["zst", "zstd", "tzst"], Ok(Compression::Zstd)),
-    // `pzstd` begins with a skippable frame.
-    (b"\x50\x2a\x4d\x18", &[], Ok(Compression::Zstd)),
     (b"\xfd7zXZ\0", &["xz", "txz"], Err("xz")),
     (b"\x5d\0\0", &["lzma"], Err("lzma")),
     (b"BZh", &["bz2", "tbz", "tbz2"], Err("bzip2")),
@@ -39,6 +38,10 @@ const FORMATS: [Format; 11] = [
 impl Compression {
     /// By the first bytes of a file that does not begin with a tar header.
     pub(super) fn of_content(head: &[u8]) -> io::Result<Self> {
+        // A skippable frame, with which `pzstd` begins, has one of sixteen magic numbers.
+        if matches!(head, [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..]) {
+            return Ok(Self::Zstd);
+        }
         Self::find(|(magic, ..)| head.starts_with(magic)).map_err(|name| {
             io::Error::other(format!(
                 "{name} compression is not supported, only gzip and zstd: decompress it into a pipe to `holdfast \
@@ -82,6 +85,24 @@ impl Compression {
             }
         })
     }
+}
+
+/// Explains an error of a decoder that is due to its own limits, so that the input may be intact.
+pub(super) fn decoder_limit(error: &io::Error) -> Option<io::Error> {
+    let of_zstd = error.get_ref().and_then(|inner| inner.downcast_ref::<zstd::Error>());
+    let is = |code| of_zstd.is_some_and(|found| found.is(code));
+    let (cause, flags) = if is(ZSTD_ErrorCode::ZSTD_error_frameParameter_windowTooLarge) {
+        ("a zstd window above 128 MiB is not supported", "--long=31")
+    } else if is(ZSTD_ErrorCode::ZSTD_error_dictionary_wrong) {
+        ("a zstd dictionary is not supported", "-D DICTIONARY")
+    } else if error.kind() == io::ErrorKind::OutOfMemory {
+        return Some(io::Error::other("out of memory while reading the archive"));
+    } else {
+        return None;
+    };
+    Some(io::Error::other(format!(
+        "{cause}: use `zstd -dc {flags} FILE | holdfast import -`"
+    )))
 }
 
 pub(super) enum Encoder<W: Write> {

@@ -22,7 +22,20 @@ pub(super) fn truncated(cause: impl Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the archive is truncated: {cause}"))
 }
 
-/// Whether the error is [`corrupt`] or [`truncated`].
+/// For a member that is foreign or of an unsupported type. All data may be intact.
+pub(super) fn unsupported(cause: impl Display) -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("the archive is not supported in this form: {cause}"),
+    )
+}
+
+/// For an error of the operating system, which says nothing about the archive itself.
+pub(super) fn unreadable(cause: impl Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("cannot read the archive: {cause}"))
+}
+
+/// Whether the error is one of the above, after which a salvage can use the rest of the archive.
 pub(super) fn is_damage(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }

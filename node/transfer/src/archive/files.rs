@@ -13,7 +13,7 @@ use rustix::fs::{FlockOperation, OFlags, flock};
 use tempfile::TempPath;
 
 use super::{
-    damage::corrupt,
+    damage::{unreadable, unsupported},
     extent::Extent,
     index::{Contents, Index},
     tar_reader,
@@ -75,8 +75,10 @@ fn index_directory(root: &Path, directory: &Path, index: &mut Index) -> io::Resu
             }
             Ok(_) => index
                 .damage
-                .add(corrupt(format_args!("{} is not a regular file", path.display())))?,
-            Err(error) => index.damage.add(corrupt(format_args!("{}: {error}", path.display())))?,
+                .add(unsupported(format_args!("{} is not a regular file", path.display())))?,
+            Err(error) => index
+                .damage
+                .add(unreadable(format_args!("{}: {error}", path.display())))?,
         }
     }
     Ok(())

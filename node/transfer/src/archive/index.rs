@@ -13,7 +13,7 @@ use std::{
 use super::{
     checksum::{parse_line, sha256},
     compression::Compression,
-    damage::{Damage, OnDamage, corrupt},
+    damage::{Damage, OnDamage, corrupt, unsupported},
     extent::Extent,
     member::{ItemId, MemberId, is_system_file},
 };
@@ -89,15 +89,17 @@ impl Index {
             return Ok(None);
         }
         let member = MemberId::parse(path).filter(|(root, _)| root == self.root.get_or_insert_with(|| root.clone()));
-        let cause = match member {
+        let error = match member {
             Some((_, id)) if len <= id.part.bytes_max() => return Ok(Some(id)),
-            Some((_, id)) => format!(
+            Some((_, id)) => corrupt(format_args!(
                 "{id} has {len} bytes, which exceeds its limit of {}",
                 id.part.bytes_max()
-            ),
-            None => format!("unexpected member {path:.200}, which is not part of a Holdfast archive"),
+            )),
+            None => unsupported(format_args!(
+                "unexpected member {path:.200}, which is not part of a Holdfast archive"
+            )),
         };
-        self.damage.add(corrupt(cause)).map(|()| None)
+        self.damage.add(error).map(|()| None)
     }
 
     pub(super) fn push(&mut self, id: MemberId, start: u64, len: u64) -> io::Result<()> {

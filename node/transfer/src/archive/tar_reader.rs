@@ -11,8 +11,8 @@ use std::{
 use tar::{EntryType, Header, PaxExtensions};
 
 use super::{
-    compression::Compression,
-    damage::{corrupt, is_damage, truncated},
+    compression::{Compression, decoder_limit},
+    damage::{corrupt, is_damage, truncated, unreadable, unsupported},
     extent::{BUFFER_BYTES, Extent, Spool},
     index::{Contents, Index},
     member::MemberId,
@@ -80,6 +80,8 @@ enum Input<'a> {
 struct Overrides {
     path: Option<String>,
     size: Option<u64>,
+    /// Whether its content is a map of holes and the data between them.
+    is_sparse: bool,
 }
 
 struct Scanner<'a, 'b> {
@@ -163,7 +165,7 @@ impl Scanner<'_, '_> {
                     match record.key_bytes() {
                         b"path" => overrides.path = Some(text(record.value_bytes())),
                         b"size" => overrides.size = text(record.value_bytes()).parse().ok(),
-                        _ => {}
+                        key => overrides.is_sparse |= key.starts_with(b"GNU.sparse."),
                     }
                 }
             }
@@ -174,7 +176,10 @@ impl Scanner<'_, '_> {
                     overrides.path.take().unwrap_or(path),
                     overrides.size.take().unwrap_or(len),
                 );
-                let id = self.admit(header, &path, len)?;
+                let id = match std::mem::take(&mut overrides.is_sparse) {
+                    true => self.skip_irregular(&path)?,
+                    false => self.admit(header, &path, len)?,
+                };
                 self.content(&path, len, id)?;
             }
         }
@@ -191,8 +196,13 @@ impl Scanner<'_, '_> {
         if kind.is_file() || kind.is_contiguous() {
             return self.index.admit(path, len);
         }
+        self.skip_irregular(path)
+    }
+
+    /// Reports a link, a sparse file or the like, which `tar` may have made of an intact member.
+    fn skip_irregular(&mut self, path: &str) -> io::Result<Option<MemberId>> {
         let cause = format!("{path:.200} is not a regular file: unpack the archive, and import the directory");
-        self.index.damage.add(corrupt(cause)).map(|()| None)
+        self.index.damage.add(unsupported(cause)).map(|()| None)
     }
 
     /// Passes over the content of an entry, and indexes it if it is a member.
@@ -233,10 +243,14 @@ impl Scanner<'_, '_> {
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
                 // A decoder may return wrong bytes long before it notices.
                 self.index.has_gap = true;
-                Err(corrupt(format_args!(
-                    "it is unreadable after byte {}: {error}",
-                    self.position
-                )))
+                let position = self.position;
+                Err(match decoder_limit(&error) {
+                    Some(limit) => limit,
+                    None if error.raw_os_error().is_some() => {
+                        unreadable(format_args!("{error}, after byte {position}"))
+                    }
+                    None => corrupt(format_args!("it is unreadable after byte {position}: {error}")),
+                })
             }
             _ => Ok(bytes),
         }

@@ -9,7 +9,7 @@ use node_transfer::{
 use proptest::{prelude::*, sample::select};
 use tar::EntryType;
 
-use super::{golden, gzip, header, items, members, pack_with_checksums, read, seeded};
+use super::{golden, gzip, header, items, members, pack, pack_with_checksums, piped, read, seeded};
 use crate::client::everything;
 
 fn open(path: &Path) -> Vec<String> {
@@ -39,11 +39,12 @@ fn assert_complete(mut found: Vec<String>) {
 fn compression_is_recognized_by_content() {
     let (plain, zstd) = (golden(2), |bytes: &[u8]| zstd::encode_all(bytes, 1).unwrap());
     let (head, rest) = plain.split_at(700);
-    let skippable = b"\x50\x2a\x4d\x18\x04\0\0\0size".to_vec();
+    let skippable = |variant: u8| [&[variant][..], b"\x2a\x4d\x18\x04\0\0\0size"].concat();
     for parts in [
         vec![gzip(head), gzip(rest)],
         vec![gzip(&plain), vec![0; 999]],
-        vec![skippable, zstd(head), zstd(rest)],
+        vec![skippable(0x50), zstd(head), zstd(rest)],
+        vec![skippable(0x5f), zstd(&plain)],
     ] {
         assert_complete(read(&parts.concat()).unwrap());
     }
@@ -57,6 +58,84 @@ fn compression_is_recognized_by_content() {
     ] {
         let error = read(bytes).unwrap_err();
         assert!(error.contains(cause), "{error}");
+    }
+}
+
+/// A zstd frame with one uncompressed block. `header` is what follows the magic number (RFC 8878, 3.1.1.1).
+fn raw_frame(header: &[u8], content: &[u8]) -> Vec<u8> {
+    let last_raw_block = (u32::try_from(content.len()).unwrap() << 3) | 1;
+    [
+        &b"\x28\xb5\x2f\xfd"[..],
+        header,
+        &last_raw_block.to_le_bytes()[..3],
+        content,
+    ]
+    .concat()
+}
+
+#[test]
+fn a_frame_beyond_the_limits_of_the_decoder_is_not_called_corrupt() {
+    let plain = golden(2);
+    let (head, rest) = plain.split_at(2048);
+    let window = |log: u8| vec![0, (log - 10) << 3];
+    assert_complete(read(&raw_frame(&window(20), &plain)).unwrap());
+    let with_dictionary = vec![1, 10 << 3, 7];
+    for (header, remedy) in [
+        (window(28), "--long=31"),
+        (window(31), "--long=31"),
+        (with_dictionary, "-D"),
+    ] {
+        let first = raw_frame(&header, &plain);
+        let later = [raw_frame(&window(20), head), raw_frame(&header, rest)].concat();
+        for bytes in [first, later] {
+            for on_damage in [OnDamage::Reject, OnDamage::Salvage] {
+                let error = piped(&bytes, on_damage).map(items).unwrap_err().to_string();
+                assert!(error.contains("is not supported") && error.contains(remedy), "{error}");
+                assert!(!error.contains("corrupt") && !error.contains("--salvage"), "{error}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_link_a_sparse_file_or_an_added_file_is_not_called_corrupt() {
+    let before_all = |kind: EntryType, extensions: &[(&str, &[u8])]| {
+        let mut tar = tar::Builder::new(Vec::new());
+        tar.append_pax_extensions(extensions.iter().copied()).unwrap();
+        tar.append(&header(kind, "00000099/data", 0), io::empty()).unwrap();
+        [&tar.get_ref()[..], &golden(2)[..]].concat()
+    };
+    let with_readme = [members(&golden(2)), vec![("README".to_owned(), b"text".to_vec())]].concat();
+    for (bytes, cause) in [
+        (before_all(EntryType::Link, &[]), "unpack the archive"),
+        (before_all(EntryType::GNUSparse, &[]), "unpack the archive"),
+        (
+            before_all(EntryType::Regular, &[("GNU.sparse.size", &b"4096"[..])]),
+            "unpack the archive",
+        ),
+        (pack(&with_readme), "unexpected member README"),
+    ] {
+        let error = read(&bytes).unwrap_err();
+        assert!(error.contains(cause) && !error.contains("corrupt"), "{error}");
+    }
+}
+
+#[test]
+fn a_failed_read_is_not_called_corrupt() {
+    struct Failing;
+    impl io::Read for Failing {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            Err(rustix::io::Errno::CONNRESET.into())
+        }
+    }
+    for bytes in [golden(2), gzip(&golden(2))] {
+        let mut input = io::Read::chain(&bytes[..1024], Failing);
+        let opened = Archive::open(Path::new("-"), &mut input, OnDamage::Reject, &everything().report);
+        let error = opened.map(items).unwrap_err().to_string();
+        assert!(
+            error.contains("cannot read the archive") && !error.contains("corrupt"),
+            "{error}"
+        );
     }
 }
 
