@@ -61,6 +61,13 @@ impl FollowArgs {
         Ok(())
     }
 
+    fn start(&self) -> Start {
+        match self.offset == "-1" {
+            true => Start::Beginning,
+            false => Start::Later,
+        }
+    }
+
     fn url(&self, server: &Server) -> Result<Uri, Failure> {
         let mut query = vec![("offset", if self.window.is_set() { "-1" } else { &self.offset })];
         query.extend(self.streams.iter().map(|stream| ("stream", stream.as_str())));
@@ -71,10 +78,28 @@ impl FollowArgs {
     }
 }
 
+/// Where the streams that already exist are read from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Beginning,
+    Later,
+}
+
+/// What an event is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EventKind {
+    /// The first one: it has an item for every existing stream, even for one that ended before the start.
+    Inventory(Start),
+    Changes,
+}
+
 /// The metadata of one stream in an event.
 #[derive(Deserialize)]
 struct Item {
     stream: Option<String>,
+    offset: Option<String>,
+    #[serde(rename = "streamNextOffset")]
+    next_offset: Option<String>,
     error: Option<String>,
     #[serde(rename = "closeReason")]
     close_reason: Option<String>,
@@ -91,7 +116,7 @@ pub(super) async fn follow(server: &Server, mut args: FollowArgs, io: &mut IoStr
     let mut retry = Retry::new(server);
     loop {
         let before = last_id.clone();
-        let result = print_events(server, &target, &mut last_id, &mut printer).await;
+        let result = print_events(server, &target, args.start(), &mut last_id, &mut printer).await;
         if last_id != before || (result.is_ok() && !last_id.is_empty()) {
             retry = Retry::unlimited(server);
         }
@@ -107,6 +132,7 @@ pub(super) async fn follow(server: &Server, mut args: FollowArgs, io: &mut IoStr
 async fn print_events(
     server: &Server,
     target: &Uri,
+    start: Start,
     last_id: &mut Vec<u8>,
     printer: &mut Printer<'_>,
 ) -> Result<(), Failure> {
@@ -121,8 +147,12 @@ async fn print_events(
         while let Some(event) = events.next() {
             match &event.name[..] {
                 b"data" => {
+                    let kind = match last_id.is_empty() {
+                        true => EventKind::Inventory(start),
+                        false => EventKind::Changes,
+                    };
                     for item in json_messages(&event.data).ok_or_else(invalid_event)? {
-                        print_item(item, server.json, printer)?;
+                        print_item(item, kind, server.json, printer)?;
                     }
                     printer.flush()?;
                     *last_id = event.id;
@@ -143,13 +173,15 @@ fn invalid_event() -> Failure {
 }
 
 /// Prints an item whole if `json`; otherwise each message or line after the name of its stream.
-fn print_item(item: &[u8], json: bool, printer: &mut Printer<'_>) -> Result<(), Failure> {
+fn print_item(item: &[u8], kind: EventKind, json: bool, printer: &mut Printer<'_>) -> Result<(), Failure> {
     if json {
         printer.print(item)?;
         return printer.print(b"\n");
     }
     let Item {
         stream,
+        offset,
+        next_offset,
         error,
         close_reason,
         snapshot,
@@ -164,7 +196,11 @@ fn print_item(item: &[u8], json: bool, printer: &mut Printer<'_>) -> Result<(), 
         // The command does not depend on standard error.
         let _ = writeln!(printer.io.stderr, "holdfast: {name} {what}");
     }
-    printer.report_close(&name, close_reason.as_deref());
+    // Nothing of such a stream is printed, so nothing looks complete.
+    let ended_before_start = kind == EventKind::Inventory(Start::Later) && offset == next_offset;
+    if !ended_before_start {
+        printer.report_close(&name, close_reason.as_deref());
+    }
     if snapshot.is_some() {
         printer.io.warn(format_args!(
             "{name} has earlier data in its snapshot: use `holdfast stream read --offset snapshot`"

@@ -50,7 +50,8 @@ pub(super) async fn streams(server: &Server, args: ListArgs, io: &mut IoStreams)
     if is_all {
         return all_streams(server, listing, io).await;
     }
-    let mut may_warn = !server.json;
+    // The danger is a pipe into another command.
+    let mut may_warn = !server.json && !io.prints_to_terminal();
     let print_entry = |entry: Value, io: &mut IoStreams| {
         if args.full_names {
             return print_full(server, bucket, entry, io);

@@ -373,6 +373,11 @@ pub(crate) struct IoStreams {
 }
 
 impl IoStreams {
+    /// Whether a person reads standard output. Progress is shown exactly if only that is redirected.
+    fn prints_to_terminal(&self) -> bool {
+        self.is_interactive && !self.show_progress
+    }
+
     /// Writes a line to standard output.
     fn print(&mut self, line: impl std::fmt::Display) -> Result<(), Failure> {
         writeln!(self.stdout, "{line}").map_err(Failure::local)

@@ -15,6 +15,7 @@ mod summaries;
 mod tls;
 mod transfer;
 mod transport;
+mod warnings;
 
 use std::{
     io::{self, Cursor, Write},
