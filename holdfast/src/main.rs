@@ -10,6 +10,7 @@ mod cli;
 mod damage;
 mod demo;
 mod encoding;
+mod escaping;
 mod files;
 mod help;
 mod http_client;
@@ -51,6 +52,7 @@ use cli::{
     BenchArgs, BucketArgs, ClusterArgs, ExportArgs, HealthArgs, ImportArgs, IoStreams, StreamArgs, SubscriptionArgs,
     TokenCommand, Variables,
 };
+use escaping::Escaping;
 use log::Notice;
 use net::rt;
 use serve::ServeArgs;
@@ -199,7 +201,7 @@ impl Failure {
 
 /// Prints to standard output. A closed pipe is no error.
 fn print(text: impl fmt::Display) -> Result<(), Failure> {
-    match writeln!(io::stdout(), "{text}") {
+    match writeln!(Escaping(io::stdout()), "{text}") {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::failed(error)),
         _ => Ok(()),
     }
@@ -324,7 +326,7 @@ fn standard_streams() -> IoStreams {
     IoStreams {
         stdin: Box::new(io::stdin()),
         stdout: Box::new(io::BufWriter::new(io::stdout())),
-        stderr: Box::new(io::stderr()),
+        stderr: Box::new(Escaping(io::stderr())),
         show_progress: io::stderr().is_terminal() && !io::stdout().is_terminal(),
         is_interactive: io::stdin().is_terminal() && io::stderr().is_terminal(),
     }

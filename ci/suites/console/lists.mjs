@@ -86,11 +86,14 @@ export async function hostileNames(node) {
   for (const name of names) await node.call("PUT", `/v1/stream/names/${encodeURIComponent(name)}`, `<img src=x onerror=alert(1)> ${name}`);
   const page = await node.open("#/bucket/names");
   for (const name of names) {
-    await page.getByRole("link", { name, exact: true }).click();
+    // Only the name is escaped, and not the same text in the stream.
+    const shown = name.replace("\u202E", "\\u202e");
+    await link(page, shown).click();
     await shows(page, ".content", name);
-    assert.equal(await page.locator("h1").textContent(), name);
+    assert.equal(await page.locator("h1").textContent(), shown);
+    assert.equal(await page.title(), `${shown} · Holdfast`);
     await button(page, "Delete stream").click();
-    await shows(page, page.getByRole("dialog"), name.trim());
+    await shows(page, page.getByRole("dialog"), shown.trim());
     await button(page, "Cancel").click();
     await page.goBack();
     await shows(page, "h1", "names");

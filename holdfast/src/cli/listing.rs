@@ -2,6 +2,7 @@
 
 use clap::Args;
 use http::{Request, Uri};
+use node_transfer::text::is_bidi_control;
 use serde_json::Value;
 
 use super::{IoStreams, client::Server, failure::Failure, retry, table::printable, target, units, wildcard};
@@ -189,7 +190,12 @@ fn print(server: &Server, entry: &Value, io: &mut IoStreams) -> Result<(), Failu
 /// As [`print()`], with the bucket.
 fn print_full(server: &Server, bucket: &str, mut entry: Value, io: &mut IoStreams) -> Result<(), Failure> {
     if let Some(name) = name(&entry).filter(|_| !server.json) {
-        return io.print(format_args!("{bucket}/{name}"));
+        let name = format!("{bucket}/{name}");
+        // Scripts pass these names to other commands, which take a path, but no escape sequence.
+        return match name.contains(is_bidi_control) {
+            true => io.print(target::stream_path(&name)),
+            false => io.print(name),
+        };
     }
     if let Some(fields) = entry.as_object_mut() {
         fields.insert("bucket_id".to_owned(), bucket.into());

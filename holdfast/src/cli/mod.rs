@@ -78,6 +78,7 @@ use std::{
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::encoding;
+use crate::escaping::Escaping;
 use crate::units::{self, past_time_ms};
 pub(crate) use backup::{AT_HELP, BackupNowArgs, DeletionsArgs, ExtractArgs, Replay};
 pub(crate) use bench::BenchArgs;
@@ -378,9 +379,9 @@ impl IoStreams {
         self.is_interactive && !self.show_progress
     }
 
-    /// Writes a line to standard output.
+    /// Writes a line to standard output. It must not be stream data, which is never escaped.
     fn print(&mut self, line: impl std::fmt::Display) -> Result<(), Failure> {
-        writeln!(self.stdout, "{line}").map_err(Failure::local)
+        writeln!(Escaping(&mut self.stdout), "{line}").map_err(Failure::local)
     }
 
     /// Writes a warning to standard error. Errors are ignored: the command does not depend on it.

@@ -15,6 +15,7 @@ use std::{
 };
 
 use node::config::{Log, LogFormat};
+use node_transfer::text::escape_bidi;
 use queue::LineQueue;
 use serde_json::{Value, json};
 use tracing::Level;
@@ -23,6 +24,7 @@ use tracing_subscriber::fmt::{
     time::{FormatTime, SystemTime},
 };
 
+use crate::escaping::Escaping;
 pub(crate) use filter::{FilterError, filter};
 
 /// The most bytes queued for the reader of standard error: some ten thousand lines.
@@ -102,7 +104,7 @@ impl Notice {
             text = json!({"timestamp": now(), "level": level, "fields": fields, "target": "holdfast"}).to_string();
         }
         text.push('\n');
-        text.into_bytes()
+        escape_bidi(&text).as_bytes().to_vec()
     }
 }
 
@@ -162,7 +164,7 @@ pub(crate) fn start(log: &Log) -> Result<(), FilterError> {
         .with_env_filter(filter(log)?)
         // Its report of a failed write would go to standard error, and panic.
         .log_internal_errors(false)
-        .with_writer(|| LineWriter);
+        .with_writer(|| Escaping(LineWriter));
     match log.format {
         LogFormat::Text => builder.with_ansi(io::stderr().is_terminal()).init(),
         LogFormat::Json => builder.json().init(),

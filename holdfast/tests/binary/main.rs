@@ -10,6 +10,7 @@ mod bursts;
 mod demo;
 mod golden;
 mod init;
+mod names;
 mod privacy;
 mod restore;
 mod stderr;

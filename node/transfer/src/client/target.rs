@@ -84,7 +84,12 @@ fn lacks_scheme(name: &str) -> bool {
 /// The URL of a name below `/v1/stream/`. A name from a response must use this, so that it cannot select another server.
 pub fn named_stream(server: &str, name: &str) -> Result<Uri, Failure> {
     let server = checked_base(server)?;
-    url(format!("{server}/v1/stream/{}", utf8_percent_encode(name, IN_PATH)))
+    url(format!("{server}{}", stream_path(name)))
+}
+
+/// The absolute path of a name below `/v1/stream/`.
+pub fn stream_path(name: &str) -> String {
+    format!("/v1/stream/{}", utf8_percent_encode(name, IN_PATH))
 }
 
 /// The URL of a stream's `snapshot` or `retention`, given that of the stream.

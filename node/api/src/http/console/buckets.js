@@ -2,7 +2,8 @@
 import { findStreams, listBuckets, parseSearch } from "./finder.js";
 import { curlCommand, destructiveButton, explained, field, LITERAL, openDialog, signInLink } from "./forms.js";
 import {
-  ago, announce, button, count, counted, element, fill, pageOf, pathOf, pause, remember, size, table, untilVisible, userText,
+  ago, announce, button, count, counted, element, escapeBidi, fill, pageOf, pathOf, pause, remember, size, table,
+  untilVisible, userText,
 } from "./page.js";
 import { send } from "./server.js";
 import { may, mayAnywhere, scopesOf } from "./session.js";
@@ -31,7 +32,7 @@ export async function showStreams(view, names, query, signal) {
 /** The streams of one bucket. */
 export async function showBucket(view, [bucket], query, signal) {
   if (!bucket) throw new URIError("the address of a bucket has a name");
-  document.title = `${bucket} · Holdfast`;
+  document.title = `${escapeBidi(bucket)} · Holdfast`;
   view.append(
     element("p", { class: "path" }, element("a", { href: "#/" }, "Streams"), " /"),
     element("div", { class: "title" },

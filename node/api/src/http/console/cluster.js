@@ -2,7 +2,7 @@
 import { healthUpdates } from "./health.js";
 import { matrix } from "./matrix.js";
 import { overview } from "./overview.js";
-import { ago, capital, count, element, size, table, update } from "./page.js";
+import { ago, capital, count, element, escapeBidi, size, table, update } from "./page.js";
 import { send } from "./server.js";
 
 /** The cluster as the node that served this page sees it. */
@@ -75,7 +75,7 @@ function duties({ duties = [] }) {
     overdue ? element("span", { class: "state" }, "overdue") : "on time",
     age === undefined ? "none" : ago(Date.now() - age),
     count(backlog),
-    [...defects, blocker].filter(Boolean).join("; ") || false,
+    escapeBidi([...defects, blocker].filter(Boolean).join("; ")) || false,
   ]);
   return element("section", {}, element("details", {},
     element("summary", {}, "Background duties"),

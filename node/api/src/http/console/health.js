@@ -1,5 +1,5 @@
 // Polls the health of the cluster, and shows it above every page unless it is healthy.
-import { capital, counted, element, nextEvent, pause, untilVisible, update } from "./page.js";
+import { capital, counted, element, escapeBidi, nextEvent, pause, untilVisible, update } from "./page.js";
 import { activityOf, problemsOf } from "./problems.js";
 import { get, readLocally, send } from "./server.js";
 import { may, sessionEvents } from "./session.js";
@@ -108,7 +108,8 @@ function publish(banner, health) {
     element("p", {},
       element("strong", {}, `${title}. `),
       // The first sentence is the problem; a remedy may follow it.
-      first && `${capital(first.split(". ")[0])}${others.length ? ` (and ${counted(others.length, "more problem")})` : ""}. `,
+      first && capital(escapeBidi(first.split(". ")[0])),
+      first && `${others.length ? ` (and ${counted(others.length, "more problem")})` : ""}. `,
       may("metrics") && element("a", { href: "#/cluster" }, "Details")),
     isCutOff && element("p", {}, "Streams are read without a quorum, and may be stale."),
   ]));

@@ -1,5 +1,5 @@
 // The top of the cluster page: the state and its problems, availability, fault tolerance, capacity and the backup.
-import { capital, counted, element, exactTime, size } from "./page.js";
+import { capital, counted, element, escapeBidi, exactTime, size } from "./page.js";
 
 const TONES = { healthy: "good", rebalancing: "planned", degraded: "warning", unavailable: "bad" };
 
@@ -12,10 +12,11 @@ export function overview({ level, title, problems, activity, cluster }, storage)
   return element("section", { class: `card verdict ${TONES[level]}` },
     element("div", { role: "status" },
       element("h2", {}, title),
-      problems.length > 0 && element("ul", {}, problems.map((problem) => element("li", {}, withCode(capital(problem))))),
+      problems.length > 0 && element("ul", {}, problems.map((problem) => element("li", {}, withCode(capital(escapeBidi(problem)))))),
       reasons(cluster).map((text) => element("p", { class: "note" }, withCode(text))),
       activity && element("p", {}, `${capital(activity)}.`),
-      [...cluster.warnings ?? [], ...cluster.placement?.unsatisfied ?? []].map((text) => element("p", { class: "note" }, capital(text)))),
+      [...cluster.warnings ?? [], ...cluster.placement?.unsatisfied ?? []]
+        .map((text) => element("p", { class: "note" }, capital(escapeBidi(text))))),
     figures && element("dl", { class: "overview" }, figures));
 }
 

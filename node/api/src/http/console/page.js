@@ -46,8 +46,15 @@ export function fill(node, ...children) {
 /** A button that submits no form. */
 export const button = (label, onclick, attributes = {}) => element("button", { type: "button", onclick, ...attributes }, label);
 
+/**
+ * Escapes bidirectional control characters, with which a name can look like another.
+ * @param {string} text
+ */
+export const escapeBidi = (text) =>
+  text.replace(/\p{Bidi_Control}/gu, (control) => `\\u${control.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
 /** A name that users chose. Its writing direction has no effect on the text around it. */
-export const userText = (text) => element("bdi", {}, text);
+export const userText = (text) => element("bdi", {}, escapeBidi(text));
 
 /** A table. A column is a heading, or `[heading, class]` for its cells. Where it is too wide, it scrolls, or `stacks` its cells. */
 export function table(caption, columns, rows, stacks = false) {

@@ -1,5 +1,5 @@
 // Requests to the node that served this page, the token that they carry, and their errors in plain words.
-import { capital, pause } from "./page.js";
+import { capital, escapeBidi, pause } from "./page.js";
 
 const TOKEN_KEY = "holdfast-token";
 export const PERMISSIONS_PATH = "/cluster/permissions";
@@ -53,7 +53,7 @@ const SENTENCES = {
 /** An error in plain words. */
 export function inWords(error) {
   if (!(error instanceof Refused)) return `Console error: ${error.message}`;
-  const sentence = SENTENCES[error.code] ?? capital(error.message);
+  const sentence = SENTENCES[error.code] ?? capital(escapeBidi(error.message));
   return /[.!?]$/.test(sentence) ? sentence : `${sentence}.`;
 }
 

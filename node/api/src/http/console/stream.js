@@ -4,8 +4,8 @@ import { ContentView } from "./content.js";
 import { findStream } from "./finder.js";
 import { curlCommand, destructiveButton } from "./forms.js";
 import {
-  ago, announce, button, count, duration, element, exactTime, fill, pageOf, pathOf, pause, remember, size, untilVisible, update,
-  userText,
+  ago, announce, button, count, duration, element, escapeBidi, exactTime, fill, pageOf, pathOf, pause, remember, size,
+  untilVisible, update, userText,
 } from "./page.js";
 import { StreamReader } from "./reader.js";
 import { may } from "./session.js";
@@ -17,7 +17,7 @@ const POLL_MS = 3000;
 export async function showStream(view, [bucket, ...segments], query, signal) {
   const name = segments.join("/");
   if (!bucket || !name) throw new URIError("the address of a stream has a bucket and a name");
-  document.title = `${name} · Holdfast`;
+  document.title = `${escapeBidi(name)} · Holdfast`;
   view.append(
     element("p", { class: "path" },
       element("a", { href: "#/" }, "Streams"), " / ", element("a", { href: pageOf("bucket", bucket) }, userText(bucket)), " /"),

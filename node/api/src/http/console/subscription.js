@@ -1,5 +1,7 @@
 // The page of one subscription: its configuration, backlog, wakes in flight and streams.
-import { ago, capital, count, counted, duration, element, pageOf, pause, size, table, untilVisible, update, userText } from "./page.js";
+import {
+  ago, capital, count, counted, duration, element, escapeBidi, pageOf, pause, size, table, untilVisible, update, userText,
+} from "./page.js";
 import { get, withQuery } from "./server.js";
 import { actionButton, handleActions } from "./subscription-actions.js";
 
@@ -74,7 +76,7 @@ const CURSORS_REFRESH_MS = 10_000;
  * @param {AbortSignal} signal
  */
 export async function showSubscription(view, id, query, signal) {
-  document.title = `${id} · Holdfast`;
+  document.title = `${escapeBidi(id)} · Holdfast`;
   const path = `/v1/stream/__ds/subscriptions/${encodeURIComponent(id)}`;
   const content = element("div", { class: "subscription" });
   view.append(
