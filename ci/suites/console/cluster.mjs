@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 
 import { Server } from "./client.mjs";
-import { button, eventually, link, Node, picture, shows } from "./harness.mjs";
+import { button, eventually, JSON_TYPE, link, Node, picture, shows } from "./harness.mjs";
 
 /** @param {Node} lane */
 export async function lostNodes(lane) {
@@ -95,9 +95,15 @@ export async function rates(node) {
   await link(page, "Rates").click();
   await node.call("PUT", "/v1/stream/load/one");
   const chart = (title) => page.getByRole("figure").filter({ has: page.getByRole("heading", { name: title }) });
-  let isDone = false;
-  const load = eventually(async () => { await node.call("POST", "/v1/stream/load/one", "x".repeat(20_000)); return isDone; });
+  let [isDone, isReading] = [false, true];
+  const read = () => node.call("POST", "/v1/follow?live=false", '{"streams":{"load/one":null}}', JSON_TYPE);
+  const append = () => node.call("POST", "/v1/stream/load/one", "x".repeat(20_000));
+  const load = eventually(async () => { await (isReading ? read() : append()); return isDone; });
   const checks = (async () => {
+    // The client packages read with POST. More requests than the console's own show that a sample has some.
+    await shows(page, chart("Requests"), /all ([3-9]|\d\d)[\d.,]*\/s/);
+    await shows(page, chart("Appends").locator(".values"), /^0\/s$/);
+    isReading = false;
     await shows(page, chart("Requests"), /all [\d.,]+\/s/);
     await shows(page, chart("Appends"), /[1-9][\d.,]*\/s/);
     await shows(page, chart("Journal writes"), /[1-9]\d* (KiB|MiB)\/s/);

@@ -234,3 +234,38 @@ fn a_full_disk_refuses_appends_until_streams_are_deleted() {
         server.node.shutdown(Duration::from_secs(1)).await;
     });
 }
+
+#[test]
+fn only_requests_that_store_data_count_as_appends() {
+    with_server(async |server: &Server| {
+        server.create("chat/a").await;
+        let (text, json) = (("content-type", "text/plain"), ("content-type", "application/json"));
+        let producer = [
+            text,
+            ("producer-id", "p"),
+            ("producer-epoch", "0"),
+            ("producer-seq", "0"),
+        ];
+        let batch = r#"{"headers":{"content-type":"text/plain"},
+            "items":[{"stream":"chat/a","body":"x"},{"stream":"chat/a","body":"y"}]}"#;
+        // A POST, and the appends so far.
+        let table: [(&str, &[_], &str, u32); 6] = [
+            ("/v1/follow?live=false", &[json], r#"{"streams":{"chat/a":null}}"#, 0),
+            ("/v1/stream/chat/a", &[text], "x", 1),
+            ("/v1/stream/chat/a", &producer, "x", 2),
+            ("/v1/stream/chat/a", &producer, "x", 2),
+            ("/v1/append", &[json], batch, 4),
+            ("/v1/stream/chat/a", &[("stream-closed", "true")], "", 4),
+        ];
+        for (path, headers, body, appends) in table {
+            let response = server.call_at("POST", path, headers, body.as_bytes()).await;
+            assert!(response.status().is_success(), "{path}: {response:?}");
+            let metrics = server.call_at("GET", "/metrics", &[], b"").await;
+            let line = format!("\nholdfast_http_appends_total {appends}\n");
+            assert!(
+                String::from_utf8_lossy(metrics.body()).contains(&line),
+                "{path}: {line}"
+            );
+        }
+    });
+}

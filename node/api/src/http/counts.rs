@@ -21,6 +21,7 @@ use super::{
 
 const METRICS: &[Metric<Counts>] = metric_table! {
     Counter "holdfast_http_requests_total" "HTTP requests, by method and response status." |counts| counts.requests();
+    Counter "holdfast_http_appends_total" "Appends that have stored data." |counts| read(&counts.appends);
     Histogram "holdfast_http_first_byte_seconds" "Time from receiving the request headers to sending the response headers." |counts| counts.times();
     Counter "holdfast_http_rejections_total" "Requests rejected because of a limit or a server-side failure, by error code."
         |counts| counts.rejections();
@@ -44,6 +45,8 @@ const BOUNDS_US: [u64; 14] = [
 /// Counts of one node.
 pub(super) struct Counts {
     answers: Box<[AtomicU64]>,
+    /// Apart from the answers to POST, which also reads streams and serves workers.
+    appends: AtomicU64,
     writes: Times,
     reads: Times,
     /// Apart from the others: a live read waits because it was asked to.
@@ -66,6 +69,7 @@ impl Counts {
     pub(super) fn new(budget: Arc<Budget>, read_memory: Arc<budget::Budget>, readers: Arc<budget::Budget>) -> Self {
         Self {
             answers: (0..METHODS.len() * STATUSES).map(|_| AtomicU64::new(0)).collect(),
+            appends: AtomicU64::new(0),
             writes: Times::default(),
             reads: Times::default(),
             live_reads: Times::default(),
@@ -99,6 +103,11 @@ impl Counts {
     /// Counts the result of an item of `POST /v1/append`.
     pub(super) fn item_finished(&self, method: &Method, status: StatusCode, after: Duration) {
         self.count(method, status, &self.writes, after);
+    }
+
+    /// Counts an append that has stored data.
+    pub(super) fn appended(&self) {
+        self.appends.fetch_add(1, Ordering::Relaxed);
     }
 
     fn count(&self, method: &Method, status: StatusCode, times: &Times, after: Duration) {

@@ -44,12 +44,11 @@ function read(text) {
     const label = (key) => labels.match(`${key}="([^"]*)"`)?.[1];
     if (name === "holdfast_http_requests_total") {
       sample.requests += value;
-      const isFailed = Number(label("status")) >= 400;
-      if (isFailed) sample.failed += value;
-      else if (label("method") === "POST") sample.appends += value;
+      if (Number(label("status")) >= 400) sample.failed += value;
     } else if (name === "holdfast_http_first_byte_seconds_bucket") {
       sample[label("errand")]?.set(Number(label("le").replace("+Inf", "Infinity")), value);
-    } else if (name === "holdfast_journal_bytes_total") sample.bytes = value;
+    } else if (name === "holdfast_http_appends_total") sample.appends = value;
+    else if (name === "holdfast_journal_bytes_total") sample.bytes = value;
     else if (name === "holdfast_live_readers") sample.readers = value;
   }
   return sample;

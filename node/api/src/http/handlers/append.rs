@@ -127,7 +127,11 @@ async fn attempt(scope: &Scope<'_>, command: &mut Command, held: &mut Reservatio
     }
     let stored = !command.body.is_empty();
     conditions::check_command(cx, options.if_none_match.as_ref(), command).await?;
-    let result = Written::of_append(submit(cx, scope.head, scope.quotas, command).await?, stored);
+    let outcome = submit(cx, scope.head, scope.quotas, command).await?;
+    if stored && matches!(outcome, Outcome::Appended { .. }) {
+        cx.counts.appended();
+    }
+    let result = Written::of_append(outcome, stored);
     if !options.lifecycle.is_transient {
         return result;
     }
