@@ -38,6 +38,7 @@ const LANES = {
     "a large cluster: layout": matrix.layout,
     "a large cluster: contrast and small screens": matrix.readability,
     "how streams have ended": lists.endings,
+    "sorting by the last append": lists.sorting,
   },
   content: {
     "JSON messages": streams.messages,

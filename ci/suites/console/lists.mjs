@@ -78,6 +78,47 @@ export async function finding(node) {
 }
 
 /** @param {import("./harness.mjs").Node} node */
+export async function sorting(node) {
+  const path = (at) => `/v1/stream/sorted/item-${String(at).padStart(3, "0")}`;
+  await Promise.all(Array.from({ length: 120 }, (_, at) => node.call("PUT", path(at))));
+  const lastWrite = async (at) => {
+    const listing = await fetch(`http://${node.address}/sorted/streams?prefix=${path(at).split("/").at(-1)}`);
+    return (await listing.json()).streams[0].last_write_at_ms;
+  };
+  // The latest is beyond the first page by name. An append is repeated until its time differs from the previous one.
+  let latest = 0;
+  for (const at of [50, 3, 119]) {
+    latest = await eventually(async () => {
+      await node.call("POST", path(at), "x");
+      const time = await lastWrite(at);
+      return time > latest && time;
+    });
+  }
+  const page = await node.open("#/bucket/sorted");
+  const beginsWith = (...names) =>
+    eventually(async () => String((await page.locator("tbody a").allTextContents()).slice(0, names.length)) === String(names));
+  await beginsWith("item-000", "item-001");
+  await button(page, "Last append").click();
+  await beginsWith("item-119", "item-003", "item-050", "item-000");
+  await shows(page, "[aria-sort=descending] :focus", "Last append");
+  await picture(page, "sorted");
+  await page.reload();
+  await beginsWith("item-119");
+  await button(page, "Show more").click();
+  await eventually(async () => await page.locator("tbody tr").count() === 120);
+  await page.getByLabel("Filter by prefix").fill("item-0");
+  await beginsWith("item-003", "item-050");
+  await button(page, "Stream").click();
+  await beginsWith("item-000", "item-001");
+
+  // A bucket without an end: the page stops reading, and says so.
+  const streams = Array.from({ length: 1000 }, (_, at) => ({ stream_id: `${at}`, content_type: "text/plain", tail_offset: 0 }));
+  await page.route("**/endless/streams*", (route) => route.fulfill({ json: { streams, next_cursor: "999", has_more: true } }));
+  await page.goto(`${node.url}/#/bucket/endless?sort=last-append`);
+  await shows(page, "main", "Only the first 10,000 streams by name are sorted.");
+}
+
+/** @param {import("./harness.mjs").Node} node */
 export async function hostileNames(node) {
   const names = [
     "<img src=x onerror=alert(1)>", "\"quotes\" & 'more' <script>alert(1)</script>", "\u202Eright to left אבג", "🎉 %2F ?#&",

@@ -1,5 +1,5 @@
 // The lists of streams and buckets, and the dialogs that create them.
-import { findStreams, listBuckets, parseSearch } from "./finder.js";
+import { findByLastAppend, findStreams, listBuckets, parseSearch } from "./finder.js";
 import { curlCommand, destructiveButton, explained, field, LITERAL, openDialog, signInLink } from "./forms.js";
 import {
   ago, announce, button, count, counted, element, escapeBidi, fill, pageOf, pathOf, pause, remember, size, table,
@@ -11,6 +11,8 @@ import { may, mayAnywhere, scopesOf } from "./session.js";
 const TYPE_PAUSE_MS = 200;
 /** How often an empty list is read again, so that the first stream appears without a reload. */
 const EMPTY_POLL_MS = 3000;
+/** The value of `sort` in the address of a list. Without it, the streams are sorted by name. */
+const BY_LAST_APPEND = "last-append";
 
 /** The first page: the streams of all buckets. */
 export async function showStreams(view, names, query, signal) {
@@ -60,6 +62,13 @@ async function showList(view, { bucket, query, signal, side }) {
     side ? element("div", { class: "columns" }, list, side) : list);
 
   let current;
+  let isByLastAppend = query.get("sort") === BY_LAST_APPEND;
+  async function sort(byLastAppend) {
+    isByLastAppend = byLastAppend;
+    await begin(0);
+    // The heading that had the focus was replaced.
+    if (document.activeElement === document.body) place.querySelector("[aria-sort] button")?.focus();
+  }
   async function begin(delay) {
     current?.abort();
     current = new AbortController();
@@ -68,20 +77,25 @@ async function showList(view, { bucket, query, signal, side }) {
     const search = bucket === undefined ? parseSearch(text) : { bucket, prefix: text };
     await guarded(place, searching, async () => {
       await pause(delay, searching);
-      remember({ prefix: text });
+      remember({ prefix: text, sort: isByLastAppend ? BY_LAST_APPEND : undefined });
       for (;;) {
         const streams = [];
-        const pages = findStreams(search, bucket !== undefined, searching);
+        const pages = (isByLastAppend ? findByLastAppend : findStreams)(search, bucket !== undefined, searching);
         const showMore = async () => {
           const shown = streams.length;
           const { value: page } = await pages.next();
           streams.push(...page.streams);
           const more = page.hasMore && moreButton(place, searching, showMore);
-          fill(place, streams.length ? streamTable(streams, bucket) : nothingFound(text, bucket, page.hasMore), more);
+          const isLimited = page.limitedTo !== undefined;
+          fill(place,
+            isLimited && element("p", { class: "notice" },
+              `Only the first ${counted(page.limitedTo, "stream")} by name are sorted. Enter a longer prefix to narrow the list.`),
+            streams.length ? streamTable(streams, bucket, isByLastAppend, sort) : nothingFound(text, bucket, page.hasMore || isLimited),
+            more);
           // Keyboard users continue in the new rows.
           if (shown) place.querySelectorAll("tbody a")[shown]?.focus();
           if (text || streams.length) announce(`${counted(streams.length, "stream")}${page.hasMore ? "; more available" : ""}`);
-          return page.hasMore;
+          return page.hasMore || isLimited;
         };
         const [hasMore] = await Promise.all([showMore(), side && showBuckets(side, search, searching)]);
         if (streams.length || hasMore || text) return;
@@ -117,8 +131,13 @@ function moreButton(place, signal, action) {
   });
 }
 
-/** @param {import("./finder.js").ListedStream[]} streams */
-function streamTable(streams, bucket) {
+/**
+ * @param {import("./finder.js").ListedStream[]} streams
+ * @param {string | undefined} bucket
+ * @param {boolean} isByLastAppend
+ * @param {(byLastAppend: boolean) => void} sort
+ */
+function streamTable(streams, bucket, isByLastAppend, sort) {
   const rows = streams.map((stream) => [
     [element("a", { class: "entry", href: pageOf("stream", stream.bucket, stream.name) },
       bucket === undefined && [userText(stream.bucket), "/"], userText(stream.name)),
@@ -127,7 +146,12 @@ function streamTable(streams, bucket) {
     size(stream.bytes),
     stream.writtenAt !== undefined ? ago(stream.writtenAt) : "–",
   ]);
-  return table("Streams", ["Stream", ["Type", "minor"], ["Size", "number"], ["Last append", "time"]], rows);
+  return table("Streams", [
+    ["Stream", undefined, { order: !isByLastAppend && "ascending", select: () => sort(false) }],
+    ["Type", "minor"],
+    ["Size", "number"],
+    ["Last append", "time", { order: isByLastAppend && "descending", select: () => sort(true) }],
+  ], rows);
 }
 
 function nothingFound(text, bucket, hasMore) {

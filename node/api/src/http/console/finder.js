@@ -7,6 +7,11 @@ import { scopesOf } from "./session.js";
 const PAGE_LENGTH = 100;
 /** The listings that one page may request. A search in many buckets continues on the next page. */
 const REQUESTS_MAX = 25;
+/** The longest page that a node lists. */
+const LISTING_MAX = 1000;
+/** A node lists only by name, so sorting needs all streams in this page. These limit its memory and its requests. */
+const SORTED_STREAMS_MAX = 10_000;
+const SORTED_PAGES_MAX = 40;
 
 /**
  * @typedef {object} Search
@@ -57,16 +62,16 @@ export async function listBuckets(query, signal) {
  * @param {AbortSignal} signal
  * @returns {AsyncGenerator<{streams: ListedStream[], hasMore: boolean}>}
  */
-export async function* findStreams(search, isStrict, signal) {
+export async function* findStreams(search, isStrict, signal, pageLength = PAGE_LENGTH) {
   let [streams, requests] = [[], 0];
   for await (const scope of scopesToList(search, signal)) {
     for (let after, hasMore = true; hasMore; requests++) {
-      if (streams.length >= PAGE_LENGTH || requests >= REQUESTS_MAX) {
+      if (streams.length >= pageLength || requests >= REQUESTS_MAX) {
         yield { streams, hasMore: true };
         [streams, requests] = [[], 0];
       }
       try {
-        const page = await listStreams(scope, { after, limit: PAGE_LENGTH - streams.length }, signal);
+        const page = await listStreams(scope, { after, limit: pageLength - streams.length }, signal);
         streams.push(...page.streams);
         ({ after, hasMore } = page);
       } catch (error) {
@@ -77,6 +82,29 @@ export async function* findStreams(search, isStrict, signal) {
     }
   }
   yield { streams, hasMore: false };
+}
+
+/**
+ * As `findStreams`, with the latest append first. If too many match, only the first `limitedTo` by name are sorted.
+ * @param {Search} search
+ * @param {boolean} isStrict
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<{streams: ListedStream[], hasMore: boolean, limitedTo?: number}>}
+ */
+export async function* findByLastAppend(search, isStrict, signal) {
+  const all = [];
+  let [pages, limitedTo] = [0, undefined];
+  for await (const { streams, hasMore } of findStreams(search, isStrict, signal, LISTING_MAX)) {
+    all.push(...streams);
+    if (hasMore && (all.length >= SORTED_STREAMS_MAX || ++pages >= SORTED_PAGES_MAX)) {
+      limitedTo = all.length;
+      break;
+    }
+  }
+  all.sort((one, other) => (other.writtenAt ?? 0) - (one.writtenAt ?? 0));
+  do {
+    yield { streams: all.splice(0, PAGE_LENGTH), hasMore: all.length > 0, limitedTo };
+  } while (all.length);
 }
 
 /**

@@ -56,10 +56,18 @@ export const escapeBidi = (text) =>
 /** A name that users chose. Its writing direction has no effect on the text around it. */
 export const userText = (text) => element("bdi", {}, escapeBidi(text));
 
-/** A table. A column is a heading, or `[heading, class]` for its cells. Where it is too wide, it scrolls, or `stacks` its cells. */
+/**
+ * A table. Where it is too wide, it scrolls, or `stacks` its cells. A column is a heading, or
+ * `[heading, class, sorting]`, with the class of its cells. A click on the heading calls `sorting.select`, and
+ * `sorting.order` is set while the rows are sorted by the column.
+ */
 export function table(caption, columns, rows, stacks = false) {
   const [headings, classes] = [columns.map((column) => [column].flat()[0]), columns.map((column) => [column].flat()[1])];
-  const head = headings.map((heading, at) => element("th", { class: classes[at], scope: "col" }, heading));
+  const head = headings.map((heading, at) => {
+    const [, , sorting] = [columns[at]].flat();
+    return element("th", { class: classes[at], scope: "col", "aria-sort": sorting?.order },
+      sorting ? button(heading, sorting.select) : heading);
+  });
   const body = rows.map((row) => element("tr", {},
     row.map((content, at) => element("td", { class: classes[at], "data-label": headings[at] }, element("div", {}, content)))));
   return element("div", { class: stacks ? "wide stacks" : "wide" },
