@@ -1,5 +1,8 @@
-//! The flags that a command shows. Commands share whole groups of flags, so that a script can pass the same ones to
+//! What the help of a command shows. Commands share whole groups of flags, so that a script can pass the same ones to
 //! all of them. Those that do not concern a command are accepted, but hidden.
+
+mod examples;
+mod groups;
 
 use clap::{Arg, ArgGroup, Args as _, Command, CommandFactory as _};
 
@@ -17,13 +20,20 @@ const OFFLINE: [&str; 2] = ["cluster init", "cluster renew"];
 
 /// The definition of the command line.
 pub(crate) fn command() -> Command {
-    Cli::command().mut_subcommands(|command| hide_unrelated(command, "", &[]))
+    groups::list_by_purpose(Cli::command().mut_subcommands(|command| adapt(command, "", &[])))
 }
 
-fn hide_unrelated(mut command: Command, parent: &str, inherited: &[Arg]) -> Command {
+/// Adapts the help of a command and of its subcommands.
+fn adapt(command: Command, parent: &str, inherited: &[Arg]) -> Command {
     let path = format!("{parent}{}", command.get_name());
-    if let Some(flags) = node_flags(&command).filter(|_| !RUN_A_NODE.contains(&path.as_str())) {
-        let prepares = PREPARE_A_NODE.contains(&path.as_str());
+    let command = hide_unrelated(examples::with_example(command, &path), &path, inherited);
+    let global = global_flags(&command);
+    command.mut_subcommands(|command| adapt(command, &format!("{path} "), &global))
+}
+
+fn hide_unrelated(mut command: Command, path: &str, inherited: &[Arg]) -> Command {
+    if let Some(flags) = node_flags(&command).filter(|_| !RUN_A_NODE.contains(&path)) {
+        let prepares = PREPARE_A_NODE.contains(&path);
         let is_shown = |id: &str| id == "config" || (prepares && IDENTITY.contains(&id));
         command = command.mut_args(|arg| {
             let is_hidden = arg.is_hide_set() || (flags.contains(arg.get_id()) && !is_shown(arg.get_id().as_str()));
@@ -33,13 +43,12 @@ fn hide_unrelated(mut command: Command, parent: &str, inherited: &[Arg]) -> Comm
             command = command.after_help("For a node that is configured by flags, pass all its flags of `serve`.");
         }
     }
-    if OFFLINE.contains(&path.as_str()) {
+    if OFFLINE.contains(&path) {
         // A command's own definition of a flag takes the place of the inherited one.
         let connection = inherited.iter().filter(|arg| arg.get_id() != "json");
         command = command.args(connection.map(|arg| arg.clone().hide(true)));
     }
-    let global = global_flags(&command);
-    command.mut_subcommands(|command| hide_unrelated(command, &format!("{path} "), &global))
+    command
 }
 
 /// The flags of [`ConfigArgs`], if the command has them.

@@ -109,24 +109,27 @@ pub(crate) struct StreamArgs {
     server: ServerArgs,
 }
 
+/// Set on each flag, because `next_help_heading` would also apply to the flags that follow a flattened group.
+const CONNECTION: &str = "Connection";
+
 /// Arguments of every command that sends requests.
 #[derive(Args, Debug, Default)]
 struct ServerArgs {
     /// Server URL, or HOST:PORT. Default: HOLDFAST_URL, or http://127.0.0.1:4437. An access token is read from HOLDFAST_TOKEN.
     /// With several nodes, repeated or separated by commas, the next is used when one fails.
-    #[arg(long, global = true, value_name = "URL")]
+    #[arg(long, global = true, value_name = "URL", help_heading = CONNECTION)]
     url: Vec<String>,
     /// File with the access token, instead of HOLDFAST_TOKEN. It is read for each request, so it can be refreshed.
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", help_heading = CONNECTION)]
     token_file: Option<PathBuf>,
     /// PEM file of CA certificates to trust instead of the system's. Default: HOLDFAST_CA.
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", help_heading = CONNECTION)]
     ca: Option<PathBuf>,
     /// PEM file with a client certificate, for servers that require mutual TLS.
-    #[arg(long, global = true, value_name = "FILE", requires = "key")]
+    #[arg(long, global = true, value_name = "FILE", requires = "key", help_heading = CONNECTION)]
     cert: Option<PathBuf>,
     /// PEM file with the private key of --cert.
-    #[arg(long, global = true, value_name = "FILE", requires = "cert")]
+    #[arg(long, global = true, value_name = "FILE", requires = "cert", help_heading = CONNECTION)]
     key: Option<PathBuf>,
     /// Print results and errors as JSON.
     #[arg(long, global = true)]

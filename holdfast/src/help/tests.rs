@@ -117,3 +117,40 @@ fn all_flags_of_a_kind_take_the_same_forms() {
         }
     }
 }
+
+#[test]
+fn every_command_is_listed_once_under_its_purpose() {
+    let mut root = command();
+    let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
+    let mut commands: Vec<String> = visible.map(|command| command.get_name().to_owned()).collect();
+    let mut grouped: Vec<&str> = groups::GROUPS
+        .iter()
+        .flat_map(|(_, names)| names.iter().copied())
+        .collect();
+    commands.sort();
+    grouped.sort_unstable();
+    assert_eq!(commands, grouped);
+
+    let help = root.render_help().to_string();
+    for (heading, text) in [
+        ("Use:", "Run a node."),
+        ("Operate:", "  cluster "),
+        ("Repair:", "  salvage "),
+        ("Options:", "--version"),
+    ] {
+        let section = help.split("\n\n").find(|section| section.starts_with(heading));
+        assert!(section.is_some_and(|section| section.contains(text)), "{help}");
+    }
+}
+
+#[test]
+fn connection_flags_are_apart_from_those_of_the_command() {
+    let connection = ["url", "token-file", "ca", "cert", "key"];
+    for (path, command) in leaves().into_iter().filter(|(_, command)| shows(command, "url")) {
+        for arg in command.get_arguments() {
+            let is_of_connection = arg.get_long().is_some_and(|flag| connection.contains(&flag));
+            let is_listed_there = arg.get_help_heading() == Some("Connection");
+            assert_eq!(is_listed_there, is_of_connection, "{path} {arg}");
+        }
+    }
+}

@@ -8,6 +8,7 @@ mod access;
 mod audit;
 mod bursts;
 mod demo;
+mod examples;
 mod golden;
 mod init;
 mod names;

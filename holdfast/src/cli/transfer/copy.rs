@@ -8,6 +8,8 @@ use node_transfer::{Failure, Plan, Transfer};
 use super::{NAMES_HELP, RENAME_HELP, STREAMS_HELP, TransferArgs, VERIFY_HELP, select, summarize};
 use crate::cli::{ConfirmArgs, IoStreams, ServerArgs, client::Server};
 
+const SOURCE: &str = "Connection to the source";
+
 /// Arguments of `holdfast stream copy`.
 #[derive(Args, Debug)]
 pub(in crate::cli) struct CopyArgs {
@@ -19,19 +21,19 @@ pub(in crate::cli) struct CopyArgs {
     names: Option<PathBuf>,
     /// Source server, in the form of --url, which is the destination. Its access token is read from
     /// HOLDFAST_FROM_TOKEN.
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", help_heading = SOURCE)]
     from: Vec<String>,
     /// As --token-file, for the source.
-    #[arg(long, value_name = "FILE", requires = "from")]
+    #[arg(long, value_name = "FILE", requires = "from", help_heading = SOURCE)]
     from_token_file: Option<PathBuf>,
     /// As --ca, for the source.
-    #[arg(long, value_name = "FILE", requires = "from")]
+    #[arg(long, value_name = "FILE", requires = "from", help_heading = SOURCE)]
     from_ca: Option<PathBuf>,
     /// As --cert, for the source.
-    #[arg(long, value_name = "FILE", requires_all = ["from", "from_key"])]
+    #[arg(long, value_name = "FILE", requires_all = ["from", "from_key"], help_heading = SOURCE)]
     from_cert: Option<PathBuf>,
     /// As --key, for the source.
-    #[arg(long, value_name = "FILE", requires = "from_cert")]
+    #[arg(long, value_name = "FILE", requires = "from_cert", help_heading = SOURCE)]
     from_key: Option<PathBuf>,
     /// Also delete, replace and trim the selected streams of the destination to match the source.
     #[arg(long)]
