@@ -8,6 +8,7 @@
 //! | `follow` | live reads of several streams on one connection |
 //! | `source`, `printer` | the position of a read; its output |
 //! | `manage`, `bucket`, `retention`, `listing` | create, update, close, delete, inspect and list streams and buckets |
+//! | `kind` | checks that a URL is a stream, or a bucket, before a command acts on it |
 //! | `transfer`, `remove` | copy, export and import; delete by prefix |
 //! | `remote`, `console`, `notices` | the transport of those commands; their progress; shared standard error |
 //! | `confirm` | the plan, `--dry-run` and the question before data is deleted or replaced |
@@ -43,6 +44,7 @@ mod follow;
 mod health;
 mod hints;
 mod input;
+mod kind;
 mod listing;
 mod manage;
 mod nodes;
@@ -76,6 +78,7 @@ use std::{
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::encoding;
+use crate::escaping::Escaping;
 use crate::units::{self, past_time_ms};
 pub(crate) use backup::{AT_HELP, BackupNowArgs, DeletionsArgs, ExtractArgs, Replay};
 pub(crate) use bench::BenchArgs;
@@ -106,24 +109,27 @@ pub(crate) struct StreamArgs {
     server: ServerArgs,
 }
 
+/// Set on each flag, because `next_help_heading` would also apply to the flags that follow a flattened group.
+const CONNECTION: &str = "Connection";
+
 /// Arguments of every command that sends requests.
 #[derive(Args, Debug, Default)]
 struct ServerArgs {
     /// Server URL, or HOST:PORT. Default: HOLDFAST_URL, or http://127.0.0.1:4437. An access token is read from HOLDFAST_TOKEN.
     /// With several nodes, repeated or separated by commas, the next is used when one fails.
-    #[arg(long, global = true, value_name = "URL")]
+    #[arg(long, global = true, value_name = "URL", help_heading = CONNECTION)]
     url: Vec<String>,
     /// File with the access token, instead of HOLDFAST_TOKEN. It is read for each request, so it can be refreshed.
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", help_heading = CONNECTION)]
     token_file: Option<PathBuf>,
     /// PEM file of CA certificates to trust instead of the system's. Default: HOLDFAST_CA.
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", help_heading = CONNECTION)]
     ca: Option<PathBuf>,
     /// PEM file with a client certificate, for servers that require mutual TLS.
-    #[arg(long, global = true, value_name = "FILE", requires = "key")]
+    #[arg(long, global = true, value_name = "FILE", requires = "key", help_heading = CONNECTION)]
     cert: Option<PathBuf>,
     /// PEM file with the private key of --cert.
-    #[arg(long, global = true, value_name = "FILE", requires = "cert")]
+    #[arg(long, global = true, value_name = "FILE", requires = "cert", help_heading = CONNECTION)]
     key: Option<PathBuf>,
     /// Print results and errors as JSON.
     #[arg(long, global = true)]
@@ -371,9 +377,14 @@ pub(crate) struct IoStreams {
 }
 
 impl IoStreams {
-    /// Writes a line to standard output.
+    /// Whether a person reads standard output. Progress is shown exactly if only that is redirected.
+    fn prints_to_terminal(&self) -> bool {
+        self.is_interactive && !self.show_progress
+    }
+
+    /// Writes a line to standard output. It must not be stream data, which is never escaped.
     fn print(&mut self, line: impl std::fmt::Display) -> Result<(), Failure> {
-        writeln!(self.stdout, "{line}").map_err(Failure::local)
+        writeln!(Escaping(&mut self.stdout), "{line}").map_err(Failure::local)
     }
 
     /// Writes a warning to standard error. Errors are ignored: the command does not depend on it.
@@ -437,6 +448,7 @@ impl StreamCommand {
     async fn execute(self, server: Server, source_token: Option<String>, io: &mut IoStreams) -> Result<(), Failure> {
         if let Some(stream) = self.stream() {
             server.token_scope.warn_if_outside(stream, io);
+            kind::require_stream(&server, stream, io).await?;
         }
         let target = |stream: &str| target::stream(&server.url, stream);
         match self {

@@ -4,11 +4,14 @@
     reason = "the test uses files and processes, and belongs to no node"
 )]
 
+mod access;
 mod audit;
 mod bursts;
 mod demo;
+mod examples;
 mod golden;
 mod init;
+mod names;
 mod privacy;
 mod restore;
 mod stderr;

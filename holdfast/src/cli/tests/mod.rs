@@ -4,6 +4,7 @@ mod archive;
 mod cluster;
 mod compact;
 mod input;
+mod kinds;
 mod limits;
 mod proxy;
 mod reads;
@@ -14,6 +15,7 @@ mod summaries;
 mod tls;
 mod transfer;
 mod transport;
+mod warnings;
 
 use std::{
     io::{self, Cursor, Write},
