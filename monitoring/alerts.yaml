@@ -64,7 +64,7 @@ groups:
           description: >-
             {{ $labels.instance }} and node {{ $labels.peer }} applied the same entries but have different states. Preserve the data
             directories of all nodes.
-          runbook: docs/operations/recovery.md#two-histories
+          runbook: docs/operations/recovery.md#divergence
 
       - alert: HoldfastReplicaBehind
         expr: >-

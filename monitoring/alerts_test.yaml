@@ -141,7 +141,7 @@ tests:
             exp_annotations:
               summary: Node 3 has diverged from the leader of group 2
               description: a:4437 and node 3 applied the same entries but have different states. Preserve the data directories of all nodes.
-              runbook: docs/operations/recovery.md#two-histories
+              runbook: docs/operations/recovery.md#divergence
   # One replica stops applying, the other is a minute behind.
   - interval: 1m
     input_series:

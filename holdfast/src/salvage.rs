@@ -74,7 +74,8 @@ pub(crate) fn salvage(args: SalvageArgs) -> Result<(), Failure> {
             Notice::new(Level::WARN, "warning", damage).print();
         }
         let mut io = crate::standard_streams();
-        let saving = cli::save_salvaged(salvaged, &args.file, args.json, progress, &mut io);
+        let rules = crate::access::readable_rules(&config.access);
+        let saving = cli::save_salvaged(salvaged, rules, &args.file, args.json, progress, &mut io);
         Box::pin(saving).await.map_err(Failure::failed)
     };
     rt::block_on_and_shut_down(saving, CLOSE_TIMEOUT).map_err(no_runtime(Failure::failed))?

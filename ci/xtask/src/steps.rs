@@ -62,7 +62,8 @@ pub const STEPS: &[Step] = &[
     Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"])
         .installs(&["ci/build/prepare browser"]),
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/suites/guides/first-steps")).needs(SERVER),
-    Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/suites/guides/run")).needs(SERVER),
+    Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/suites/guides/run")).needs(SERVER)
+        .installs(&["ci/suites/guides/run install"]),
     Step::new("lint-scripts", "ESLint, ShellCheck, ruff and mypy", lint_scripts).after(&["tools"])
         .installs(&["ci/suites/lint/run install"]),
     Step::new("conformance", "the official suite on one node, on a cluster, through an edge node, and during a failure", |shell| script(shell, "ci/suites/conformance/run")).needs(SERVER).in_background()

@@ -92,12 +92,7 @@ impl Fixture {
     async fn problems(&self, node: u64) -> Vec<String> {
         let response = self.cluster.node(node).call_at("GET", "/cluster/nodes", &[], b"").await;
         let report: ClusterReport = serde_json::from_slice(response.body()).unwrap();
-        let without_link = |it: &String| {
-            Some(
-                it.strip_suffix(": see docs/operations/operations.md#clocks")?
-                    .to_owned(),
-            )
-        };
+        let without_link = |it: &String| Some(it.strip_suffix(": see docs/operations/clusters.md#clocks")?.to_owned());
         report.problems.iter().filter_map(without_link).collect()
     }
 }

@@ -110,7 +110,7 @@ impl Timing {
     }
 
     /// How long a group may be without a serving leader after such a failure of its leader. `None` if no time is documented. See "When a
-    /// leader fails" in `docs/operations/operations.md`.
+    /// leader fails" in `docs/operations/clusters.md`.
     pub(super) fn failover(&self, kind: Kind) -> Option<u64> {
         let raft = &self.raft;
         let first = match kind {

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use net::clock::SystemClock;
-use node::{backup::restore::Progress, replication::Salvaged};
+use node::{access::Rules, backup::restore::Progress, replication::Salvaged};
 use node_transfer::{Failure, Selection, Transfer, backup::Undo};
 
 use super::{summarize, target};
@@ -15,13 +15,15 @@ use crate::cli::{IoStreams, console::StandardError};
 /// If it lacks anything, or cannot be written.
 pub(crate) async fn save_salvaged(
     salvaged: Salvaged,
+    rules: Rules,
     file: &Path,
     json: bool,
     progress: &mut dyn Progress,
     io: &mut IoStreams,
 ) -> Result<(), Failure> {
     let transfer = Transfer::new(Selection::All, Arc::new(SystemClock), StandardError::share(json, io));
-    let (undo, losses) = Undo::salvage(salvaged, &transfer, progress).await?;
+    let (mut undo, losses) = Undo::salvage(salvaged, &transfer, progress).await?;
+    undo.rules = rules;
     target::write(file, None, undo.source(&transfer)?, &transfer, io).await?;
     for loss in &losses {
         transfer.report.fail(loss);

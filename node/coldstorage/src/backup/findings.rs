@@ -40,7 +40,7 @@ pub(crate) fn publish_object_audit(service: &Service, store: &Store, group: Grou
         ObjectAudit::Missing { count, first, defect } => {
             let text = format!(
                 "object {first} {defect} ({count} in all), so reads fail and the backup is incomplete; see \
-                 docs/internals/object-store.md#errors"
+                 docs/operations/cold.md#errors"
             );
             duty.set_defect("objects", Some(text));
             duty.pending(*count);

@@ -31,7 +31,7 @@ pub enum BackupNowError {
     NoLeader(GroupId),
     #[error("the backup of group {group} is not complete yet: {wait}")]
     Incomplete { group: GroupId, wait: String },
-    #[error("the backup of group {group} cannot be restored: {defect}; see docs/internals/object-store.md#errors")]
+    #[error("the backup of group {group} cannot be restored: {defect}; see docs/operations/cold.md#errors")]
     NotRestorable { group: GroupId, defect: String },
 }
 

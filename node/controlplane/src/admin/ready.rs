@@ -70,7 +70,7 @@ pub async fn ready_cluster(service: &Service) -> Report {
         let (group, node, index) = (differs.group, differs.node.node(), differs.index);
         format!(
             "group {group}: node {node} has diverged from this node: their states differ after entry {index}; see \
-             docs/operations/recovery.md#two-histories"
+             docs/operations/recovery.md#divergence"
         )
     }));
     report(reasons)

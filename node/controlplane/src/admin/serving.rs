@@ -1,4 +1,4 @@
-//! The decision behind `/readyz/serving`. Pure; `docs/reference/api.md#readiness` has it as a table.
+//! The decision behind `/readyz/serving`. Pure; `docs/reference/api-administration.md#readiness` has it as a table.
 //!
 //! A node is ready if it serves every group that has a quorum, and its replicas count for their quorums. A load balancer and a
 //! disruption budget both act on it. So a node gives way only to a peer that serves more, and a new member holds the budget until it votes.

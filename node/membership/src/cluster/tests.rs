@@ -815,7 +815,10 @@ fn a_corrupt_record_of_starts_is_not_taken_for_an_empty_one() {
             .await
             .unwrap();
         let error = host.start_with_failing_disk(usize::MAX).await.err().unwrap();
-        assert!(error.to_string().contains("`starts` in the data directory is corrupt"), "{error}");
+        assert!(
+            error.to_string().contains("`starts` in the data directory is corrupt"),
+            "{error}"
+        );
     });
 }
 

@@ -27,7 +27,7 @@ pub(super) fn problems(survey: &Survey, duties: &[DutyReport]) -> Vec<String> {
             ObjectAudit::Pending | ObjectAudit::Complete => None,
             ObjectAudit::Missing { count, first, defect } => Some(format!(
                 "object {first} {defect} ({count} in group {group}), so reads fail and the \
-             backup is incomplete; see docs/internals/object-store.md#errors"
+             backup is incomplete; see docs/operations/cold.md#errors"
             )),
             ObjectAudit::Failed(error) => Some(format!("the objects of group {group} cannot be audited: {error}")),
         });

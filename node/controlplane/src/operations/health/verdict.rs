@@ -200,7 +200,7 @@ fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
         .filter(|other| survey.reports.contains_key(other));
     let diverged = diverged.map(|other| {
         let other = other.node();
-        format!("has diverged from node {other}: see docs/operations/recovery.md#two-histories")
+        format!("has diverged from node {other}: see docs/operations/recovery.md#divergence")
     });
     let defects = [
         report.is_shutting_down.then(|| "is shutting down".to_owned()),
@@ -231,7 +231,7 @@ fn wrong_clock(survey: &Survey, member: MemberId) -> Option<String> {
         false => "the cluster's time, on which no majority agrees",
     };
     Some(format!(
-        "has a clock that is {seconds}s {direction} {reference}: see docs/operations/operations.md#clocks"
+        "has a clock that is {seconds}s {direction} {reference}: see docs/operations/clusters.md#clocks"
     ))
 }
 

@@ -1,4 +1,4 @@
-//! The placement in a roster, and the rules that depend on it (`docs/operations/scaling.md`).
+//! The placement in a roster, and the rules that depend on it (`docs/operations/clusters.md#scaling`).
 
 use std::collections::BTreeSet;
 

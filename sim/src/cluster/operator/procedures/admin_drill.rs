@@ -1,4 +1,4 @@
-//! A drill of the admin API: "Change the nodes of a cluster" in `docs/operations/operations.md`. No other faults are injected meanwhile, so the
+//! A drill of the admin API: "Change the nodes of a cluster" in `docs/operations/clusters.md`. No other faults are injected meanwhile, so the
 //! [model](crate::cluster::operator::model) determines every response.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A temporary loss of the quorum: "When a leader fails" in `docs/operations/operations.md`.
+//! A temporary loss of the quorum: "When a leader fails" in `docs/operations/clusters.md`.
 
 use std::time::Duration;
 
