@@ -199,7 +199,7 @@ fn an_index_that_was_removed_after_a_purge_is_refused() {
         let second = node(folder.path(), "second", settings);
         refuses(
             second,
-            &["the index does not belong to this journal", "holdfast salvage"],
+            &["the index does not belong to this journal", "holdfast recover"],
         );
     });
 }

@@ -192,7 +192,7 @@ impl<'a> ServerDestination<'a> {
                     let remedy = "to get them, delete those copies, and repeat the command";
                     self.transfer
                         .report
-                        .omit("the commit times of data from an earlier run that omitted them", remedy);
+                        .omit("the commit times of data that an earlier run has copied", remedy);
                 }
                 if extension.data {
                     self.subscriptions.before_write(name).await?;

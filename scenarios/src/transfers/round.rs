@@ -208,7 +208,8 @@ impl Round {
             self.bring_back(&command, worker).await?;
         }
         for ((source, copy), expected) in sources.iter().zip(&copies).zip(expected) {
-            self.compare(&[source, copy], expected, client.observe(copy).await)?;
+            self.compare(&[source, copy], expected, client.observe(copy).await)
+                .await?;
         }
         if has_bucket {
             let line = format!("GET /{}?resource=bucket&consistency=linearizable", self.destination);
@@ -338,7 +339,7 @@ impl Round {
             .any(|what| what.contains("commit times") || what.contains("boundaries"))
     }
 
-    fn compare(&self, paths: &[&String], source: Option<Value>, copy: Option<Value>) -> Result<(), Violation> {
+    async fn compare(&self, paths: &[&String], source: Option<Value>, copy: Option<Value>) -> Result<(), Violation> {
         let (cluster, mut parts) = (&self.client.cluster, vec!["content"]);
         let is_faithful = self.is_faithful();
         if is_faithful && source.is_some() {
@@ -351,7 +352,19 @@ impl Round {
             let times =
                 |stream: &Value| Vec::from_iter(stream["times"].as_array().into_iter().flatten().map(Value::as_u64));
             let (original, copied) = (times(&source), times(&copy));
-            let is_bounded = (0..copied.len()).all(|at| original.iter().take(at + 1).any(|time| copied[at] <= *time));
+            // The inherited records may have been trimmed since.
+            let inherited = match original == copied {
+                true => Vec::new(),
+                false => times(
+                    &self
+                        .client
+                        .observe(&beside(&self.source, "base"))
+                        .await
+                        .unwrap_or_default(),
+                ),
+            };
+            let earlier = |at: usize| inherited.iter().chain(original.iter().take(at + 1));
+            let is_bounded = (0..copied.len()).all(|at| earlier(at).any(|time| copied[at] <= *time));
             let is_adjusted = original != copied && is_bounded;
             if !cluster.exempt_if(
                 is_adjusted && !cluster.has_right_clocks(),

@@ -24,6 +24,14 @@ pub(crate) struct IndexHealth {
 }
 
 impl IndexHealth {
+    /// For a salvage, which expects corruption, and reports what it costs instead of logging it.
+    pub(crate) fn expecting_corruption() -> Self {
+        Self {
+            is_found: AtomicBool::new(true),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn is_found(&self) -> bool {
         self.is_found.load(Ordering::Acquire)
     }

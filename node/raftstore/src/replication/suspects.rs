@@ -135,14 +135,14 @@ pub(crate) struct Suspects {
     lost: Notify,
     /// A segment is missing.
     segment_lost: Notify,
-    /// No worker repairs anything, so reads do not wait for it.
     is_unattended: bool,
 }
 
 impl Suspects {
-    /// For the data of a stopped node.
+    /// For the data of a stopped node. No worker repairs anything, so reads do not wait for it.
     pub(crate) fn unattended() -> Self {
         Self {
+            index: Arc::new(IndexHealth::expecting_corruption()),
             is_unattended: true,
             ..Self::default()
         }

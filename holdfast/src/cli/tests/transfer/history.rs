@@ -97,7 +97,7 @@ fn a_server_without_the_copy_route_is_read_and_written_as_by_any_client() {
             assert_eq!(server.http("GET a", "").await, server.http("GET b", "").await);
         }
         server
-            .expect("copy a b", b"", 0, "an earlier run without history")
+            .expect("copy a b", b"", 0, "data that an earlier run has copied")
             .await;
         // It has all the history that its own archive has.
         let archive = server.succeed("export - b", b"").await;

@@ -20,8 +20,8 @@ use crate::replication::{
 /// What the operator has to do.
 const ADVICE: &str = "The members have two histories: one of them was started from an older copy of its data directory, or its \
     disk lost synced data. This node exits and will not start again, because it may hold the only copy of \
-    acknowledged appends. Keep its data directory and find out which member lost data; see `Two histories` \
-    in docs/operations/recovery.md";
+    acknowledged appends. Keep its data directory and find out which member lost data; see \
+    docs/operations/recovery.md#divergence";
 
 /// A leader, or the snapshot that it sends, contradicts what is committed here.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
