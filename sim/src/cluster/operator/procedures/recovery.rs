@@ -121,6 +121,9 @@ pub(crate) async fn recover(operator: Operator, target: Target, is_damaged: bool
     if operator.voters().len() > 1 && operator.chance(0.2) {
         recover_beside_running_members(&operator, survivor).await;
     }
+    if is_damaged && operator.chance(0.7) {
+        repair_small_file(&operator, survivor).await;
+    }
     let mut backed_up = BTreeMap::new();
     if operator.has_backup() {
         backed_up = operator.state().applied_marks.clone();
@@ -194,6 +197,31 @@ pub(crate) async fn recover(operator: Operator, target: Target, is_damaged: bool
     operator.state().lifecycle.is_recovering = false;
     finish_restore(&operator);
     Ok(())
+}
+
+/// A bit flips in a file without stream data. The recovery must restore that file, and change nothing else.
+async fn repair_small_file(operator: &Operator, id: u32) {
+    operator.quiesce().await;
+    operator.shut_down(id).await;
+    operator.kill(id, Down::PowerLoss);
+    let path = if operator.chance(0.5) { "identity" } else { "starts" };
+    let disk = &operator.machine(id).disk;
+    // With further damage, a single node needs a forced recovery.
+    let is_corrupt = operator.is_damaged(id) || operator.state().corruption.machines.contains(&id);
+    if let Some(intact) = disk.durable(path).filter(|_| !is_corrupt) {
+        // The first line has no checksum, and the last one ignores letter case.
+        let len = intact.len() as u64;
+        disk.rot(path, operator.draw(len / 3..len * 2 / 3), operator.draw(0..8));
+        let result = prepare_recovery(operator, id, &operator.config(id), &Arguments::default()).await;
+        if result.is_err() || disk.durable(path) != Some(intact) {
+            let because = format!("the recovery of n{id} has not restored the file `{path}`: {result:?}");
+            operator.report("damaged-data-retention", because);
+        }
+        delete_quarantine(operator, id).await;
+    }
+    operator.release(id);
+    operator.settle().await;
+    operator.resume_faults();
 }
 
 /// The other machines whose directories survive. Mostly they and the survivor have a voter of every group.
