@@ -4,6 +4,8 @@ use std::io::Write;
 
 use clap::Args;
 use http::{Request, Uri};
+use node::stream::StreamName;
+use node_transfer::Selection;
 use serde::Deserialize;
 
 use super::{
@@ -48,6 +50,12 @@ impl FollowArgs {
             io.warn(format_args!(
                 "{warning}; only a single prefix can be followed, with --prefix"
             ));
+        }
+        for name in self.streams.iter_mut().filter(|name| name.starts_with('/')) {
+            // The route takes only names.
+            if let Selection::Names(names) = Selection::names([name.as_str()])? {
+                *name = names.keys().map(StreamName::path).collect();
+            }
         }
         let Some(given) = &self.prefix else { return Ok(()) };
         if given.split('/').next().is_some_and(|bucket| bucket.contains('*')) {

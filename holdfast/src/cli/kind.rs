@@ -30,7 +30,12 @@ pub(super) async fn require_stream(server: &Server, name: &str, io: &mut IoStrea
         None => match methods_of(server, &url, io).await? {
             // Only a stream is both created by PUT and written by POST.
             Some(methods) if !(methods.contains("PUT") && methods.contains("POST")) => remedy_for(url.path(), &methods),
-            _ => return Ok(()),
+            Some(_) => return Ok(()),
+            // A proxy may have blocked the probe. A resource that exists still shows its kind.
+            None => match manage::peek(server, Request::head(&url)).await? {
+                Ok(response) if !is_stream(response.headers()) => remedy_for(url.path(), "PUT"),
+                _ => return Ok(()),
+            },
         },
     };
     let message = format!("{name} is not a stream, and nothing changed; {remedy}");

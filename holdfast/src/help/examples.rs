@@ -16,7 +16,8 @@ const EXAMPLES: [(&str, &str); 10] = [
     ("stream rm", "holdfast stream rm chat/1"),
     (
         "subscription create",
-        "holdfast subscription create jobs --pattern 'chat/*' --wake-stream wake/jobs",
+        "holdfast stream create wake/jobs -t json --retention-age 1h\n  \
+         holdfast subscription create jobs --pattern 'chat/*' --wake-stream wake/jobs",
     ),
     (
         "token create",

@@ -66,6 +66,8 @@ fn every_example_in_the_help_works() {
         assert!(output.contains(expected), "{command}: {output}");
         assert!(!output.contains("warning"), "{command}: {output}");
     }
+    // Workers cannot use a subscription without its wake stream.
+    in_shell("holdfast stream info wake/jobs", directory, &node);
     assert!(in_shell("holdfast token list --file access.toml", directory, &node).contains("backend"));
 
     // There is a man page for every command, which shows that no further one has an example.

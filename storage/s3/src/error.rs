@@ -134,7 +134,7 @@ impl BucketAddress {
                  endpoint"
         );
         let unknown_key = format!("unknown access key id at {endpoint}; correct it, or create a new key");
-        let nothing = format!("not found; check that {endpoint} is an S3 endpoint");
+        let nothing = format!("not found; check that {endpoint} is an S3 endpoint, without the bucket's name");
         let other_region = match response.region {
             Some(region) => format!("the bucket is in region {region}; configure that region"),
             None => {

@@ -158,7 +158,7 @@ struct CreateArgs {
     /// Deliver wakes to this URL as signed requests.
     #[arg(long, value_name = "URL", group = "delivery")]
     webhook: Option<String>,
-    /// Deliver wakes as events in this JSON stream, for workers to claim.
+    /// Deliver wakes as events in this JSON stream, for workers to claim. Create that stream first.
     #[arg(long, value_name = "STREAM", group = "delivery")]
     wake_stream: Option<String>,
     /// Where each stream starts: now, at its tail; or earliest, with its existing data. Default: now.

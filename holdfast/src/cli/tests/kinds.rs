@@ -119,12 +119,23 @@ fn a_path_of_one_segment_is_a_stream_at_the_root() {
 fn a_server_that_does_not_list_its_methods_has_a_stream_at_every_path() {
     let test = async {
         for rejection in ["405 Method Not Allowed", "501 Not Implemented"] {
-            let responses = vec![response(rejection, ""), response("204 No Content", "")];
-            let other = MockServer::start(None, responses).await;
+            let responses = [rejection, "404 Not Found", "204 No Content"].map(|status| response(status, ""));
+            let other = MockServer::start(None, responses.into()).await;
             let finished = run_command(&other.address, "rm /audit", b"", Output::default()).await;
             assert_eq!(finished.code, 0, "{}", finished.err);
-            assert!(other.requests()[1].starts_with("delete /audit "));
+            assert!(other.requests()[2].starts_with("delete /audit "));
         }
+    };
+    rt::block_on(test).unwrap();
+}
+
+#[test]
+fn a_bucket_is_recognized_behind_a_proxy_that_blocks_the_probe() {
+    let test = async {
+        let proxy = MockServer::start(None, vec![response("403 Forbidden", ""), response("200 OK", "")]).await;
+        let finished = run_command(&proxy.address, "rm /audit", b"", Output::default()).await;
+        assert!(finished.err.contains("use `holdfast bucket`"), "{}", finished.err);
+        assert_eq!((finished.code, proxy.requests().len()), (1, 2));
     };
     rt::block_on(test).unwrap();
 }

@@ -29,7 +29,7 @@ fn follow_warns_only_of_the_failures_that_it_has_read() {
     // How the streams are selected, and whether the one with data and the empty one are called incomplete.
     for (selection, expected) in [
         ("--prefix chat/", [false, false]),
-        ("chat/old chat/empty chat/live", [false, false]),
+        ("chat/old /chat/empty /v1/stream/chat/%6Cive", [false, false]),
         ("--prefix chat/ -n 1", [true, false]),
         ("--prefix chat/ --offset -1", [true, true]),
     ] {

@@ -30,6 +30,9 @@ pub(super) fn unsupported(cause: impl Display) -> io::Error {
     )
 }
 
+/// The remedy for a member that `tar` has stored as a link or a sparse file. A salvage would lack that member.
+pub(super) const UNPACK: &str = "unpack the archive, and import the directory";
+
 /// For an error of the operating system, which says nothing about the archive itself.
 pub(super) fn unreadable(cause: impl Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("cannot read the archive: {cause}"))

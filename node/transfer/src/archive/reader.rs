@@ -11,7 +11,7 @@ use bytes::Bytes;
 use node::copy_api::RevokedTokens;
 
 use super::{
-    damage::{OnDamage, is_damage},
+    damage::{OnDamage, UNPACK, is_damage},
     extent::Extent,
     files,
     index::Index,
@@ -79,7 +79,7 @@ impl Archive {
             })
             .map_err(|error| {
                 let failure = Failure::refused(BAD_ARCHIVE, printable(&format!("{error}; nothing changed")));
-                match is_damage(&error) {
+                match is_damage(&error) && !error.to_string().ends_with(UNPACK) {
                     true => failure.with_hint("`holdfast import --salvage` imports the intact streams"),
                     false => failure,
                 }

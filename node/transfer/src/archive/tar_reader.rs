@@ -12,7 +12,7 @@ use tar::{EntryType, Header, PaxExtensions};
 
 use super::{
     compression::{Compression, decoder_limit},
-    damage::{corrupt, is_damage, truncated, unreadable, unsupported},
+    damage::{UNPACK, corrupt, is_damage, truncated, unreadable, unsupported},
     extent::{BUFFER_BYTES, Extent, Spool},
     index::{Contents, Index},
     member::MemberId,
@@ -201,7 +201,7 @@ impl Scanner<'_, '_> {
 
     /// Reports a link, a sparse file or the like, which `tar` may have made of an intact member.
     fn skip_irregular(&mut self, path: &str) -> io::Result<Option<MemberId>> {
-        let cause = format!("{path:.200} is not a regular file: unpack the archive, and import the directory");
+        let cause = format!("{path:.200} is not a regular file: {UNPACK}");
         self.index.damage.add(unsupported(cause)).map(|()| None)
     }
 

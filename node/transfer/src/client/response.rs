@@ -39,7 +39,8 @@ pub fn next_offset(headers: &HeaderMap) -> Result<String, Failure> {
     let offset = header(headers, "stream-next-offset").map(str::to_owned);
     offset.ok_or_else(|| {
         Failure::invalid_response(
-            "the response lacks Stream-Next-Offset: check that --url names a Durable Streams server",
+            "the response lacks Stream-Next-Offset: unless the path is that of a bucket, check that --url names a Durable \
+             Streams server",
         )
     })
 }

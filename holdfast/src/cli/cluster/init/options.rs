@@ -70,7 +70,7 @@ impl Options {
             set(document, "s3", "region", region.as_str());
         }
         if let Some(endpoint) = &self.s3_endpoint {
-            if crate::http_client::parse_url(endpoint).is_none() {
+            if crate::http_client::parse_url(endpoint).is_none() || endpoint.contains('?') {
                 return Err(Failure::misused(
                     "invalid value for --s3-endpoint: expected a URL such as https://s3.example.org:9000",
                 ));

@@ -101,6 +101,10 @@ fn log(changed: &Changed<Leader>, group: GroupId, term: u64) {
     };
     match changed.to {
         Leader::Unknown => {}
+        // The nodes of a new cluster start one after the other.
+        Leader::Missing if term == 0 => {
+            tracing::info!(event = "group_has_no_leader", group, term, "group has no leader")
+        }
         Leader::Missing => tracing::warn!(
             event = "group_has_no_leader",
             group,

@@ -117,6 +117,7 @@ fn a_link_a_sparse_file_or_an_added_file_is_not_called_corrupt() {
     ] {
         let error = read(&bytes).unwrap_err();
         assert!(error.contains(cause) && !error.contains("corrupt"), "{error}");
+        assert!(!(error.contains("unpack") && error.contains("--salvage")), "{error}");
     }
 }
 
