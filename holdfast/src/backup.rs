@@ -184,7 +184,7 @@ impl Drop for ScratchDirectory {
     }
 }
 
-fn open_scratch(config: &Config, path: &Path) -> Result<Scratch, Failure> {
+pub(crate) fn open_scratch(config: &Config, path: &Path) -> Result<Scratch, Failure> {
     Ok(Scratch {
         disk: Arc::new(LocalDisk::open(path).map_err(Failure::refused)?),
         index: Arc::new(open_index(config, &path.join("index"))?),

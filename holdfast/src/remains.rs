@@ -6,8 +6,10 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use net::clock::Clock;
 use node::{
-    config::Config,
+    backup::restore::Scratch,
+    config::{ColdBackend, Config},
     ids::GroupId,
     keys::Key,
     recovery::OtherFiles,
@@ -17,24 +19,26 @@ use storage::{
     cold::ColdStore,
     index::Index,
     local::{LocalColdStore, link_folder},
-    memory::MemoryIndex,
+    memory::{MemoryColdStore, MemoryIndex},
 };
 use storage_rocks::{Options, RocksIndex, Tables, link_intact_tables};
 use tempfile::TempDir;
 use tracing::Level;
 
-use crate::log::Notice;
+use crate::{backup::open_scratch, log::Notice};
 
 /// The files of a data directory that belong to RocksDB or to the local object store.
 pub(crate) struct Remains {
+    config: Config,
     directory: PathBuf,
-    /// The folders with links to the intact tables. They are deleted with this value.
+    /// The folders with links to the intact tables, or with a replay of the backup. They are deleted with this value.
     scratch: Mutex<Vec<TempDir>>,
 }
 
 impl Remains {
     pub(crate) fn of(config: &Config) -> Self {
         Self {
+            config: config.clone(),
             directory: PathBuf::from(&config.server.data_dir),
             scratch: Mutex::default(),
         }
@@ -42,22 +46,35 @@ impl Remains {
 
     /// The local object store, if there is one.
     pub(crate) fn local_store(&self) -> Option<Arc<dyn ColdStore>> {
-        LocalColdStore::open_existing(self.directory.join(LOCAL_COLD)).map(holdfast_hot_path::cold_store)
+        let existing = LocalColdStore::open_existing(self.directory.join(LOCAL_COLD));
+        // A lost folder costs the streams that have cold data, and no others.
+        let empty = || Arc::new(MemoryColdStore::new()) as Arc<dyn ColdStore>;
+        let is_expected = self.config.cold.backend == ColdBackend::Local;
+        existing
+            .map(holdfast_hot_path::cold_store)
+            .or_else(|| is_expected.then(empty))
+    }
+
+    /// A new folder, which lasts as long as this value.
+    fn temporary_folder(&self) -> io::Result<PathBuf> {
+        let folder = TempDir::with_prefix("holdfast-salvage-")
+            .map_err(|error| io::Error::other(format!("{error}; set TMPDIR to a writable directory")))?;
+        let path = folder.path().to_owned();
+        (self.scratch.lock().unwrap_or_else(PoisonError::into_inner)).push(folder);
+        Ok(path)
     }
 
     fn open_tables(&self, folder: &Path) -> io::Result<(Arc<dyn Index>, Tables)> {
-        let scratch = TempDir::with_prefix("holdfast-salvage-")
-            .map_err(|error| io::Error::other(format!("{error}; set TMPDIR to a writable directory")))?;
+        let scratch = self.temporary_folder()?;
         // The original may be readable nevertheless.
-        let tables = link_intact_tables(folder, scratch.path()).unwrap_or_else(|error| {
+        let tables = link_intact_tables(folder, &scratch).unwrap_or_else(|error| {
             Notice::new(Level::WARN, "warning", error).print();
             Tables { intact: 0, corrupt: 1 }
         });
         let index: Arc<dyn Index> = match tables.intact {
             0 => Arc::new(MemoryIndex::new()),
-            _ => Arc::new(RocksIndex::open_read_only(scratch.path(), &Options::default())?),
+            _ => Arc::new(RocksIndex::open_read_only(&scratch, &Options::default())?),
         };
-        (self.scratch.lock().unwrap_or_else(PoisonError::into_inner)).push(scratch);
         Ok((index, tables))
     }
 }
@@ -93,6 +110,10 @@ impl OtherFiles for Remains {
             return Ok(());
         }
         link_folder(&objects, &self.directory.join(folder).join(LOCAL_COLD))
+    }
+
+    fn scratch(&self, _: Arc<dyn Clock>) -> io::Result<Scratch> {
+        open_scratch(&self.config, &self.temporary_folder()?).map_err(|failure| io::Error::other(failure.message))
     }
 }
 

@@ -84,7 +84,7 @@ pub(crate) fn salvage(args: SalvageArgs) -> Result<(), Failure> {
 /// Keeps the node from running, because it would change the files while they are read. `None`: the directory cannot be
 /// locked, as on a read-only mount.
 fn lock(directory: &Path) -> Result<Option<LocalDisk>, Failure> {
-    if !exists(&directory.join("journal")) {
+    if !["journal", "index"].iter().any(|part| exists(&directory.join(part))) {
         return Err(Failure::refused(format!(
             "{} is not a data directory; set `server.data_dir`",
             directory.display()

@@ -198,6 +198,67 @@ fn a_failed_read_stays_in_the_status_across_restarts_until_its_stream_is_deleted
 }
 
 #[test]
+fn the_forks_of_a_damaged_stream_are_named_until_they_are_deleted() {
+    within(async {
+        let node = Fixture::new(|_| {}).await;
+        let server = &node.server;
+        for (fork, source) in [("child", "/v1/stream/damaged"), ("grandchild", "/v1/stream/child")] {
+            let created = server.call("PUT", fork, &[("stream-forked-from", source)], b"").await;
+            assert_eq!(created.status(), 201);
+        }
+        assert_eq!(server.call("DELETE", "damaged", &[], b"").await.status(), 204);
+        node.damage(Defect::Flip).await;
+        let damage = scrub(server, "").await.damage.concat();
+        for fork in ["child", "grandchild"] {
+            assert!(damage.contains(&format!("_default/{fork} (a fork)")), "{damage}");
+            assert_eq!(server.call("DELETE", fork, &[], b"").await.status(), 204);
+        }
+        until_healthy(server).await;
+        server.node.shutdown(Duration::ZERO).await;
+    });
+}
+
+#[test]
+fn a_corrupt_backup_file_that_an_earlier_time_needs_is_in_the_status_until_it_is_restored() {
+    within(async {
+        let node = Fixture::new(|config| {
+            use_bucket(config);
+            config.cold.backup_retention = Some(Duration::from_secs(3600));
+        })
+        .await;
+        let (server, store) = (&node.server, &node.store);
+        assert_eq!(server.call_at("POST", "/cluster/backup", &[], b"").await.status(), 200);
+        let mut files = store.list_objects("", None, 1000).await.unwrap();
+        files.retain(|file| file.key.contains("/record/"));
+        for is_corrupt in [true, false] {
+            for file in &files {
+                flip(store, &file.key, file.len.unwrap() as usize - 1).await;
+            }
+            assert_eq!(scrub(server, "?s3=true").await.corrupt > 0, is_corrupt);
+            assert_eq!(problems(server).await.contains("is corrupt ("), is_corrupt);
+        }
+        server.node.shutdown(Duration::ZERO).await;
+    });
+}
+
+#[test]
+fn a_scrub_finds_that_the_open_segment_is_deleted_or_shortened() {
+    for is_deleted in [true, false] {
+        within(async {
+            let node = Fixture::new(|config| config.journal.scrub_rate = 0).await;
+            let (disk, path) = (&node.environment.disk, "journal/0000000000000001.seg");
+            match is_deleted {
+                true => disk.remove(path).await.unwrap(),
+                false => disk.open(path).await.unwrap().set_len(200_000).await.unwrap(),
+            }
+            assert_eq!(scrub(&node.server, "").await.corrupt, 1);
+            assert_ne!(problems(&node.server).await, "");
+            node.server.node.shutdown(Duration::ZERO).await;
+        });
+    }
+}
+
+#[test]
 fn the_background_scrubber_reads_a_local_object_store() {
     within(async {
         let node = Fixture::new(|_| {}).await;

@@ -1,5 +1,7 @@
 //! Scrub: verifies the durable records of an open journal, in steps of a bounded size.
 
+use std::io;
+
 use super::{
     Journal,
     corruption::{Corruption, CorruptionKind},
@@ -48,6 +50,25 @@ impl Journal {
         Ok(scrubbed)
     }
 
+    /// Fails if the next start would find the file of a segment missing or truncated. Its open handle shows neither.
+    async fn check_file(&self, segment: u64, end: u64) -> Result<(), JournalError> {
+        let (shared, name) = (self.shared(), self.shared().segment_name(segment));
+        let file = match shared.disk.open(&name.to_string()).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(JournalError::damaged(segment, 0, "the segment file is missing"));
+            }
+            file => file.context("open", name)?,
+        };
+        let is_last = shared.state().durable.segment == segment;
+        let header = read_header(&*file).await.context("read", name)?;
+        let len = file.len().await.context("measure", name)?;
+        // Lost records are found by the scan instead, and may be repaired in place.
+        match header.is_some_and(|header| is_last && (end..header.preallocated.into()).contains(&len)) {
+            true => Err(JournalError::damaged(segment, len, "the segment file is truncated")),
+            false => Ok(()),
+        }
+    }
+
     async fn scan_step(
         &self,
         from: Position,
@@ -59,6 +80,9 @@ impl Journal {
         let (identity, name) = (&shared.options.identity, shared.segment_name(segment));
         let file = shared.file(from).await?;
         let mut corruptions = Vec::new();
+        if from.offset == 0 {
+            self.check_file(segment, end).await?;
+        }
         if from.offset == 0 && read_header(&*file).await.context("read", name)?.is_none() {
             let corrected = correct_segment_header(&*file, identity, segment).await;
             match corrected.context("read", name)? {

@@ -92,7 +92,13 @@ impl Listing {
     }
 
     async fn of(store: &Store, cluster: u128, objects: Vec<ObjectInfo>, is_complete: bool) -> Result<Self, StoreError> {
-        let corrupt = store.damage().files();
+        let mut corrupt = store.damage().files();
+        if is_complete && !corrupt.is_empty() {
+            let mut deleted = corrupt.clone();
+            objects.iter().for_each(|object| _ = deleted.remove(&object.key));
+            corrupt = &corrupt - &deleted;
+            store.damage().update_files(|files| *files = &*files - &deleted);
+        }
         let (files, mut defects, suspects) = compute(move || {
             let (mut defects, mut suspects) = (BTreeMap::new(), Vec::new());
             for ObjectInfo { key, len, is_archived } in &objects {

@@ -26,9 +26,11 @@
 //! | `states` | supplies the state of a group to a node that rebuilds its index |
 //! | `timeline` | the restorable period, and the entry that corresponds to a time |
 //! | `verify` | checks that a backup is complete and undamaged |
+//! | `copy` | the latest backup as a source of intact data for a recovery |
 
 mod bootstrap;
 mod clone;
+mod copy;
 mod deletions;
 mod error;
 mod extract;
@@ -63,6 +65,7 @@ use storage::disk::Disk;
 pub use bootstrap::RestoringBootstrap;
 pub use bootstrap::{add_members, make_ready};
 pub use clone::prepare_clone;
+pub use copy::replay_latest;
 pub use deletions::Deletions;
 pub use error::RestoreError;
 pub use extract::Extraction;

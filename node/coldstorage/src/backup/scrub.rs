@@ -86,14 +86,23 @@ pub async fn scrub_backup(service: &Service, groups: &[GroupId]) -> Result<Backu
     }
     if scrub.found > 0 {
         let needed = needed_files(service, store, cluster, groups).await?;
-        let remaining = &store.damage().files() & &needed;
-        scrub.corrupt = remaining.len() as u64;
-        scrub.damage.extend(remaining.first().map(|key| {
-            let count = remaining.len();
-            format!("backup file {key} is corrupt ({count} in all), so a restore that needs it fails")
-        }));
+        // The others are superseded.
+        store
+            .damage()
+            .update_files(|files| files.retain(|key| needed.contains(key)));
+        scrub.corrupt = store.damage().files().len() as u64;
+        scrub.damage.extend(corrupt_backup(store));
     }
     Ok(scrub)
+}
+
+/// Describes the files that a scrub has found corrupt, until they are deleted or a scrub finds them intact.
+pub fn corrupt_backup(store: &Store) -> Option<String> {
+    let files = store.damage().files();
+    let (key, count) = (files.first()?, files.len());
+    Some(format!(
+        "backup file {key} is corrupt ({count} in all), so a restore that needs it fails"
+    ))
 }
 
 /// The files that a restore of these groups may read: those of the latest chain, or all within a restorable period.

@@ -5,16 +5,19 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use net::rt;
-use node_coldstorage::backup::restore::{Progress, RestoreError};
+use net::{clock::Clock, rt};
+use node_coldstorage::backup::restore::{Progress, RestoreError, Scratch, replay_latest};
 use node_membership::cluster::{ClusterMembership, InferredIdentity, MembershipSettings, SmallFiles};
 use node_membership::identity::{Restore, UniqueId};
 use node_policy::config::{ColdBackend, Config};
 use node_raftstore::objects::{Options, Store};
-use node_raftstore::replication::{CorruptDirectory, IndexRemains, Loss, Mended, Salvaged, StartError, StoppedNode};
+use node_raftstore::replication::{
+    Copies, CorruptDirectory, Groups, IndexRemains, Loss, Mended, Salvaged, StartError, StoppedNode,
+};
 use storage::bad_sectors::SkippingBadSectors;
 use storage::error::is_media_error;
 use storage::journal::{JournalError, inspect::identity_of};
+use storage::memory::{MemoryDisk, MemoryIndex};
 use storage::{cold::ColdStore, disk::Disk, index::Index};
 
 use super::error::RecoveryError;
@@ -39,9 +42,32 @@ pub trait OtherFiles: Send + Sync {
     fn keep_objects(&self, _folder: &str) -> io::Result<()> {
         Ok(())
     }
+
+    /// An empty place for a replay of the backup, which lasts as long as this value.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    fn scratch(&self, clock: Arc<dyn Clock>) -> io::Result<Scratch> {
+        let (disk, index) = (Arc::new(MemoryDisk::new()), Arc::new(MemoryIndex::new()));
+        Ok(Scratch { disk, index, clock })
+    }
 }
 
 impl OtherFiles for () {}
+
+/// The backup, once a diagnosis has replayed it as a copy of corrupt stream data.
+pub(super) struct ReplayedBackup {
+    pub(super) clock: Arc<dyn Clock>,
+    /// The owner of this value shuts them down.
+    pub(super) groups: Option<Groups>,
+}
+
+impl ReplayedBackup {
+    /// These copies, and the backup.
+    pub(super) fn after(&self, copies: Copies) -> Copies {
+        self.groups.iter().fold(copies, Copies::with)
+    }
+}
 
 /// A data directory that may be damaged. It is only read.
 pub struct Examined<'a> {
@@ -62,8 +88,6 @@ pub(super) struct Diagnosis {
     pub(super) own: StoppedNode,
     /// Present if the journal and the index must be rebuilt from it.
     pub(super) mended: Option<Mended>,
-    /// Whether the replicas cannot be used as they are, even with intact copies of their corrupt records.
-    pub(super) is_unusable: bool,
     /// What is wrong, in words.
     pub(super) damage: Vec<String>,
     pub(super) losses: Vec<Loss>,
@@ -117,6 +141,7 @@ impl Examined<'_> {
         &self,
         membership: &ClusterMembership,
         has_others: bool,
+        backup: &mut ReplayedBackup,
         progress: &mut dyn Progress,
     ) -> Result<Diagnosis, RecoveryError> {
         let has_bucket = self.config.cold.backend == ColdBackend::S3;
@@ -133,20 +158,29 @@ impl Examined<'_> {
         };
         let salvaged = self.salvage_as(membership, progress).await?;
         let prevents_start = salvaged.prevents_start;
-        let mended = salvaged.mend(&mut |what, done, of| progress.step(what, done, of)).await;
+        if let Some((store, cluster)) = self.store().filter(|_| has_bucket).zip(membership.status().cluster) {
+            store.set_cluster(cluster.0);
+            let scratch = self
+                .other_files
+                .scratch(backup.clock.clone())
+                .map_err(StartError::from)?;
+            let replaying = replay_latest(self.config, scratch, (&store, cluster.0), membership.groups(), progress);
+            backup.groups = Some(Box::pin(replaying).await?);
+        }
+        let steps = &mut |what: &str, done, of| progress.step(what, done, of);
+        let mended = salvaged.mend(backup.after(Copies::default()), steps).await;
         let mended = mended.map_err(StartError::from)?;
-        let (is_unusable, damage) = match stopped {
+        let damage = match stopped {
             Err(StartError::Journal(JournalError::Damaged { segment, offset, what })) => {
-                let damage = format!("the journal is corrupt in segment {segment:016x} at byte {offset}: {what}");
-                (true, damage)
+                format!("the journal is corrupt in segment {segment:016x} at byte {offset}: {what}")
             }
-            Err(StartError::Index(error)) => (true, format!("the index is corrupt: {error}")),
-            Err(StartError::Records(error)) => (true, format!("the journal is inconsistent: {error}")),
-            Err(StartError::JournalLost) => (true, "the journal is missing or empty".to_owned()),
-            Err(error) => (true, error.to_string()),
-            Ok(_) if prevents_start => (false, "the journal has corrupt entries that a start needs".to_owned()),
+            Err(StartError::Index(error)) => format!("the index is corrupt: {error}"),
+            Err(StartError::Records(error)) => format!("the journal is inconsistent: {error}"),
+            Err(StartError::JournalLost) => "the journal is missing or empty".to_owned(),
+            Err(error) => error.to_string(),
+            Ok(_) if prevents_start => "the journal has corrupt entries that a start needs".to_owned(),
             Ok(own) if own.lacks_rows && mended.ends.keys().any(|group| !own.ends.contains_key(group)) => {
-                (true, "the index is outdated, or its manifest omits tables".to_owned())
+                "the index is outdated, or its manifest omits tables".to_owned()
             }
             Ok(own) => {
                 // The node can run with corrupt stream data, and the intact bytes around it stay readable.
@@ -157,7 +191,6 @@ impl Examined<'_> {
         };
         Ok(Diagnosis {
             own: mended.as_stopped_node(),
-            is_unusable,
             damage: vec![damage],
             losses: mended.losses.clone(),
             mended: Some(mended),
@@ -291,7 +324,6 @@ impl Diagnosis {
         Self {
             own,
             mended: None,
-            is_unusable: false,
             damage: Vec::new(),
             losses,
         }

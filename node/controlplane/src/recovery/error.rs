@@ -22,7 +22,7 @@ pub enum RecoveryError {
     /// It is damaged, and the other members may have everything.
     #[error(
         "{damage}. The other nodes have the same groups, so nothing needs to be lost. Start them, and then this node, which \
-         is rebuilt from them. If it still does not start, move its data directory aside, start it with an empty one, and run \
+         replaces a corrupt journal or index from them. If it still does not start, move its data directory aside, start it with an empty one, and run \
          `holdfast cluster replace {node}`. Only if their quorum is permanently lost, add their remaining directories with \
          `--from DIR`, or continue from this one alone with `--accept-loss {list}`",
         list = list(.groups)

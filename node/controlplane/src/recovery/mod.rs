@@ -44,7 +44,7 @@ use storage::{cold::ColdStore, disk::Disk, index::Index};
 
 pub use bootstrap::RecoveringBootstrap;
 use bucket::{Bucket, own_generation};
-use diagnosis::{Diagnosis, identity_in};
+use diagnosis::{Diagnosis, ReplayedBackup, identity_in};
 pub use diagnosis::{Examined, OtherFiles};
 pub use error::{DirectoryError, RecoveryError};
 use import::Import;
@@ -104,6 +104,24 @@ pub async fn prepare(
     request: Request,
     progress: &mut dyn Progress,
 ) -> Result<Report, RecoveryError> {
+    // They hold the scratch directory of the backup, so they must outlive its groups.
+    let other_files = std::mem::replace(&mut site.other_files, Box::new(()));
+    let (clock, groups) = (site.clock.clone(), None);
+    let mut backup = ReplayedBackup { clock, groups };
+    let report = Box::pin(recover(config, (site, &*other_files), request, &mut backup, progress)).await;
+    if let Some(groups) = backup.groups {
+        groups.shutdown().await;
+    }
+    report
+}
+
+async fn recover(
+    config: &Config,
+    (mut site, other_files): (Site, &dyn OtherFiles),
+    request: Request,
+    replayed: &mut ReplayedBackup,
+    progress: &mut dyn Progress,
+) -> Result<Report, RecoveryError> {
     let mut files = SmallFiles::read(site.disk.clone()).await?;
     let resumed = match files.interrupted_rebuild() {
         Some(_) if request.dry_run => return Err(RecoveryError::Interrupted),
@@ -114,7 +132,7 @@ pub async fn prepare(
         config,
         disk: site.disk.clone(),
         index: site.index,
-        other_files: &*site.other_files,
+        other_files,
         cold: site.cold.clone(),
     };
     let membership = examined.membership(&mut files, progress).await?;
@@ -149,16 +167,15 @@ pub async fn prepare(
     if may_suffice && has_peers {
         return repair_files(&files, report, &keep_in).await;
     }
-    let diagnosis = examined.diagnose(&membership, !request.others.is_empty(), progress);
+    let diagnosis = examined.diagnose(&membership, !request.others.is_empty(), replayed, progress);
     let Diagnosis {
         mut own,
         mended,
-        is_unusable,
         damage,
         losses,
     } = Box::pin(diagnosis).await?;
     drop(examined);
-    if may_suffice && mended.is_none() && losses.is_empty() && !own.lacks_rows {
+    if may_suffice && mended.is_none() && losses.is_empty() && !own.lacks_rows && replayed.groups.is_none() {
         return repair_files(&files, report, &keep_in).await;
     }
     report.damage.extend(damage);
@@ -196,11 +213,13 @@ pub async fn prepare(
     let mut fenced: BTreeSet<NodeId> = members.map(|member| member.node()).collect();
     fenced.extend(pending.iter().flat_map(|pending| pending.former.values()));
     // A copy with every stream is better than a later one with gaps.
-    for group in mended.iter().flat_map(|mended| &mended.incomplete) {
-        let is_backed_up = backups.iter().any(|backup| backup.group == *group);
-        if is_backed_up || others.iter().any(|other| other.data.ends.contains_key(group)) {
-            own.ends.remove(group);
-        }
+    if let Some(mended) = &mended {
+        own.ends.retain(|group, _| {
+            let has_other = others.iter().any(|other| other.data.ends.contains_key(group));
+            // The mended group already has whatever stream data the backup can add.
+            let needs_backup = mended.lacking_rows.contains(group) && backups.iter().any(|it| it.group == *group);
+            !(needs_backup || has_other && mended.incomplete.contains(group))
+        });
     }
     let group_reports = group_reports(status.node_id, &own, &others, &backups, groups);
     let used = others.iter().enumerate();
@@ -219,13 +238,20 @@ pub async fn prepare(
     report
         .losses
         .retain(|loss| loss.group.is_none_or(|group| own_groups.contains(&group)));
+    for group in report.groups.iter().filter(|group| group.source == Source::Backup) {
+        if let Some((mended, last)) = mended.as_ref().zip(group.last) {
+            report
+                .losses
+                .extend(mended.written_after(group.group, last.index).await);
+        }
+    }
     let has_lost_objects = local.is_some() && !report.lost_groups().is_empty();
     report
         .kept_in
         .take_if(|_| report.damage.is_empty() && !has_lost_objects);
     // The operator of a node that does not start is told to run this command, and must not fence a healthy cluster by it.
     let is_accepted = !others.is_empty() || own_groups.iter().all(|it| request.accepted_losses.contains(it));
-    if has_peers && (is_unusable || files.needs_new_member()) && !(is_accepted && is_forced) {
+    if has_peers && (mended.is_some() || files.needs_new_member()) && !(is_accepted && is_forced) {
         return Err(RecoveryError::DamagedMember {
             damage: report.damage.join("; "),
             node: status.node_id,
@@ -266,13 +292,14 @@ pub async fn prepare(
     // An earlier attempt may have committed entries that a better copy replaces.
     let can_continue = |group| own.ends.contains_key(&group) && pending.is_none() && mended.is_none();
     let import = Import::plan(&report.groups, &others, store.clone(), can_continue)?;
-    let must_repair = own.corrupt_records > 0 && !others.is_empty();
+    let must_repair = own.corrupt_records > 0 && (!others.is_empty() || replayed.groups.is_some());
     let rewrites = must_repair || !import.is_empty();
     let sources = others.iter().map(|other| &other.data).chain([&own]);
     let mut copies = Copies::of(sources.filter(|_| report.corrupt_records > 0), store.as_ref());
     import.rescue(&copies).await?;
     copies.truncate(others.len());
     drop(own);
+    let copies = replayed.after(copies);
     let own_groups = BTreeSet::from_iter(own_groups);
     let rebuilt_bytes = mended.as_ref().map_or(0, |mended| mended.bytes(&own_groups));
     check_space(site.disk.clone(), import.bytes() + rebuilt_bytes).await?;
@@ -307,7 +334,7 @@ pub async fn prepare(
         keep_report(site.disk.clone(), &keep_in, &report).await?;
     }
     if mended.is_some() || has_lost_objects {
-        site.other_files.keep_objects(&keep_in).map_err(RecoveryError::Keep)?;
+        other_files.keep_objects(&keep_in).map_err(RecoveryError::Keep)?;
     }
     files.repair(&keep_in).await.map_err(RecoveryError::Keep)?;
     membership.set_carried(carried).await.map_err(IdentityError::Io)?;

@@ -324,7 +324,7 @@ impl StoppedReplica {
 }
 
 /// Reads the chunks of a stopped replica, and those that are corrupt from other copies.
-struct Salvage(Arc<StateMachine>, Copies);
+pub(super) struct Salvage(pub(super) Arc<StateMachine>, pub(super) Copies);
 
 impl Salvage {
     async fn read_own(&self, chunks: &[LocatedChunk]) -> Result<Vec<Bytes>, ReadError> {

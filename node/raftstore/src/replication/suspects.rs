@@ -366,7 +366,11 @@ impl Suspects {
             state.missing.remove(&segment);
         } else if state.missing.insert(segment) {
             state.counters.found += 1;
-            tracing::error!(event = "data_damaged", segment, "a journal segment is missing");
+            tracing::error!(
+                event = "data_damaged",
+                segment,
+                "a journal segment is missing or truncated"
+            );
             self.segment_lost.notify_one();
         }
     }

@@ -228,7 +228,17 @@ pub(super) async fn started(
     scratch: Scratch,
     store: Arc<Store>,
 ) -> Result<Groups, RestoreError> {
-    let settings = offline::settings(config, MemberId(1), found.groups.len() as u32, [0; 16]);
+    start_empty(config, found.groups.len() as u32, scratch, store).await
+}
+
+/// Starts so many empty groups.
+pub(super) async fn start_empty(
+    config: &Config,
+    count: u32,
+    scratch: Scratch,
+    store: Arc<Store>,
+) -> Result<Groups, RestoreError> {
+    let settings = offline::settings(config, MemberId(1), count, [0; 16]);
     let no_copies = Arc::new(Copies::default());
     let started = offline::start(
         settings,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join_all, join3};
 use net::rt::{self, Instant};
+use node_coldstorage::backup::corrupt_backup;
 use node_dataplane::admin_api::{DiskCondition, DutyReport};
 use node_dataplane::service::Service;
 use node_membership::peer::{Message, NotExecuted};
@@ -343,7 +344,11 @@ async fn own_report(operations: &Operations, request: &Request) -> MemberReport 
         disk_bytes: journal.space().map(|space| space.total),
         corrupt_records: Some(integrity.corrupt),
         is_index_corrupt: integrity.is_index_corrupt,
-        losses: groups.losses().descriptions,
+        losses: [
+            groups.losses().descriptions,
+            Vec::from_iter(service.cold.as_deref().and_then(corrupt_backup)),
+        ]
+        .concat(),
         routes,
         is_shutting_down: service.shutdown.is_begun() || journal.poisoned().is_some(),
         store_error: service.fitness.store_error(),

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use net::rt::{self, Mutex};
 use node_model::ids::GroupId;
-use node_model::stream::{ObjectId, StreamRow};
+use node_model::stream::{ForkBase, ObjectId, StreamName, StreamRow};
 use storage::disk::Disk;
 
 use super::Repairer;
@@ -147,8 +147,8 @@ impl Repairer {
         let known = self.reviews.affected.acquire().get(&group).cloned().unwrap_or_default();
         // The index has no key from an incarnation to its stream, so the names take a scan of all streams.
         if known.incarnations != incarnations {
-            let scanned = machine.clone();
-            let naming = Pace::Unlimited.step(rt::blocking(move || name_streams(&scanned, incarnations)));
+            let (scanned, all) = (machine.clone(), self.machines.clone());
+            let naming = Pace::Unlimited.step(rt::blocking(move || name_streams(&scanned, &all, incarnations)));
             let affected = self.suspects.index.observe(naming.await.map_err(io::Error::other)?)?;
             self.reviews.affected.acquire().insert(group, Arc::new(affected));
         }
@@ -210,29 +210,61 @@ fn damaged_objects(machine: &StateMachine) -> Vec<(ObjectId, String)> {
     known.map_or_else(Vec::new, |known| referenced(machine, &known, |(object, _)| *object))
 }
 
-/// Finds the streams with these incarnations or snapshot blobs. Scans rows, so it must not run on a thread of the runtime.
-fn name_streams(machine: &StateMachine, incarnations: BTreeSet<u64>) -> io::Result<Affected> {
-    let (rows, mut names, mut unnamed) = (machine.current_rows(), Vec::new(), 0);
+/// Finds the streams with these incarnations or snapshot blobs, and their forks in all groups of this node. Scans rows,
+/// so it must not run on a thread of the runtime.
+fn name_streams(
+    machine: &StateMachine,
+    all: &[Arc<StateMachine>],
+    incarnations: BTreeSet<u64>,
+) -> io::Result<Affected> {
+    let mut affected = Affected::default();
     if !incarnations.is_empty() {
-        rows.each(&rows.range(KeyRange::streams), |key, value| {
-            let row = StreamRow::decode(value)?;
-            let blob = row.snapshot.map(|snapshot| snapshot.blob);
-            let is_affected = blob
-                .iter()
-                .chain([&row.incarnation])
-                .any(|it| incarnations.contains(it));
-            match key {
-                Key::Stream { bucket, name, .. } if is_affected && names.len() < NAMES_MAX => {
-                    names.push(format!("{bucket}/{name}"));
-                }
-                _ => unnamed += u64::from(is_affected),
+        let has = |incarnation: &u64| incarnations.contains(incarnation);
+        let has_blob = |row: &StreamRow| row.snapshot.as_ref().is_some_and(|snapshot| has(&snapshot.blob));
+        let mut sources = affected.add(machine, "", |row| has(&row.incarnation) || has_blob(row))?;
+        // A deleted source can only be freed by the deletion of its forks, so the operator needs their names.
+        while !sources.is_empty() {
+            let is_source = |base: &ForkBase| sources.contains(&(base.source.clone(), base.incarnation));
+            let mut next = BTreeSet::new();
+            for other in all {
+                next.extend(affected.add(other, " (a fork)", |row| row.base.as_deref().is_some_and(is_source))?);
             }
-            Ok(())
-        })?;
+            sources = next;
+        }
     }
     Ok(Affected {
         incarnations,
-        names,
-        unnamed,
+        ..affected
     })
+}
+
+impl Affected {
+    /// Adds the selected streams of a group, each followed by `note`. Returns those of them that have forks.
+    fn add(
+        &mut self,
+        machine: &StateMachine,
+        note: &str,
+        is_selected: impl Fn(&StreamRow) -> bool,
+    ) -> io::Result<BTreeSet<(StreamName, u64)>> {
+        let (rows, mut sources) = (machine.current_rows(), BTreeSet::new());
+        rows.each(&rows.range(KeyRange::streams), |key, value| {
+            let row = StreamRow::decode(value)?;
+            if let Key::Stream { bucket, name, .. } = key
+                && is_selected(&row)
+            {
+                let note = if row.is_tombstone {
+                    " (deleted, but forked)"
+                } else {
+                    note
+                };
+                match self.names.len() < NAMES_MAX {
+                    true => self.names.push(format!("{bucket}/{name}{note}")),
+                    false => self.unnamed += 1,
+                }
+                sources.extend((row.refs > 0).then(|| (StreamName::from_parts(bucket, name), row.incarnation)));
+            }
+            Ok(())
+        })?;
+        Ok(sources)
+    }
 }

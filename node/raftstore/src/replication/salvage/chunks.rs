@@ -7,6 +7,7 @@ use net::rt::{self, Quantum};
 use node_model::stream::{Offset, RangeSet, StreamRow};
 
 use crate::replication::{
+    copies::Copies,
     read::chunks::verify,
     state_machine::{
         StateMachine,
@@ -66,10 +67,10 @@ impl<'a> Chunks<'a> {
     }
 }
 
-/// The smallest range of whole appends that has all missing and corrupt bytes of `range`. No chunk may end after `tail`.
-/// Objects are not read: a rewrite leaves them as they are.
+/// The smallest range of whole appends that has all bytes of `range` that are missing, or corrupt without a copy. No
+/// chunk may end after `tail`. Objects are not read: a rewrite leaves them as they are.
 pub(super) async fn unreadable(
-    machine: &StateMachine,
+    (machine, copies): (&StateMachine, &Copies),
     incarnation: u64,
     range: Range<Offset>,
     tail: Offset,
@@ -84,7 +85,9 @@ pub(super) async fn unreadable(
         let verifying = rt::offload(async move { verify(&journal, &hot).await });
         let mut verdicts = verifying.await.map_err(io::Error::other)?.into_iter();
         for located in &step {
-            let is_valid = !is_hot(&located) || verdicts.next() == Some(true);
+            let is_valid = !is_hot(&located)
+                || verdicts.next() == Some(true)
+                || copies.chunk(machine.group, located).await.is_some();
             let Range { start, end } = located.chunk.range(located.end);
             // Only the first chunk may have bytes before the range.
             let continues = start == next || start < next && next == range.start;

@@ -17,10 +17,11 @@ use node_model::stream::{
 use storage::index::Batch;
 
 use super::chunks::{needed, unreadable};
-use super::{Loss, Salvaged};
+use super::{Loss, Salvaged, encoded_entry, stream_of};
 use crate::keys::{Key, KeyRange};
 use crate::replication::{
     adapter::types::log_id,
+    copies::Copies,
     group::status::entry_id,
     log::codec::next_index,
     state_machine::{
@@ -36,23 +37,30 @@ pub struct Mended {
     pub ends: BTreeMap<GroupId, LogEnd>,
     /// The groups that lack more than their latest writes.
     pub incomplete: BTreeSet<GroupId>,
+    /// Those of them that lack more than stream data: their index or their log has gaps.
+    pub lacking_rows: BTreeSet<GroupId>,
     /// Everything that is or may be lost.
     pub losses: Vec<Loss>,
     /// By group.
     pub(super) machines: Vec<Arc<StateMachine>>,
+    /// They have the bytes that the rows claim although the journal lacks them.
+    pub(super) copies: Copies,
 }
 
 impl Salvaged {
-    /// Verifies the bytes of all streams in the journal, and gives up what is unreadable. No file is changed.
+    /// Verifies the bytes of all streams in the journal, and gives up what is unreadable there and in `copies`. No file
+    /// is changed.
     ///
     /// # Errors
     /// If a row cannot be decoded.
-    pub async fn mend(self, steps: Steps<'_>) -> io::Result<Mended> {
+    pub async fn mend(self, copies: Copies, steps: Steps<'_>) -> io::Result<Mended> {
         let count = self.views.len() as u32;
         let outdated = |name| Loss::of_stream(group_of(name, count), name, "its latest writes cannot be applied");
         let mut mended = Mended {
             ends: BTreeMap::new(),
+            lacking_rows: self.incomplete.clone(),
             incomplete: self.incomplete,
+            copies: copies.clone(),
             losses: (self.losses.into_iter().chain(self.outdated.iter().map(outdated))).collect(),
             machines: self.views.into_iter().map(|view| view.machine).collect(),
         };
@@ -61,6 +69,7 @@ impl Salvaged {
             steps("groups verified", machine.group.0.into(), count.into());
             let mut group = Mending {
                 machine: &machine,
+                copies: &copies,
                 losses: Vec::new(),
                 forks: CrossGroupState::default(),
                 last_creation: None,
@@ -85,6 +94,20 @@ impl Salvaged {
 }
 
 impl Mended {
+    /// The streams that lose writes if a group returns to this entry of its log.
+    pub async fn written_after(&self, group: GroupId, last: u64) -> Vec<Loss> {
+        let (machine, mut streams) = (&self.machines[group.index()], BTreeSet::new());
+        let (first, end) = {
+            let log = machine.log.state();
+            (log.first.max(last + 1), log.end())
+        };
+        for index in first..end {
+            streams.extend(encoded_entry(machine, index).await.as_ref().and_then(stream_of));
+        }
+        let named = |stream| Loss::of_stream(group, stream, "it lacks its writes since the backup");
+        streams.iter().map(named).collect()
+    }
+
     /// The groups as a forced recovery compares them with other copies.
     ///
     /// # Panics
@@ -110,6 +133,7 @@ impl Mended {
 /// The mending of one group.
 struct Mending<'a> {
     machine: &'a StateMachine,
+    copies: &'a Copies,
     losses: Vec<Loss>,
     /// Its forks and their sources, as they are left.
     forks: CrossGroupState,
@@ -180,7 +204,7 @@ impl<'a> Mending<'a> {
 
         let own = row.earliest.max(row.inherited())..row.tail;
         if !row.is_tombstone
-            && let Some(lost) = unreadable(machine, row.incarnation, own, row.tail).await?
+            && let Some(lost) = unreadable((machine, self.copies), row.incarnation, own, row.tail).await?
         {
             let loss = loss(&format!("bytes {} to {} are unreadable", lost.start.0, lost.end.0));
             if name.is_reserved() {
@@ -199,7 +223,9 @@ impl<'a> Mending<'a> {
         }
         if let Some(snapshot) = &row.snapshot
             && let len = Offset(snapshot.len)
-            && unreadable(machine, snapshot.blob, Offset(0)..len, len).await?.is_some()
+            && unreadable((machine, self.copies), snapshot.blob, Offset(0)..len, len)
+                .await?
+                .is_some()
         {
             row.snapshot = None;
         }
@@ -228,7 +254,7 @@ impl<'a> Mending<'a> {
         rows.each_reference(row, |token, reference| references.push((token, reference)))?;
         let only_for_forks = needed(rows, row)?.intersection(&row.readable().complement());
         for range in only_for_forks.ranges() {
-            let lost = unreadable(self.machine, row.incarnation, range.clone(), row.tail).await?;
+            let lost = unreadable((self.machine, self.copies), row.incarnation, range.clone(), row.tail).await?;
             for (token, reference) in references.extract_if(.., |_| lost.is_some()) {
                 batch.delete(rows.reference_key(reference.confirmed, row.incarnation, token));
             }

@@ -294,7 +294,10 @@ impl Salvaged {
         }
         if has_hole(KeyRange::subscription_rows(group, generation)) {
             self.lacking_subscriptions.insert(group);
-            self.lose(group, "some positions of subscriptions may be missing or outdated");
+            self.lose(
+                group,
+                "some subscriptions may be missing, and the positions of others missing or outdated",
+            );
         }
     }
 }

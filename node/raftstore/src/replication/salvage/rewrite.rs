@@ -30,15 +30,14 @@ use crate::replication::{
     adapter::types::{LogId, StoredMembership, Vote, log_id},
     error::StartError,
     log::{GroupLog, codec::encode_vote, state::GroupLogState},
-    read::chunks::{Division, OnCorruption},
     settings::Settings,
-    snapshot::{incoming::IncomingSnapshot, view::SnapshotView},
+    snapshot::{incoming::IncomingSnapshot, pieces::ChunkSource, view::SnapshotView},
     state_machine::{
         StateMachine,
         position::{AppliedPosition, meta_of},
         rows::LocatedChunk,
     },
-    survey::{Steps, open_stopped},
+    survey::{Salvage, Steps, open_stopped},
     transport::runs::{ColdRun, Run},
 };
 
@@ -93,7 +92,7 @@ impl Mended {
             if end.is_some() {
                 let log = GroupLog::new(group, journal.clone(), 0, GroupLogState::default());
                 let new = open_stopped(log, index.clone(), old.cold.clone())?;
-                copy_state(old, &new, &position).await?;
+                copy_state(&Salvage(old.clone(), self.copies.clone()), &new, &position).await?;
             } else {
                 position.put(&mut batch, group, true);
             }
@@ -245,7 +244,8 @@ fn empty_log(group: GroupId, vote: &Vote, last: LogId) -> [Record; 3] {
 
 /// Copies a mended state like a Raft snapshot. Rows of a stream whose own row is lost are left out, since nothing would
 /// ever delete them. So are unfinished uploads, whose requests have ended.
-async fn copy_state(old: &Arc<StateMachine>, new: &Arc<StateMachine>, position: &AppliedPosition) -> io::Result<()> {
+async fn copy_state(source: &Salvage, new: &Arc<StateMachine>, position: &AppliedPosition) -> io::Result<()> {
+    let old = &source.0;
     let view = SnapshotView::take(old.clone(), ROWS.get())?;
     let mut incoming = IncomingSnapshot::begin(new, 0, position.clone());
     let (mut cursor, mut objects) = (view.rows(), BTreeSet::new());
@@ -271,7 +271,7 @@ async fn copy_state(old: &Arc<StateMachine>, new: &Arc<StateMachine>, position: 
                     let cold: Vec<ColdRun> = step.iter().filter_map(ColdRun::of).collect();
                     objects.extend(cold.iter().map(|run| run.location.object));
                     incoming.add_cold(cold)?;
-                    copy_hot(old, &mut incoming, step).await?;
+                    copy_hot(source, &mut incoming, step).await?;
                 }
             }
         }
@@ -297,18 +297,13 @@ async fn copy_state(old: &Arc<StateMachine>, new: &Arc<StateMachine>, position: 
 }
 
 /// Copies those of the chunks that are in the journal.
-async fn copy_hot(
-    old: &StateMachine,
-    incoming: &mut IncomingSnapshot,
-    mut chunks: Vec<LocatedChunk>,
-) -> io::Result<()> {
+async fn copy_hot(source: &Salvage, incoming: &mut IncomingSnapshot, mut chunks: Vec<LocatedChunk>) -> io::Result<()> {
     chunks.retain(|located| located.chunk.location.in_journal().is_some());
     if chunks.is_empty() {
         return Ok(());
     }
-    let refs: Vec<_> = chunks.iter().map(LocatedChunk::to_ref).collect();
-    let read = old.read_chunks_or(OnCorruption::Report, Division::Joined, &refs).await;
     let runs: Vec<Run> = chunks.iter().map(Run::of).collect();
+    let read = source.read_located(chunks).await;
     incoming
         .add_bytes(&runs, read.map_err(io::Error::other)?.concat().into())
         .await
