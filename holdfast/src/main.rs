@@ -102,10 +102,11 @@ enum Command {
     Journal(JournalCommand),
     /// Prepare an empty data directory to restore or clone a cluster from its S3 backup.
     Restore(backup::RestoreArgs),
-    /// Repair a node that cannot start, or force a stopped node to form a single-node cluster after a permanent loss of quorum. May
-    /// lose acknowledged writes: use --dry-run first.
+    /// Repair a node that cannot start, or force a stopped node to form a single-node cluster after a permanent loss of
+    /// quorum. May lose acknowledged writes: use --dry-run first.
     Recover(recover::RecoverArgs),
-    /// Export the intact streams of a stopped node to an archive, and name the others. Changes no file, so it suits a failing disk.
+    /// Export the intact streams of a stopped node to an archive, and name the others. Changes no file, so it suits a
+    /// failing disk.
     Salvage(salvage::SalvageArgs),
     /// Update or verify the S3 backup of a cluster, and bring back deleted streams.
     #[command(subcommand)]

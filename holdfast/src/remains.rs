@@ -117,8 +117,8 @@ impl OtherFiles for Remains {
     }
 }
 
-/// The index of a data directory, for reading. If it is corrupt, all reads fail. Without one, the groups whose logs were
-/// never purged are still complete.
+/// The index of a data directory, for reading. If it is corrupt, all reads fail. Without one, the groups whose logs
+/// were never purged are still complete.
 pub(crate) fn read_index(directory: &Path) -> io::Result<Arc<dyn Index>> {
     Ok(
         match RocksIndex::read_even_if_corrupt(&directory.join("index"), &Options::default())? {

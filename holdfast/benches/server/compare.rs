@@ -1,4 +1,5 @@
-//! The comparison with other servers and with another build: the table and the chart of `docs/reference/performance.md`.
+//! The comparison with other servers and with another build: the table and the chart of
+//! `docs/reference/performance.md`.
 //!
 //! All systems of a row run at the same time, and get the load in turns, because the speed of a shared machine varies.
 //!

@@ -1,6 +1,7 @@
 //! Repair of a corrupt index. The process that finds it records that and restarts, and the next one builds a new index before its groups
 //! start. If that fails, the whole directory is quarantined, provided that the peers have a healthy quorum without it. Otherwise the node
-//! runs with the index that it has: its log and its intact rows are still needed. A missing journal segment leads to the same quarantine.
+//! runs with the index that it has: its log and its intact rows are still needed. A missing journal segment leads to
+//! the same quarantine.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -62,8 +63,8 @@ pub(super) async fn restart_when_corrupt(service: Arc<Service>, lifecycle: Arc<L
     }
 }
 
-/// Restarts the node if a journal segment is missing, as soon as its peers can rebuild it. The start then meets the same
-/// damage, and orders the quarantine.
+/// Restarts the node if a journal segment is missing, as soon as its peers can rebuild it. The start then meets the
+/// same damage, and orders the quarantine.
 pub(super) async fn restart_when_segment_is_missing(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
     loop {
         service.groups.wait_for_missing_segment().await;

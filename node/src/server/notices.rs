@@ -25,7 +25,8 @@ const LEAVING: u8 = 1;
 const DRAINED: u8 = 2;
 /// Its disk takes no writes.
 const STALLED: u8 = 4;
-/// Its disk was stalled or nearly full not long ago, it has corrupt records or a wrong clock, or other voters are fitter.
+/// Its disk was stalled or nearly full not long ago, it has corrupt records or a wrong clock, or other voters are
+/// fitter.
 const RECOVERING: u8 = 8;
 /// Its disk is nearly full. Sent together with `RECOVERING`, which earlier versions know.
 const FULL: u8 = 16;

@@ -114,8 +114,9 @@ impl Comparison<'_, '_> {
         }
     }
 
-    /// Whether a stream that agrees with the source as far as both go nevertheless belongs to another writer. That writer
-    /// would find the source's data before its own, and the source's producers would make its appends duplicates.
+    /// Whether a stream that agrees with the source as far as both go nevertheless belongs to another writer. That
+    /// writer would find the source's data before its own, and the source's producers would make its appends
+    /// duplicates.
     fn is_in_use(&self, lacks_data: bool) -> bool {
         let (ours, theirs, origin) = (self.info, &self.existing.info, self.existing.origin);
         let writers = ours.writer.as_ref().zip(theirs.writer.as_ref());
@@ -162,7 +163,8 @@ impl Comparison<'_, '_> {
         lineage::sole_source(self.existing.origin).is_some_and(|source| Some(source) == self.info.token())
     }
 
-    /// Whether neither a client nor a copy has written to it. A producer without data has a claim, and so a `Stream-Seq`.
+    /// Whether neither a client nor a copy has written to it. A producer without data has a claim, and so a
+    /// `Stream-Seq`.
     fn is_blank(&self) -> bool {
         let theirs = &self.existing.info;
         theirs.is_empty() && !theirs.closed && theirs.stream_seq().is_none() && self.status().is_none()

@@ -1,4 +1,5 @@
-//! The metrics of a node: they agree with its state, counters never decrease, and gauges stay within the limits of `docs/reference/metrics.md`.
+//! The metrics of a node: they agree with its state, counters never decrease, and gauges stay within the limits of
+//! `docs/reference/metrics.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -124,8 +124,8 @@ impl Outages {
     }
 }
 
-/// Whether balancing may choose this node to lead the group. Unless groups are spread, the nodes take turns until the members change
-/// or a clock has been wrong.
+/// Whether balancing may choose this node to lead the group. Unless groups are spread, the nodes take turns until the
+/// members change or a clock has been wrong.
 fn may_be_preferred(node: u32, group: u32, shape: &Shape, impairments: &Impairments, at_ns: u64) -> bool {
     let is_ordered = impairments.ordered_from_ns.is_some_and(|ordered_ns| ordered_ns < at_ns);
     let has_changed = is_ordered || impairments.during(0..at_ns).any(|it| it.kind == Kind::Absent);

@@ -1,4 +1,5 @@
-//! `permissions-enforced`: random credentials, policies and requests on every route, compared with a model of `docs/operations/security.md`.
+//! `permissions-enforced`: random credentials, policies and requests on every route, compared with a model of
+//! `docs/operations/security.md`.
 //!
 //! Authorization precedes every lookup, so the model needs no state: a permitted request gets any response but 401 and 403.
 

@@ -1,4 +1,5 @@
-//! Every route and method of `docs/reference/api.md`, with the permissions that `docs/operations/security.md` requires for it.
+//! Every route and method of `docs/reference/api.md`, with the permissions that `docs/operations/security.md` requires
+//! for it.
 
 use net::rng::RngStream;
 use node::access::Right;

@@ -1,4 +1,5 @@
-//! The property `response-format`: the rules of `docs/reference/api.md` and `docs/reference/errors.md` that apply to every response.
+//! The property `response-format`: the rules of `docs/reference/api.md` and `docs/reference/errors.md` that apply to
+//! every response.
 
 use bytes::Bytes;
 use http::header::{self, HeaderMap, HeaderName};

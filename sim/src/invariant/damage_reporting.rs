@@ -1,8 +1,10 @@
-//! Known damage is never healthy: a scrub finds corrupt cold data, and the status then names its stream until it is repaired.
+//! Known damage is never healthy: a scrub finds corrupt cold data, and the status then names its stream until it is
+//! repaired.
 
 use super::{Violation, ensure};
 
-/// Checks what a node reports `when` it must know that `stream` is damaged. `problems` is the text of a status or a scrub.
+/// Checks what a node reports `when` it must know that `stream` is damaged. `problems` is the text of a status or a
+/// scrub.
 ///
 /// # Errors
 /// If it does not name the stream.

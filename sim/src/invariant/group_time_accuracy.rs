@@ -1,4 +1,5 @@
-//! One wrong clock does not advance the time of a group, and so expires nothing. See "Clocks" in `docs/operations/clusters.md`.
+//! One wrong clock does not advance the time of a group, and so expires nothing. See "Clocks" in
+//! `docs/operations/clusters.md`.
 
 use super::{Violation, ensure};
 

@@ -19,7 +19,8 @@
 //! - The batch start is where the write of the batch began that contains the record. It distinguishes an unfinished tail from
 //!   damage, see [`super::recover`].
 //! - The preallocated length is 0 if the disk was full. Versions up to 0.5.0 write 0 there, and ignore it.
-//! - The group of an `End` record is the preallocated length of the next segment if that was created in advance, and else 0.
+//! - The group of an `End` record is the preallocated length of the next segment if that was created in advance, and
+//!   else 0.
 //!
 //! The segment header has this layout in all versions, so that an older program can distinguish a newer file from a torn one.
 

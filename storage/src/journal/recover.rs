@@ -20,9 +20,12 @@
 //!
 //! - Invalid bytes in any segment but the last are damage.
 //! - A last segment without its whole first batch was never acknowledged and is deleted, unless a later batch or file exists.
-//! - A last segment that is shorter than its header says is damage: that length was synced before the header was written.
-//! - So is a missing or short file that the `End` of the previous segment announces. Such a file is never deleted, but zeroed.
-//! - Stray bytes in a file that was created in advance are not: the previous segment is still open, so it was never written to.
+//! - A last segment that is shorter than its header says is damage: that length was synced before the header was
+//!   written.
+//! - So is a missing or short file that the `End` of the previous segment announces. Such a file is never deleted, but
+//!   zeroed.
+//! - Stray bytes in a file that was created in advance are not: the previous segment is still open, so it was never
+//!   written to.
 //! - A missing file is damage, unless a record says that it was freed. A file that exists despite such a record is deleted.
 //!
 //! Damage is an error, unless the journal is opened for repair: see [`super::corruption`].

@@ -338,7 +338,8 @@ impl Verifier<'_> {
                 last = second;
             }
         }
-        // A complete segment has lost nothing. Neither has an open one, but its lost length proves a faulty copy or disk.
+        // A complete segment has lost nothing. Neither has an open one, but its lost length proves a faulty copy or
+        // disk.
         let is_harmless = last.invalid.is_none() || last.is_open() && self.on_corruption == OnCorruption::Skip;
         if let Some(damage) = header.and_then(|header| truncation(id, header.preallocated.into(), last.len))
             && !is_harmless

@@ -55,7 +55,8 @@ pub fn move_folder(from: &Path, to: &Path) -> io::Result<()> {
     [to, from].into_iter().filter_map(Path::parent).try_for_each(sync)
 }
 
-/// Gives each file below `from` a second name below `to`, durably. That takes no space until the first is removed. Blocks.
+/// Gives each file below `from` a second name below `to`, durably. That takes no space until the first is removed.
+/// Blocks.
 ///
 /// # Errors
 /// If the file system has no hard links, or the folders are on different ones.

@@ -1,5 +1,6 @@
-//! The documents match the code: docs/reference/errors.md lists exactly the error codes that the server returns, each with its status, and
-//! docs/reference/api.md the same routes as the OpenAPI description. All packages have one version.
+//! The documents match the code: docs/reference/errors.md lists exactly the error codes that the server returns, each
+//! with its status, and docs/reference/api.md the same routes as the OpenAPI description. All packages have one
+//! version.
 
 use std::{collections::BTreeSet, fs, path::Path};
 

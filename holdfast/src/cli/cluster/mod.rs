@@ -76,8 +76,8 @@ enum Command {
 enum ClusterCommand {
     /// Show nodes, groups, placement and fault tolerance. Exits with 0 only if all nodes are reachable, caught up and healthy.
     Status,
-    /// Verify indexes, journals, cold data and the backup, and repair what has a copy. Exits with 1 if damage remains or
-    /// a part was not verified.
+    /// Verify indexes, journals, cold data and the backup, and repair what has a copy. Exits with 1 if damage remains
+    /// or a part was not verified.
     Scrub {
         /// Verify only the data directories, and read nothing from the S3 bucket.
         #[arg(long)]

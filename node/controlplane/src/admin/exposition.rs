@@ -115,7 +115,8 @@ pub fn write<S>(page: &mut String, metrics: &[Metric<S>], source: &S) {
     }
 }
 
-/// For tests: checks that `page`, the text of `docs/reference/metrics.md`, lists each metric of a table, and that help texts are one plain line.
+/// For tests: checks that `page`, the text of `docs/reference/metrics.md`, lists each metric of a table, and that help
+/// texts are one plain line.
 pub fn assert_documented<S>(metrics: &[Metric<S>], page: &str) {
     for Metric { name, help, .. } in metrics {
         let is_listed = page.contains(&format!("| `{name}`")) || page.contains(&format!("| `{name}{{"));

@@ -1,5 +1,5 @@
-//! `/metrics`: what a node measures besides its HTTP, as one table. `docs/reference/metrics.md` lists the same names and labels, which keep
-//! their meaning.
+//! `/metrics`: what a node measures besides its HTTP, as one table. `docs/reference/metrics.md` lists the same names
+//! and labels, which keep their meaning.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt::Display, sync::Arc};

@@ -35,7 +35,8 @@ pub trait OtherFiles: Send + Sync {
         Ok(None)
     }
 
-    /// Keeps the objects of a local object store in a folder of the data directory. The node deletes those of lost streams.
+    /// Keeps the objects of a local object store in a folder of the data directory. The node deletes those of lost
+    /// streams.
     ///
     /// # Errors
     /// Those of the disk.

@@ -1,11 +1,13 @@
 //! Recovery of a stopped node: after damage to its data directory, or after the permanent loss of a quorum.
 //!
-//! [`prepare`] runs offline, and takes the least destructive [`Action`]. If repairing the small files is not enough, the directory
-//! becomes a cluster of one node by a *forced recovery*, with a new journal and index if its own are damaged.
+//! [`prepare`] runs offline, and takes the least destructive [`Action`]. If repairing the small files is not enough,
+//! the directory becomes a cluster of one node by a *forced recovery*, with a new journal and index if its own are
+//! damaged.
 //!
-//! A forced recovery makes sure that no other member runs, takes over the S3 bucket, and rewrites the identity: a new member id,
-//! no other members, and a higher restore counter. That fences the former members. It then copies the groups of which another directory
-//! has a better copy, and repairs corrupt records from any directory that has them intact. The next start rewrites the groups (`bootstrap`).
+//! A forced recovery makes sure that no other member runs, takes over the S3 bucket, and rewrites the identity: a new
+//! member id, no other members, and a higher restore counter. That fences the former members. It then copies the groups
+//! of which another directory has a better copy, and repairs corrupt records from any directory that has them intact.
+//! The next start rewrites the groups (`bootstrap`).
 //!
 //! | file | holds |
 //! |---|---|
@@ -249,7 +251,8 @@ async fn recover(
     report
         .kept_in
         .take_if(|_| report.damage.is_empty() && !has_lost_objects);
-    // The operator of a node that does not start is told to run this command, and must not fence a healthy cluster by it.
+    // The operator of a node that does not start is told to run this command, and must not fence a healthy cluster by
+    // it.
     let is_accepted = !others.is_empty() || own_groups.iter().all(|it| request.accepted_losses.contains(it));
     if has_peers && (mended.is_some() || files.needs_new_member()) && !(is_accepted && is_forced) {
         return Err(RecoveryError::DamagedMember {

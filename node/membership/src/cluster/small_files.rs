@@ -126,7 +126,8 @@ impl SmallFiles {
         self.identity.as_ref()?.restore.filter(|_| self.is_rebuilding)
     }
 
-    /// Replaces a lost identity in memory. Only [`ClusterMembership::recover`] writes it, so the node does not start with it.
+    /// Replaces a lost identity in memory. Only [`ClusterMembership::recover`] writes it, so the node does not start
+    /// with it.
     pub fn infer(&mut self, settings: &MembershipSettings, inferred: &InferredIdentity) {
         debug_assert!(self.identity.is_none(), "a readable identity is replaced");
         let (address, data) = (settings.advertise.clone(), inferred.data);

@@ -70,8 +70,8 @@ impl TextFile {
         }
     }
 
-    /// The content of an unreadable file and its stored bytes, if a single bit has flipped. For a file of `n` bytes with
-    /// other damage, a wrong content matches the checksum with a probability of `8 n / 2^32`.
+    /// The content of an unreadable file and its stored bytes, if a single bit has flipped. For a file of `n` bytes
+    /// with other damage, a wrong content matches the checksum with a probability of `8 n / 2^32`.
     pub(super) async fn correct<T: DeserializeOwned>(&self, disk: &dyn Disk) -> Option<(T, Bytes)> {
         let file = disk.open(self.name).await.ok()?;
         let stored = file.read_at(0, CORRECTED_LENGTH_MAX).await.ok()?;

@@ -5,7 +5,8 @@ use std::io;
 use node_model::stream::BadFormat;
 use storage::journal::JournalError;
 
-/// The part of a data directory that is damaged. For objects, see [`Store::is_damage`](crate::objects::Store::is_damage).
+/// The part of a data directory that is damaged. For objects, see
+/// [`Store::is_damage`](crate::objects::Store::is_damage).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Damage {
     /// The index is rebuilt at the next start.

@@ -203,7 +203,8 @@ pub(super) fn includes(new: &StreamInfo, data: &Extent, old: &ArchivedStream) ->
     Ok(has_same_start && sha256(&data.slice(0, old.data.len))? == sha256(&old.data)?)
 }
 
-/// Whether a stream that [`includes`] the data of `old` also has its snapshot or a later one, its close and its history.
+/// Whether a stream that [`includes`] the data of `old` also has its snapshot or a later one, its close and its
+/// history.
 pub(super) fn keeps_state(new: &StreamInfo, old: &StreamInfo) -> bool {
     let is_same = continues(new, old);
     // Retention deletes a snapshot together with the data that follows it.

@@ -476,7 +476,8 @@ faults! { |cluster|
     ArchiveObjects = "archive-objects", healed by NOTHING, Procedure
         => cluster.operator().queue("archive objects", |it| vanished_objects::lose_objects(it, node::objects::Defect::Archived));
 
-    /// A bit of cold data flips, in the local object store or the S3 bucket. Once it is known, the status must name the stream.
+    /// A bit of cold data flips, in the local object store or the S3 bucket. Once it is known, the status must name the
+    /// stream.
     CorruptObject = "corrupt-object", healed by NOTHING, Procedure
         => cluster.operator().queue("corrupt an object", corrupt_object::corrupt_object);
 

@@ -1,4 +1,5 @@
-//! A model of the rules by which a node accepts or rejects an admin request (`docs/operations/clusters.md`, `docs/reference/cli.md`). Pure.
+//! A model of the rules by which a node accepts or rejects an admin request (`docs/operations/clusters.md`,
+//! `docs/reference/cli.md`). Pure.
 
 mod placement;
 

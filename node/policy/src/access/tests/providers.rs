@@ -1,5 +1,5 @@
-//! The recipes of docs/operations/identity-providers.md, each with a token and a key set in the provider's format, and the examples of
-//! docs/operations/security.md.
+//! The recipes of docs/operations/identity-providers.md, each with a token and a key set in the provider's format, and
+//! the examples of docs/operations/security.md.
 
 use super::*;
 

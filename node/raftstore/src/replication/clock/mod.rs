@@ -1,12 +1,14 @@
 //! The time with which a leader stamps commands: its wall clock, checked against the clocks of the other nodes.
 //!
-//! A group's time never decreases, so a single stamp from the future expires streams for good. A transfer of leadership comes too late
-//! for that, and a node with a wrong clock must win an election if only it has the longest log. So the stamp itself is checked:
+//! A group's time never decreases, so a single stamp from the future expires streams for good. A transfer of leadership
+//! comes too late for that, and a node with a wrong clock must win an election if only it has the longest log. So the
+//! stamp itself is checked:
 //!
-//! - A clock is *trusted* if a majority has confirmed it, and it has kept pace with the monotonic clock since. A stamp then costs no
-//!   message.
-//! - Otherwise each stamp waits for a comparison in which a quorum of its group responds, and takes the time that `rule` derives. That
-//!   is the case after a start or a jump, and while clocks disagree. A commit needs the same quorum, so this costs no availability.
+//! - A clock is *trusted* if a majority has confirmed it, and it has kept pace with the monotonic clock since. A stamp
+//!   then costs no message.
+//! - Otherwise each stamp waits for a comparison in which a quorum of its group responds, and takes the time that
+//!   `rule` derives. That is the case after a start or a jump, and while clocks disagree. A commit needs the same
+//!   quorum, so this costs no availability.
 //!
 //! Periodic comparisons notice drift, and tell which nodes should not lead.
 
@@ -110,7 +112,8 @@ impl CheckedClock {
         self.wall.now_ms()
     }
 
-    /// The time for a command or a read of a group. `None`: the clock is not trusted, and no quorum of the group has responded in time.
+    /// The time for a command or a read of a group. `None`: the clock is not trusted, and no quorum of the group has
+    /// responded in time.
     pub(crate) async fn stamp_ms(&self, group: &Group, deadline: Instant) -> Option<u64> {
         let now = self.now();
         if self.is_trusted(now) {
@@ -167,8 +170,8 @@ impl CheckedClock {
         }
     }
 
-    /// Compares this node's clock with those of all peers, or only with as many as a stamp of `group` needs. `None`: too few have
-    /// responded, or the clock has jumped meanwhile.
+    /// Compares this node's clock with those of all peers, or only with as many as a stamp of `group` needs. `None`:
+    /// too few have responded, or the clock has jumped meanwhile.
     pub(crate) async fn compare(&self, group: Option<&Group>) -> Option<Arc<ClockComparison>> {
         let (began, voters) = (self.now(), self.voters());
         let mut pending = voters.clone();
@@ -255,7 +258,8 @@ impl CheckedClock {
         });
     }
 
-    /// The nodes that vote in any group. Those of a single group could be a minority of the cluster that shares a wrong time.
+    /// The nodes that vote in any group. Those of a single group could be a minority of the cluster that shares a wrong
+    /// time.
     fn voters(&self) -> BTreeSet<MemberId> {
         let of_group = |group: &Arc<Group>| match &*group.locality.announced() {
             Some(announced) if group.locality.local_epoch().is_none() => announced.members.voters.clone(),

@@ -59,8 +59,8 @@ impl ClockComparison {
     }
 }
 
-/// What the clock of a peer shows now, if it showed `theirs_ms` at some moment of the last `elapsed_ms`. Of the possible values it is
-/// the nearest to this node's, so that a slow response is no difference.
+/// What the clock of a peer shows now, if it showed `theirs_ms` at some moment of the last `elapsed_ms`. Of the
+/// possible values it is the nearest to this node's, so that a slow response is no difference.
 pub(super) fn reading(theirs_ms: u64, elapsed_ms: u64, own_ms: u64) -> u64 {
     own_ms.clamp(theirs_ms, theirs_ms.saturating_add(elapsed_ms))
 }
@@ -79,8 +79,8 @@ pub(super) fn cluster_time(
     let agree = |one: u64, other: u64| one.abs_diff(other) <= TOLERANCE_MS;
     let shown: Vec<u64> = voters.iter().filter_map(|it| readings.get(it).copied()).collect();
     if has_majority(readings, voters) {
-        // Voters that are down keep their vote for the agreed time, or one failure would leave a wrong clock uncontradicted. They are
-        // a minority, so the result lies between clocks that were read.
+        // Voters that are down keep their vote for the agreed time, or one failure would leave a wrong clock
+        // uncontradicted. They are a minority, so the result lies between clocks that were read.
         let mut all = shown.clone();
         if let Some(agreed) = previous.filter(|time| time.is_agreed) {
             all.resize(voters.len(), agreed.ms);

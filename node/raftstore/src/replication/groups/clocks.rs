@@ -9,7 +9,8 @@ use super::Groups;
 use crate::replication::{clock::rule::ClockComparison, error::ReadIndexError};
 
 impl Groups {
-    /// The time that this node, as the leader of the group, would probably stamp on a command now, in Unix milliseconds.
+    /// The time that this node, as the leader of the group, would probably stamp on a command now, in Unix
+    /// milliseconds.
     #[must_use]
     pub fn now_ms(&self, group: GroupId) -> u64 {
         self.group(group).now_ms(self.shared.clock.estimate_ms())
@@ -31,7 +32,8 @@ impl Groups {
         self.shared.clock.wall_ms()
     }
 
-    /// Compares this node's clock with those of all peers. `None`: no voter has responded, or the clock has jumped meanwhile.
+    /// Compares this node's clock with those of all peers. `None`: no voter has responded, or the clock has jumped
+    /// meanwhile.
     pub async fn compare_clocks(&self) -> Option<Arc<ClockComparison>> {
         self.shared.clock.compare(None).await
     }

@@ -20,7 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct Unavailable {
     /// They are shutting down, have ended, or their disks take no writes: they lead no group.
     pub gone: BTreeSet<MemberId>,
-    /// Their disks were stalled or nearly full not long ago, or have corrupt records, or their clocks are wrong: they lead only if there is no other node.
+    /// Their disks were stalled or nearly full not long ago, or have corrupt records, or their clocks are wrong: they
+    /// lead only if there is no other node.
     pub recovering: BTreeSet<MemberId>,
     /// Their disks are nearly full: they lead only if a node that cannot lead at all has no other successor.
     pub full: BTreeSet<MemberId>,

@@ -14,7 +14,8 @@
 //! Followers may have last heard the leader at different times, so their turns can coincide. Of two pre-votes that cross, that of the
 //! lower member id then succeeds, unless its log is shorter. A follower that receives one just before its own turn postpones that.
 //!
-//! A follower whose clock is wrong takes the last turn. It must still campaign, because it may be the only one with the longest log.
+//! A follower whose clock is wrong takes the last turn. It must still campaign, because it may be the only one with the
+//! longest log.
 //!
 //! A connection that breaks says nothing about the process. A follower that is wrong about it does no harm: it first asks whether
 //! it would get the votes (pre-vote), and voters that hear the leader refuse.

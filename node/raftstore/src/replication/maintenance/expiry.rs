@@ -1,7 +1,8 @@
 //! Expiry: proposes what time makes due: the deletion of expired streams and bytes, or the close of idle streams.
 //!
-//! Only the leader does, and it decides nothing: the stream state machine checks the row again by the stamped time. So a leader with a
-//! wrong estimate of that time, or an old leader, proposes in vain, and a stream that was used meanwhile stays.
+//! Only the leader does, and it decides nothing: the stream state machine checks the row again by the stamped time. So
+//! a leader with a wrong estimate of that time, or an old leader, proposes in vain, and a stream that was used
+//! meanwhile stays.
 
 use std::io;
 use std::sync::Arc;

@@ -65,7 +65,8 @@ impl Repairer {
         self.machines.first()?.cold.as_ref()
     }
 
-    /// One pass over the cold data of these groups. Returns how many bytes it read. Damage is recorded, and is no error.
+    /// One pass over the cold data of these groups. Returns how many bytes it read. Damage is recorded, and is no
+    /// error.
     pub(super) async fn scrub_objects(&self, groups: &[GroupId], pace: Pace) -> io::Result<u64> {
         let machines = groups.iter().map(|group| &self.machines[group.index()]);
         let mut machines: Vec<_> = machines.filter(|machine| machine.cold.is_some()).collect();

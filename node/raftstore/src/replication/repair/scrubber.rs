@@ -1,4 +1,5 @@
-//! Scrubber: verifies the index, the journal and a local object store, so that corruption is repaired before a second copy fails.
+//! Scrubber: verifies the index, the journal and a local object store, so that corruption is repaired before a second
+//! copy fails.
 
 use std::io;
 use std::sync::Arc;

@@ -232,8 +232,8 @@ impl Salvaged {
         Ok(machine)
     }
 
-    /// Reports the entries from a corrupt one on. They cannot be applied: that one may belong to any stream, whose later
-    /// appends would then get other offsets.
+    /// Reports the entries from a corrupt one on. They cannot be applied: that one may belong to any stream, whose
+    /// later appends would then get other offsets.
     async fn describe_unapplied(&mut self, machine: &StateMachine, corrupt: u64) {
         let (group, end) = (machine.group, machine.log.state().end());
         let (mut streams, mut unknown) = (BTreeSet::new(), 1);

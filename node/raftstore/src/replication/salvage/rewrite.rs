@@ -7,8 +7,8 @@
 //! | the old segments are moved away | the first new segment has not moved, so all in the journal are old |
 //! | the new segments are moved into the journal, the first one first | the others follow |
 //!
-//! The node does not start while that folder has files. Afterwards each group is as after the import of a Raft snapshot:
-//! a state without members, and an empty log.
+//! The node does not start while that folder has files. Afterwards each group is as after the import of a Raft
+//! snapshot: a state without members, and an empty log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

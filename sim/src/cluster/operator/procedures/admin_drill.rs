@@ -1,5 +1,5 @@
-//! A drill of the admin API: "Change the nodes of a cluster" in `docs/operations/clusters.md`. No other faults are injected meanwhile, so the
-//! [model](crate::cluster::operator::model) determines every response.
+//! A drill of the admin API: "Change the nodes of a cluster" in `docs/operations/clusters.md`. No other faults are
+//! injected meanwhile, so the [model](crate::cluster::operator::model) determines every response.
 
 use std::time::Duration;
 
