@@ -29,7 +29,11 @@ use rand::RngExt;
 use storage::error::media_error;
 
 use self::directory::{Directory, Image};
-use crate::server::{Server, TEXT, single_node};
+use crate::{
+    recovery::{DATA, corrupt_data, use_bucket, write},
+    server::{Server, TEXT, single_node},
+    three_nodes::until_status,
+};
 
 /// For each kind of file and of damage.
 const SEEDS: u64 = 4;
@@ -213,6 +217,14 @@ async fn start(directory: &Directory) -> Result<Node, String> {
 }
 
 async fn recover(directory: &Directory, request: recovery::Request) -> Result<Report, recovery::RecoveryError> {
+    recover_with(&config(), directory, request).await
+}
+
+async fn recover_with(
+    config: &Config,
+    directory: &Directory,
+    request: recovery::Request,
+) -> Result<Report, recovery::RecoveryError> {
     let (environment, index) = (directory.environment(), directory.index());
     let site = Site {
         disk: environment.disk,
@@ -224,7 +236,7 @@ async fn recover(directory: &Directory, request: recovery::Request) -> Result<Re
         rng: environment.rng,
         clock: environment.clock,
     };
-    Box::pin(recovery::prepare(&config(), site, request, &mut ())).await
+    Box::pin(recovery::prepare(config, site, request, &mut ())).await
 }
 
 async fn call(node: &Node, method: &str, path: &str, body: &'static [u8]) -> Option<http::Response<Bytes>> {
@@ -447,6 +459,49 @@ fn a_rebuild_loses_nothing_without_consent() {
         assert!(error.contains("Lost: shelf/") && error.contains("--yes"), "{error}");
         assert!(directory.files(&["", "journal"]).await == image.files);
     }));
+}
+
+#[test]
+fn a_recovery_takes_damaged_stream_data_from_the_backup_and_keeps_later_writes() {
+    for is_cut in [false, true] {
+        run(Box::pin(async {
+            let (directory, mut config) = (Directory::of(&Image::default()).await, single_node());
+            use_bucket(&mut config);
+            config.cold.record_every = Duration::from_secs(600);
+            (config.journal.segment, config.http.max_body) = (1 << 20, 512 << 10);
+            let server = Server::start(config.clone(), directory.environment()).await;
+            until_status(&server, "/readyz/cluster", 200).await;
+            write(&server).await;
+            assert_eq!(server.call_at("POST", "/cluster/backup", &[], b"").await.status(), 200);
+            let later = Vec::from_iter((0..12).map(|number| format!("later-{number}")));
+            for name in &later {
+                server.create(name).await;
+                server.append(name, &vec![b'.'; 100 << 10]).await;
+            }
+            server.node.shutdown(Duration::ZERO).await;
+            rt::sleep(Duration::from_secs(5)).await;
+
+            let disk = directory.environment().disk;
+            corrupt_data(&*disk).await;
+            if is_cut {
+                // Only zeros are lost, but the journal must be rebuilt.
+                let last = disk.open("journal/0000000000000002.seg").await.unwrap();
+                last.set_len(900 << 10).await.unwrap();
+            }
+            let report = recover_with(&config, &directory, recovery::Request::default())
+                .await
+                .unwrap();
+            assert_eq!(report.action == Action::Rebuild, is_cut, "{report}");
+            assert!(report.losses.is_empty() && report.corrupt_records == 0, "{report}");
+            let server = Server::start(config, directory.environment()).await;
+            until_status(&server, "/v1/stream/a", 200).await;
+            assert!(server.read("a").await == DATA.repeat(1000));
+            for name in &later {
+                assert_eq!(server.read(name).await.len(), 100 << 10);
+            }
+            server.node.shutdown(Duration::ZERO).await;
+        }));
+    }
 }
 
 #[test]

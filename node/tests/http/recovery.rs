@@ -209,51 +209,6 @@ fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() 
 }
 
 #[test]
-fn a_recovery_takes_damaged_stream_data_from_the_backup_and_keeps_later_writes() {
-    for is_cut in [false, true] {
-        within(async {
-            let (store, mut config) = (Arc::<FaultyStore>::default(), single_node());
-            use_bucket(&mut config);
-            (config.journal.segment, config.http.max_body) = (1 << 20, 512 << 10);
-            let node = Environment {
-                cold: Some(store.clone()),
-                ..environment()
-            };
-            let server = Server::start(config.clone(), node.clone()).await;
-            write(&server).await;
-            until_backed_up(&server, &store, 0).await;
-            store.unreachable.set("/record/", 0);
-            let later = Vec::from_iter((0..12).map(|number| format!("later-{number}")));
-            for name in &later {
-                server.create(name).await;
-                server.append(name, &vec![b'.'; 100 << 10]).await;
-            }
-            end(vec![server]).await;
-            store.unreachable.clear();
-
-            corrupt_data(&*node.disk).await;
-            if is_cut {
-                // Only zeros are lost with it, but the journal must be rebuilt.
-                let segments = node.disk.list("journal").await.unwrap();
-                assert_eq!(segments.len(), 2, "{segments:?}");
-                let last = node.disk.open(&format!("journal/{}", segments[1])).await.unwrap();
-                last.set_len(900 << 10).await.unwrap();
-            }
-            let report = recover(&config, &node, &[], &[]).await.unwrap();
-            assert_eq!(report.action == recovery::Action::Rebuild, is_cut, "{report}");
-            assert!(report.losses.is_empty() && report.corrupt_records == 0, "{report}");
-            let server = Server::start(config, node).await;
-            until_status(&server, "/v1/stream/a", 200).await;
-            assert!(server.read("a").await == DATA.repeat(1000));
-            for name in &later {
-                assert_eq!(server.read(name).await.len(), 100 << 10);
-            }
-            end(vec![server]).await;
-        });
-    }
-}
-
-#[test]
 fn a_member_with_a_corrupt_entry_is_rebuilt_only_on_request() {
     within(async {
         let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
