@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::{FutureExt, future::join_all};
 use jepsen::transport::Transport;
 use net::rt;
-use node::access::Digest;
+use node::{access::Digest, admin_api::TokenRevoked};
 use node_transfer::archive::{Archive, ArchiveWriter, MemoryArchive};
 use node_transfer::backup::{Moment, Undo, UndoRequest};
 use node_transfer::{Failure, Remote, Selection, ServerSource, Transfer};
@@ -63,7 +63,8 @@ impl Round {
             let (digest, token) = (Digest::of("leaked").to_string(), format!("Bearer {COPIER}"));
             let (headers, body) = ([("authorization", &*token)], format!(r#"{{"name":"{digest}"}}"#));
             let response = self.client.send("POST /cluster/revoke-token", &headers, &body).await;
-            let is_everywhere = String::from_utf8_lossy(response.body()).contains(r#""pending":[]"#);
+            let revoked = serde_json::from_slice::<TokenRevoked>(response.body());
+            let is_everywhere = revoked.is_ok_and(|revoked| revoked.pending.is_empty());
             self.revoked.replace(is_everywhere.then_some(digest));
         }
     }
