@@ -37,12 +37,7 @@ use crate::replication::{
     placement::{self, announcements},
     recall::{ObjectReferences, leave_cold_store},
     repair::{
-        Repairer,
-        donor::Donations,
-        exchange::RepairSource,
-        losses::{self, Reviews},
-        scrubber,
-        startup::WithoutCopy,
+        Repairer, donor::Donations, exchange::RepairSource, losses, reviews::Reviews, scrubber, startup::WithoutCopy,
         worker::Worker,
     },
     replay::{self, Progress},

@@ -36,7 +36,7 @@ use crate::replication::{
         donor::Donations,
         exchange::RepairSource,
         intact::{clear_group, is_intact, read_group},
-        losses::Reviews,
+        reviews::Reviews,
     },
     replay,
     settings::Settings,

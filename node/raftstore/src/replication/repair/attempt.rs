@@ -341,7 +341,7 @@ mod tests {
                 deadline: Duration::ZERO,
                 suspects: Arc::default(),
                 scrubbing: tokio::sync::Mutex::default(),
-                reviews: crate::replication::repair::losses::Reviews::default(),
+                reviews: crate::replication::repair::reviews::Reviews::default(),
                 duties: crate::replication::Duties::default(),
                 donations: crate::replication::repair::donor::Donations::default(),
             };

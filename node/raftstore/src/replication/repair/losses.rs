@@ -3,30 +3,26 @@
 //! Reads and scrubs only record damage. A review reads the damaged objects again, forgets those that are intact or
 //! unreferenced, and finds the names of the affected streams. The worker does the rechecks of the journal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use net::rt::{self, Mutex};
-use node_model::ids::GroupId;
-use node_model::stream::{ForkBase, ObjectId, StreamName, StreamRow};
+use net::rt;
+use node_model::stream::ObjectId;
 use storage::disk::Disk;
 
 use super::Repairer;
 use super::marks::{self, Mark};
 use super::object_scrub::{Check, referenced};
 use super::pace::Pace;
-use crate::keys::{Key, KeyRange};
+use super::reviews::name_streams;
 use crate::objects::StoredRun;
 use crate::replication::state_machine::StateMachine;
 
 /// The pause between two reviews while there is damage.
 const REVIEW_EVERY: Duration = Duration::from_secs(5);
-
-/// The most streams of a group that are named.
-const NAMES_MAX: usize = 100;
 
 /// The stream data that a node is known to be unable to read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,25 +31,6 @@ pub struct Losses {
     pub objects: u64,
     /// For each affected group, a clause with the cause and the streams.
     pub descriptions: Vec<String>,
-}
-
-/// The affected streams of a group, as of its last review.
-#[derive(Clone, Default)]
-struct Affected {
-    incarnations: BTreeSet<u64>,
-    names: Vec<String>,
-    /// How many streams there are besides.
-    unnamed: u64,
-}
-
-/// The state of the reviews.
-#[derive(Default)]
-pub(in crate::replication) struct Reviews {
-    /// Held during a review. Another one would discard the failures that this one has recorded.
-    turn: tokio::sync::Mutex<()>,
-    affected: Mutex<BTreeMap<GroupId, Arc<Affected>>>,
-    /// Where the logs ended at the start, for the groups with inherited objects.
-    log_ends: Mutex<BTreeMap<GroupId, u64>>,
 }
 
 /// Takes over the damage that the previous process has recorded. Returns the task that reviews all damage from now on.
@@ -208,63 +185,4 @@ fn damaged_objects(machine: &StateMachine) -> Vec<(ObjectId, String)> {
     // Without damage, the status does not take the lock of the group.
     let known = known.filter(|known| !known.is_empty());
     known.map_or_else(Vec::new, |known| referenced(machine, &known, |(object, _)| *object))
-}
-
-/// Finds the streams with these incarnations or snapshot blobs, and their forks in all groups of this node. Scans rows,
-/// so it must not run on a thread of the runtime.
-fn name_streams(
-    machine: &StateMachine,
-    all: &[Arc<StateMachine>],
-    incarnations: BTreeSet<u64>,
-) -> io::Result<Affected> {
-    let mut affected = Affected::default();
-    if !incarnations.is_empty() {
-        let has = |incarnation: &u64| incarnations.contains(incarnation);
-        let has_blob = |row: &StreamRow| row.snapshot.as_ref().is_some_and(|snapshot| has(&snapshot.blob));
-        let mut sources = affected.add(machine, "", |row| has(&row.incarnation) || has_blob(row))?;
-        // A deleted source can only be freed by the deletion of its forks, so the operator needs their names.
-        while !sources.is_empty() {
-            let is_source = |base: &ForkBase| sources.contains(&(base.source.clone(), base.incarnation));
-            let mut next = BTreeSet::new();
-            for other in all {
-                next.extend(affected.add(other, " (a fork)", |row| row.base.as_deref().is_some_and(is_source))?);
-            }
-            sources = next;
-        }
-    }
-    Ok(Affected {
-        incarnations,
-        ..affected
-    })
-}
-
-impl Affected {
-    /// Adds the selected streams of a group, each followed by `note`. Returns those of them that have forks.
-    fn add(
-        &mut self,
-        machine: &StateMachine,
-        note: &str,
-        is_selected: impl Fn(&StreamRow) -> bool,
-    ) -> io::Result<BTreeSet<(StreamName, u64)>> {
-        let (rows, mut sources) = (machine.current_rows(), BTreeSet::new());
-        rows.each(&rows.range(KeyRange::streams), |key, value| {
-            let row = StreamRow::decode(value)?;
-            if let Key::Stream { bucket, name, .. } = key
-                && is_selected(&row)
-            {
-                let note = if row.is_tombstone {
-                    " (deleted, but forked)"
-                } else {
-                    note
-                };
-                match self.names.len() < NAMES_MAX {
-                    true => self.names.push(format!("{bucket}/{name}{note}")),
-                    false => self.unnamed += 1,
-                }
-                sources.extend((row.refs > 0).then(|| (StreamName::from_parts(bucket, name), row.incarnation)));
-            }
-            Ok(())
-        })?;
-        Ok(sources)
-    }
 }

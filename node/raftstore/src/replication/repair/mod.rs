@@ -8,7 +8,7 @@
 //! | `startup` | makes those until the groups have started, and decides whether they can |
 //! | `donor`, `intact` | for the rebuild of an index: sends the state of a group; finds out which groups are affected |
 //! | `scrubber`, `index_scrub`, `object_scrub`, `pace` | verify the journal, the index and cold data, in the background and on demand |
-//! | `losses`, `marks` | the damage that remains, and its streams; its record across restarts |
+//! | `losses`, `reviews`, `marks` | the damage that remains; its streams; its record across restarts |
 //!
 //! Readers and the scrubber only report [suspects](super::suspects). One task repairs them, so that each is fetched once.
 
@@ -21,6 +21,7 @@ pub(super) mod losses;
 mod marks;
 mod object_scrub;
 mod pace;
+pub(super) mod reviews;
 pub(super) mod scrubber;
 pub(super) mod startup;
 pub(super) mod worker;
@@ -52,7 +53,7 @@ pub(super) struct Repairer {
     pub(super) scrubbing: tokio::sync::Mutex<()>,
     pub(super) duties: Duties,
     pub(super) donations: donor::Donations,
-    pub(super) reviews: losses::Reviews,
+    pub(super) reviews: reviews::Reviews,
 }
 
 impl Repairer {
