@@ -47,9 +47,10 @@ impl Auditor {
         if was_changing || cluster.unfinished_operation().is_some() {
             return None;
         }
-        // A node that was started during the request may rightly be reported as healthy.
-        let has_stayed_down = |(id, before): &&(u32, u64)| {
-            cluster.node(*id as usize - 1).is_none() && cluster.incarnation(*id) == *before
+        // A node that was started during the request may rightly be reported as healthy. So may the one that has
+        // responded: it was still starting, and has exited since.
+        let has_stayed_down = |(down, before): &&(u32, u64)| {
+            *down != id && cluster.node(*down as usize - 1).is_none() && cluster.incarnation(*down) == *before
         };
         if status["healthy"] != true {
             let because = format!("n{id} reports problems without a fault: {problems}");

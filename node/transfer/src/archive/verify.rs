@@ -129,6 +129,11 @@ impl Verified {
 
     fn check(&self, members: &[Member]) -> io::Result<Evidence> {
         let evidence = match members.iter().try_for_each(Member::verified) {
+            // One flipped bit of a compressed archive can garble the name of a member in its header and in `SHA256SUMS`
+            // alike. Only the seal then shows that the member is missing.
+            Ok(()) if self.index.has_gap && self.breaks_seal(members) => {
+                return Err(corrupt(format_args!("a member beside {} is missing", members[0].id)));
+            }
             Ok(()) => Evidence::Checksum,
             Err(error) if self.index.damage.policy == OnDamage::Reject => return Err(error),
             Err(error) => self.other_evidence(members).ok_or(error)?,
@@ -143,17 +148,28 @@ impl Verified {
 
     /// Checks an item without `SHA256SUMS`, which may itself be what is corrupt or lost.
     fn other_evidence(&self, members: &[Member]) -> Option<Evidence> {
-        let (index, (first, attachments)) = (&self.index, members.split_first()?);
+        let (index, first) = (&self.index, members.first()?);
         let label: Label = parse(index, first.id).ok()?;
         if label.archive.is_none() && label.sha256.is_none() {
             let is_only_truncated = !index.has_gap && index.get(MemberId::CHECKSUMS).is_none();
             return is_only_truncated.then_some(Evidence::Completeness);
         }
         let is_own = !index.has_gap || label.archive == self.manifest.id;
-        let checksums = attachments.iter().map(|member| sha256(&index.content(member.id)?));
-        let checksums = checksums.collect::<io::Result<Vec<_>>>().ok()?;
-        let record = index.content(first.id).ok()?.to_vec().ok()?;
-        (is_own && is_sealed(&record, &checksums)).then_some(Evidence::Seal)
+        (is_own && self.matches_seal(members).ok()?).then_some(Evidence::Seal)
+    }
+
+    /// Whether the record of an item has a seal that its members do not match.
+    fn breaks_seal(&self, members: &[Member]) -> bool {
+        let has_seal = parse::<Label>(&self.index, members[0].id).is_ok_and(|label| label.sha256.is_some());
+        has_seal && !self.matches_seal(members).unwrap_or(false)
+    }
+
+    fn matches_seal(&self, members: &[Member]) -> io::Result<bool> {
+        let checksums = members[1..]
+            .iter()
+            .map(|member| sha256(&self.index.content(member.id)?));
+        let checksums = checksums.collect::<io::Result<Vec<_>>>()?;
+        Ok(is_sealed(&self.index.content(members[0].id)?.to_vec()?, &checksums))
     }
 
     /// What a user knows an item by, as far as its record is readable.

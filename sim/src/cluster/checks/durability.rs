@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use node::Node;
 use node::ids::MemberId;
 use node::replication::GroupStatus;
-use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord};
+use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord, Scanned};
 
 use super::chunks::check_chunk_rows;
 use crate::cluster::Cluster;
@@ -125,9 +125,21 @@ pub(crate) async fn durable_on(cluster: &Cluster, machine: &Machine) -> Option<B
     let disk = machine.written_disk().mount();
     let mut visit = |record: RecoveredRecord| collect(&mut found, &record);
     let replayed = Journal::replay(&disk, "journal", &options, &mut visit).await;
+    let was_corrupted = cluster.state().corruption.machines.contains(&machine.id);
     match replayed {
         Ok(()) => Some(found),
         Err(JournalError::Damaged { .. }) if cluster.exempts_majority_corruption() => None,
+        // The repair of a bad sector leaves zeros in place of unreferenced records. A start passes over such a gap.
+        Err(JournalError::Damaged { .. }) if was_corrupted => {
+            let mut found = BTreeMap::new();
+            let mut visit = |scanned| {
+                if let Scanned::Record(record) = scanned {
+                    collect(&mut found, &record);
+                }
+            };
+            let replayed = Box::pin(Journal::replay_for_repair(&disk, "journal", &options, &mut visit)).await;
+            Some(replayed.map(|()| found).unwrap_or_default())
+        }
         // An unreadable journal holds nothing for certain; a majority must still have everything.
         Err(_) => Some(BTreeMap::new()),
     }

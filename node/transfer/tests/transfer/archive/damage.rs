@@ -261,3 +261,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_salvage_rejects_a_stream_whose_member_is_garbled_in_its_header_and_in_the_checksums() {
+    let (mut bytes, name) = (golden(2), b"/producers.");
+    let intact = read(&bytes).unwrap();
+    // As after one flipped bit in a compressed archive, which stores a repeated name once.
+    while let Some(at) = bytes.windows(name.len()).position(|part| part == name) {
+        bytes[at + 1] ^= 1;
+    }
+    let (found, reported) = salvage(&bytes);
+    assert!(found.iter().all(|item| intact.contains(item)), "{found:?}");
+    assert!(reported.contains("a member beside"), "{reported}");
+}
