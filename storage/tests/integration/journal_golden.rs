@@ -26,6 +26,18 @@ const GOLDEN: [(&str, &[u8]); 2] = [
     ),
 ];
 
+/// The same journal with the preallocated lengths of its segments, which versions up to 0.5.0 neither write nor read.
+const WITH_LENGTHS: [(&str, &[u8]); 2] = [
+    (
+        GOLDEN[0].0,
+        include_bytes!("../../golden/journal-v1-lengths/0000000000000001.seg"),
+    ),
+    (
+        GOLDEN[1].0,
+        include_bytes!("../../golden/journal-v1-lengths/0000000000000003.seg"),
+    ),
+];
+
 /// The journal of the golden files, written by this program.
 fn write() -> Arc<dyn Disk> {
     let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
@@ -85,15 +97,9 @@ fn golden() -> Arc<dyn Disk> {
 #[test]
 fn the_written_bytes_match_the_golden_files() {
     let disk = write();
-    for (path, bytes) in GOLDEN {
-        // The files precede the preallocated length in the header, which earlier versions ignore.
-        let mut written = read(&disk, path);
-        assert_eq!(written[56..60], (written.len() as u32).to_le_bytes());
-        written[56..60].fill(0);
-        let crc = crc32c::crc32c(&written[..60]);
-        written[60..64].copy_from_slice(&crc.to_le_bytes());
+    for (path, bytes) in WITH_LENGTHS {
         assert!(
-            written == bytes,
+            read(&disk, path) == bytes,
             "{path} is written differently: this is another version of the format"
         );
     }
@@ -149,6 +155,11 @@ fn the_golden_files_contain_the_expected_records() {
 }
 
 #[test]
+fn the_preallocated_lengths_change_no_record() {
+    assert_eq!(open(write()).1, open(golden()).1);
+}
+
+#[test]
 fn a_segment_without_a_preallocated_length_opens_with_any_length() {
     let (disk, (path, bytes)) = (golden(), GOLDEN[1]);
     let end = bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64 + 1;
@@ -163,7 +174,7 @@ fn a_segment_without_a_preallocated_length_opens_with_any_length() {
 #[expect(clippy::disallowed_methods, reason = "run manually")]
 fn write_the_golden_files() {
     let disk = write();
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/journal-v1");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/journal-v1-lengths");
     std::fs::create_dir_all(folder).unwrap();
     for (path, _) in GOLDEN {
         let name = path.strip_prefix("journal/").unwrap();

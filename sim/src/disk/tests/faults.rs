@@ -21,7 +21,7 @@ fn a_failed_sync_loses_what_it_covered_though_a_later_one_succeeds() {
 }
 
 #[test]
-fn the_durable_snapshot_is_what_the_worst_power_loss_leaves_without_trailing_zeros() {
+fn the_durable_snapshot_is_what_the_worst_power_loss_leaves() {
     let disk = disk(1);
     let mounted = disk.mount();
     let file = durable_file(&*mounted, "a/one", b"for ever");
@@ -36,8 +36,8 @@ fn the_durable_snapshot_is_what_the_worst_power_loss_leaves_without_trailing_zer
     fork.power_loss(PowerLoss::LoseAll);
     assert_eq!((left.files(), left.unsynced()), (fork.files(), 0));
     let (some, all) = (left.written("a/one").unwrap(), fork.written("a/one").unwrap());
-    assert_eq!((some.len() as u64, all.len() as u64), (PAGE, 9 * PAGE));
-    assert!(some == all[..some.len()] && some.starts_with(b"for ever"));
+    assert_eq!(some.len() as u64, 9 * PAGE);
+    assert!(some == all && some.starts_with(b"for ever"));
     assert!(left.faults() == Faults::default());
 }
 

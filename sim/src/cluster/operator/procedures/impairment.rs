@@ -34,10 +34,11 @@ pub(crate) async fn impair_leader(operator: Operator) -> Outcome {
     let victim = victim.ok_or(Skipped("a group has no leader"))?;
     let lacks_store = operator.has_backup() && operator.chance(0.5);
     let only_writes = operator.chance(0.5);
-    let delay = operator.draw_ms(60..120);
-    // A vote waits for the batch before it, and is then written and synced, on the candidate and on a voter.
-    let can_elect = delay * 8 <= operator.settings().raft.election_min;
-    let is_possible = lacks_store || can_elect;
+    let delay = operator.draw_ms(60..76);
+    // A disk has stalled if a write waits for `raft.election_min`. It may wait for the last two batches of a segment,
+    // of three operations each, and for seven that create, preallocate, write and sync the next one.
+    let is_only_slow = delay * 13 <= operator.settings().raft.election_min;
+    let is_possible = lacks_store || is_only_slow;
     require(is_possible, "a slow disk would outlast the election timeout")?;
     let fault = match lacks_store {
         true => "no access to the object store",
