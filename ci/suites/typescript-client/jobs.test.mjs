@@ -80,7 +80,8 @@ describe("jobs", TOGETHER, patient(() => {
     });
 
     it("ends a response whose worker dies in the subscription's last attempt", async (test) => {
-      await subscribe("parking", { max_attempts: 2, lease_ttl_ms: 3000 });
+      // If the lease of the last job expired before its acknowledgement, the stream would be parked.
+      await subscribe("parking", { max_attempts: 2, lease_ttl_ms: 10_000 });
       await create("parking/chat", ["question"]);
       const answer = answerOf("parking", "question");
       const { client, die, died } = mortal();

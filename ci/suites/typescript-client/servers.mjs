@@ -14,8 +14,8 @@ async function listen(test, server) {
   return `http://127.0.0.1:${server.address().port}`;
 }
 
-/** An HTTP server. Returns its URL. */
-export const serve = (test, listener) => listen(test, createHttpServer(listener));
+/** An HTTP server. Returns its URL. It closes no idle connection: on a busy machine, that races with the next request. */
+export const serve = (test, listener) => listen(test, Object.assign(createHttpServer(listener), { keepAliveTimeout: 0 }));
 
 /** A server that gives these responses in turn, and then repeats the last. Each is a status, an error code, and headers. */
 export async function scripted(test, ...responses) {
