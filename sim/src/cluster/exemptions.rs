@@ -49,6 +49,8 @@ exemptions! {
         "A replica whose disk was corrupted or lost is not checked until it has been replaced.",
     CorruptNodeRemoved "corrupt-node-removed" 15%
         "A node with a corrupt or lost disk that no operator replaces is stopped before the recovery phase.",
+    CorruptJournal "corrupt-journal" 10%
+        "The repair of a bad sector leaves a gap in a journal, so that of a corrupted disk counts with its readable records.",
     DiskRollback "disk-rollback" 5%
         "After a disk was rolled back, Raft guarantees nothing, and no replica is checked.",
     MajorityCorruption "majority-corruption" 5%
@@ -150,7 +152,7 @@ exemptions! {
     ExitWithoutSpaceToRecall "exit-without-space-to-recall", ExitDuringProcedure "exit-during-procedure",
     ExitWhileRejoining "exit-while-rejoining", ReplicaInAnotherTerm "replica-in-another-term",
     LeaseDuringMembershipChange "lease-during-membership-change", DurabilityDuringRestore "durability-during-restore",
-    CorruptJournal "corrupt-journal", HistoryAfterRollback "history-after-rollback",
+    HistoryAfterRollback "history-after-rollback",
     AnswersAfterRollback "availability-after-rollback", VotersAfterProcedure "voters-after-procedure",
     SignaturesAfterRollback "signatures-after-rollback", LeaksWithHistoryReader "leaks-with-history-reader",
     ReadWithCoarseTimers "read-with-coarse-timers", ReadInSmallPages "read-in-small-pages", ReadDetour "read-detour",

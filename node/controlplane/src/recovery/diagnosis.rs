@@ -12,7 +12,7 @@ use node_membership::identity::{Restore, UniqueId};
 use node_policy::config::{ColdBackend, Config};
 use node_raftstore::objects::{Options, Store};
 use node_raftstore::replication::{
-    Copies, CorruptDirectory, Groups, IndexRemains, Loss, Mended, Salvaged, StartError, StoppedNode,
+    Copies, CorruptDirectory, Groups, IndexRemains, Loss, Repaired, Salvaged, StartError, StoppedNode,
 };
 use storage::bad_sectors::SkippingBadSectors;
 use storage::error::is_media_error;
@@ -88,7 +88,7 @@ pub struct Examined<'a> {
 pub(super) struct Diagnosis {
     pub(super) own: StoppedNode,
     /// Present if the journal and the index must be rebuilt from it.
-    pub(super) mended: Option<Mended>,
+    pub(super) repaired: Option<Repaired>,
     /// What is wrong, in words.
     pub(super) damage: Vec<String>,
     pub(super) losses: Vec<Loss>,
@@ -169,8 +169,8 @@ impl Examined<'_> {
             backup.groups = Some(Box::pin(replaying).await?);
         }
         let steps = &mut |what: &str, done, of| progress.step(what, done, of);
-        let mended = salvaged.mend(backup.after(Copies::default()), steps).await;
-        let mended = mended.map_err(StartError::from)?;
+        let repaired = salvaged.repair(backup.after(Copies::default()), steps).await;
+        let repaired = repaired.map_err(StartError::from)?;
         let damage = match stopped {
             Err(StartError::Journal(JournalError::Damaged { segment, offset, what })) => {
                 format!("the journal is corrupt in segment {segment:016x} at byte {offset}: {what}")
@@ -180,21 +180,21 @@ impl Examined<'_> {
             Err(StartError::JournalLost) => "the journal is missing or empty".to_owned(),
             Err(error) => error.to_string(),
             Ok(_) if prevents_start => "the journal has corrupt entries that a start needs".to_owned(),
-            Ok(own) if own.lacks_rows && mended.ends.keys().any(|group| !own.ends.contains_key(group)) => {
+            Ok(own) if own.lacks_rows && repaired.ends.keys().any(|group| !own.ends.contains_key(group)) => {
                 "the index is outdated, or its manifest omits tables".to_owned()
             }
             Ok(own) => {
                 // The node can run with corrupt stream data, and the intact bytes around it stay readable.
-                let named = mended.losses.into_iter().filter(|loss| loss.stream.is_some());
+                let named = repaired.losses.into_iter().filter(|loss| loss.stream.is_some());
                 let losses = named.map(|loss| Loss { effect: None, ..loss }).collect();
                 return Ok(Diagnosis::in_place(own, losses));
             }
         };
         Ok(Diagnosis {
-            own: mended.as_stopped_node(),
+            own: repaired.as_stopped_node(),
             damage: vec![damage],
-            losses: mended.losses.clone(),
-            mended: Some(mended),
+            losses: repaired.losses.clone(),
+            repaired: Some(repaired),
         })
     }
 
@@ -321,10 +321,15 @@ impl Examined<'_> {
 }
 
 impl Diagnosis {
+    /// Whether the replicas need no rebuild, and no stream has corrupt data.
+    pub(super) fn is_intact(&self) -> bool {
+        self.repaired.is_none() && self.losses.is_empty() && !self.own.lacks_rows
+    }
+
     fn in_place(own: StoppedNode, losses: Vec<Loss>) -> Self {
         Self {
             own,
-            mended: None,
+            repaired: None,
             damage: Vec::new(),
             losses,
         }

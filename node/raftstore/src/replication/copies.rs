@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use net::rt::{Mutex, MutexGuard};
+use net::rt::Mutex;
 use node_membership::peer::{Message, NotExecuted, PeerError, PeerErrorKind};
 use node_model::ids::{GroupId, MemberId};
 
@@ -21,9 +21,12 @@ use crate::replication::{
 #[derive(Clone, Default)]
 pub struct Copies {
     pub(super) directories: Vec<BTreeMap<GroupId, Arc<StateMachine>>>,
-    /// What they have supplied so far.
-    pub(super) supplied: Arc<Mutex<BTreeMap<(GroupId, Item), Bytes>>>,
+    /// What they have supplied so far. `None` if none of them will be closed: a rebuild may take much of a journal from
+    /// the backup, which must not stay in memory.
+    pub(super) supplied: Option<Arc<Mutex<Supplied>>>,
 }
+
+type Supplied = BTreeMap<(GroupId, Item), Bytes>;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Item {
@@ -34,11 +37,19 @@ pub(super) enum Item {
 impl Copies {
     /// Closes the replicas of all directories after the first `count`. What they have supplied stays available.
     pub fn truncate(&mut self, count: usize) {
+        debug_assert!(self.supplied.is_some(), "what the replicas have supplied would be lost");
         self.directories.truncate(count);
     }
 
-    fn supplied(&self) -> MutexGuard<'_, BTreeMap<(GroupId, Item), Bytes>> {
-        self.supplied.acquire()
+    fn remember(&self, key: (GroupId, Item), bytes: Bytes) -> Bytes {
+        match &self.supplied {
+            Some(supplied) => supplied.acquire().entry(key).or_insert(bytes).clone(),
+            None => bytes,
+        }
+    }
+
+    fn remembered(&self, key: &(GroupId, Item)) -> Option<Bytes> {
+        self.supplied.as_ref()?.acquire().get(key).cloned()
     }
 
     /// The same, and the replicas of groups that run.
@@ -61,10 +72,10 @@ impl Copies {
         let key = (group, Item::Entry { term, index });
         for machine in self.of_group(group) {
             if let Some(pieces) = read_entry(&machine, term, index).await {
-                return Some(self.supplied().entry(key).or_insert(pieces.concat().into()).clone());
+                return Some(self.remember(key, pieces.concat().into()));
             }
         }
-        self.supplied().get(&key).cloned()
+        self.remembered(&key)
     }
 
     /// A copy of a chunk that matches its checksum.
@@ -75,10 +86,10 @@ impl Copies {
             let read = read_bytes(&machine, incarnation, end, located.chunk.len).await;
             let copy = read.ok().map(|pieces| pieces.concat());
             if let Some(copy) = copy.filter(|copy| crc32c::crc32c(copy) == located.chunk.crc32c) {
-                return Some(self.supplied().entry(key).or_insert(copy.into()).clone());
+                return Some(self.remember(key, copy.into()));
             }
         }
-        self.supplied().get(&key).cloned()
+        self.remembered(&key)
     }
 }
 

@@ -115,7 +115,7 @@ pub use repair::exchange::RepairSource;
 pub use repair::losses::Losses;
 pub use repair::scrubber::{ScrubError, ScrubReport};
 pub use repair::startup::WithoutCopy;
-pub use salvage::{CorruptDirectory, IndexRemains, Loss, Mended, Replacement, Salvaged};
+pub use salvage::{CorruptDirectory, IndexRemains, Loss, Repaired, Replacement, Salvaged};
 pub use settings::Settings;
 pub use start::{Dependencies, OpenedGroups};
 pub use state_machine::copy_mark::copied_end;

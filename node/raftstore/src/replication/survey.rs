@@ -362,7 +362,7 @@ impl Copies {
         };
         Self {
             directories: nodes.map(replicas).collect(),
-            ..Self::default()
+            supplied: Some(Arc::default()),
         }
     }
 }

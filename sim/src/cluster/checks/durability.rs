@@ -9,6 +9,7 @@ use storage::journal::{Journal, JournalError, RecordKind, RecoveredRecord, Scann
 
 use super::chunks::check_chunk_rows;
 use crate::cluster::Cluster;
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::machine::Machine;
 use crate::cluster::observation::{leads, place};
 use crate::invariant::{Durable, Violation, commit_durability, flush_durability};
@@ -130,7 +131,7 @@ pub(crate) async fn durable_on(cluster: &Cluster, machine: &Machine) -> Option<B
         Ok(()) => Some(found),
         Err(JournalError::Damaged { .. }) if cluster.exempts_majority_corruption() => None,
         // The repair of a bad sector leaves zeros in place of unreferenced records. A start passes over such a gap.
-        Err(JournalError::Damaged { .. }) if was_corrupted => {
+        Err(JournalError::Damaged { .. }) if cluster.exempt_if(was_corrupted, Exemption::CorruptJournal) => {
             let mut found = BTreeMap::new();
             let mut visit = |scanned| {
                 if let Scanned::Record(record) = scanned {

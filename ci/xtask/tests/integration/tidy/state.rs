@@ -34,8 +34,8 @@ const WRITERS: &[(&str, &str)] = &[
     ("repair/intact.rs: clear_group", "a new index"),
     ("salvage/mod.rs: forget_position", "an overlay in memory"),
     ("salvage/mod.rs: infer_generation", "an overlay in memory"),
-    ("salvage/mend.rs: delete_subscriptions", "an overlay in memory"),
-    ("salvage/mend.rs: mend_stream", "an overlay in memory"),
+    ("salvage/repair.rs: delete_subscriptions", "an overlay in memory"),
+    ("salvage/repair.rs: repair_stream", "an overlay in memory"),
     ("salvage/rewrite.rs: write_to", "a new index"),
     ("monitored_index.rs: write", "passes the call on"),
 ];

@@ -3,7 +3,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `readable` | passes over the corrupt blocks of the index |
-//! | `mend` | reduces each stream to its intact bytes, in memory |
+//! | `repair` | reduces each stream to its intact bytes, in memory |
 //! | `rewrite` | writes the result to a new journal and index, which replace the damaged ones; nothing else changes a file |
 //! | `chunks`, `loss` | the chunks of one stream; what is reported |
 //!
@@ -12,8 +12,8 @@
 
 mod chunks;
 mod loss;
-mod mend;
 mod readable;
+mod repair;
 mod rewrite;
 
 use std::collections::BTreeSet;
@@ -46,8 +46,8 @@ use crate::replication::{
     truncation,
 };
 pub use loss::Loss;
-pub use mend::Mended;
 use readable::ReadableRows;
+pub use repair::Repaired;
 pub use rewrite::Replacement;
 
 /// The data of a stopped node.

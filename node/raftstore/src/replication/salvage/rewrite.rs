@@ -1,4 +1,4 @@
-//! Rewrite: a new journal and a new index with the mended groups take the place of the damaged ones, which are kept.
+//! Rewrite: a new journal and a new index with the repaired groups take the place of the damaged ones, which are kept.
 //!
 //! | step | after a crash |
 //! |---|---|
@@ -24,7 +24,7 @@ use storage::index::{Batch, Index};
 use storage::journal::{self, Journal, Record, RecordKind, segment_of};
 
 use super::chunks::{Chunks, needed};
-use super::mend::Mended;
+use super::repair::Repaired;
 use crate::keys::{Key, LAYOUT_VERSION};
 use crate::replication::{
     adapter::types::{LogId, StoredMembership, Vote, log_id},
@@ -59,7 +59,7 @@ pub struct Replacement {
     pub mark: u64,
 }
 
-impl Mended {
+impl Repaired {
     /// About how many bytes the rewrite of these groups takes in the journal.
     #[must_use]
     pub fn bytes(&self, groups: &BTreeSet<GroupId>) -> u64 {
@@ -108,14 +108,14 @@ impl Mended {
 }
 
 impl Replacement {
-    /// Replaces the journal and the index by the mended states of the `kept` groups.
+    /// Replaces the journal and the index by the repaired states of the `kept` groups.
     ///
     /// # Errors
     /// If the disk fails or is full. [`Replacement::resume`] must precede another attempt.
     pub async fn run(
         self,
         settings: &Settings,
-        mended: &Mended,
+        repaired: &Repaired,
         kept: &BTreeSet<GroupId>,
         steps: Steps<'_>,
     ) -> Result<(), StartError> {
@@ -133,7 +133,7 @@ impl Replacement {
         let (journal, commit_loop) = (opened.journal, opened.commit_loop);
         // Appends fail with the error of the loop.
         let committing = rt::dedicated("journal", async move { drop(commit_loop.run().await) });
-        let writing = mended.write_to((&journal, &index), (settings, self.mark), kept, steps);
+        let writing = repaired.write_to((&journal, &index), (settings, self.mark), kept, steps);
         let writing = rt::race(Box::pin(writing), async {
             // Nothing would free space.
             journal.wait_until_full().await;
@@ -242,7 +242,7 @@ fn empty_log(group: GroupId, vote: &Vote, last: LogId) -> [Record; 3] {
     ]
 }
 
-/// Copies a mended state like a Raft snapshot. Rows of a stream whose own row is lost are left out, since nothing would
+/// Copies a repaired state like a Raft snapshot. Rows of a stream whose own row is lost are left out, since nothing would
 /// ever delete them. So are unfinished uploads, whose requests have ended.
 async fn copy_state(source: &Salvage, new: &Arc<StateMachine>, position: &AppliedPosition) -> io::Result<()> {
     let old = &source.0;

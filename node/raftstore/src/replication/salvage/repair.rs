@@ -1,4 +1,4 @@
-//! Mending: changes the salvaged rows, in memory, until they claim only bytes that exist.
+//! Repair: changes the salvaged rows, in memory, until they claim only bytes that exist.
 //!
 //! A stream has no gaps, so one with unreadable bytes keeps those before them or those after them, whichever are more.
 //! The result is like the backup of a group: consistent in itself, but not with other groups. The first start after the
@@ -32,7 +32,7 @@ use crate::replication::{
 };
 
 /// Salvaged groups whose rows are consistent with the journal.
-pub struct Mended {
+pub struct Repaired {
     /// The ends of the groups of which anything is left.
     pub ends: BTreeMap<GroupId, LogEnd>,
     /// The groups that lack more than their latest writes.
@@ -53,10 +53,10 @@ impl Salvaged {
     ///
     /// # Errors
     /// If a row cannot be decoded.
-    pub async fn mend(self, copies: Copies, steps: Steps<'_>) -> io::Result<Mended> {
+    pub async fn repair(self, copies: Copies, steps: Steps<'_>) -> io::Result<Repaired> {
         let count = self.views.len() as u32;
         let outdated = |name| Loss::of_stream(group_of(name, count), name, "its latest writes cannot be applied");
-        let mut mended = Mended {
+        let mut repaired = Repaired {
             ends: BTreeMap::new(),
             lacking_rows: self.incomplete.clone(),
             incomplete: self.incomplete,
@@ -65,9 +65,9 @@ impl Salvaged {
             machines: self.views.into_iter().map(|view| view.machine).collect(),
         };
         let mut forks = Vec::new();
-        for machine in mended.machines.clone() {
+        for machine in repaired.machines.clone() {
             steps("groups verified", machine.group.0.into(), count.into());
-            let mut group = Mending {
+            let mut group = GroupRepair {
                 machine: &machine,
                 copies: &copies,
                 losses: Vec::new(),
@@ -77,23 +77,23 @@ impl Salvaged {
             if self.lacking_subscriptions.contains(&machine.group) {
                 group.delete_subscriptions()?;
             }
-            group.mend_streams().await?;
-            mended.ends.extend(group.end().map(|end| (machine.group, end)));
-            mended.incomplete.extend(group.losses.first().map(|_| machine.group));
-            mended.losses.extend(group.losses);
+            group.repair_streams().await?;
+            repaired.ends.extend(group.end().map(|end| (machine.group, end)));
+            repaired.incomplete.extend(group.losses.first().map(|_| machine.group));
+            repaired.losses.extend(group.losses);
             forks.push(group.forks);
         }
         steps("groups verified", count.into(), count.into());
         for LostRange { fork, source, to, .. } in reconcile(&forks).lost {
             let what = format!("it inherits bytes from {}, which is damaged", source.path());
             let loss = Loss::of_stream(group_of(&fork, count), &fork, &what);
-            mended.losses.push(loss.so(format!("it begins at byte {}", to.0)));
+            repaired.losses.push(loss.so(format!("it begins at byte {}", to.0)));
         }
-        Ok(mended)
+        Ok(repaired)
     }
 }
 
-impl Mended {
+impl Repaired {
     /// The streams that lose writes if a group returns to this entry of its log.
     pub async fn written_after(&self, group: GroupId, last: u64) -> Vec<Loss> {
         let (machine, mut streams) = (&self.machines[group.index()], BTreeSet::new());
@@ -130,8 +130,8 @@ impl Mended {
     }
 }
 
-/// The mending of one group.
-struct Mending<'a> {
+/// The repair of one group.
+struct GroupRepair<'a> {
     machine: &'a StateMachine,
     copies: &'a Copies,
     losses: Vec<Loss>,
@@ -141,12 +141,12 @@ struct Mending<'a> {
     last_creation: Option<u64>,
 }
 
-impl<'a> Mending<'a> {
+impl<'a> GroupRepair<'a> {
     fn rows(&self) -> Rows<'a> {
         self.machine.current_rows()
     }
 
-    /// The entry that the mended state ends with. Later entries must not create an incarnation that exists.
+    /// The entry that the repaired state ends with. Later entries must not create an incarnation that exists.
     fn end(&self) -> Option<LogEnd> {
         let position = self.machine.state().position().clone();
         let logged = self.machine.log.state().last();
@@ -179,7 +179,7 @@ impl<'a> Mending<'a> {
         rows.index.write(batch)
     }
 
-    async fn mend_streams(&mut self) -> io::Result<()> {
+    async fn repair_streams(&mut self) -> io::Result<()> {
         let rows = self.rows();
         let KeyRange { mut from, to } = rows.range(KeyRange::streams);
         loop {
@@ -189,13 +189,13 @@ impl<'a> Mending<'a> {
             for (key, row) in &page {
                 if let Key::Stream { bucket, name, .. } = Key::decode(key)? {
                     let name = StreamName::from_parts(bucket, name);
-                    self.mend_stream(&name, StreamRow::decode(row)?).await?;
+                    self.repair_stream(&name, StreamRow::decode(row)?).await?;
                 }
             }
         }
     }
 
-    async fn mend_stream(&mut self, name: &StreamName, stored: StreamRow) -> io::Result<()> {
+    async fn repair_stream(&mut self, name: &StreamName, stored: StreamRow) -> io::Result<()> {
         let (rows, machine, mut row) = (self.rows(), self.machine, stored.clone());
         let blob = row.snapshot.as_ref().map(|snapshot| snapshot.blob);
         self.last_creation = self.last_creation.max(Some(row.incarnation)).max(blob);
@@ -232,7 +232,7 @@ impl<'a> Mending<'a> {
         if row.snapshot != stored.snapshot {
             self.losses.push(loss("its snapshot is damaged").so("it has none"));
         }
-        self.mend_references(&mut row, &mut batch).await?;
+        self.repair_references(&mut row, &mut batch).await?;
 
         if row.is_tombstone && row.refs == 0 {
             batch.delete(rows.stream_key(name));
@@ -249,7 +249,7 @@ impl<'a> Mending<'a> {
 
     /// Counts the references to a stream. If it lacks bytes that only its forks read, it loses them all, and the
     /// reconciliation gives the forks what the stream itself can read.
-    async fn mend_references(&mut self, row: &mut StreamRow, batch: &mut Batch) -> io::Result<()> {
+    async fn repair_references(&mut self, row: &mut StreamRow, batch: &mut Batch) -> io::Result<()> {
         let (rows, mut references) = (self.rows(), Vec::new());
         rows.each_reference(row, |token, reference| references.push((token, reference)))?;
         let only_for_forks = needed(rows, row)?.intersection(&row.readable().complement());
