@@ -42,7 +42,14 @@ mod tests {
     use super::LOG_FORMAT;
 
     /// Each version, and the newest log format that it writes. Only add rows.
-    const VERSIONS: [(&str, u8); 5] = [("0.1.0", 4), ("0.2.0", 6), ("0.3.0", 9), ("0.4.0", 11), ("0.5.0", 12)];
+    const VERSIONS: [(&str, u8); 6] = [
+        ("0.1.0", 4),
+        ("0.2.0", 6),
+        ("0.3.0", 9),
+        ("0.4.0", 11),
+        ("0.5.0", 12),
+        ("0.6.0", 12),
+    ];
 
     /// A log format is irreversible, so operators must be able to tell from the version which one a binary writes.
     #[test]
