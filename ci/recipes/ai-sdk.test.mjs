@@ -120,6 +120,20 @@ for (const [sdk, provider] of [["ai-5", "ai-5-openai"], ["ai-6", "ai-6-openai"],
       assert.equal((await asMessages(plain(FAILURE), ACCEPT)).ending, "failed");
     });
 
+    it("fails a stream of the SDK that is cut anywhere within a step", async () => {
+      const whole = () => ending(finish("stop"));
+      for (const stream of [whole().fullStream, whole().toUIMessageStream(), whole().toUIMessageStream({ sendStart: false })]) {
+        const parts = await Array.fromAsync(stream);
+        const indexOf = (wanted) => parts.findIndex(({ type }) => type === wanted);
+        for (let last = indexOf("start-step"); last < indexOf("finish-step"); last++) {
+          const cut = parts.slice(0, last + 1);
+          for (const { error } of await Promise.all([stored(cut, "application/json"), stored(cut.map(event))])) {
+            assert.match(error.message, /within a step/);
+          }
+        }
+      }
+    });
+
     if (sdk !== "ai") return;
     const retrying = (second) => generate([says("One ", "two") + FAILURE, second + finish("stop")], { streamRetries: 1 });
 

@@ -77,6 +77,25 @@ describe("sources", TOGETHER, () => {
     }
   });
 
+  it("tells a truncated step of the SDK from an application's own events", async () => {
+    const [start, step, log, end] = ["start", "start-step", "log", "end-step"].map((type) => ({ type }));
+    const own = [[step, log, end], [start, step, end], [step, delta("a"), end], [{ ...step, name: "build" }], [step, { line: "ok" }]];
+    const truncated = [
+      [step],
+      [start, step],
+      [step, { type: "text-start", id: "0" }, log],
+      [step, log, { type: "tool-input-available", toolCallId: "0" }],
+      [{ ...step, request: {}, warnings: [] }, log],
+    ];
+    for (const [form, convert] of [["parts", (parts) => parts], ["events", (parts) => [...eventsOf(...parts)]]]) {
+      const respond = (name, parts) => holdfast.respond(`sources/${form}-${name}`, convert(parts), { contentType: "application/json" });
+      await Promise.all([
+        ...own.map(async (parts, index) => assert.equal((await respond(`own-${index}`, parts)).closeReason, "complete")),
+        ...truncated.map((parts, index) => assert.rejects(respond(`truncated-${index}`, parts), /within a step/)),
+      ]);
+    }
+  });
+
   it("lets an answer in prose quote an event", async () => {
     const quoting = ["An error looks like this:\n", eventsOf({ type: "error", errorText: "busy" })];
     assert.equal((await holdfast.respond("sources/quote", quoting)).closeReason, "complete");

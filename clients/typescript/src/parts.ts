@@ -57,17 +57,53 @@ export function asProse<Source extends object>(source: Source): Source {
 
 export const isProse = (source: unknown): boolean => proseSources.has(source as object);
 
+/** The types with which a UI message stream begins the output of a model. */
+const OUTPUT_START = /^(?:text-start|reasoning-start|tool-input-start|tool-input-available)$/;
+/** The types that it can have within a step. */
+const WITHIN_STEP = /^(?:(?:text|reasoning|tool|source|data)-|(?:file|custom|message-metadata|reset-step)$)/;
+
+/** Finds a step of the SDK that has no end. An application's own events may have the type `start-step` too. */
+class StepWatcher {
+  #isInStep = false;
+  /** A part has shown that the source is the SDK's, whatever else it has. */
+  #hasProof = false;
+  /** So far, the step is exactly what a UI message stream would have. */
+  #isLikeSdk = false;
+
+  get isTruncated(): boolean {
+    return this.#isInStep && (this.#hasProof || this.#isLikeSdk);
+  }
+
+  observe(part: Part): void {
+    const type = typeof part.type === "string" ? part.type : "";
+    if (type === "start-step") {
+      this.#isInStep = true;
+      // These are the fields of `fullStream`.
+      this.#hasProof ||= "request" in part && "warnings" in part;
+      this.#isLikeSdk = Object.keys(part).length === 1;
+    } else if (type === "finish-step" || type === "finish") {
+      this.#isInStep = false;
+    } else if (this.#isInStep) {
+      this.#hasProof ||= OUTPUT_START.test(type);
+      this.#isLikeSdk &&= WITHIN_STEP.test(type);
+    }
+  }
+}
+
 /** Finds a failure in the parts of `fullStream`, of a UI message stream, or of the server-sent events of that. */
 export class PartWatcher {
   readonly #decoder = new PartDecoder();
+  readonly #steps = new StepWatcher();
   #failure: unknown;
   #followsStart = false;
   #hasStep = false;
-  #isInStep = false;
 
   observe(chunk: unknown): void {
     if (typeof chunk === "string" || chunk instanceof Uint8Array) {
-      for (const part of this.#decoder.decode(chunk)) this.#observePart(part);
+      for (const part of this.#decoder.decode(chunk)) {
+        if (typeof part === "string") this.#steps.observe({ type: part });
+        else this.#observePart(part);
+      }
     } else if (typeof chunk === "object" && chunk !== null) {
       this.#observePart(chunk);
     }
@@ -76,7 +112,7 @@ export class PartWatcher {
   /** Call it when the source has ended. */
   requireFinished(): void {
     if (this.#failure) throw this.#failure;
-    if (this.#isInStep) throw incomplete("the source has ended within a step of the model");
+    if (this.#steps.isTruncated) throw incomplete("the source has ended within a step of the model");
   }
 
   #observePart(part: Part): void {
@@ -87,10 +123,7 @@ export class PartWatcher {
       this.#failure ??= incomplete(`the source has reported ${part.type}`);
     }
     this.#followsStart = part.type === "start";
-    if (part.type === "start-step") {
-      this.#hasStep = true;
-      this.#isInStep = true;
-    }
-    if (part.type === "finish-step" || part.type === "finish") this.#isInStep = false;
+    this.#hasStep ||= part.type === "start-step";
+    this.#steps.observe(part);
   }
 }

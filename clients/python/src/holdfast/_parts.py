@@ -36,6 +36,11 @@ def _events_of(text: str) -> Iterator[Mapping[str, Any]]:
             yield _json.parse(data.encode(errors="replace"))
 
 
+def _is_step_of_sdk(fields: Mapping[str, Any]) -> bool:
+    """That of a UI message stream has only its type, and that of `fullStream` has these fields."""
+    return len(fields) == 1 or ("request" in fields and "warnings" in fields)
+
+
 class PartWatcher:
     def __init__(self) -> None:
         self._has_step = False
@@ -55,7 +60,7 @@ class PartWatcher:
         if not isinstance(kind, str):
             return False
         kind = getattr(kind, "value", kind)
-        self._has_step |= kind == "start-step"
+        self._has_step |= kind == "start-step" and _is_step_of_sdk(fields)
         # An application may use these two types as well, so they count only after a step of the AI SDK's protocol.
         if self._has_step and kind == "abort":
             return True
