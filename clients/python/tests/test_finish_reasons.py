@@ -4,6 +4,7 @@ import json
 from types import SimpleNamespace
 
 import pytest
+from pydantic import BaseModel
 from support import state
 
 from holdfast import HoldfastError, InvalidRequest, require_finished
@@ -43,8 +44,24 @@ def test_last_part_of_a_ui_message_stream_decides_the_ending(client, name, form)
             client.respond(f"{name}/{index}", form([STEP, last]), encode=repr)
     # Without a step, they are the application's own events.
     assert client.respond(f"{name}/own", form(failures), encode=repr).close_reason == "complete"
+    for index, own in enumerate([[STEP, {"type": "log"}, {"type": "end-step"}], [STEP | {"name": "build"}, *failures]]):
+        assert client.respond(f"{name}/own-{index}", form(own), encode=repr).close_reason == "complete"
     finished = [STEP, {"type": "finish", "finishReason": "length"}]
     assert client.respond(f"{name}/finished", form(finished), encode=repr).close_reason == "complete"
+
+
+def test_fields_of_a_pydantic_model_are_not_stored_as_the_answer(client, name):
+    class Reply(BaseModel):
+        text: str = "Hello"
+
+    class Words(Reply):
+        def __iter__(self):
+            yield self.text
+
+    with pytest.raises(InvalidRequest, match="must yield chunks, but is a Reply"):
+        client.respond(f"{name}/whole", Reply, content_type="application/json")
+    client.respond(f"{name}/words", Words())
+    assert state(client, f"{name}/words") == ("Hello", "complete")
 
 
 def test_keys_of_a_whole_result_are_not_stored_as_the_answer(client, name):

@@ -23,9 +23,13 @@ def _is_iterable(source: object) -> bool:
 
 
 def _require_chunks(source: object) -> None:
-    """A whole result of a model, such as that of LangGraph's `invoke()`, is iterable too, but yields only its keys."""
+    """A whole result of a model, such as that of LangGraph's `invoke()`, is iterable, but yields only its fields."""
     kind = type(source).__name__
-    require(not isinstance(source, Mapping), f"the source must yield chunks, but is a {kind}; pass its text instead")
+    # A Pydantic model that defines `__iter__` itself may well yield chunks.
+    iterate = getattr(type(source), "__iter__", None)
+    is_model = str(getattr(iterate, "__module__", "")).startswith("pydantic.")
+    is_result = is_model or isinstance(source, Mapping)
+    require(not is_result, f"the source must yield chunks, but is a {kind}; pass its text instead")
 
 
 def _close(source: object) -> object:
