@@ -322,7 +322,7 @@ export class JobResponse implements ResponseAttempt {
       if (!hasCode(rejection, ...LOST)) throw rejection;
       return this.#awaitEnding(rejection);
     }
-    if (error instanceof Park) throw error;
+    if (error instanceof Park && this.#scope.mayPark) throw error;
     this.#scope.origin.onError(error);
     return ending;
   }

@@ -41,6 +41,8 @@ export function bucketOf(name: string): string {
   if (!bucket) {
     throw new TypeError(`${JSON.stringify(name)} must begin with the name of a bucket and a slash, such as chats/`);
   }
+  // Wakes name the streams of this bucket without it.
+  if (bucket === "_default") throw new TypeError("chats cannot be in the bucket _default; use another, such as chats/");
   streamPath(name);
   return bucket;
 }

@@ -1,5 +1,5 @@
 // Answers the questions of chats, in a pool of workers or in the receiver of a webhook.
-import { type ChatMessage, conversationOf } from "./chat_conversation.js";
+import { type ChatMessage, conversationOf, wasDeleted } from "./chat_conversation.js";
 import { answerStreamOf, bucketOf, isQuestion, type Question, substituteOf } from "./chat_layout.js";
 import { subscribeToChats } from "./chat_subscription.js";
 import { hasCode, requirePositive } from "./error.js";
@@ -56,6 +56,19 @@ interface Client {
   handleWebhook(webhook: Webhook, handler: JobHandler<unknown>, options: WebhookOptions): Promise<WebhookResult>;
 }
 
+const OPTIONS: Record<keyof AnswerOptions | "webhook", true> = {
+  concurrency: true,
+  contentType: true,
+  maxAttempts: true,
+  onError: true,
+  signal: true,
+  subscription: true,
+  timeoutMs: true,
+  turns: true,
+  webhook: true,
+  worker: true,
+};
+
 export async function answer(
   client: Client,
   transport: Transport,
@@ -64,6 +77,9 @@ export async function answer(
   options: AnswerOptions & { webhook?: string },
 ): Promise<Receiver | undefined> {
   const bucket = bucketOf(pattern);
+  // An option of `respond()`, such as `ttlSeconds`, would have no effect.
+  const unknown = Object.keys(options).filter((name) => !(name in OPTIONS));
+  if (unknown.length > 0) throw new TypeError(`answer() has no option ${unknown.join(" or ")}`);
   const { subscription = bucket, webhook, concurrency = 16, timeoutMs = 300_000, worker, signal, onError } = options;
   // An unset variable must not turn a receiver into a worker, which would never resolve.
   if ("webhook" in options && !webhook) throw new TypeError(`webhook must be a URL, not ${JSON.stringify(webhook)}`);
@@ -105,6 +121,10 @@ function handlerOf(
     if (!isQuestion(chat, value)) {
       return onError(new TypeError(`skipped the message at ${offset}, which is not a question`), chat);
     }
+    // The wake has read this question in advance. Its answer would outlive the chat.
+    if (await wasDeleted(transport, chat, message, job.signal)) return;
+    // The later questions of a parked chat would never be answered.
+    scopeOf(job).mayPark = false;
     // The reads are part of the source, so that their errors count as attempts and finally end the answer.
     const source = async (signal: AbortSignal) => {
       const messages = await conversationOf(transport, chat, { ...message, value }, turns, signal);

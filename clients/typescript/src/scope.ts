@@ -36,6 +36,8 @@ export class Scope {
   hasSucceeded = false;
   /** A response or its job has needed more than one attempt. */
   wasRetried = false;
+  /** Otherwise a source that throws `Park` only fails its response. */
+  mayPark = true;
   readonly #running = new Map<ResponseAttempt, Promise<unknown>>();
   /** The latest attempt of each response that is not known to have ended, by stream. */
   readonly #open = new Map<string, { attempt: ResponseAttempt; error?: unknown }>();

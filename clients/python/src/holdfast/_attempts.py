@@ -136,9 +136,9 @@ class JobAttempt:
                     return await self._close("complete")
                 if rejection_code(failure) in ("stream_closed", *_SUPERSEDED):
                     raise failure
-            if isinstance(failure, Park):
+            if isinstance(failure, Park) and self._job._state.may_park:
                 await self._close("failed")
-            elif self.is_last:
+            elif isinstance(failure, Park) or self.is_last:
                 return await self._give_up(failure)
         except StreamClosed as closed:
             return ending_of(closed.headers)

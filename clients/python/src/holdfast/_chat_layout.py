@@ -36,6 +36,8 @@ def bucket_of(name: str) -> str:
     # A wildcard there would match the answers too.
     is_valid = bool(rest) and "*" not in bucket
     require(is_valid, f"{name!r} must begin with the name of a bucket and a slash, such as chats/")
+    # Wakes name the streams of this bucket without it.
+    require(bucket != "_default", "chats cannot be in the bucket _default; use another, such as chats/")
     return bucket
 
 

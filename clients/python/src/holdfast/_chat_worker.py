@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
-from ._chat_conversation import Conversation, conversation_of
+from ._chat_conversation import Conversation, conversation_of, was_deleted
 from ._chat_layout import answer_stream_of, bucket_of, is_question, substitute_of
 from ._chat_subscription import subscribe_to_chats
 from ._errors import Conflict, HoldfastError, invalid, require
@@ -97,6 +97,11 @@ class Answerer:
 
             if not (stream := _answer_stream(message, job)):
                 return
+            # The wake has read this question in advance. Its answer would outlive the chat.
+            if await self._was_deleted(message, job):
+                return
+            # The later questions of a parked chat would never be answered.
+            job._state.may_park = False
             PROSE_SOURCES.add(source)
             try:
                 await respond(stream, source, job=job, **self._response)
@@ -106,6 +111,10 @@ class Answerer:
                 log.error("the answer %r cannot be stored, and is not retried: %s", stream, error)
 
         return handle
+
+    @operation
+    async def _was_deleted(self, message: Message, job: Job) -> bool:
+        return await was_deleted(self._transport, job.stream, message)
 
     @operation
     async def _fail_if_unusable(self, answer: str, job: Job) -> bool:

@@ -50,6 +50,8 @@ class JobState:
     """The job will not retry a response that begins now."""
     was_retried: bool = False
     """A response or its job has needed more than one attempt."""
+    may_park: bool = True
+    """Otherwise a source that raises `Park` only fails its response."""
     _running: dict[ResponseAttempt, asyncio.Event] = field(default_factory=dict)
     _open: dict[str, ResponseAttempt] = field(default_factory=dict)
     """The latest attempt of each response that is not known to have ended, by stream."""
